@@ -58,12 +58,12 @@
 
     - name: Check the findings of all hosts
       ansible.builtin.set_fact:
-        # Without hosts, what needs a fact, a probe's result or an address cannot be judged yet.
-        __problems: "{{ ansible_play_hosts | map('extract', hostvars)
-          | map(attribute='ansible_facts.settings_problems', default=[]) | flatten | unique
-          | reject('search', '^(ansible_\\w+ is not set|\\S+ cannot be (judged: |read\\.))' if __without_hosts else '^$') }}"
+        __problems: "{{ __found | reject('search', __needs_hosts) if check_settings_without_hosts | default(false) else __found }}"
       vars:
-        __without_hosts: "{{ check_settings_without_hosts | default(false) }}"
+        __found: "{{ ansible_play_hosts | map('extract', hostvars)
+          | map(attribute='ansible_facts.settings_problems', default=[]) | flatten | unique }}"
+        # Without hosts, what needs a fact, a probe's result or an address cannot be judged yet.
+        __needs_hosts: '^(ansible_\w+ is not set|\S+ cannot be (judged: |read\.))'
       run_once: true
 
     - name: Check that no setting is wrong

@@ -12,6 +12,7 @@
     __drill_site: "{{ inventory_dir | basename }}"
     __drill_broker: "{{ 'rabbitmq-server' if site_app_uses_rabbitmq else site_redis_server }}"
     __drill_data: "{{ site_rabbitmq_data if site_app_uses_rabbitmq else site_redis_data }}"
+    __drill_in_lab: "{{ groups['lab'] | default([]) | length > 0 }}"
     __drill_workers: "celery-{{ celery_app_name | default('') }}-worker@*"
     # All but ssh and what the host tells itself, for so many seconds.
     __drill_cut: >-
@@ -41,17 +42,24 @@
       ansible.builtin.import_role:
         name: site
 
-    - name: Check that fault and environment are named
+    - name: Check that the fault is known
       ansible.builtin.assert:
-        that:
-          - __drill_fault in __drill_faults
-          - groups['lab'] | default([]) | length > 0 or drill_sure | default('') == __drill_site
-          - groups['lab'] | default([]) | length == 0 or __drill_fault != 'broker_disk_full'
-        fail_msg: >-
-          {{ 'FAULT is one of ' ~ __drill_faults | join(', ') if __drill_fault not in __drill_faults else
-          'The hosts of a lab share the disk of this machine, which would be full; FAULT=broker_disk_full is for others'
-          if groups['lab'] | default([]) | length > 0 else
-          __drill_site ~ ' is no lab, and this breaks it. If you mean it: SURE=' ~ __drill_site }}
+        that: __drill_fault in __drill_faults
+        fail_msg: "FAULT is one of {{ __drill_faults | join(', ') }}"
+        quiet: true
+      run_once: true
+
+    - name: Check that this site may be broken
+      ansible.builtin.assert:
+        that: __drill_in_lab or drill_sure | default('') == __drill_site
+        fail_msg: "{{ __drill_site }} is no lab, and this breaks it. If you mean it: SURE={{ __drill_site }}"
+        quiet: true
+      run_once: true
+
+    - name: Check that the fault spares this machine
+      ansible.builtin.assert:
+        that: not __drill_in_lab or __drill_fault != 'broker_disk_full'
+        fail_msg: The hosts of a lab share the disk of this machine, which would be full; FAULT=broker_disk_full is for others
         quiet: true
       run_once: true
 

@@ -17,10 +17,10 @@
     - name: Read which secrets the services take
       ansible.builtin.debug:
         msg:
-          passwords: "{{ [redis_requirepass | default('')]
-            + (site_redis_users + site_rabbitmq_users + monitoring_proxy_users | default([])
-            + celery_flower_users | default([])) | map(attribute='password') }}"
+          passwords: "{{ [redis_requirepass | default('')] + __users | map(attribute='password') }}"
           keys: "{{ celery_app_encryption_keys | default([]) }}"
+      vars:
+        __users: "{{ site_redis_users + site_rabbitmq_users + monitoring_proxy_users | default([]) + celery_flower_users | default([]) }}"
       no_log: true
       register: __rotate_known
 

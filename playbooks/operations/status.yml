@@ -61,9 +61,11 @@
 
     - name: Show what runs where
       ansible.builtin.debug:
-        msg: "{{ __status | combine({'problems': __problems, 'backups': __backups}) | to_nice_json if status_format | default('') == 'json'
-          else __status | status_table(lookup('ansible.builtin.config', 'DEFAULT_STDOUT_CALLBACK') == 'progress')
-            ~ ('\n\nLast backup: ' ~ __backups | first | default('none') if redis_backup_recipients else '') }}"
+        msg: "{{ __json if status_format | default('') == 'json' else __table ~ __last_backup }}"
+      vars:
+        __json: "{{ __status | combine({'problems': __problems, 'backups': __backups}) | to_nice_json }}"
+        __table: "{{ __status | status_table(lookup('ansible.builtin.config', 'DEFAULT_STDOUT_CALLBACK') == 'progress') }}"
+        __last_backup: "{{ '\n\nLast backup: ' ~ __backups | first | default('none') if redis_backup_recipients else '' }}"
       run_once: true
 
     - name: Check that nothing is wrong

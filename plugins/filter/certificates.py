@@ -6,6 +6,28 @@ import json
 from collections.abc import Iterable
 from typing import Any
 
+#: Characters of a common name (RFC 5280, ub-common-name). Clients look at the alternative names.
+LONGEST_COMMON_NAME = 64
+
+
+def certificate_profile(common_name: str, alt_names: list[str] | None = None) -> dict[str, Any]:
+    """Return the wanted fields of a certificate, as `community.crypto.x509_certificate_info` names them.
+
+    Arguments:
+        common_name: is cut to the length that X.509 allows.
+        alt_names: such as `DNS:app1` and `IP:192.0.2.1`. Without any, the certificate is valid for clients only.
+    """
+    return {
+        "basic_constraints": ["CA:FALSE"],
+        "basic_constraints_critical": True,
+        "key_usage": ["Digital Signature"],
+        "key_usage_critical": True,
+        "public_key_type": "ECC",
+        "subject_ordered": [["commonName", common_name[:LONGEST_COMMON_NAME]]],
+        "subject_alt_name": alt_names,
+        "extended_key_usage": [*(["TLS Web Server Authentication"] if alt_names else []), "TLS Web Client Authentication"],
+    }
+
 
 def certificate_differences(info: dict[str, Any], profile: dict[str, Any]) -> list[str]:
     """Return the fields of a certificate that are not as its profile wants them, sorted.
@@ -38,4 +60,4 @@ class FilterModule:
 
     def filters(self) -> dict[str, Any]:
         """Return the filters by name."""
-        return {"certificate_differences": certificate_differences, "certificates_are_due": certificates_are_due}
+        return {filter_.__name__: filter_ for filter_ in (certificate_differences, certificate_profile, certificates_are_due)}

@@ -1,13 +1,44 @@
-"""Filters for containers: what Compose reads (compose-spec.io), and what their first command reads."""
+"""Filters for containers: how images are built and run, what Compose reads (compose-spec.io), and what their first command reads."""
 
 from __future__ import annotations
 
 import json
+import re
 import shlex
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from typing import Any
 
 import yaml
+
+
+def build_command(engine: str, context: str, tag: str, arguments: Mapping[str, str], secrets: Iterable[str]) -> list[str]:
+    """Return the command that builds an image.
+
+    Args:
+        engine: podman or docker.
+        context: folder with the Containerfile.
+        tag: name of the image.
+        arguments: values of the Containerfile's ARG lines.
+        secrets: names of files in the context that the build reads and the image does not keep.
+    """
+    # The same input gives the same image, as far as the engine can leave times out.
+    options = ["--timestamp=0"] if engine == "podman" else []
+    options += [f"--build-arg={name}={value}" for name, value in arguments.items()]
+    options += [f"--secret=id={name},src={context}/{name}" for name in secrets]
+    return [engine, "build", "--quiet", "--network=host", f"--tag={tag}", *options, context]
+
+
+def portable_pip_options(listed: str) -> dict[str, str]:
+    """Return the options in `pip config list` that work in an image, where this machine's folders do not exist."""
+    found = re.findall(r"(?m)^([^.\n]+)\.(?:default-)?(index-url|extra-index-url|proxy|trusted-host|timeout)='(.*)'$", listed)
+    # pip refuses a file that has an option twice. As for pip, the environment overrides a command's section, and that overrides [global].
+    found.sort(key=lambda option: (option[0] == ":env:", option[0] != "global"))
+    return {name: value for _, name, value in found if "file:" not in value}
+
+
+def volume_options(paths: Iterable[str]) -> list[str]:
+    """Return the options of `podman run` that mount each path once, where it is on the host; read-only if it ends with `:ro`."""
+    return [f"--volume={path.removesuffix(':ro')}:{path}" for path in dict.fromkeys(paths)]
 
 
 def compose_yaml(value: Any) -> str:
@@ -47,4 +78,5 @@ class FilterModule:
 
     def filters(self) -> dict[str, Any]:
         """Return the filters by name."""
-        return {filter_.__name__: filter_ for filter_ in (compose_limits, compose_settings, compose_yaml, shell_exports)}
+        filters = (build_command, compose_limits, compose_settings, compose_yaml, portable_pip_options, shell_exports, volume_options)
+        return {filter_.__name__: filter_ for filter_ in filters}

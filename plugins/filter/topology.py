@@ -207,6 +207,23 @@ def redis_scopes(user: Mapping[str, Any], every: Sequence[Mapping[str, Any]], kn
     ]
 
 
+def redis_acl_rule(rule: str, prefix: str, database: int, queues: Sequence[str], queue_keys: Mapping[str, str]) -> str:
+    """Return an ACL rule for one of a user's `redis_scopes`.
+
+    Args:
+        rule: text with the placeholders `{prefix}`, `{database}` and those of `queue_keys`.
+        prefix: what the application's keys begin with.
+        database: number of its database.
+        queues: names of its queues.
+        queue_keys: by placeholder, the key patterns that it stands for once per queue, with `{prefix}` and `{queue}`.
+
+    Raises:
+        KeyError: for another placeholder.
+    """
+    keys = {name: " ".join(pattern.format(prefix=prefix, queue=queue) for queue in queues) for name, pattern in queue_keys.items()}
+    return rule.format(prefix=prefix, database=database, **keys)
+
+
 class FilterModule:
     """What Ansible looks for in this file."""
 
@@ -221,6 +238,7 @@ class FilterModule:
             "machines": machines,
             "names_of_machine": names_of_machine,
             "ports_of_group": ports_of_group,
+            "redis_acl_rule": redis_acl_rule,
             "redis_scopes": redis_scopes,
             "shared_passwords": shared_passwords,
             "worker_names": worker_names,

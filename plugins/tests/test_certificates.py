@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from filter.certificates import certificate_differences, certificates_are_due
+from filter.certificates import certificate_differences, certificate_profile, certificates_are_due
 from helpers import preflight
 
 PROFILE = {
@@ -51,6 +51,15 @@ def test_a_certificate_is_due_when_one_of_them_must_be_signed_anew(other: dict[s
     good = {"problems": {}, "older_than_ca": False, "days_left": 30}
 
     assert certificates_are_due([good, good | other], days=30) is due
+
+
+def test_only_a_certificate_with_names_is_valid_for_a_server() -> None:
+    assert "TLS Web Server Authentication" in certificate_profile("app1", ["DNS:app1"])["extended_key_usage"]
+    assert certificate_profile("client on app1")["extended_key_usage"] == ["TLS Web Client Authentication"]
+
+
+def test_a_long_host_name_is_cut_to_what_x509_allows() -> None:
+    assert certificate_profile("a" * 100)["subject_ordered"] == [["commonName", "a" * 64]]
 
 
 def test_a_certificate_holds_what_the_inventory_says_and_nothing_that_the_host_does(tmp_path: Path) -> None:

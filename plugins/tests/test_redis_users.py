@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 import redis
 
+from filter.topology import redis_acl_rule
 from helpers.preflight import SECRET, site
 from helpers.sentinels import Servers
 
@@ -88,3 +89,9 @@ def test_sentinel_ends_a_script_that_keeps_redis_from_all_others(tmp_path: Path)
                 script.result(timeout=20)
         finally:
             servers.kill(port)
+
+
+def test_a_rule_names_the_keys_of_each_queue_and_keeps_a_prefix_as_it_is() -> None:
+    rule = redis_acl_rule("&{prefix}/{database} ({queues} +lpush)", "{database}:", 3, ["a", "b"], {"queues": "~{prefix}{queue}*"})
+
+    assert rule == "&{database}:/3 (~{database}:a* ~{database}:b* +lpush)"

@@ -18,6 +18,7 @@ from helpers import REPOSITORY
 ROLES = sorted(path.name for path in (REPOSITORY / "roles").iterdir())
 #: Those that no other needs to know of, or that know all others.
 APART = {"site", "common", "lab"}
+JINJA_FILES = [path for folder in ("playbooks", "roles") for path in (REPOSITORY / folder).rglob("*") if path.suffix in (".yml", ".j2")]
 
 
 def defaults_of(role: str) -> dict[str, Any]:
@@ -123,11 +124,17 @@ def test_a_role_reads_no_internal_variable_of_another() -> None:
 
 def test_lists_of_the_inventory_keep_their_order() -> None:
     """Ansible's filters for sets give another order in each run: what is made of them would differ, or choose another host."""
-    files = [path for folder in ("playbooks", "roles") for path in (REPOSITORY / folder).rglob("*") if path.suffix in (".yml", ".j2")]
     unordered = re.compile(r"\|\s*(intersect|difference|union|symmetric_difference)\b")
 
-    assert len(files) > 100
-    assert [str(path) for path in files if unordered.search(path.read_text())] == []
+    assert len(JINJA_FILES) > 100
+    assert [str(path) for path in JINJA_FILES if unordered.search(path.read_text())] == []
+
+
+def test_no_jinja_expression_is_longer_than_two_lines() -> None:
+    """A longer one is a filter, or has parts that deserve names. Mappings with a line for each key, such as the sandbox, are data."""
+    found = [(path, text) for path in JINJA_FILES for text in re.findall(r"\{\{.*?\}\}|\{%.*?%\}", path.read_text(), re.DOTALL)]
+
+    assert [f"{path}: {text}" for path, text in found if text.count("\n") > 1 and not text.splitlines()[0].endswith(" {")] == []
 
 
 @pytest.mark.parametrize("role", [role for role in ROLES if (REPOSITORY / "roles" / role / "meta/rules.yml").exists()])

@@ -9,8 +9,7 @@
 - name: Create the folders of services in containers
   config_files:
     files: "{{ ([site_app_state, site_app_state ~ '/tmp', site_app_logs] + site_app_state_folders)
-      | map('community.general.dict_kv', 'path')
-      | map('combine', {'state': 'directory', 'owner': celery_app_user, 'group': celery_app_user, 'mode': '0750'}) }}"
+      | entries('path', state='directory', owner=celery_app_user, group=celery_app_user, mode='0750') }}"
   when: site_app_in_container
 
 # systemd reads what is secret as root, before a service has its user.

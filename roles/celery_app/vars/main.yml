@@ -1,8 +1,10 @@
 ---
+__celery_app_egress: "{{ (celery_app_egress + [inventory_hostname])
+  | resolved_egress(__celery_app_brokers + __celery_app_nameservers, hostvars, groups, site_groups) }}"
 # Also the site's other broker, which a move empties, and what Sentinels may name as master.
-__celery_app_egress: "{{ (celery_app_egress + [inventory_hostname]) | resolved_egress([celery_app_broker_url, celery_app_result_backend]
-  + redis_endpoints + redis_sentinel_endpoints + rabbitmq_endpoints
-  + ansible_facts.dns.nameservers | default([]) | map('regex_replace', '%.*', ''), hostvars, groups, site_groups) }}"
+__celery_app_brokers: "{{ [celery_app_broker_url, celery_app_result_backend]
+  + redis_endpoints + redis_sentinel_endpoints + rabbitmq_endpoints }}"
+__celery_app_nameservers: "{{ ansible_facts['dns']['nameservers'] | default([]) | map('regex_replace', '%.*', '') }}"
 # Folders of this bundle beside the application's, and users of the brokers.
 __celery_app_taken_names:
   [credentials, current, monitor, next, revisions,
@@ -17,6 +19,12 @@ __celery_app_worker_units: "{{ celery_worker_list | worker_units('units/' ~ site
 __celery_app_beat_units: "{{ ['units/' ~ site_app_units ~ '-beat.' ~ site_app_unit_type] if 'celery_beat' in group_names else [] }}"
 # Whether a release must have all tasks that wait. One that is gone back to need not: what it lacks becomes a dead letter.
 __celery_app_knows_waiting_tasks: true
+__celery_app_cli: [celery-exec, --application, "{{ celery_app_name }}", celery-platform]
+__celery_app_check_options:
+  - "{{ '--waiting' if __celery_app_knows_waiting_tasks and inventory_hostname == site_app_first_host else '' }}"
+  - "{{ '--scheduler=' ~ celery_beat_scheduler if 'celery_beat' in group_names else '' }}"
+__celery_app_round_trip: "{{ __celery_app_cli + ['round-trip']
+  + [inventory_hostname] | worker_names(groups, hostvars) | map('regex_replace', '^', '--worker=') }}"
 __celery_app_credentials: "{{ site_app_container_credentials if site_app_in_container else site_app_credentials }}"
 # By these names people and units know what is in the current revision.
 __celery_app_links:
@@ -64,8 +72,7 @@ __celery_app_rabbitmq_urls: "{{ __celery_app_rabbitmq_hosts
 __celery_app_rabbitmq_administrator: "{{ site_rabbitmq_users | selectattr('purpose', 'defined')
   | selectattr('purpose', 'equalto', 'administrator') | first }}"
 __celery_app_other_broker_url: "{{ (__celery_app_redis_urls | map('regex_replace', '$', '/0') if celery_broker == 'rabbitmq'
-  else __celery_app_rabbitmq_urls
-    | map('regex_replace', '://[^@]*@', '://' ~ __celery_app_rabbitmq_administrator.name ~ '@')) | join(';') }}"
+  else __celery_app_rabbitmq_urls | map('as_user', __celery_app_rabbitmq_urls, __celery_app_rabbitmq_administrator.name)) | join(';') }}"
 __celery_app_other_broker_password: "{{ celery_app_redis_password if celery_broker == 'rabbitmq'
   else __celery_app_rabbitmq_administrator.password }}"
 __celery_app_urls: "{{ celery_app_broker_url }} {{ celery_app_result_backend }}"

@@ -1,8 +1,7 @@
 ---
 - name: Restart the services whose settings have changed
   systemd_units:
-    units: "{{ celery_producer_units | map('community.general.dict_kv', 'name')
-      | map('combine', {'files': __celery_producer_files, 'state': 'kept'}) }}"
+    units: "{{ celery_producer_units | entries('name', files=__celery_producer_files, state='kept') }}"
   when:
     - celery_producer_units | length > 0
     - celery_producer_restart

@@ -42,9 +42,8 @@ __celery_producer_host_files:
   - {path: "{{ __celery_producer_etc }}/producer.env", template: producer.env.j2}
   - {path: "{{ __celery_producer_etc }}/secret.env", template: secret.env.j2, mode: "0600", secret: true}
   - {path: /usr/local/sbin/celery-producer-exec, template: celery-producer-exec.j2, mode: "0755"}
-__celery_producer_drop_ins: "{{ celery_producer_units
-  | map('regex_replace', '^(.*)$', '/etc/systemd/system/\\1.d/' ~ __celery_producer_drop_in)
-  | map('community.general.dict_kv', 'path') | map('combine', {'template': 'producer.conf.j2'}) }}"
+__celery_producer_drop_ins: "{{ celery_producer_units | map('regex_replace', '^(.*)$',
+  '/etc/systemd/system/\\1.d/' ~ __celery_producer_drop_in) | entries('path', template='producer.conf.j2') }}"
 # A service sends the tasks of one application.
 __celery_producer_drop_in: "celery-producer-{{ celery_app_name }}.conf"
 # Services that are no longer named, and the drop-ins of earlier versions.

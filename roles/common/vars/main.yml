@@ -1,13 +1,10 @@
 ---
-# What an image can use of this machine's configuration, which package_configuration.yml reads. Folders of this machine do not exist
-# there: only what is reached over the network is passed on.
+# What an image can use of this machine's configuration, which package_configuration.yml reads.
 common_pip_configuration: |
   [global]
   cert = /etc/ssl/certs/ca-certificates.crt
-  {% for name, value in __common_package_configuration.results[0].stdout
-     | regex_findall("(?m)^[^.]+\.(index-url|extra-index-url|proxy|trusted-host|default-timeout|timeout)='(.*)'$")
-     if 'file:' not in value %}
-  {{ name | replace('default-', '') }} = {{ value }}
+  {% for name, value in __common_package_configuration.results[0].stdout | portable_pip_options | items %}
+  {{ name }} = {{ value }}
   {% endfor %}
 common_apt_configuration: |
   {% for name, value in __common_package_configuration.results[1].stdout | default('') | regex_findall('(?m)^(\S+?)=(\S+)$') %}

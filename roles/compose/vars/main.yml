@@ -3,9 +3,9 @@ __compose_exporter_port: 9808
 __compose_brokers: "{{ ['redis'] + (['rabbitmq'] if celery_broker == 'rabbitmq' else []) }}"
 # What the services are told, as on hosts.
 __compose_environment: "{{ site_runtime_defaults | combine(celery_app_settings, site_runtime_settings, site_runtime_connections)
-  | compose_settings | combine(celery_app_environment,
-    {'TZ': celery_app_timezone} if celery_app_timezone else {},
-    {'STATE_FOLDERS': site_app_state_folders | join(' ')} if site_app_state_folders else {}, site_app_credential_files) }}"
+  | compose_settings | combine(celery_app_environment, __compose_optional_environment, site_app_credential_files) }}"
+__compose_optional_environment: "{{ {'TZ': celery_app_timezone, 'STATE_FOLDERS': site_app_state_folders | join(' ')}
+  | dict2items | selectattr('value') | items2dict }}"
 __compose_monitor_environment: "{{ site_monitor_runtime | compose_settings }}"
 __compose_monitor_secrets: "{{ site_monitor_credentials | combine({'flower_users': celery_flower_users | map(attribute='name')
   | zip(celery_flower_users | map(attribute='password')) | map('join', ':') | join('\n')}) }}"
@@ -42,5 +42,6 @@ __compose_rabbitmq_files:
   # The name under which a node of the roles loads nothing.
   - {path: "{{ compose_directory }}/rabbitmq/no-definitions.json", content: "{{ __compose_definitions | to_json }}", secret: true}
 __compose_definitions: "{{ site_rabbitmq_definitions | dict2items | rejectattr('key', 'in', ['temporary', 'earlier']) | items2dict
-  | combine({'users': site_rabbitmq_definitions.users
-    | community.general.lists_mergeby(site_rabbitmq_passwords | dict2items(key_name='name', value_name='password'), 'name')}) }}"
+  | combine({'users': __compose_rabbitmq_users}) }}"
+__compose_rabbitmq_users: "{{ site_rabbitmq_definitions.users
+  | community.general.lists_mergeby(site_rabbitmq_passwords | dict2items(key_name='name', value_name='password'), 'name') }}"

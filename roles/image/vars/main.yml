@@ -10,12 +10,7 @@ __image_arguments:
   PACKAGES: "{{ celery_app_packages | join(' ') }}"
   NAME: "{{ celery_app_name }}"
   RELEASE: "{{ site_app_packed.id }}"
-# The same input gives the same image, as far as the engine can leave times out.
-__image_build: "{{ [image_engine, 'build', '--quiet', '--network=host', '--tag=' ~ site_image]
-  + (['--timestamp=0'] if image_engine == 'podman' else [])
-  + __image_arguments.items() | map('join', '=') | map('regex_replace', '^', '--build-arg=')
-  + __image_secrets | map('regex_replace', '^(.*)$', '--secret=id=\\1,src=' ~ image_directory ~ '/\\1')
-  + [image_directory] }}"
+__image_build: "{{ image_engine | build_command(image_directory, site_image, __image_arguments, __image_secrets) }}"
 __image_sources: "{{ role_path | dirname | dirname }}"
 # What builds the release, as on a host.
 __image_builder: [build_sandbox, logins, private_environment, release_builder, requirements_file]

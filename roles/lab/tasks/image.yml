@@ -29,10 +29,9 @@
 
 - name: Read the image's name from its contents and the week, so that its package lists stay fresh
   ansible.builtin.set_fact:
-    __lab_image: >-
-      localhost/celery-lab:{{ lab_release }}-{{ now(fmt='%G-%V') }}-{{
-        (__lab_image_files.results | map(attribute='checksum') | join + lab_preloaded_packages | join + lab_base_image)
-        | hash('sha1') | truncate(8, true, '') }}
+    __lab_image: "localhost/celery-lab:{{ lab_release }}-{{ now(fmt='%G-%V') }}-{{ (__lab_contents | join | hash('sha1'))[:8] }}"
+  vars:
+    __lab_contents: "{{ __lab_image_files.results | map(attribute='checksum') + lab_preloaded_packages + [lab_base_image] }}"
 
 - name: Check for the image
   containers.podman.podman_image_info:

@@ -69,11 +69,7 @@ rules:
       the folder with the ca.crt and ca.key that the first run wrote, from git or a backup. If they are lost, -e pki_replace=true makes
       a new CA, and its services must be restarted
   - variable: pki_ca_passphrase
-    that: >-
-      not pki_private_ca or __pki_ca_file is not file or __pki_ca_key is not file
-      or (lookup('ansible.builtin.file', __pki_ca_key)
-          | community.crypto.openssl_privatekey_info(passphrase=pki_ca_passphrase)).public_key
-         == __pki_ca.public_key
+    that: not pki_private_ca or __pki_ca_file is not file or __pki_ca_key is not file or __pki_ca_public_key == __pki_ca.public_key
     found: "'opened a ca.key that is not the key of ca.crt'"
     allowed: the passphrase that {{ __pki_ca_key }} was made with
   - variable: pki_ca_directory

@@ -5,12 +5,10 @@ __pki_wanted: "{{ ([inventory_hostname, ansible_host | default(inventory_hostnam
   + pki_names + pki_addresses + (site_certificate_names | select)) | map('lower') }}"
 __pki_names: "{{ __pki_wanted | reject('match', __pki_is_address) | unique }}"
 __pki_addresses: "{{ __pki_wanted | select('match', __pki_is_address) | map('compressed') | unique }}"
-__pki_of_others: "{{ (groups['all'] | reject('in', [inventory_hostname]) | map('extract', hostvars)
-  | map(attribute='ansible_host', default='') | select
-  + groups['all'] | reject('in', [inventory_hostname]) + ([] if 'rabbitmq' in group_names else [rabbitmq_tls_name])) | map('lower') }}"
+__pki_other_hosts: "{{ groups['all'] | reject('in', [inventory_hostname]) }}"
+__pki_of_others: "{{ (__pki_other_hosts | map('extract', hostvars) | map(attribute='ansible_host', default='') | select
+  + __pki_other_hosts + ([] if 'rabbitmq' in group_names else [rabbitmq_tls_name])) | map('lower') }}"
 __pki_subject_alt_name: "{{ __pki_names | map('regex_replace', '^', 'DNS:') + __pki_addresses | map('regex_replace', '^', 'IP:') }}"
-# X.509 allows 64 characters (RFC 5280, ub-common-name); clients look at the names above.
-__pki_common_name: "{{ inventory_hostname[:64] }}"
 
 __pki_paths:
   pki_directory: "{{ pki_directory }}"
@@ -25,6 +23,8 @@ __pki_wrong_path: "{{ __pki_paths | dict2items | rejectattr('value', 'match', '^
 __pki_ca_file: "{{ pki_ca_directory }}/ca.crt"
 __pki_ca_key: "{{ pki_ca_directory }}/ca.key"
 __pki_ca: "{{ lookup('ansible.builtin.file', __pki_ca_file) | community.crypto.x509_certificate_info }}"
+__pki_ca_public_key: "{{ (lookup('ansible.builtin.file', __pki_ca_key)
+  | community.crypto.openssl_privatekey_info(passphrase=pki_ca_passphrase)).public_key }}"
 __pki_ca_days_left: "{{ (__pki_ca.not_after | to_datetime('%Y%m%d%H%M%SZ') - now(utc=true).replace(tzinfo=none)).days }}"
 # The CA that signs stands first.
 __pki_ca_bundle: |
@@ -36,30 +36,20 @@ __pki_not_after: "{{ [__pki_ca.not_after, '%Y%m%d%H%M%SZ' | strftime(now().times
   utc=true)] | min }}"
 
 # The certificate that the host's services show, and the one of programs that are only clients: where each is, what was found of it, and
-# what it shall be, in the words of community.crypto.x509_certificate_info.
+# what it shall be.
 __pki_host:
   certificate: "{{ pki_certificate_file }}"
   key: "{{ pki_key_file }}"
   group: "{{ pki_group }}"
   present: "{{ __pki_present }}"
-  profile: "{{ __pki_profile | combine({'subject_ordered': [['commonName', __pki_common_name]],
-    'subject_alt_name': __pki_subject_alt_name,
-    'extended_key_usage': ['TLS Web Server Authentication', 'TLS Web Client Authentication']}) }}"
+  profile: "{{ inventory_hostname | certificate_profile(__pki_subject_alt_name) }}"
 # It holds no name of the host either, for those who look at nothing else.
 __pki_client:
   certificate: "{{ pki_client_certificate_file }}"
   key: "{{ pki_client_key_file }}"
   group: "{{ pki_client_group }}"
   present: "{{ __pki_present.client }}"
-  profile: "{{ __pki_profile | combine({'subject_ordered': [['commonName', ('client on ' ~ __pki_common_name)[:64]]],
-    'subject_alt_name': none,
-    'extended_key_usage': ['TLS Web Client Authentication']}) }}"
-__pki_profile:
-  basic_constraints: ["CA:FALSE"]
-  basic_constraints_critical: true
-  key_usage: [Digital Signature]
-  key_usage_critical: true
-  public_key_type: ECC
+  profile: "{{ ('client on ' ~ inventory_hostname) | certificate_profile }}"
 __pki_found: ["{{ __pki_present }}", "{{ __pki_present.client }}"]
 # Both are signed together, so that they end together: only what services show is watched (CertificateExpiring). A key that is too open
 # alone is no reason for new ones.

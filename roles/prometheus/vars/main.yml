@@ -3,8 +3,7 @@ __prometheus_config: /etc/prometheus/celery-platform.yml
 __prometheus_rules: /etc/prometheus/celery-platform-rules
 __prometheus_data: /var/lib/prometheus/metrics2
 __prometheus_runbooks: "{{ role_path | dirname | dirname }}/docs/runbooks"
-__prometheus_runbook_pages: "{{ __prometheus_runbooks
-  | runbook_pages(lookup('ansible.builtin.file', 'runbook.html.j2'), prometheus_site)
+__prometheus_runbook_pages: "{{ __prometheus_runbooks | runbook_pages(lookup('ansible.builtin.file', 'runbook.html.j2'), prometheus_site)
   | combine({'runbook.js': lookup('ansible.builtin.file', 'runbook.js', rstrip=false)}) }}"
 # Not below 5 seconds: the exporter for Celery takes 4 to find that a broker does not answer.
 __prometheus_interval: "{{ [prometheus_scrape_interval | int // site_pace | int, 5] | max }}"
@@ -19,8 +18,9 @@ __prometheus_beat_applications: "{{ __prometheus_beats | map(attribute='celery_a
 __prometheus_beats: "{{ __prometheus_beat_hosts | map('extract', hostvars) }}"
 __prometheus_beat_interval: "{{ __prometheus_beats
   | longest_beat_interval(celery_beat_scheduler, site_beat_intervals, site_beat_interval) }}"
-__prometheus_time_limits: "{{ groups['celery_worker'] | default([]) | map('extract', hostvars)
-  | map(attribute='celery_worker_list', default=[{'queues': ['default']}]) | flatten
+__prometheus_workers: "{{ groups['celery_worker'] | default([]) | map('extract', hostvars)
+  | map(attribute='celery_worker_list', default=[{'queues': ['default']}]) | flatten }}"
+__prometheus_time_limits: "{{ __prometheus_workers
   | queues_by_time_limit(query('for_applications', 'site_time_limit') | map('int') | max, prometheus_longest_task) }}"
 # Of each host, by the inventory, so that one that is down is known, too.
 __prometheus_proxies: "{{ ['monitoring', 'celery_flower'] | map('extract', groups) | select('defined') | flatten | unique

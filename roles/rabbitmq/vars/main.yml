@@ -23,9 +23,10 @@ __rabbitmq_files:
   - /etc/rabbitmq/no-definitions.json
   - /etc/systemd/system/rabbitmq-server.service.d/celery-platform.conf
 # What rabbitmq_settings may not set: it has a variable, or the promises stand on it.
-__rabbitmq_owned_settings: "^({{ ['listeners', 'ssl_options', 'management', 'prometheus', 'default_user', 'default_pass', 'definitions',
-  'load_definitions', 'cluster_formation', 'cluster_partition_handling', 'consumer_timeout', 'total_memory_available',
-  'vm_memory_high_watermark', 'disk_free_limit', 'log'] | join('|') }})([._]|$)"
+__rabbitmq_owned_prefixes:
+  [listeners, ssl_options, management, prometheus, default_user, default_pass, definitions, load_definitions, cluster_formation,
+   cluster_partition_handling, consumer_timeout, total_memory_available, vm_memory_high_watermark, disk_free_limit, log]
+__rabbitmq_owned_settings: "^({{ __rabbitmq_owned_prefixes | join('|') }})([._]|$)"
 # What a value in rabbitmq.conf can be.
 __rabbitmq_is_value: '^(?![\s''])((?!\$\()[^#\u0100-\U0010ffff])+(?<!\s)$'
 __rabbitmq_group_addresses: "{{ 'rabbitmq' | addresses_of_group('rabbitmq_address', groups, hostvars) }}"
@@ -71,8 +72,7 @@ __rabbitmq_client_flows:
     to: [rabbitmq]
 # The port mapper, the nodes, and their commands.
 __rabbitmq_node_flows: "{{ ([4369, __rabbitmq_distribution_port] + __rabbitmq_command_ports)
-  | map('community.general.dict_kv', 'port')
-  | map('combine', {'name': 'rabbitmq nodes', 'from': ['rabbitmq'], 'to': ['rabbitmq']}) }}"
+  | entries('port', name='rabbitmq nodes', from=['rabbitmq'], to=['rabbitmq']) }}"
 # --- Definitions ---
 # What tells users and policies of ours from those of others: a tag, and the begin of a name.
 __rabbitmq_mark: celery-platform

@@ -58,9 +58,10 @@ __redis_replicated: "{{ groups['redis'] | default([]) | length > 1 }}"
 __redis_users_of_purpose: "{{ site_redis_users | selectattr('purpose', 'defined') }}"
 __redis_replication_user: "{{ __redis_users_of_purpose | selectattr('purpose', 'equalto', 'replication') | first | default({}) }}"
 # Keys of a queue, with their parts by priority (kombu/transport/redis.py, _q_for_pri), of its scheduled tasks, and of what binds it.
-__redis_queue_keys: '~{prefix}\1*'
-__redis_scheduled_keys: '%W~{prefix}scheduled:\1 %W~{prefix}scheduled-tasks:\1'
-__redis_binding_keys: '~{prefix}_kombu.binding.\1 ~{prefix}_kombu.binding_permanent.\1'
+__redis_queue_keys:
+  queues: "~{prefix}{queue}*"
+  scheduled: "%W~{prefix}scheduled:{queue} %W~{prefix}scheduled-tasks:{queue}"
+  bindings: "~{prefix}_kombu.binding.{queue} ~{prefix}_kombu.binding_permanent.{queue}"
 __redis_wrong_names: "{{ __redis_group_addresses | unique | map('extract', __common_probe.host.wrong_names) | select('defined') }}"
 # --- Rules for users, measured with an empty ACL LOG ---
 # Redis refuses an ACL file that names a command it does not know, as this one before 7.2.

@@ -65,13 +65,14 @@ site_app_deployed: "{{ celery_app_home ~ '/releases' in __common_probe.host.path
 site_app_in_container: "{{ celery_app_runtime == 'container' }}"
 site_app_unit_type: "{{ 'container' if site_app_in_container else 'service' }}"
 # How `podman run` lets a container be what a service of the host is: its user, network, settings, folders and certificates.
-site_app_podman_options: "{{ ['--read-only', '--cap-drop=all', '--security-opt=no-new-privileges', '--network=host', '--env-host',
-    '--env=HOME', '--env=PATH=/opt/app/venv/bin:/usr/local/bin:/usr/bin:/bin', '--user=' ~ celery_app_user]
-  + __site_app_volumes | unique | map('regex_replace', '^([^:]+)(:ro)?$', '--volume=\\1:\\1\\2')
+site_app_podman_options: "{{ __site_app_podman_sandbox + __site_app_volumes | volume_options
   + (['--group-add=' ~ pki_client_group] if site_runtime_connections.tls_key_file else []) + celery_app_podman_options }}"
+__site_app_podman_sandbox:
+  [--read-only, --cap-drop=all, --security-opt=no-new-privileges, --network=host, --env-host, --env=HOME,
+   "--env=PATH=/opt/app/venv/bin:/usr/local/bin:/usr/bin:/bin", "--user={{ celery_app_user }}"]
 __site_app_volumes: "{{ ['/etc/passwd:ro', '/etc/group:ro', site_app_state, site_app_logs] + celery_app_writable_paths
-  + [site_runtime_connections.tls_ca_file, site_runtime_connections.tls_cert_file, site_runtime_connections.tls_key_file]
-    | select | map('dirname') | map('regex_replace', '$', ':ro') | list }}"
+  + __site_app_tls_files | map('dirname') | map('regex_replace', '$', ':ro') }}"
+__site_app_tls_files: "{{ ['tls_ca_file', 'tls_cert_file', 'tls_key_file'] | map('extract', site_runtime_connections) | select }}"
 # The state directory of its services, and the folders in it that stand for some of its source.
 site_app_state: "/var/lib/celery/{{ celery_app_name }}"
 site_app_state_folders: "{{ (celery_app_state_folders + celery_app_state_files | map('dirname') | list)

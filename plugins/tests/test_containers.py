@@ -1,0 +1,44 @@
+"""Filters by which images are built and run (plugins/filter/containers.py)."""
+
+from __future__ import annotations
+
+import subprocess
+import sys
+from pathlib import Path
+
+from filter.containers import build_command, portable_pip_options, volume_options
+
+
+def pip_configuration(file: Path, text: str, **environment: str) -> str:
+    """Return what pip lists with this file and these variables."""
+    file.write_text(text)
+    command = [sys.executable, "-m", "pip", "config", "list"]
+    return subprocess.run(command, env={"PIP_CONFIG_FILE": str(file), **environment}, check=True, capture_output=True, text=True).stdout
+
+
+def test_an_image_gets_the_value_that_pip_uses_of_an_option_that_is_set_twice(tmp_path: Path) -> None:
+    text = "[global]\nindex-url = https://file.example\ntimeout = 5\nproxy = http://all.example\n[install]\nproxy = http://install.example"
+    listed = pip_configuration(tmp_path / "pip.conf", text, PIP_INDEX_URL="https://environment.example", PIP_DEFAULT_TIMEOUT="60")
+
+    wanted = {"index-url": "https://environment.example", "timeout": "60", "proxy": "http://install.example"}
+    assert portable_pip_options(listed).items() >= wanted.items()
+
+
+def test_an_image_gets_no_folder_of_this_machine(tmp_path: Path) -> None:
+    listed = pip_configuration(tmp_path / "pip.conf", "[global]\nextra-index-url = file:///srv/wheels\ncache-dir = /srv/cache")
+
+    assert "/srv/" in listed
+    assert "/srv/" not in str(portable_pip_options(listed))
+
+
+def test_a_build_reads_secrets_from_files_and_docker_gets_no_option_of_podman() -> None:
+    podman, docker = (build_command(engine, "/image", "shop:1", {"PACKAGES": "a b"}, ["pip.conf"]) for engine in ("podman", "docker"))
+
+    assert podman[-3:] == ["--build-arg=PACKAGES=a b", "--secret=id=pip.conf,src=/image/pip.conf", "/image"]
+    assert set(podman) - set(docker) == {"podman", "--timestamp=0"}
+
+
+def test_a_path_is_mounted_once_where_it_is_on_the_host() -> None:
+    paths = ["/etc/ssl:ro", "/srv/media", "/etc/ssl:ro"]
+
+    assert volume_options(paths) == ["--volume=/etc/ssl:/etc/ssl:ro", "--volume=/srv/media:/srv/media"]

@@ -1,0 +1,9 @@
+"""Filter for lists of mappings (plugins/filter/entries.py)."""
+
+from __future__ import annotations
+
+from filter.entries import entries
+
+
+def test_each_value_gets_a_mapping_with_what_all_share() -> None:
+    assert entries(["/a", "/b"], "path", mode="0750") == [{"path": "/a", "mode": "0750"}, {"path": "/b", "mode": "0750"}]
