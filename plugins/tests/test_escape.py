@@ -360,7 +360,7 @@ def test_what_systemd_does_not_take_is_refused_and_nothing_else(systemd: ctypes.
 @contextmanager
 def nginx(folder: Path, http: str) -> Iterator[None]:
     lines = [
-        f"pid {folder}/pid; error_log stderr; daemon off; user {getpass.getuser()}; events {{}}",
+        f"pid {folder}/pid; error_log stderr; daemon off; master_process off; user {getpass.getuser()}; events {{}}",
         f"http {{ access_log off; {' '.join(f'{kind}_temp_path {folder}/{kind};' for kind in TEMPORARY)} {http} }}",
     ]
     (folder / "nginx.conf").write_text("\n".join(lines))
