@@ -512,6 +512,13 @@ class ActionModule(ActionBase):
         def text(rule: Mapping[str, Any], key: str) -> str:
             return str(templar.template(rule.get(key, "")))
 
+        def text_after_error(rule: Mapping[str, Any], key: str) -> str:
+            # It may need the very value that the rule failed on.
+            try:
+                return text(rule, key)
+            except AnsibleError:
+                return re.sub(r"(?s)\{\{.*?\}\}", "…", rule[key])
+
         for warning in self._rules.get("warnings", []):
             if self._fits(*names_in(f"{{{{ {warning['that']} }}}}")) and not templar.evaluate_conditional(warning["that"]):
                 self._warnings.append(text(warning, "text"))
@@ -528,8 +535,8 @@ class ActionModule(ActionBase):
             except AnsibleError as error:
                 # Not before the host has been looked at, which its other problems, or its absence, may be the reason for.
                 if not self._unprobed() or self._depends_on_none({"__common_probe", "ansible_facts"}, *used):
-                    problem = self._problem(name, f"cannot be judged: {error}", rule["allowed"], file=rule.get("file", ""))
-                    yield self._missing(error) or problem
+                    allowed, file = text_after_error(rule, "allowed"), text_after_error(rule, "file")
+                    yield self._missing(error) or self._problem(name, f"cannot be judged: {error}", allowed, file=file)
                 continue
             what = f"has {json.dumps(found)}"
             if "found" not in rule:

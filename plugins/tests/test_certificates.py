@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import subprocess
 from pathlib import Path
 from typing import Any
 
@@ -76,3 +77,13 @@ def test_a_name_of_others_is_refused(tmp_path: Path, name: str) -> None:
     told = [problem for problem in hosts.judge("pki", "three") if "pki_names" in problem]
     assert len(told) == 1
     assert name in told[0]
+
+
+def test_a_wrong_passphrase_is_reported_with_the_file_that_it_does_not_open(tmp_path: Path) -> None:
+    create = "openssl req -x509 -newkey ed25519 -subj /CN=test -days 3650 -keyout ca.key -out ca.crt -passout stdin"
+    subprocess.run(create.split(), cwd=tmp_path, input="the right one", text=True, check=True, capture_output=True)
+    hosts = preflight.site(tmp_path / "site", {"pki": ["one"]}, pki_ca_directory=str(tmp_path), pki_ca_passphrase=preflight.SECRET)
+
+    (problem,) = hosts.judge("pki")
+
+    assert f"Allowed: the passphrase that {tmp_path}/ca.key was made with" in problem
