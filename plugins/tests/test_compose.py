@@ -123,6 +123,19 @@ def podman(*arguments: str) -> str:
 
 
 @only_in_test_all
+@pytest.mark.usefixtures("project")
+def test_the_bridge_keeps_its_address_when_its_ports_change() -> None:
+    """Or else, by the chance of their addresses, the others resolve no name for 45 s after one container of five was killed."""
+    bridge = Path("/sys/class/net", podman("network", "inspect", "--format={{.NetworkInterface}}", "compose-test_default").strip())
+    before = (bridge / "address").read_text()
+    subprocess.run(["ip", "link", "add", "test-lowest", "address", "02:00:00:00:00:01", "master", bridge.name, "type", "veth"], check=True)
+    try:
+        assert (bridge / "address").read_text() == before
+    finally:
+        subprocess.run(["ip", "link", "delete", "test-lowest"], check=True)
+
+
+@only_in_test_all
 def test_the_task_of_a_killed_container_runs_again(project: Project) -> None:
     project.python("app.send_task('work', ('killed', 300))")
     (container,) = wait_for("its start", lambda: project.ran().get("killed"))

@@ -10,6 +10,13 @@ argument_specs:
         type: list
         elements: str
         required: true
+  pin_bridge:
+    short_description: Give the bridge of a Podman network on the controller a fixed MAC address
+    options:
+      common_network:
+        description: Name of the network; given by the role that includes the task file.
+        type: str
+        required: true
   release:
     short_description: Bring an archive of celery_release to the host and build it
     options:

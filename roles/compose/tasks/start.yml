@@ -17,6 +17,15 @@
   retries: 2
   until: __compose_started.rc == 0
 
+- name: Configure the bridge to outlast any of its containers
+  ansible.builtin.include_role:
+    name: common
+    tasks_from: pin_bridge.yml
+  vars:
+    # As podman-compose names it.
+    common_network: "{{ compose_name | regex_replace('[^-_a-z0-9]', '') }}_default"
+  when: image_engine == 'podman'
+
 - name: Run tasks in all queues
   ansible.builtin.command: >-
     {{ compose_directory }}/compose exec -T {{ celery_worker_list[0].name }} celery-service {{ site_app_demo }}

@@ -1,7 +1,7 @@
 ---
 - name: Install Podman and what builds and joins its hosts
   ansible.builtin.apt:
-    name: [aardvark-dns, iptables, mmdebstrap, netavark, nftables, openssh-client, podman, runc, uidmap]
+    name: [aardvark-dns, iproute2, iptables, mmdebstrap, netavark, nftables, openssh-client, podman, runc, uidmap]
     install_recommends: false
     update_cache: true
     cache_valid_time: 86400

@@ -77,6 +77,13 @@
     state: started
   loop: "{{ __lab_missing }}"
 
+- name: Configure the bridge to outlast any of its containers
+  ansible.builtin.include_role:
+    name: common
+    tasks_from: pin_bridge.yml
+  vars:
+    common_network: "{{ __lab_name }}"
+
 - name: Create the key that opens the hosts
   ansible.builtin.command:
     argv: [ssh-keygen, -q, -t, ed25519, -N, "", -C, "{{ __lab_name }}", -f, "{{ __lab_files }}/id_ed25519"]
