@@ -165,7 +165,8 @@ def test_a_hanging_webhook_holds_up_neither_tasks_nor_the_end(shop: Site, webhoo
 
     # Without a webhook, both take under half a second on an idle machine; each wait for it would add one second.
     assert took < 5
-    assert stopped < 1 + 3
+    # To wait for the webhook would take a minute; a busy machine takes over four seconds by itself.
+    assert stopped < 10
     assert shop.log().count("Alerts cannot be posted (TimeoutError)") == (how == "silent")
 
 
