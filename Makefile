@@ -209,22 +209,24 @@ clean: $(VENV)/controller ## Remove labs, images, virtual environment and caches
 	@for project in .lab/compose/*/compose; do [ ! -x "$$project" ] || $$project down --volumes; done
 	rm -rf $(VENV) .lab .ansible .pytest_cache .ruff_cache .mypy_cache
 
-# --no-compile: Python compiles a module when it is first used. To compile all of Ansible took two thirds of the time.
+# --no-compile: Python compiles a module when it is first used. To compile all of Ansible took two thirds of the time. But where Python
+# may not keep what it compiles, as in many CI images, each process would compile all that it imports again.
+PIP_INSTALL = $(BIN)/pip install --quiet --disable-pip-version-check $(if $(PYTHONDONTWRITEBYTECODE),--compile,--no-compile)
 $(VENV)/controller: requirements.txt
 	@test -x $(BIN)/python || { $(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 11))' || \
 	  { echo "Ansible needs Python 3.11 or later, and this is $$($(PYTHON) --version). To use another one, add to what you typed: PYTHON=python3.12" >&2; exit 1; }; \
 	  $(PYTHON) -m venv $(VENV); }
 	@echo "Installing Ansible into $(VENV) …"
-	@$(BIN)/pip install --quiet --disable-pip-version-check --no-compile -r requirements.txt
+	@$(PIP_INSTALL) -r requirements.txt
 	@$(call part,Install Ansible on this machine,$(STARTED))
 	@touch $@
 
 $(VENV)/drill: requirements-drill.txt $(VENV)/controller
 	@echo "Installing what draws plots into $(VENV) …"
-	@$(BIN)/pip install --quiet --disable-pip-version-check --no-compile -r requirements-drill.txt
+	@$(PIP_INSTALL) -r requirements-drill.txt
 	@touch $@
 
 $(VENV)/test: requirements-test.txt $(VENV)/controller
 	@echo "Installing the test tools into $(VENV) …"
-	@$(BIN)/pip install --quiet --disable-pip-version-check --no-compile -r requirements-test.txt
+	@$(PIP_INSTALL) -r requirements-test.txt
 	@touch $@
