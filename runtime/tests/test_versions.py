@@ -21,6 +21,8 @@ from helpers.sites import Site, wait_for
 from helpers.targets import only_in_test_all
 
 RUNTIME = Path(__file__).parents[1]
+#: With PYTHONDONTWRITEBYTECODE, each worker would compile Celery again.
+INSTALL = ("pip", "install", "--quiet", "--compile-bytecode")
 #: Beside each, the newest that fits of all else that the runtime package asks for: with 5.7, the newest there is. LOWEST: the lowest.
 LOWEST = "lowest"
 VERSIONS = (LOWEST, "5.4", "5.5", "5.6", "5.7")
@@ -111,7 +113,7 @@ def pinned(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFact
     if request.param == LOWEST:
         pins = ["celery[redis]", "--resolution=lowest-direct"]
     subprocess.run([uv, "venv", "--quiet", f"--python={sys.executable}", python.parents[1]], check=True)
-    subprocess.run([uv, "pip", "install", "--quiet", f"--python={python}", *pins, f"{RUNTIME}[beat,breakers,encryption]"], check=True)
+    subprocess.run([uv, *INSTALL, f"--python={python}", *pins, f"{RUNTIME}[beat,breakers,encryption]"], check=True)
     subprocess.run([uv, "pip", "check", f"--python={python}"], check=True)
     subprocess.run([uv, "pip", "freeze", f"--python={python}"], check=True)
     return f"{request.param} {python}"
@@ -149,7 +151,7 @@ def test_the_transport_for_redis_keeps_its_promises(pinned: str) -> None:
         pytest.skip("all other tests run with this version")
     uv = Path(sys.executable).with_name("uv")
     tools = ["ansible-core", "celery-redbeat", "flower", "hypothesis", "pytest", "pytest-testinfra", "pytest-xdist"]
-    subprocess.run([uv, "pip", "install", "--quiet", f"--python={python}", *tools], check=True)
+    subprocess.run([uv, *INSTALL, f"--python={python}", *tools], check=True)
     tests = [RUNTIME / f"tests/test_{name}.py" for name in ("leases", "redis_transport", "scheduled")]
     # Their slow ones run once, with the version that this checkout has.
     quick = {name: value for name, value in os.environ.items() if name != "TEST_ALL"}
