@@ -18,7 +18,7 @@ for name in "$@"; do
   dpkg-deb --raw-extract old.deb x
   version=$(dpkg-deb --field old.deb Version)
   sed --in-place "s/^Version: .*/&+newer/; s/(= $version)/(= $version+newer)/g" x/DEBIAN/control
-  dpkg-deb --build x "$name.deb"
+  dpkg-deb -Znone --build x "$name.deb"
   { cat x/DEBIAN/control; stat --format "Filename: ./%n" "$name.deb"; stat --format "Size: %s" "$name.deb"; } >> Packages
   sha256sum "$name.deb" | sed 's/ .*//; s/^/SHA256: /; s/$/\n/' >> Packages
   rm -r x old.deb
