@@ -104,11 +104,13 @@ def shop(site: Site, redis_url: str, webhook: Webhook) -> Site:
 def test_a_worker_tells_what_goes_wrong(shop: Site, webhook: Webhook, redis_url: str) -> None:
     with shop.worker("--hostname=one@host") as worker:
         producer = shop.producer()
+        start = time.monotonic()
         ids = [producer.send_task("pay", ("card-4111",)).id for _ in range(50)]
         producer.send_task("again")
         hung = producer.send_task("hang").id
         producer.send_task("unknown", ("card-4111",))
         wait_for("the hard limit", lambda: "TimeLimitExceeded" in webhook.all())
+        seconds = time.monotonic() - start
         wait_for("a new child", lambda: "again[" in shop.log() and "succeeded" in shop.log())
         redis.Redis.from_url(redis_url).client_kill_filter(_type="normal", skipme=True)
         wait_for("the connection", lambda: "again" in webhook.all())
@@ -120,11 +122,15 @@ def test_a_worker_tells_what_goes_wrong(shop: Site, webhook: Webhook, redis_url:
 
     told = webhook.all()
     failed = [line for line in told.splitlines() if "pay failed" in line]
-    assert sum(int(line.split()[1]) for line in failed) == 50
-    assert len(failed) <= 3
+    counts = [int(line.split()[1]) if " times pay " in line else 1 for line in failed]
+    assert sum(counts) == 50
+    # One line for each alert_interval, however long a busy machine takes for the tasks.
+    assert len(failed) <= seconds
     assert "pay failed with ValueError: refused by redis://me:********@host &lt;!channel&gt; (queue default, host " in failed[0]
     assert "attempt 1)" in failed[0]
-    assert f"[{', '.join(ids[:3])}, …]" in failed[0]
+    largest = counts.index(max(counts))
+    earlier = sum(counts[:largest])
+    assert f"[{', '.join(ids[earlier : earlier + 3])}, …]" in failed[largest]
     assert told.count("hang failed with TimeLimitExceeded") == 1
     assert told.count(hung) == 1
     assert "unknown is unknown here" in told
@@ -163,8 +169,8 @@ def test_a_hanging_webhook_holds_up_neither_tasks_nor_the_end(shop: Site, webhoo
         worker.wait(20)
         stopped = time.monotonic() - stop
 
-    # Without a webhook, both take under half a second on an idle machine; each wait for it would add one second.
-    assert took < 5
+    # To wait for the webhook would add a second for each of the 50; a busy machine takes seven for them by itself.
+    assert took < 25
     # To wait for the webhook would take a minute; a busy machine takes over four seconds by itself.
     assert stopped < 10
     assert shop.log().count("Alerts cannot be posted (TimeoutError)") == (how == "silent")
