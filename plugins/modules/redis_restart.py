@@ -25,7 +25,6 @@ options:
 
 from collections.abc import Iterator
 from contextlib import suppress
-from functools import partial
 from typing import Any
 
 from ansible.module_utils.apt_packages import has_newer, upgrade
@@ -47,17 +46,18 @@ def hand_over(client: Client, arguments: dict[str, Any]) -> bool:
     """Make a replica the master, if this is the master and there is one; tell whether that was so."""
     if client.role() != "master" or not arguments["sentinels"] or client.info("replication")["connected_slaves"] == "0":
         return False
-    if arguments["state"] == "restarted" and not any(map(partial(_answers, arguments), arguments["sentinels"])):
+    if arguments["state"] == "restarted" and not _masters(arguments):
         return False
     if arguments["stay"]:
         pass_over(arguments)
+    # Before the pause: a silent Sentinel costs seconds, and to the others a master that holds writes so long is down.
+    before = wait_for("a Sentinel that answers", lambda: _masters(arguments), FAILOVER_TIME)
     client("CLIENT", "PAUSE", PAUSE, "WRITE")
     try:
         # From now on nothing is written: what replicas lack is on its way.
         wait_for("a replica that has everything", lambda: _caught_up(client), PAUSE / 1000)
-        sentinel = wait_for("a Sentinel that orders a failover", lambda: _failover(arguments), FAILOVER_TIME)
-        before = sentinel[1]
-        after = wait_for("the failover", lambda: (now := _master(sentinel[0], arguments)) != before and now, FAILOVER_TIME)
+        sentinel, old = wait_for("a Sentinel that orders a failover", lambda: _failover(arguments, before), FAILOVER_TIME)
+        after = wait_for("the failover", lambda: (now := _master(sentinel, arguments)) != old and now, FAILOVER_TIME)
         # Sentinel would say so only later. Writes that were held are refused now, and the clients ask for the new master.
         client("REPLICAOF", *after)
         client("CONFIG", "REWRITE")
@@ -106,13 +106,6 @@ def wait_for_others(arguments: dict[str, Any]) -> None:
         wait_for(what, lambda address=address: Client(*endpoint(address), arguments["server"])("PING"), OTHERS_TIME)
 
 
-def _answers(arguments: dict[str, Any], sentinel: str) -> bool:
-    try:
-        return bool(Client(*endpoint(sentinel), arguments["server"])("PING"))
-    except (OSError, RedisError):
-        return False
-
-
 def _caught_up(client: Client) -> bool:
     state = client.info("replication")
     replicas = [dict(part.split("=") for part in value.split(",")) for name, value in state.items() if name.startswith("slave")]
@@ -123,16 +116,24 @@ def _master(sentinel: Client, arguments: dict[str, Any]) -> list[str]:
     return list(sentinel("SENTINEL", "GET-MASTER-ADDR-BY-NAME", arguments["master_name"]))
 
 
-def _failover(arguments: dict[str, Any]) -> tuple[Client, list[str]] | None:
-    """Return the Sentinel that carries out the failover, and who was the master before; None if none does."""
+def _masters(arguments: dict[str, Any]) -> dict[str, list[str]]:
+    """Return the Sentinels that answer, each with the master that it names."""
+    masters = {}
     for address in arguments["sentinels"]:
-        try:
+        with suppress(OSError, RedisError):
+            masters[address] = _master(Client(*endpoint(address), arguments["server"]), arguments)
+    return masters
+
+
+def _failover(arguments: dict[str, Any], before: dict[str, list[str]]) -> tuple[Client, list[str]] | None:
+    """Return a Sentinel that replaces the master or has done so, and who was the master before; None if none does."""
+    for address, old in before.items():
+        with suppress(OSError, RedisError):
             sentinel = Client(*endpoint(address), arguments["server"])
-            before = _master(sentinel, arguments)
-            sentinel("SENTINEL", "FAILOVER", arguments["master_name"])
-            return sentinel, before
-        except (OSError, RedisError):
-            continue
+            # A second failover could choose the old master, which lacks what was written since the first.
+            if _master(sentinel, arguments) == old:
+                sentinel("SENTINEL", "FAILOVER", arguments["master_name"])
+            return sentinel, old
     return None
 
 

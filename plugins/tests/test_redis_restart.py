@@ -2,7 +2,12 @@
 
 from __future__ import annotations
 
+import select
+import socket
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+from typing import Any
 
 import pytest
 
@@ -58,3 +63,52 @@ def test_a_master_that_leaves_hands_over_to_a_replica_that_stays(tmp_path: Path)
         assert redis_restart.hand_over(redis_restart.client_of(arguments), arguments)
         assert servers.client(staying).role()[0] == b"master"
         assert servers.client(master).role()[0] == b"slave"
+
+
+@pytest.fixture
+def watched(tmp_path: Path) -> Iterator[tuple[Servers, int, dict[str, Any]]]:
+    """Start a master, a replica and a Sentinel; return them, the Sentinel's port, and the module's arguments for the master."""
+    with Servers(tmp_path) as servers:
+        login = {"requirepass": "secret", "masterauth": "secret"}
+        master = servers.redis(**login)
+        replica = servers.redis(master, **login)
+        wait_for("the replica", lambda: servers.client(replica).info("replication")["master_link_status"] == "up", seconds=20)
+        sentinel = servers.sentinel(master, password="secret", master_password="secret")
+        wait_for("the Sentinel", lambda: servers.client(sentinel).sentinel_master(MASTER)["num-slaves"] == 1, seconds=20)
+        arguments = {
+            "server": {"address": "127.0.0.1", "port": master, "user": "redis", "passwords": ["secret"], "tls": {}},
+            "sentinels": [f"127.0.0.1:{sentinel}"],
+            "master_name": MASTER,
+            "stay": [],
+            "state": "handed_over",
+        }
+        yield servers, sentinel, arguments
+
+
+def test_writes_are_not_held_while_a_silent_sentinel_is_waited_for(watched: tuple[Servers, int, dict[str, Any]]) -> None:
+    """Its host is down, or its firewall opens later in the run."""
+    _, _, arguments = watched
+    client = redis_restart.client_of(arguments)
+    with socket.create_server(("127.0.0.1", 0)) as silent, ThreadPoolExecutor() as pool:
+        silent.settimeout(20)
+        arguments["sentinels"].insert(0, f"127.0.0.1:{silent.getsockname()[1]}")
+        handed_over = pool.submit(redis_restart.hand_over, client, arguments)
+        with silent.accept()[0]:
+            assert "cmdstat_client|pause" not in redis_restart.client_of(arguments).info("commandstats")
+            assert handed_over.result()
+        assert not select.select([silent], [], [], 0)[0], "it was asked again"
+    assert client.role() == "slave"
+
+
+def test_no_second_failover_follows_one_that_sentinel_began(
+    watched: tuple[Servers, int, dict[str, Any]], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """It would make the old master the master again, which lacks what was written in between."""
+    servers, port, arguments = watched
+    sentinel, client = servers.client(port), redis_restart.client_of(arguments)
+    sentinel.sentinel_set(MASTER, "quorum", 1)
+    # A replica that catches up only after Sentinel has replaced the paused master.
+    monkeypatch.setattr(redis_restart, "_caught_up", lambda _: sentinel.sentinel_master(MASTER)["port"] != arguments["server"]["port"])
+    assert redis_restart.hand_over(client, arguments)
+    assert client.role() == "slave"
+    assert sentinel.sentinel_master(MASTER)["config-epoch"] == 1
