@@ -4,6 +4,8 @@
   hosts: all:!~^celery_alias$
   become: true
   gather_facts: false
+  # Else the next play would shut out the host that is still the master.
+  any_errors_fatal: true
   tasks:
     - name: Read the site's variables
       ansible.builtin.import_role:
