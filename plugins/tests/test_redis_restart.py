@@ -17,6 +17,17 @@ from helpers.waiting import wait_for
 from modules import redis_restart
 
 
+def arguments_for(master: int, sentinel: int, state: str) -> dict[str, Any]:
+    """Return the module's arguments for a master and a Sentinel on these ports."""
+    return {
+        "server": {"address": "127.0.0.1", "port": master, "user": "redis", "passwords": ["secret"], "tls": {}},
+        "sentinels": [f"127.0.0.1:{sentinel}"],
+        "master_name": MASTER,
+        "stay": [],
+        "state": state,
+    }
+
+
 def test_no_server_is_restarted_while_another_is_down(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(redis_restart, "OTHERS_TIME", 0.5)
     with Servers(tmp_path) as servers:
@@ -35,13 +46,7 @@ def test_a_master_is_restarted_as_it_is_where_its_sentinels_are_still_to_come(tm
         master = servers.redis(**login)
         replica = servers.redis(master, **login)
         wait_for("the replica", lambda: servers.client(replica).info("replication")["master_link_status"] == "up", seconds=20)
-        arguments = {
-            "server": {"address": "127.0.0.1", "port": master, "user": "redis", "passwords": ["secret"], "tls": {}},
-            "sentinels": [f"127.0.0.1:{free_port()}"],
-            "master_name": MASTER,
-            "stay": [],
-            "state": "restarted",
-        }
+        arguments = arguments_for(master, free_port(), "restarted")
         assert not redis_restart.hand_over(redis_restart.client_of(arguments), arguments)
 
 
@@ -53,13 +58,7 @@ def test_a_master_that_leaves_hands_over_to_a_replica_that_stays(tmp_path: Path)
         staying, _ = servers.redis(master, **login), servers.redis(master, replica_priority="1", **login)
         sentinel = servers.sentinel(master, password="secret", master_password="secret")
         wait_for("both replicas", lambda: servers.client(sentinel).sentinel_master(MASTER)["num-slaves"] == 2, seconds=20)
-        arguments = {
-            "server": {"address": "127.0.0.1", "port": master, "user": "redis", "passwords": ["secret"], "tls": {}},
-            "sentinels": [f"127.0.0.1:{sentinel}"],
-            "master_name": MASTER,
-            "stay": [f"127.0.0.1:{staying}"],
-            "state": "stopped",
-        }
+        arguments = arguments_for(master, sentinel, "stopped") | {"stay": [f"127.0.0.1:{staying}"]}
         assert redis_restart.hand_over(redis_restart.client_of(arguments), arguments)
         assert servers.client(staying).role()[0] == b"master"
         assert servers.client(master).role()[0] == b"slave"
@@ -75,13 +74,7 @@ def watched(tmp_path: Path) -> Iterator[tuple[Servers, int, dict[str, Any]]]:
         wait_for("the replica", lambda: servers.client(replica).info("replication")["master_link_status"] == "up", seconds=20)
         sentinel = servers.sentinel(master, password="secret", master_password="secret")
         wait_for("the Sentinel", lambda: servers.client(sentinel).sentinel_master(MASTER)["num-slaves"] == 1, seconds=20)
-        arguments = {
-            "server": {"address": "127.0.0.1", "port": master, "user": "redis", "passwords": ["secret"], "tls": {}},
-            "sentinels": [f"127.0.0.1:{sentinel}"],
-            "master_name": MASTER,
-            "stay": [],
-            "state": "handed_over",
-        }
+        arguments = arguments_for(master, sentinel, "handed_over")
         yield servers, sentinel, arguments
 
 
