@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import hashlib
 import os
 import pwd
 import re
@@ -71,7 +72,8 @@ class Sandbox:
     def __init__(self, release: Path, folders: list[Path], group: str) -> None:
         self.folders = folders
         self.group = group
-        self.unit = f"celery-build-{release.name}.service"
+        # No dash: systemd applies the drop-ins of every prefix that ends in one, such as celery-.service.d (systemd.unit(5)).
+        self.unit = f"celery_build_{hashlib.sha256(bytes(release)).hexdigest()[:12]}.service"
         self.variables = release.with_name(f".{release.name}.environment")
         # Of a run that was killed, this may go on.
         subprocess.run(["systemctl", "stop", self.unit], capture_output=True, check=False)  # noqa: S603, S607
@@ -111,7 +113,9 @@ class Sandbox:
             # The folder of releases is for the application alone.
             properties["SupplementaryGroups"] = self.group
         options = [f"--property={name}={value}" for name, value in properties.items()]
-        return ["systemd-run", "--quiet", "--pipe", "--wait", "--collect", f"--unit={self.unit}", *options, "--", *command]
+        # systemd expands variables in arguments, and --expand-environment=no needs version 254.
+        arguments = [command[0], *(argument.replace("$", "$$") for argument in command[1:])]
+        return ["systemd-run", "--quiet", "--pipe", "--wait", "--collect", f"--unit={self.unit}", *options, "--", *arguments]
 
     def close(self) -> None:
         """Give the folders to root, and remove the home and the variables."""
