@@ -145,7 +145,7 @@ def _serves(arguments: dict[str, Any]) -> bool:
     # While it writes the file for data that it just copied, it would not stop, and has no copy of its own.
     writing = persistence["aof_rewrite_in_progress"] == "1" or persistence["aof_rewrite_scheduled"] == "1"
     # One that is stopped for good need not follow the new master, whose firewall may not let it in any more.
-    follows = arguments["state"] == "stopped" or replication["master_link_status"] == "up"
+    follows = arguments["state"] == "stopped" or replication.get("master_link_status") == "up"
     return not writing and (replication["role"] == "master" or follows)
 
 

@@ -105,3 +105,10 @@ def test_no_second_failover_follows_one_that_sentinel_began(
     assert redis_restart.hand_over(client, arguments)
     assert client.role() == "slave"
     assert sentinel.sentinel_master(MASTER)["config-epoch"] == 1
+
+
+def test_single_master_counts_as_serving(tmp_path: Path) -> None:
+    """A master's INFO has no master_link_status."""
+    with Servers(tmp_path) as servers:
+        arguments = arguments_for(servers.redis(requirepass="secret"), free_port(), "restarted") | {"is_sentinel": False}
+        assert redis_restart._serves(arguments)
