@@ -9,7 +9,7 @@ __celery_app_nameservers: "{{ ansible_facts['dns']['nameservers'] | default([]) 
 __celery_app_taken_names:
   [credentials, current, monitor, next, revisions,
    administrator, default, exporter, guest, operator, replication, sentinel]
-__celery_app_packages: "{{ ['logrotate'] + (['catatonit', 'podman'] if site_app_in_container
+__celery_app_packages: "{{ ['logrotate'] + (['catatonit', 'podman'] + (['runc'] if site_app_uses_runc else []) if site_app_in_container
   else ['python3-packaging', 'python3-venv'] + celery_app_packages) }}"
 __celery_app_etc: "/etc/celery/{{ celery_app_name }}"
 __celery_app_revision_contents: "{{ ['celery.env', 'platform.conf', 'release', 'run' if site_app_in_container else 'secret.env']

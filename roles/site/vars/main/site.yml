@@ -65,8 +65,12 @@ site_app_deployed: "{{ celery_app_home ~ '/releases' in __common_probe.host.path
 site_app_in_container: "{{ celery_app_runtime == 'container' }}"
 site_app_unit_type: "{{ 'container' if site_app_in_container else 'service' }}"
 # How `podman run` lets a container be what a service of the host is: its user, network, settings, folders and certificates.
-site_app_podman_options: "{{ __site_app_podman_sandbox + __site_app_volumes | volume_options
+site_app_podman_options: "{{ (['--runtime=runc'] if site_app_uses_runc else []) + __site_app_podman_sandbox
+  + __site_app_volumes | volume_options
   + (['--group-add=' ~ pki_client_group] if site_runtime_connections.tls_key_file else []) + celery_app_podman_options }}"
+# With no-new-privileges, crun stacks its AppArmor profile on the container's, which then denies the signals that enforce time limits
+# (podman-container-tools/container-libs#805). The inventory may name another runtime, and only crun runs without cgroups.
+site_app_uses_runc: "{{ celery_app_podman_options | join(' ') is not search('(^| )--(runtime[= ]|cgroups[= ]disabled)') }}"
 __site_app_podman_sandbox:
   [--read-only, --cap-drop=all, --security-opt=no-new-privileges, --network=host, --env-host, --env=HOME,
    "--env=PATH=/opt/app/venv/bin:/usr/local/bin:/usr/bin:/bin", "--user={{ celery_app_user }}"]

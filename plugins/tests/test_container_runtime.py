@@ -1,0 +1,38 @@
+"""Application containers run under runc: with crun, AppArmor denies the signals that enforce time limits."""
+
+import re
+import shlex
+
+import pytest
+
+from helpers import preflight
+
+
+def container_site(folder, *options):
+    settings = {"celery_app_runtime": "container", "celery_app_image": "registry.example/shop:1"}
+    return preflight.site(folder, celery_app_podman_options=list(options), **settings)
+
+
+def test_units_and_celery_exec_name_runc_and_keep_the_sandbox(tmp_path):
+    site = container_site(tmp_path)
+    unit = re.search(r"(?m)^PodmanArgs=(.*)$", site.render("common/templates/container.conf.j2"))[1]
+
+    for command in (unit, site.render("celery_app/templates/run.j2")):
+        assert {"--runtime=runc", "--security-opt=no-new-privileges"} <= set(shlex.split(command, comments=True))
+        assert "unconfined" not in command
+
+
+def test_runc_is_installed_without_crun(tmp_path):
+    """Podman prefers crun, so installing it would change the runtime of the host's other containers."""
+    packages = container_site(tmp_path).value("__celery_app_packages")
+
+    assert "runc" in packages
+    assert "crun" not in packages
+
+
+@pytest.mark.parametrize("options", [["--cgroups=disabled"], ["--cgroups", "disabled"], ["--runtime=runsc"], ["--runtime", "crun"]])
+def test_options_that_need_another_runtime_are_respected(tmp_path, options):
+    site = container_site(tmp_path, "--device=/dev/dri", *options)
+
+    assert "--runtime=runc" not in site.value("site_app_podman_options")
+    assert "runc" not in site.value("__celery_app_packages")
