@@ -39,7 +39,7 @@ MANAGED = {"ansible_managed": "Ansible managed"}
 
 #: Options of an entry, with their defaults.
 OPTIONS: dict[str, Any] = {
-    **dict.fromkeys(("path", *SOURCES, "state", "mode", "validate", "application")),
+    **dict.fromkeys(("path", *SOURCES, "state", "mode", "validate", "application", "containing")),
     **dict.fromkeys(("owner", "group"), "root"),
     **dict.fromkeys(("only", "secret"), False),
     "when": True,
@@ -65,7 +65,7 @@ class ActionModule(ActionBase):
         super().run(tmp, task_vars)
         self._variables = task_vars or {}
         entries = [self._checked(entry) for entry in self._task.args.get("files") or []]
-        unknown = set(self._task.args) - {"files"}
+        unknown = set(self._task.args) - {"files", "transaction"}
         if unknown or not entries:
             raise AnsibleActionFail(f"config_files takes files, at least one, and not {', '.join(sorted(unknown)) or 'none'}")
         wanted = [one for entry in entries if entry["when"] for one in self._expanded(entry)]
@@ -74,7 +74,8 @@ class ActionModule(ActionBase):
             raise AnsibleActionFail(f"config_files: more than one entry for {', '.join(twice)}")
         payload = json.dumps(wanted)
         packed = base64.b64encode(zlib.compress(payload.encode("utf-8", "surrogateescape"))).decode()
-        return dict(self._execute_module("config_files", {"payload": packed}, task_vars=task_vars))
+        arguments = {"payload": packed, "transaction": self._task.args.get("transaction")}
+        return dict(self._execute_module("config_files", arguments, task_vars=task_vars))
 
     @functools.cached_property
     def _of_applications(self) -> dict[str, dict[str, Any]]:
@@ -110,7 +111,7 @@ class ActionModule(ActionBase):
 
     def _expanded(self, entry: dict[str, Any]) -> Iterator[dict[str, Any]]:
         """Yield what an entry stands for, as the module takes it: a folder of files is the folder and each of them."""
-        common = {name: entry[name] for name in ("path", "state", "owner", "group", "target", "only", "secret", "validate")}
+        common = {name: entry[name] for name in ("path", "state", "owner", "group", "target", "only", "secret", "validate", "containing")}
         mode = entry["mode"] or "0644"
         if entry["state"] != "directory":
             if entry["state"] == "file":

@@ -17,13 +17,22 @@ from collections.abc import Callable, Sequence
 from typing import Any
 
 from ansible.module_utils.basic import AnsibleModule
+from ansible.module_utils.ownership import (
+    SERVICE_DROP_IN,
+    UNITS,
+    contains,
+    installed_record,
+    is_managed,
+    is_own_unit_file,
+    remove_if_empty,
+    report_removed,
+    takeover_record,
+)
 
-#: Where an administrator's units and drop-ins are (systemd.unit(5)).
-UNITS = "/etc/systemd/system"
 #: Name of the drop-in that leaves the mark.
 DROP_IN = "zz-fingerprint.conf"
-#: Names of all drop-ins that roles of this project write.
-DROP_INS = ("celery-platform.conf", "celery-monitor.conf", DROP_IN)
+#: The drop-ins that roles write, each with a string that it contains.
+DROP_INS = {SERVICE_DROP_IN: "", "celery-monitor.conf": "EnvironmentFile=/etc/celery-monitor/", DROP_IN: "/%n.fingerprint"}
 #: While this file is there, a host is drained: its workers and beat have it as a condition to start (module `celery_drain`). The host's
 #: exporter reads it, too, so that nobody is told of workers that are down.
 DRAINED = "/etc/celery/drained.prom"
@@ -154,6 +163,8 @@ class Systemd:
         self._module = module
         self._units = units
         self._run = run
+        #: The paths that `discard` has removed, or would remove in check mode.
+        self.removed: list[str] = []
 
     def __call__(self, *arguments: str) -> tuple[int, str]:
         """Run systemctl and return its exit status and output."""
@@ -246,9 +257,20 @@ class Systemd:
         return "started" if started else "enabled" if enabled else ""
 
     def brought(self, pattern: str) -> list[str]:
-        """Return the units that `bring` has started at some time and `remove` has not removed since, by a name with globs."""
+        """Return the managed units that `bring` has started and `remove` has not removed since, by a name with globs."""
         found = glob.glob(f"{self._units}/{pattern}.d/{DROP_IN}")
-        return sorted(os.path.basename(os.path.dirname(path)).removesuffix(".d") for path in found)
+        return sorted(filter(self.manages, (os.path.basename(os.path.dirname(path)).removesuffix(".d") for path in found)))
+
+    def manages(self, unit: str) -> bool:
+        """Return whether a role wrote or configured a unit."""
+        return is_managed(unit, self._units)
+
+    def discard(self, *paths: str, check: bool = False) -> None:
+        """Remove the files, links and directories that exist, and add them to `removed`. Raises OSError if one cannot be removed."""
+        present = [path for path in paths if os.path.lexists(path)]
+        if not check:
+            remove_files(*present)
+        self.removed += present
 
     def enable(self, unit: str) -> None:
         """Let a unit start at boot.
@@ -274,31 +296,72 @@ class Systemd:
             self._do("disable", unit)
         return runs or enabled
 
-    def remove(self, unit: str, check: bool = False, files: Sequence[str] = ()) -> bool:
-        """Stop a unit that is ours, or a package's with drop-ins of ours, and remove what is ours; False if it is neither.
-
-        Args:
-            unit: its name.
-            check: only find whether there is something to do.
-            files: further files, links and folders to remove.
+    def stop_own(self, unit: str, check: bool = False) -> bool:
+        """Stop and disable a unit if it is managed, or if a run has just installed its package; False if nothing was done.
 
         Raises:
             UnitError: if it does not stop.
         """
-        folder = f"{self._units}/{unit}.d"
-        present = [path for path in (f"{self._units}/{unit}", *(f"{folder}/{name}" for name in DROP_INS)) if os.path.lexists(path)]
-        if not present or check:
-            return bool(present)
-        self.stop(unit)
+        if os.path.exists(takeover_record(unit)) or not (self.manages(unit) or os.path.exists(installed_record(unit))):
+            return False
+        stopped = self.stop(unit, check)
+        if not check:
+            # From now on, only the host's administrator would start it.
+            remove_files(installed_record(unit))
+        return stopped
+
+    def remove(self, unit: str, check: bool = False, files: Sequence[str] = ()) -> bool:
+        """Remove the unit file and the drop-ins that roles wrote for a unit; False if there are none.
+
+        A managed unit is stopped and disabled. A unit that was taken over is restarted with its own configuration instead. Any other
+        unit keeps running.
+
+        Args:
+            unit: its name.
+            check: only find whether there is something to do.
+            files: further files, links and folders to remove with a managed unit.
+
+        Raises:
+            UnitError: if it does not stop.
+        """
+        file, folder = f"{self._units}/{unit}", f"{self._units}/{unit}.d"
+        own = [f"{folder}/{name}" for name, signature in reversed(DROP_INS.items()) if contains(f"{folder}/{name}", signature)]
+        own += [file] if is_own_unit_file(file) else []
+        managed, taken_over = self.manages(unit), os.path.exists(takeover_record(unit))
+        if not own and not managed:
+            return False
+        if managed and not check:
+            self.stop_own(unit)
         # The unit's own come last: by them the next run knows that something is left to do.
-        remove_files(*files, *present)
-        if os.path.isdir(folder) and not os.listdir(folder):
-            os.rmdir(folder)
-        if os.path.lexists(self._mark_path(unit)):
-            os.unlink(self._mark_path(unit))
-        self("reset-failed", unit)
+        self.discard(*(files if managed else ()), *own, check=check)
+        if check:
+            return True
+        remove_if_empty(folder)
+        remove_files(self._mark_path(unit), takeover_record(unit))
+        if managed:
+            self("reset-failed", unit)
         self("daemon-reload")
+        if taken_over:
+            self._do("try-restart", unit)
         return True
+
+    def revert(self, unit: str, was_active: bool) -> None:
+        """Return a unit to its earlier state after a rollback has removed its first configuration.
+
+        Raises:
+            UnitError: if it does not stop, or does not start again.
+        """
+        remove_files(f"{self._units}/{unit}.d/{DROP_IN}", self._mark_path(unit))
+        remove_if_empty(f"{self._units}/{unit}.d")
+        self("daemon-reload")
+        if was_active:
+            self("reset-failed", unit)
+            self._do("restart", unit)
+        else:
+            # With its package's configuration it would listen on all addresses, without a password.
+            self("stop", unit)
+            self("disable", unit)
+            self("reset-failed", unit)
 
     def wait_until_ready(self, unit: str, ready: dict[str, Any]) -> None:
         """Wait until what a unit's service is for answers.
@@ -311,7 +374,11 @@ class Systemd:
             UnitError: if it does not answer in time.
         """
         end = time.monotonic() + ready["timeout"]
+        restarts = int(self.show(unit).get("NRestarts") or 0)
         while wrong := what_is_wrong(ready):
+            state = self.show(unit)
+            if state.get("ActiveState") == "failed" or int(state.get("NRestarts") or 0) > restarts + 1:
+                raise UnitError(f"{unit} exits before it is ready.\nThe end of its journal:\n{self.journal(unit)}")
             if time.monotonic() > end:
                 raise UnitError(f"{unit} is not ready after {ready['timeout']} s: {wrong}\nThe end of its journal:\n{self.journal(unit)}")
             time.sleep(0.2)
@@ -353,11 +420,18 @@ class Systemd:
             raise UnitError(f"systemctl {verb} {unit}: {out.strip()}\nThe end of its journal:\n{self.journal(unit)}")
 
 
-def result_of(module: AnsibleModule, work: Callable[[], dict[str, Any]]) -> None:
-    """Do the work of a module and end it; what goes wrong with a unit or a file is its message."""
+def result_of(module: AnsibleModule, work: Callable[[], dict[str, Any]], removed: Sequence[str] = ()) -> None:
+    """Do the work of a module and end it; what goes wrong with a unit or a file is its message.
+
+    The paths that `removed` holds after the work are named in a warning.
+    """
     # Services must get through its folders, whatever umask sudo hands on.
     os.umask(0o022)
     try:
-        module.exit_json(**work())
+        result = work()
     except (UnitError, OSError) as error:
+        report_removed(module, removed)
         module.fail_json(msg=str(error))
+    else:
+        report_removed(module, removed)
+        module.exit_json(**result)

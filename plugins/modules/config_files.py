@@ -14,7 +14,13 @@ description:
     takes the place of the old file in one step. An interrupted run leaves files that are old or new, never half.
   - Folders above a path are created if they do not exist, as root's, with 0755.
   - Contents are in no argument of a process, in no log and, where a file is C(secret), in no diff.
+  - Removed paths are named in a warning.
 options:
+  transaction:
+    description: >-
+      Name under which the last working version of each changed file is kept. C(systemd_units) discards these versions once the
+      service runs, and restores them if it does not.
+    type: str
   files:
     description: What is to be there, in this order.
     type: list
@@ -36,6 +42,9 @@ options:
         description: What it is; found by the other options if it is not given. What is C(absent) is removed, with all that is in it.
         type: str
         choices: [file, directory, link, absent]
+      containing:
+        description: With O(files[].state=absent), remove only files that contain this string, which proves that a role wrote them.
+        type: str
       owner: {description: The owner's name., type: str, default: root}
       group: {description: The group's name., type: str, default: root}
       mode:
@@ -92,6 +101,8 @@ import zlib
 from typing import Any
 
 from ansible.module_utils.basic import AnsibleModule
+from ansible.module_utils.ownership import contains, report_removed
+from ansible.module_utils.transactions import Transaction
 
 
 class Refused(Exception):
@@ -138,7 +149,7 @@ class Changes:
         if state != "absent" and present and os.path.isdir(path) and not os.path.islink(path) and state != "directory":
             raise Refused(f"{path} is a folder")
         if state == "absent":
-            if present:
+            if present and (not entry.get("containing") or contains(path, entry["containing"])):
                 self.paths[path] = "removed"
         elif state == "link":
             before = os.readlink(path) if os.path.islink(path) else None
@@ -284,7 +295,8 @@ def take_turn() -> None:
 def main() -> None:
     """Run the module."""
     # All in one, which is neither logged nor shown: contents are secrets, and each by itself would be struck out of what is shown.
-    module = AnsibleModule(argument_spec={"payload": {"type": "str", "required": True, "no_log": True}}, supports_check_mode=True)
+    options = {"payload": {"type": "str", "required": True, "no_log": True}, "transaction": {"type": "str"}}
+    module = AnsibleModule(argument_spec=options, supports_check_mode=True)
     entries = expanded(json.loads(zlib.decompress(base64.b64decode(module.params["payload"]))))
     changes = Changes(module)
     if not module.check_mode:
@@ -292,12 +304,19 @@ def main() -> None:
     try:
         for entry in entries:
             changes.prepare(entry)
+        if module.params["transaction"] and not module.check_mode:
+            # The services' accounts must get through the directory above the transactions.
+            os.umask(0o022)
+            transaction = Transaction(module.params["transaction"])
+            for path in changes.paths:
+                transaction.save(path)
         for entry in entries:
             changes.apply(entry)
     except (Refused, OSError) as error:
         module.fail_json(msg=str(error), paths={} if isinstance(error, Refused) else changes.paths)
     finally:
         changes.clean_up()
+    report_removed(module, [path for path, done in changes.paths.items() if done == "removed"])
     module.exit_json(changed=bool(changes.paths), paths=changes.paths, diff=changes.diff)
 
 

@@ -12,6 +12,13 @@ description:
   - What a service was started with is known by a mark that a drop-in of each unit leaves in /run, not by what this run has
     changed, so that a run after an interrupted one finds what that one has left undone.
 options:
+  transaction:
+    description: >-
+      Transactions in which C(config_files) wrote the units' files. They are committed when all units run. If a unit fails, the
+      previous files are restored and the units are restarted with them.
+    type: list
+    elements: str
+    default: []
   units:
     description: The units, brought into their state in this order.
     type: list
@@ -46,8 +53,8 @@ options:
           Whether it runs, and does at boot. With C(running), it does, but is not restarted for other files. With C(kept), one that is
           stopped stays so, one that runs is restarted for other files, and one that has failed is started again; it must then stay up
           for some seconds.
-          With C(absent), a unit of ours is stopped and removed, and one of a package is stopped and loses our drop-ins, if it has
-          any; others' are left alone.
+          C(stopped) and C(absent) apply only to units that a role wrote, configured or has just installed. With C(absent), the unit file
+          and drop-ins that roles wrote are removed, and a unit that was taken over is restarted with its own configuration.
         type: str
         choices: [started, running, kept, stopped, absent]
         default: started
@@ -94,7 +101,8 @@ done:
 from typing import Any
 
 from ansible.module_utils.basic import AnsibleModule
-from ansible.module_utils.systemd_units import Systemd, digest_of, result_of
+from ansible.module_utils.systemd_units import Systemd, UnitError, digest_of, result_of
+from ansible.module_utils.transactions import Transaction
 
 
 def expanded(units: list[dict[str, Any]], systemd: Systemd) -> list[dict[str, Any]]:
@@ -127,12 +135,45 @@ def bring_all(systemd: Systemd, units: list[dict[str, Any]], check: bool) -> dic
                 systemd.see_it_stay_up(name)
         elif unit["state"] == "running":
             done[name] = systemd.start(name, check)
-        elif unit["state"] == "stopped" and systemd.stop(name, check):
+        elif unit["state"] == "stopped" and systemd.stop_own(name, check):
             done[name] = "stopped"
         elif unit["state"] == "absent" and systemd.remove(name, check, unit["remove"]):
             done[name] = "removed"
     done = {name: what for name, what in done.items() if what}
     return {"changed": bool(done), "done": done}
+
+
+def bring_or_roll_back(systemd: Systemd, units: list[dict[str, Any]], transactions: list[Transaction]) -> dict[str, Any]:
+    """Bring all units into their state and commit the transactions; return the module's result.
+
+    Raises:
+        UnitError: if a unit fails. The previous files have then been restored, and the units restarted with them.
+    """
+    changed = any(transaction.pending() for transaction in transactions)
+    started = [unit for unit in units if changed and unit["state"] in ("started", "kept")]
+    before = {unit["name"]: systemd.show(unit["name"]) for unit in started}
+    try:
+        result = bring_all(systemd, units, check=False)
+    except UnitError as error:
+        if not changed:
+            raise
+        restored = [path for transaction in transactions for path in transaction.rollback()]
+        message = f"{error}\nThe previous configuration was restored: {', '.join(restored)}"
+        systemd("daemon-reload")
+        for unit in started:
+            name = unit["name"]
+            try:
+                if systemd.manages(name) or unit["state"] == "kept":
+                    # Without `ready`, which describes the rejected configuration.
+                    bring_all(systemd, [unit | {"ready": None}], check=False)
+                else:
+                    systemd.revert(name, was_active=before[name]["ActiveState"] == "active")
+            except UnitError as second:
+                message += f"\n{name} does not start with the previous configuration either: {second}"
+        raise UnitError(message) from error
+    for transaction in transactions:
+        transaction.commit()
+    return result
 
 
 def main() -> None:
@@ -153,10 +194,18 @@ def main() -> None:
         "ready": {"type": "dict", "options": ready, "mutually_exclusive": [("port", "socket")], "required_one_of": [("port", "socket")]},
     }
     module = AnsibleModule(
-        argument_spec={"units": {"type": "list", "elements": "dict", "required": True, "options": options}},
+        argument_spec={
+            "units": {"type": "list", "elements": "dict", "required": True, "options": options},
+            "transaction": {"type": "list", "elements": "str", "default": []},
+        },
         supports_check_mode=True,
     )
-    result_of(module, lambda: bring_all(Systemd(module), module.params["units"], module.check_mode))
+    systemd, units = Systemd(module), module.params["units"]
+    if module.check_mode:
+        result_of(module, lambda: bring_all(systemd, units, check=True), systemd.removed)
+    else:
+        transactions = [Transaction(name) for name in module.params["transaction"]]
+        result_of(module, lambda: bring_or_roll_back(systemd, units, transactions), systemd.removed)
 
 
 if __name__ == "__main__":

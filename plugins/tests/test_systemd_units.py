@@ -12,7 +12,7 @@ from types import SimpleNamespace
 from typing import Any
 
 import pytest
-from ansible.module_utils import systemd_units
+from ansible.module_utils import ownership, systemd_units
 
 from modules.celery_revision import contents_of, copy, identity
 from modules.systemd_units import bring_all, expanded
@@ -197,6 +197,7 @@ def test_a_service_that_is_stopped_is_not_restarted(tmp_path: Path, monkeypatch:
 def test_units_that_no_run_names_any_more_are_found_by_a_pattern(tmp_path: Path) -> None:
     for name in ("flower.service", "flower-old.service", "flower-new.service"):
         replace_file(f"{tmp_path}/{name}.d/{systemd_units.DROP_IN}", "")
+        (tmp_path / name).write_text(ownership.UNIT_SIGNATURES[0])
     # Of others: never started by the module.
     (tmp_path / "flower-theirs.service").touch()
     wanted = [{"name": name, "state": "started"} for name in ("flower.service", "flower-new.service")]
@@ -212,7 +213,7 @@ def test_with_an_absent_unit_goes_what_is_its_own_and_not_all_that_it_read(tmp_p
             return 0, "ActiveState=inactive\nUnitFileState=\n", ""
 
     for name in ("exporter.service", "password", "ca.crt"):
-        (tmp_path / name).touch()
+        (tmp_path / name).write_text(ownership.UNIT_SIGNATURES[0])
     unit = {"name": "exporter.service", "state": "absent", "files": [f"{tmp_path}/ca.crt"], "remove": [f"{tmp_path}/password"]}
     systemd = systemd_units.Systemd(Module(), str(tmp_path), str(tmp_path))
 
