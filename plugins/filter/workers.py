@@ -90,6 +90,11 @@ def queues_by_time_limit(workers: Iterable[dict[str, Any]], default: int, longes
     return {limit: sorted(queue for queue in limits if limits[queue] == limit) for limit in sorted(set(limits.values()))}
 
 
+def release_search_path(release: str) -> str:
+    """Return the PATH of workers, beat and celery-exec: the programs of the release in this directory, then systemd's default."""
+    return f"{release}/venv/bin:/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
+
+
 class FilterModule:
     """What Ansible looks for in this file."""
 
@@ -98,6 +103,7 @@ class FilterModule:
         return {
             "environment_of_workers": environment_of_workers,
             "queues_by_time_limit": queues_by_time_limit,
+            "release_search_path": release_search_path,
             "worker_options": worker_options,
             "worker_units": worker_units,
             "workers_without_grace": workers_without_grace,
