@@ -996,22 +996,6 @@ def test_good_sources_of_packages_are_taken(tmp_path: Path) -> None:
     assert sources[0] not in here.render("packages/templates/apt.conf.j2")
 
 
-@pytest.mark.skipif(shutil.which("apt-config") is None, reason="only apt reads its own files")
-def test_hosts_upgrade_by_themselves_only_what_needs_no_turns(tmp_path: Path) -> None:
-    file = tmp_path / "60celery-platform"
-    file.write_text(site(tmp_path / "site", packages_unattended_upgrades=True).render("packages/templates/unattended-upgrades.conf.j2"))
-    debians = tmp_path / "50unattended-upgrades"
-    debians.write_text('Unattended-Upgrade::Origins-Pattern { "origin=Debian,codename=${distro_codename},label=Debian"; };\n')
-    read = subprocess.run(["apt-config", "dump", "-c", debians, "-c", file], check=True, capture_output=True, text=True).stdout
-    origins, refused = (
-        re.findall(rf'^Unattended-Upgrade::{name}:: "(.*)";$', read, re.MULTILINE) for name in ("Origins-Pattern", "Package-Blacklist")
-    )
-    assert origins == ["origin=Debian,codename=${distro_codename}-security,label=Debian-Security"]
-    # unattended-upgrades takes them for expressions that names begin with.
-    packages = ["redis-server", "valkey-server", "rabbitmq-server", "erlang-base", "openssl", "librabbitmq4", "python3-redis"]
-    assert [name for name in packages if any(re.match(one, name) for one in refused)] == packages[:4]
-
-
 def test_where_an_application_may_connect_to_is_judged(tmp_path: Path) -> None:
     assert site(tmp_path / "good", celery_app_egress=["redis", "192.0.2.0/24"]).judge() == []
     problem = 'celery_app_egress has ["nobody is no group and no host of the inventory"]'

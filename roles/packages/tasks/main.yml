@@ -10,6 +10,12 @@
       - {path: "{{ __packages_repository }}", state: directory, when: "{{ packages_vendor and __packages_wanted | length > 0 }}"}
   when: site_apt_environment | length > 0
 
+# Before the installation, which may bring unattended-upgrades.
+- name: Configure unattended upgrades
+  config_files:
+    files: "{{ __packages_upgrade_files | selectattr('when') + __packages_stale_files }}"
+  when: __packages_upgrade_files | selectattr('when') | length > 0 or __packages_stale_files | length > 0
+
 - name: Copy the packages that were gathered for this host
   ansible.builtin.unarchive:
     src: "{{ __packages_gathered }}.tar"
@@ -30,6 +36,7 @@
     # What the module knows the age of are the lists of the host's own sources.
     cache_valid_time: "{{ 0 if site_apt_environment else 86400 }}"
     policy_rc_d: 101
+    lock_timeout: "{{ __packages_lock_timeout }}"
   environment: "{{ site_apt_environment }}"
   throttle: "{{ site_machine_throttle }}"
   when:
@@ -45,12 +52,3 @@
   when:
     - packages_vendor
     - __common_packages is changed
-
-- name: Configure unattended upgrades
-  config_files:
-    files:
-      - path: "{{ __packages_unattended }}"
-        template: unattended-upgrades.conf.j2
-        when: "{{ packages_unattended_upgrades }}"
-      - {path: "{{ __packages_unattended }}", state: absent, when: "{{ not packages_unattended_upgrades }}"}
-  when: packages_unattended_upgrades or __packages_unattended in __common_probe.host.paths

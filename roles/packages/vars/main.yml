@@ -11,7 +11,20 @@ __packages_missing: "{{ site_machine_names | map('extract', hostvars)
 __packages_lacking: "{{ __packages_missing | reject('in', __packages_there) }}"
 __packages_there: "{{ (lookup('ansible.builtin.file', __packages_gathered ~ '.txt') if (__packages_gathered ~ '.txt') is file else '')
   .split() | map('regex_replace', '_.*', '') }}"
-__packages_unattended: /etc/apt/apt.conf.d/60celery-platform
+# Seconds to wait for another apt: a new host often upgrades itself at its first boot.
+__packages_lock_timeout: 600
+# Name prefixes of the packages and units of this machine's brokers. RabbitMQ runs on Erlang.
+__packages_brokers: "{{ ([__packages_redis] if site_machine in groups.redis | default([]) + groups.redis_sentinel | default([]) else [])
+  + ([__packages_rabbitmq] if site_machine in groups.rabbitmq | default([]) else []) }}"
+__packages_redis: {packages: [redis, valkey], units: [redis-server, redis-sentinel, valkey-server, valkey-sentinel]}
+__packages_rabbitmq: {packages: [rabbitmq, erlang], units: [rabbitmq-server, epmd]}
+# "zz" is read last, so that no other file resets the exclusions.
+__packages_upgrade_files:
+  - {path: /etc/apt/apt.conf.d/60celery-platform, template: unattended-upgrades.conf.j2, when: "{{ packages_unattended_upgrades | bool }}"}
+  - {path: /etc/apt/apt.conf.d/zz-celery-platform, template: apt-brokers.conf.j2, when: "{{ __packages_brokers | length > 0 }}"}
+  - {path: /etc/needrestart/conf.d/zz-celery-platform.conf, template: needrestart.conf.j2, when: "{{ __packages_brokers | length > 0 }}"}
+__packages_stale_files: "{{ __packages_upgrade_files | rejectattr('when') | map(attribute='path') | select('in', __common_probe.host.paths)
+  | map('community.general.dict_kv', 'path') | map('combine', {'state': 'absent'}) }}"
 # On the host: the sources, their lists, and the repository that comes from this machine.
 __packages_sources_file: /etc/apt/celery-platform/sources.list
 __packages_lists: /var/lib/apt/celery-platform
