@@ -1,0 +1,54 @@
+---
+site_name: Celery Platform
+site_dir: .lab/site
+strict: true
+use_directory_urls: false
+hooks: [docs/mkdocs_hooks.py]
+theme:
+  name: readthedocs
+  # It would be loaded from a CDN.
+  highlightjs: false
+  navigation_depth: 3
+  # It would scroll the search box out of view.
+  sticky_navigation: false
+extra_css: [docs/site.css]
+markdown_extensions:
+  - toc: {permalink: true}
+validation:
+  absolute_links: warn
+  anchors: warn
+  unrecognized_links: warn
+
+# Paths are relative to the repository, and may be glob patterns (docs/mkdocs_hooks.py).
+nav:
+  - Overview: README.md
+  - Documentation index: docs/README.md
+  - Tutorial:
+      - docs/tutorial.md
+  - How-to guides:
+      - docs/application.md
+      - docs/existing-hosts.md
+      - docs/operations.md
+      - docs/upgrading.md
+      - docs/troubleshooting.md
+      - Runbooks: [docs/runbooks/*.md]
+  - Reference:
+      - docs/settings.md
+      - docs/cli.md
+      - docs/metrics.md
+      - docs/compatibility.md
+      - docs/promises.md
+      - Roles: [roles/*/README.md]
+      - Runtime package: runtime/README.md
+      - docs/glossary.md
+      - CHANGELOG.md
+  - Explanation:
+      - docs/delivery.md
+      - docs/architecture.md
+      - SECURITY.md
+      - docs/performance.md
+      - docs/peers.md
+  - Development:
+      - CONTRIBUTING.md
+      - docs/testing.md
+      - docs/rules.md
