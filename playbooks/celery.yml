@@ -12,7 +12,7 @@
         apply:
           tags: [always]
       when:
-        - "'/etc/celery' not in __common_probe.host.paths"
+        - not __common_probe.ownership.deployed
         - not ansible_check_mode
       tags: [celery_app, celery_worker, celery_beat]
 

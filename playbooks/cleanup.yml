@@ -11,12 +11,16 @@
       - name: "{{ site_redis_sentinel }}.service"
         groups: [redis_sentinel]
         remove: ["{{ __redis_sentinel_config }}", "{{ __redis_sentinel_state }}"]
-      - {name: flower.service, groups: [celery_flower], remove: ["{{ __celery_flower_etc }}", "{{ __celery_flower_credential }}"]}
+      - {name: flower.service, groups: [celery_flower], remove: [/etc/flower/flowerconfig.py, "{{ __celery_flower_credential }}"]}
       - {name: flower-*.service, groups: [celery_flower]}
+      - name: celery-platform-flower*.service
+        groups: [celery_flower]
+        remove: [/etc/celery-platform-flower, "{{ __celery_flower_credential }}"]
       - name: nginx.service
         groups: [celery_flower, monitoring]
-        remove:
+        remove: &proxy_files
           ["{{ __monitoring_proxy_directory }}", "{{ __monitoring_proxy_config }}", "{{ site_monitor_etc }}", "{{ site_monitor_home }}"]
+      - {name: celery-platform-proxy.service, groups: [celery_flower, monitoring], remove: *proxy_files}
       - {name: prometheus.service, groups: [monitoring]}
       - name: prometheus-alertmanager.service
         groups: [monitoring]

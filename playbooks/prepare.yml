@@ -25,6 +25,6 @@
         name: celery_app
         tasks_from: check.yml
       when:
-        - "'/etc/celery' in __common_probe.host.paths"
+        - __common_probe.ownership.deployed
         - not ansible_check_mode or site_app_deployed
       tags: [celery_app, celery_worker, celery_beat]

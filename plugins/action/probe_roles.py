@@ -13,7 +13,7 @@ ROLES = Path(__file__).resolve().parents[2] / "roles"
 
 
 class ActionModule(ActionBase):
-    """Arguments: `roles`, whose `probes` in meta/rules.yml are made.
+    """Arguments: `roles`, whose `probes` in meta/rules.yml are made, after those of the role `site`.
 
     A probe has a `name`, a `module`, its `arguments` and optionally a condition, `when`. Those of one name and module are made in
     one run, with their lists joined. The result has what the modules answered, by the name; in `unmade`, by name, why one could
@@ -28,7 +28,7 @@ class ActionModule(ActionBase):
         result: dict[str, Any] = super().run(tmp, task_vars)
         wanted: dict[str, tuple[str, dict[str, Any]]] = {}
         unmade: dict[str, str] = {}
-        for role in self._task.args["roles"]:
+        for role in ("site", *self._task.args["roles"]):
             rules = self._loader.load_from_file(str(ROLES / role / "meta" / "rules.yml"), trusted_as_template=True)
             for probe in rules.get("probes", []):
                 try:

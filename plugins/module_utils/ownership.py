@@ -29,8 +29,8 @@ UNIT_SIGNATURES = (
     "# A second rsyslogd, beside that of the host, if it has one.",
     "/etc/nftables.d/celery_platform.nft",
 )
-#: Target of the link to a worker's or beat's unit in the current revision.
-REVISION_UNIT = re.compile(r"/.+/current/units/celery-[^/]+")
+#: Target of the link to a worker's or beat's unit: in the current revision, or in an earlier one while the unit is being removed.
+REVISION_UNIT = re.compile(r"/.+/(current|revisions/[0-9a-f]+)/units/celery-[^/]+")
 #: Name of a release's directory: a digest of the source, then the Python version or "container".
 RELEASE_NAME = re.compile(r"[0-9a-f]{12}-.+")
 #: Bytes of a file that are searched for a signature.
@@ -49,7 +49,7 @@ def contains(path: str, *signatures: str) -> bool:
 
 
 def links_to_revision(path: str) -> bool:
-    """Return whether a path is a link to a unit in an application's current revision."""
+    """Return whether a path is a link to a unit in a revision of an application."""
     return os.path.islink(path) and REVISION_UNIT.fullmatch(os.readlink(path)) is not None
 
 

@@ -12,8 +12,8 @@ description:
   - To activate a revision, it is copied to C(revisions/<digest>), C(current) is pointed to it in one step, and services that
     were started with anything else are restarted one after the other. If one does not come up, C(current) is pointed back, and
     the services run as before.
-  - A host of the layout before applications had folders of their own is moved over when its first revision is activated. Its
-    services finish their tasks; schedule, logs and state go along.
+  - A host that version 0.1.0 deployed is migrated when its first revision is activated. Its services finish their tasks; beat's
+    schedule, the logs and the state are moved.
 options:
   application:
     description: Name of the application, which its units and its folder carry. Needed unless I(state) is C(absent).
@@ -113,7 +113,6 @@ import fnmatch
 import glob
 import hashlib
 import os
-import pwd
 import re
 import shutil
 from collections.abc import Iterator
@@ -121,16 +120,16 @@ from contextlib import contextmanager
 from typing import Any
 
 from ansible.module_utils.basic import AnsibleModule
-from ansible.module_utils.systemd_units import DRAINED, UNITS, Systemd, UnitError, digest, remove_files, replace_link, result_of
+from ansible.module_utils.legacy_layout import LOGROTATE_SIGNATURE, LegacyLayout
+from ansible.module_utils.ownership import CONTAINERS, UNITS, container_of, contains, is_own_release, links_to_revision, remove_if_empty
+from ansible.module_utils.systemd_units import DRAINED, Systemd, UnitError, digest, remove_files, replace_link, result_of
 
 #: What a release is linked by in a revision.
 RELEASE = "release"
 #: What links the release that ran before the current one, which can be gone back to.
 PREVIOUS = "previous"
-#: Where Podman finds containers that it makes units of (podman-systemd.unit(5)).
-CONTAINERS = "/etc/containers/systemd"
-#: Folders of services beside /etc/celery, in which each application has its own.
-STATE = ("/var/lib/celery", "/var/lib/celery-beat", "/var/log/celery")
+#: The drop-in with an application's account, settings and sandbox, in a revision and for each unit.
+PLATFORM = "platform.conf"
 #: Folders with what services need that send tasks, in which each application has its own, and what runs a command like them.
 PRODUCERS = ("/etc/celery-producer", "/opt/celery-producer")
 PRODUCER_EXEC = "/usr/local/sbin/celery-producer-exec"
@@ -210,16 +209,12 @@ def copy(source: str, paths: list[str], target: str) -> None:
     os.rename(partial, target)
 
 
-def let_pass(folder: str) -> None:
-    """Let all users through a folder in which several have one of their own, as systemd makes it."""
-    os.chmod(folder, 0o755)  # noqa: S103
-
-
 def linked_units(application: str) -> list[str]:
-    """Return the names of all units of an application that systemd has; those of the earlier layout, if it is ''."""
-    prefix = f"celery-{glob.escape(application)}-" if application else "celery-"
+    """Return the names of an application's units. Units of others may have similar names, but are no links into a revision."""
+    prefix = f"celery-{glob.escape(application)}-"
     files = [f"{UNITS}/{prefix}%s.service", f"{CONTAINERS}/{prefix}%s.container"]
-    return sorted({unit_of(path) for kind in ("worker@*", "beat") for file in files for path in glob.glob(file % kind)})
+    found = [path for kind in ("worker@*", "beat") for file in files for path in glob.glob(file % kind)]
+    return sorted({unit_of(path) for path in found if links_to_revision(path)})
 
 
 def unit_of(path: str) -> str:
@@ -227,15 +222,12 @@ def unit_of(path: str) -> str:
     return f"{os.path.splitext(os.path.basename(path))[0]}.service"
 
 
-def container_of(unit: str) -> str:
-    """Return where Podman finds the container of a service."""
-    return f"{CONTAINERS}/{os.path.splitext(unit)[0]}.container"
-
-
 def link_unit(path: str) -> None:
     """Let systemd have a service by a file of a revision, now and at boot."""
     unit = unit_of(path)
     enabled = f"{UNITS}/multi-user.target.wants/{unit}"
+    # First: without it the service would run as root.
+    replace_link(f"{UNITS}/{unit}.d/{PLATFORM}", os.path.join(os.path.dirname(os.path.dirname(path)), PLATFORM))
     if path.endswith(".container"):
         # A unit of the same name would hide it.
         remove_files(f"{UNITS}/{unit}", enabled)
@@ -253,93 +245,21 @@ def remove_unit(systemd: Systemd, unit: str) -> bool:
     Raises:
         UnitError: if it does not stop.
     """
-    return systemd.remove(unit, files=[container_of(unit)])
+    return systemd.remove(unit, files=[f"{UNITS}/{unit}.d/{PLATFORM}", container_of(unit)])
 
 
-class Earlier:
-    """The one application of a host's earlier layout, in which neither folders nor units had its name."""
+def remove_drop_ins(systemd: Systemd, top: str, *names: str) -> None:
+    """Remove an application's drop-in for the given unit names. `top` is the application's directory."""
+    for name in names:
+        path = f"{UNITS}/{name}.service.d/{PLATFORM}"
+        if os.readlink(path).startswith(f"{top}/") if os.path.islink(path) else contains(path, f"EnvironmentFile={top}/"):
+            systemd.discard(path)
+            remove_if_empty(os.path.dirname(path))
 
-    def __init__(self, top: str, systemd: Systemd) -> None:
-        self._top = top
-        self._systemd = systemd
-        self._current = os.path.join(top, "current")
 
-    def is_here(self) -> bool:
-        """Tell whether this host still has it."""
-        return os.path.islink(self._current)
-
-    def move(self, application: str, user: str, releases: str, writable_paths: list[str]) -> None:
-        """Stop its services, which finish their tasks, and give what they left to the application.
-
-        A call after an interrupted one goes on.
-
-        Args:
-            application: name of the application.
-            user: whom its services run as.
-            releases: folder of its releases. The earlier one is removed if it is another one.
-            writable_paths: folders in which files of the earlier user become the new one's.
-
-        Raises:
-            UnitError: if a service does not stop.
-            OSError: if something cannot be moved.
-        """
-        units = linked_units("")
-        # All at once: each waits for its own tasks.
-        self._systemd("stop", *units)
-        for unit in units:
-            remove_unit(self._systemd, unit)
-        for folder in STATE:
-            self._move_below(folder, application)
-        self._give([*(os.path.join(folder, application) for folder in STATE), *writable_paths], user)
-        if os.path.realpath(releases) != os.path.join(self._home(), "releases"):
-            remove_files(os.path.join(self._home(), "releases"), os.path.join(self._home(), "current"))
-        remove_files(f"{UNITS}/celery-.service.d", f"{UNITS}/celery-next-.service.d", "/etc/logrotate.d/celery")
-        remove_files(*(os.path.join(self._top, name) for name in ("celery.env", "credentials", "next", "revisions", "current")))
-
-    def let_pass(self) -> None:
-        """Let users other than its own through the folder above its releases, in which applications have theirs now."""
-        let_pass(self._home())
-
-    def _home(self) -> str:
-        """Return the folder of its releases' folder."""
-        return os.path.dirname(os.path.dirname(os.path.realpath(os.path.join(self._current, RELEASE))))
-
-    @staticmethod
-    def _move_below(folder: str, application: str) -> None:
-        """Move all that is in a folder into the application's folder in it."""
-        names = os.listdir(folder) if os.path.isdir(folder) else []
-        own = os.path.join(folder, application)
-        # What is root's already was moved, or is the new layout's.
-        if not names or os.stat(folder).st_uid == 0:
-            return
-        os.makedirs(own, mode=0o700, exist_ok=True)
-        for name in names:
-            if name != application:
-                # What the application has written there since, in its check, stays its own.
-                taken = os.path.lexists(os.path.join(own, name))
-                os.rename(os.path.join(folder, name), os.path.join(own, f"{name}.earlier" if taken else name))
-        let_pass(folder)
-        os.chown(folder, 0, 0)
-
-    def _give(self, paths: list[str], user: str) -> None:
-        """Give what is the earlier user's in folders to the new one."""
-        about = re.search(r"^User=(\S+)$", self._drop_in(), re.MULTILINE)
-        if not about or about[1] == user:
-            return
-        old, new = pwd.getpwnam(about[1]), pwd.getpwnam(user)
-        for top in paths:
-            for folder, folders, files in os.walk(top):
-                for path in (folder, *(os.path.join(folder, name) for name in folders + files)):
-                    owner = os.lstat(path)
-                    if owner.st_uid == old.pw_uid:
-                        os.chown(path, new.pw_uid, new.pw_gid if owner.st_gid == old.pw_gid else -1, follow_symlinks=False)
-
-    def _drop_in(self) -> str:
-        path = os.path.join(self._current, "platform.conf")
-        if not os.path.exists(path):
-            return ""
-        with open(path, encoding="utf-8") as file:
-            return file.read()
+def prefixes_of(application: str) -> tuple[str, str]:
+    """Return the name prefixes for which version 0.2.0 wrote drop-ins, which also reached units of others."""
+    return f"celery-{application}-", f"celery-{application}-next-"
 
 
 def other_python(release: str) -> list[str]:
@@ -368,7 +288,6 @@ class Site:
         self._module = module
         self._systemd = systemd
         self.application = module.params["application"]
-        self.earlier = Earlier(module.params["path"], systemd)
         self._top = os.path.join(module.params["path"], self.application)
         self._current = os.path.join(self._top, "current")
         self._previous = os.path.join(self._top, PREVIOUS)
@@ -456,6 +375,9 @@ class Site:
         self.link()
         for name in units.values():
             link_unit(f"{self._current}/units/{name}")
+        # Until a deploy has replaced it, celery-exec of version 0.2.0 needs them.
+        if os.path.islink(f"{UNITS}/celery-{self.application}-exec@.service.d/{PLATFORM}"):
+            remove_drop_ins(self._systemd, self._top, *prefixes_of(self.application))
         self._systemd("daemon-reload")
         shared = self._shared(revision)
         drained = os.path.exists(DRAINED)
@@ -511,11 +433,12 @@ class Site:
         if os.path.isdir(releases):
             links = [*glob.glob(f"{top}/*/{RELEASE}"), self._previous]
             used = {os.path.realpath(path) for path in links}
-            others = {path for path in glob.glob(f"{os.path.realpath(releases)}/*") if os.path.isdir(path)} - used
+            others = {path for path in glob.glob(f"{os.path.realpath(releases)}/*") if is_own_release(path)} - used
             for path in sorted(others, key=os.path.getmtime, reverse=True)[self._module.params["keep_releases"] :]:
                 if os.path.exists(f"{path}/image"):
                     self._module.run_command(["podman", "image", "rm", "--ignore", *image_names(path)])
                 shutil.rmtree(path, ignore_errors=True)
+                self._systemd.removed.append(path)
 
     def _shared(self, revision: str) -> str:
         """Return a digest of what all services of a revision share: all but their units."""
@@ -543,19 +466,24 @@ def remove_others(top: str, keep: list[str], systemd: Systemd, check: bool) -> l
         UnitError: if a unit does not stop.
         OSError: if something cannot be removed.
     """
-    names = [os.path.basename(os.path.dirname(path)) for path in sorted(glob.glob(f"{top}/*/revisions"))]
-    gone = [name for name in names if name not in keep]
+    names = sorted(os.path.basename(os.path.dirname(path)) for path in glob.glob(f"{top}/*/next"))
+    gone = [name for name in names if name not in keep and contains(f"{top}/{name}/next/{PLATFORM}", f"EnvironmentFile={top}/{name}/")]
     for name in [] if check else gone:
+        own = os.path.join(top, name)
         for unit in linked_units(name):
             remove_unit(systemd, unit)
-        release = os.path.realpath(os.path.join(top, name, "current", RELEASE))
-        remove_files(
-            os.path.join(os.path.dirname(os.path.dirname(release)), "current"),
-            *(f"{UNITS}/celery-{name}-{part}.service.d" for part in ("", "next-")),
-            f"/etc/logrotate.d/celery-{name}",
-            f"/etc/tmpfiles.d/celery-{name}.conf",
-            os.path.join(top, name),
-        )
+        remove_drop_ins(systemd, own, *prefixes_of(name), f"celery-{name}-exec@", f"celery-{name}-exec.next@")
+        home = os.path.dirname(os.path.dirname(os.path.realpath(os.path.join(own, "next", RELEASE))))
+        links = [f"{home}/current", f"{own}/celery.env", f"{own}/credentials"]
+        systemd.discard(*(path for path in links if os.path.islink(path) and os.readlink(path).startswith(f"{own}/")))
+        files = {
+            f"/etc/logrotate.d/celery-{name}": LOGROTATE_SIGNATURE,
+            f"/etc/tmpfiles.d/celery-{name}.conf": f"e /var/lib/celery/{name}/",
+        }
+        systemd.discard(*(path for path, signature in files.items() if contains(path, signature)))
+        # The proof comes last, so that the next run finishes an interrupted removal.
+        systemd.discard(*(os.path.join(own, part) for part in (PREVIOUS, "current", "revisions", "next")))
+        remove_if_empty(own)
     return gone
 
 
@@ -569,26 +497,27 @@ def remove_producers(keep: list[str], systemd: Systemd, check: bool) -> list[str
         UnitError: if a service does not run without it.
         OSError: if something cannot be removed.
     """
-    gone = sorted({os.path.basename(path) for folder in PRODUCERS for path in glob.glob(f"{folder}/*")} - set(keep))
+    # The runtime package proves that a role wrote both directories of an application.
+    gone = sorted({path.split("/")[-2] for path in glob.glob(f"{PRODUCERS[1]}/*/celery_platform")} - set(keep))
     for name in [] if check else gone:
         for path in sorted(glob.glob(f"{UNITS}/*.d/celery-producer-{name}.conf")):
-            remove_files(path)
+            systemd.discard(path)
             systemd("daemon-reload")
             systemd.restart(os.path.basename(os.path.dirname(path)).removesuffix(".d"))
-        remove_files(*(os.path.join(folder, name) for folder in PRODUCERS))
+        systemd.discard(*(os.path.join(folder, name) for folder in PRODUCERS))
     if gone and not check and not keep:
-        remove_files(*PRODUCERS, PRODUCER_EXEC)
+        systemd.discard(PRODUCER_EXEC)
+        remove_if_empty(*PRODUCERS)
     return gone
 
 
-def work(module: AnsibleModule) -> dict[str, Any]:
+def work(module: AnsibleModule, systemd: Systemd) -> dict[str, Any]:
     """Do what the module is asked for and return its result.
 
     Raises:
         UnitError: if the check fails or a unit does not come into its state.
         OSError: if a file cannot be written.
     """
-    systemd = Systemd(module)
     state = module.params["state"]
     if state == "absent":
         gone = []
@@ -597,20 +526,25 @@ def work(module: AnsibleModule) -> dict[str, Any]:
         if module.params["keep_producers"] is not None:
             gone += [f"{name} (producers)" for name in remove_producers(module.params["keep_producers"], systemd, module.check_mode)]
         return {"changed": bool(gone), "removed": gone}
-    site = Site(module, systemd)
+    site, legacy = Site(module, systemd), LegacyLayout(module.params["path"])
     result = {"revision": site.wanted, "new_release": site.new_release()}
     if state == "checked":
         if not module.check_mode:
-            if site.earlier.is_here():
-                site.earlier.let_pass()
+            if legacy.is_here():
+                legacy.open_directories()
             site.check()
         return {"changed": bool(site.stale), "removed": site.stale, **result}
-    earlier = site.earlier.is_here()
+    earlier = legacy.is_here()
     if module.check_mode:
         done = site.would_do()
         return {"changed": earlier or site.wanted != site.running() or bool(done), "done": done, **result}
     if earlier:
-        site.earlier.move(*(module.params[name] for name in ("application", "user", "releases", "writable_paths")))
+        if legacy.user() != module.params["user"]:
+            module.warn(
+                f"The services of {site.application} now run as {module.params['user']}. If a database or a directory expects the account "
+                f"{legacy.user()}, set celery_app_user: {legacy.user()} and deploy again."
+            )
+        legacy.migrate(systemd, *(module.params[name] for name in ("application", "user", "releases", "writable_paths")))
     changed = earlier or site.wanted != site.running()
     done = site.activate()
     return {"changed": changed or bool(done), "done": done, **result}
@@ -644,7 +578,8 @@ def main() -> None:
     )
     with open(LOCK, "w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
-        result_of(module, lambda: work(module))
+        systemd = Systemd(module)
+        result_of(module, lambda: work(module, systemd), systemd.removed)
 
 
 if __name__ == "__main__":

@@ -86,17 +86,17 @@ import os
 import re
 import shlex
 import socket
-import sys
 from pathlib import Path
 from typing import Any
 
 from ansible.module_utils.basic import AnsibleModule
+from ansible.module_utils.listeners import LISTEN, sockets_in
 
 #: dpkg's list of packages (dpkg(1)).
 STATUS = Path("/var/lib/dpkg/status")
 #: The kernel's lists of sockets (proc_pid_net(5)), and the state of those that wait for anybody. Without IPv6 there is no tcp6 and udp6.
 NETWORK = Path("/proc/net")
-WAITS = {"tcp": "0A", "udp": "07"}
+WAITS = {"tcp": LISTEN, "udp": "07"}
 CLIENT_PORTS = Path("/proc/sys/net/ipv4/ip_local_port_range")
 #: UDP ports at which DHCP clients get their answers (RFC 2131, 4.1; RFC 8415, 7.2).
 DHCP_CLIENTS = {68, 546}
@@ -162,17 +162,7 @@ def port_of(path: str) -> int | None:
 
 def listening(sockets: str, state: str) -> set[int]:
     """Return the ports of sockets in a state that other hosts reach, of one of the kernel's lists."""
-    found = set()
-    for line in sockets.splitlines()[1:]:
-        place, present = line.split()[1:4:2]
-        digits, port = place.split(":")
-        # Numbers of 32 bits, in this machine's byte order.
-        words = [int(digits[at : at + 8], 16).to_bytes(4, sys.byteorder) for at in range(0, len(digits), 8)]
-        address = ipaddress.ip_address(b"".join(words))
-        address = getattr(address, "ipv4_mapped", None) or address
-        if present == state and not address.is_loopback:
-            found.add(int(port, 16))
-    return found
+    return {port for address, port, _ in sockets_in(sockets, state) if not address.is_loopback}
 
 
 def open_ports(wireguard: str) -> dict[str, list[int]]:

@@ -8,7 +8,7 @@ module: service_status
 short_description: Read the state of a host's services, judge it, and say why one does not run
 description:
   - Reads the units that are in memory, and those that are enabled. A unit that is neither active nor enabled nor failed is
-    left out. Changes nothing.
+    left out, and so is a unit that no role wrote or configured. Changes nothing.
 options:
   units: {description: "Names of units, with globs.", type: list, elements: str, required: true}
 author: Celery Platform
@@ -28,6 +28,7 @@ import time
 from typing import Any
 
 from ansible.module_utils.basic import AnsibleModule
+from ansible.module_utils.ownership import is_managed
 from ansible.module_utils.systemd_units import DRAINED, drained_note
 
 PROPERTIES = (
@@ -116,7 +117,7 @@ def main() -> None:
     # `show` knows globs of those in memory only.
     instances = [name for name in enabled if not name.endswith("@.service")]
     shown = parse(run("systemctl", "show", "--property=" + ",".join(PROPERTIES), "--", *names, *instances))
-    units = {unit["Id"]: unit for unit in shown}
+    units = {unit["Id"]: unit for unit in shown if is_managed(unit["Id"])}
 
     def log(name: str) -> str:
         journal = ("journalctl", "--no-pager", "--output=cat", "--lines=3")

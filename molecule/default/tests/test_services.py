@@ -106,11 +106,11 @@ def test_celery_exec_is_told_the_application_where_there_are_several(node: Node)
 def test_a_command_of_celery_exec_ends_with_who_called_it(node: Node, signal: str) -> None:
     ended = node.host.run(f"echo $(timeout --signal={signal} 3 celery-exec sleep 300; echo $?)")
     assert ended.stdout.strip() == "124"
-    assert node.host.check_output("systemctl list-units --no-legend 'celery-orders-*exec-*'") == ""
+    assert node.host.check_output("systemctl list-units --no-legend 'celery-orders-exec*'") == ""
 
 
 def test_celery_exec_tells_why_systemd_could_not_start_a_command(node: Node) -> None:
-    folder = "/run/systemd/system/celery-orders-exec-.service.d"
+    folder = "/run/systemd/system/celery-orders-exec@.service.d"
     node.write(f"{folder}/broken.conf", "[Service]\nSupplementaryGroups=nobody-knows-it\n")
     node.host.check_output("systemctl daemon-reload")
     try:

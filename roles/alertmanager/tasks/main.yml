@@ -17,6 +17,7 @@
   block:
     - name: Configure Alertmanager
       config_files:
+        transaction: alertmanager
         files:
           - {path: "{{ __alertmanager_webhook_file | dirname }}", state: directory, mode: "0700"}
           - {path: "{{ __alertmanager_webhook_file }}", content: "{{ alertmanager_webhook }}", mode: "0600", secret: true}
@@ -33,6 +34,7 @@
 
     - name: Start Alertmanager
       systemd_units:
+        transaction: [alertmanager]
         units:
           - name: prometheus-alertmanager.service
             files: ["{{ __alertmanager_webhook_file }}"]

@@ -16,6 +16,8 @@
 - name: Configure the wanted revision, log rotation and celery-exec
   config_files:
     files:
+      # First, because it proves to later runs whose directory this is.
+      - {path: "{{ site_app_next }}/platform.conf", template: services.conf.j2, vars: {__celery_app_revision: current}}
       - path: "{{ site_app_next }}/credentials"
         # Not a byte more, as in containers: applications take it as it is.
         contents: "{{ __celery_app_credentials }}"
@@ -32,13 +34,14 @@
         when: "{{ not site_app_in_container }}"
       - {path: "{{ site_app_next }}/run", template: run.j2, mode: "0755", when: "{{ site_app_in_container }}"}
       - {path: "{{ site_app_next }}/celery.env", template: celery.env.j2}
-      - {path: "{{ site_app_next }}/platform.conf", template: services.conf.j2, vars: {__celery_app_revision: current}}
       - {path: "{{ site_app_next }}/release", target: "{{ __celery_app_release_directory }}"}
-      # For celery-exec, which tries the wanted revision before it is the current one.
-      - path: "/etc/systemd/system/{{ site_app_units }}-next-.service.d/platform.conf"
+      # For celery-exec, which runs commands with the current revision or tries the wanted one.
+      - path: "/etc/systemd/system/{{ site_app_units }}-exec@.service.d/platform.conf"
+        target: "{{ __celery_app_etc }}/current/platform.conf"
+      - path: "/etc/systemd/system/{{ site_app_units }}-exec.next@.service.d/platform.conf"
         template: services.conf.j2
         vars: {__celery_app_revision: next}
-      - {path: "/etc/logrotate.d/{{ site_app_units }}", template: logrotate.j2}
+      - {path: "/etc/logrotate.d/{{ site_app_units }}", template: logrotate.j2, validate: "{{ __celery_app_validate_logrotate }}"}
       # What killed tasks have left there.
       - {path: "/etc/tmpfiles.d/{{ site_app_units }}.conf", content: "e {{ site_app_state }}/tmp - - - 30d\n"}
       - {path: /usr/local/sbin/celery-exec, template: celery-exec.j2, mode: "0755"}

@@ -1,9 +1,11 @@
 ---
-- name: Create the user that the services run as
-  ansible.builtin.user:
-    name: "{{ celery_app_user }}"
-    system: true
-    home: /nonexistent
-    create_home: false
-    shell: /usr/sbin/nologin
-  throttle: "{{ site_machine_throttle }}"
+- name: Create the application's account
+  ansible.builtin.include_role:
+    name: common
+    tasks_from: account.yml
+    rolespec_validate: false
+    apply:
+      tags: [always]
+  vars:
+    common_account: "{{ celery_app_user }}"
+  when: celery_app_user not in site_complete_accounts

@@ -31,7 +31,10 @@ __celery_app_links:
   - {path: "{{ __celery_app_etc }}/celery.env", to: celery.env}
   - {path: "{{ __celery_app_etc }}/credentials", to: credentials}
   - {path: "{{ celery_app_home }}/current", to: release}
-  - {path: "/etc/systemd/system/{{ site_app_units }}-.service.d/platform.conf", to: platform.conf}
+# On a copy that names no existing log: logrotate also fails for logs that the account cannot reach yet.
+__celery_app_validate_logrotate: >-
+  sh -c 'copy=$(mktemp) && sed "s|^/|/nonexistent/|" "$0" > "$copy" && /usr/sbin/logrotate --debug "$copy";
+  code=$?; rm "$copy"; exit $code' %s
 # What systemd takes into no environment (plugins/filter/escape.py, environment_file).
 __celery_app_refused_characters: '[\x00\ud800-\udfff\ufdd0-\ufdef\ufffe\uffff]'
 # Where no folder can be opened for the services, as a pattern.

@@ -17,8 +17,10 @@
   block:
     - name: Configure Flower
       config_files:
+        transaction: celery_monitor
         files: "{{ __celery_flower_common_files + query('for_applications', '__celery_flower_files') | flatten }}"
 
     - name: Start Flower
       systemd_units:
+        transaction: [celery_monitor]
         units: "{{ query('for_applications', '__celery_flower_unit') + __celery_flower_gone }}"

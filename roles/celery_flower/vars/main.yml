@@ -1,22 +1,23 @@
 ---
-__celery_flower_etc: /etc/flower
+__celery_flower_etc: "/etc/{{ site_flower_name }}"
 __celery_flower_config: "{{ __celery_flower_etc }}/flowerconfig{{ site_monitor_suffix }}.py"
 __celery_flower_credential: "{{ site_monitor_etc }}/credentials/flower_users"
 __celery_flower_common_files:
   - {path: "{{ __celery_flower_credential }}", content: "{{ __celery_flower_user_lines }}\n", mode: "0600", secret: true}
-  - {path: "{{ __celery_flower_etc }}/flowerconfig-*.py", state: absent}
+  - {path: "{{ __celery_flower_etc }}/flowerconfig-*.py", state: absent, containing: '"flower_users"'}
 # Of each application that is looked at.
 __celery_flower_files:
   - {path: "{{ __celery_flower_config }}", template: flowerconfig.py.j2, application: "{{ celery_app_name }}"}
-  - path: "/etc/systemd/system/flower{{ site_monitor_suffix }}.service"
+  - path: "/etc/systemd/system/{{ site_flower_name }}{{ site_monitor_suffix }}.service"
     template: flower.service.j2
     application: "{{ celery_app_name }}"
 __celery_flower_unit:
-  name: "flower{{ site_monitor_suffix }}.service"
+  name: "{{ site_flower_name }}{{ site_monitor_suffix }}.service"
   files: "{{ site_monitor_files + [__celery_flower_config, __celery_flower_credential] }}"
   ready: {socket: "{{ site_flower_socket }}"}
 __celery_flower_gone:
-  - {name: flower-*.service, state: absent}
+  - {name: flower*.service, state: absent}
+  - {name: celery-platform-flower*.service, state: absent}
 __celery_flower_user_lines: "{{ celery_flower_users | map(attribute='name')
   | zip(celery_flower_users | map(attribute='password')) | map('join', ':') | join('\n') }}"
 # First parts of its paths (flower/urls.py, 2.2.0).

@@ -1,8 +1,11 @@
 ---
-- name: Create the user that the services run as
-  ansible.builtin.user:
-    name: "{{ site_monitor_account }}"
-    system: true
-    home: /nonexistent
-    create_home: false
-    shell: /usr/sbin/nologin
+- name: Create the monitoring services' account
+  ansible.builtin.include_role:
+    name: common
+    tasks_from: account.yml
+    rolespec_validate: false
+    apply:
+      tags: [always]
+  vars:
+    common_account: "{{ site_monitor_account }}"
+  when: site_monitor_account not in site_complete_accounts

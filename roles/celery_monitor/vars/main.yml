@@ -44,7 +44,7 @@ __celery_monitor_files:
     when: "{{ 'broker_previous_password' not in site_monitor_credentials }}"
   - {path: "{{ site_monitor_settings }}/monitor.env", template: monitor.env.j2, application: "{{ celery_app_name }}"}
   # User, settings, credentials and sandbox.
-  - path: "/etc/systemd/system/flower{{ site_monitor_suffix }}.service.d/celery-monitor.conf"
+  - path: "/etc/systemd/system/{{ site_flower_name }}{{ site_monitor_suffix }}.service.d/celery-monitor.conf"
     template: services.conf.j2
     application: "{{ celery_app_name }}"
     when: "{{ 'celery_flower' in group_names }}"

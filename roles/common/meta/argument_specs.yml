@@ -10,6 +10,13 @@ argument_specs:
         type: list
         elements: str
         required: true
+  account:
+    short_description: Create a system account and its group, unless they exist
+    options:
+      common_account:
+        description: Name of the account, which the including role claims in C(roles/site/vars/main/ownership.yml).
+        type: str
+        required: true
   pin_bridge:
     short_description: Give the bridge of a Podman network on the controller a fixed MAC address
     options:

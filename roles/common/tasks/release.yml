@@ -17,14 +17,16 @@
           - {path: "{{ common_release.path | dirname }}", state: directory}
 
     # Packages run code of their own when they are built (celery_build).
-    - name: Create the user who builds releases
-      ansible.builtin.user:
-        name: celery-build
-        system: true
-        home: /nonexistent
-        create_home: false
-        shell: /usr/sbin/nologin
-      throttle: "{{ site_machine_throttle }}"
+    - name: Create the account that builds releases
+      ansible.builtin.include_role:
+        name: common
+        tasks_from: account.yml
+        rolespec_validate: false
+        apply:
+          tags: [always]
+      vars:
+        common_account: celery-build
+      when: "'celery-build' not in site_complete_accounts"
 
     - name: Copy the packed release
       ansible.builtin.copy:

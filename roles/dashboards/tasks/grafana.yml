@@ -1,6 +1,7 @@
 ---
 - name: Configure Grafana's data source and dashboards
   config_files:
+    transaction: grafana
     files:
       - path: /etc/grafana/provisioning/datasources/celery-platform.yml
         template: grafana-datasources.yml.j2
@@ -13,6 +14,7 @@
 
 - name: Restart Grafana if its settings have changed
   systemd_units:
+    transaction: [grafana]
     units:
       - name: grafana-server.service
         files:

@@ -17,6 +17,7 @@
   block:
     - name: Configure the exporters
       config_files:
+        transaction: exporters
         files: "{{ __exporters_shared_files + __exporters_here | map(attribute='files') | flatten + __exporters_celery_files }}"
       vars:
         __exporters_shared_files:
@@ -30,6 +31,7 @@
 
     - name: Start the exporters, and no others
       systemd_units:
+        transaction: [exporters, celery_monitor]
         units: "{{ __exporters_here | map(attribute='unit') + __exporters_others | map('combine', {'state': 'stopped'})
           + __exporters_others | map('combine', {'state': 'absent'}) + __exporters_celery_units }}"
       vars:

@@ -10,11 +10,18 @@ __exporters_blackbox_config: "{{ __exporters_etc }}/celery-platform-blackbox.yml
 __exporters_passwords: "{{ __exporters_etc }}/credentials/redis.json"
 # Each exporter once: whether this host has it, its packages, its files as config_files takes them, its unit as systemd_units does, and,
 # as exporters_targets and exporters_flows have them, what Prometheus collects and what the firewall lets in. (For Celery: below.)
+# Its claims are as in roles/site/vars/main/ownership.yml.
 __exporters_known:
   - here: true
     packages: [prometheus-node-exporter, dbus]
     files:
       - {path: /etc/systemd/system/prometheus-node-exporter.service.d/celery-platform.conf, template: node.conf.j2}
+    claims:
+      - {service: prometheus-node-exporter.service, takeover: exporters, packages: [prometheus-node-exporter]}
+      - port: "{{ exporters_node_port }}"
+        variable: exporters_node_port
+        binds: ["{{ exporters_bind }}"]
+        holders: [prometheus-node-exporter.service]
     unit:
       # Who may connect, it reads anew for each connection.
       name: prometheus-node-exporter.service
@@ -30,6 +37,12 @@ __exporters_known:
     packages: [prometheus-redis-exporter]
     files:
       - {path: /etc/systemd/system/prometheus-redis-exporter.service.d/celery-platform.conf, template: redis.conf.j2}
+    claims:
+      - {service: prometheus-redis-exporter.service, takeover: exporters, packages: [prometheus-redis-exporter]}
+      - port: "{{ exporters_redis_port }}"
+        variable: exporters_redis_port
+        binds: ["{{ exporters_bind }}"]
+        holders: [prometheus-redis-exporter.service]
     unit:
       name: prometheus-redis-exporter.service
       files: ["{{ __exporters_passwords }}", "{{ pki_ca_file }}"]
@@ -46,6 +59,12 @@ __exporters_known:
     packages: [prometheus-redis-exporter]
     files:
       - {path: /etc/systemd/system/prometheus-redis-cache-exporter.service, template: redis-cache.service.j2}
+    claims:
+      - {unit: prometheus-redis-cache-exporter.service}
+      - port: "{{ exporters_redis_cache_port }}"
+        variable: exporters_redis_cache_port
+        binds: ["{{ exporters_bind }}"]
+        holders: [prometheus-redis-cache-exporter.service]
     unit:
       name: prometheus-redis-cache-exporter.service
       files: ["{{ __exporters_passwords }}", "{{ pki_ca_file }}"]
@@ -61,6 +80,13 @@ __exporters_known:
     packages: [prometheus-redis-exporter]
     files:
       - {path: /etc/systemd/system/prometheus-sentinel-exporter.service, template: sentinel.service.j2}
+    claims:
+      - {service: prometheus-redis-exporter.service}
+      - {unit: prometheus-sentinel-exporter.service}
+      - port: "{{ exporters_sentinel_port }}"
+        variable: exporters_sentinel_port
+        binds: ["{{ exporters_bind }}"]
+        holders: [prometheus-sentinel-exporter.service]
     unit:
       name: prometheus-sentinel-exporter.service
       files: ["{{ __exporters_passwords }}", "{{ pki_ca_file }}"]
@@ -77,6 +103,12 @@ __exporters_known:
     files:
       - {path: /etc/systemd/system/prometheus-blackbox-exporter.service.d/celery-platform.conf, template: blackbox.conf.j2}
       - {path: "{{ __exporters_blackbox_config }}", template: celery-platform-blackbox.yml.j2}
+    claims:
+      - {service: prometheus-blackbox-exporter.service, takeover: exporters, packages: [prometheus-blackbox-exporter]}
+      - port: "{{ exporters_blackbox_port }}"
+        variable: exporters_blackbox_port
+        binds: [127.0.0.1]
+        holders: [prometheus-blackbox-exporter.service]
     unit:
       name: prometheus-blackbox-exporter.service
       files: ["{{ __exporters_blackbox_config }}"]
@@ -111,6 +143,9 @@ __exporters_celery_unit:
   name: "prometheus-celery-exporter{{ site_monitor_suffix }}.service"
   files: "{{ site_monitor_files }}"
   ready: {port: "{{ __exporters_celery_port }}"}
+__exporters_celery_claims:
+  - {unit: "{{ __exporters_celery_unit.name }}"}
+  - {port: "{{ __exporters_celery_port }}", variable: exporters_celery_port, binds: [127.0.0.1], holders: [prometheus-celery-exporter*]}
 __exporters_celery_target:
   job: celery
   port: "{{ exporters_celery_port }}"

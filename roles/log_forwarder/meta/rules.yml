@@ -4,7 +4,7 @@ probes:
     module: probe_host
     arguments:
       packages: "{{ __log_forwarder_packages }}"
-      paths: [/usr/sbin/syslog-ng, "{{ log_forwarder_ca_file }}", "{{ __log_forwarder_socket }}"]
+      paths: [/usr/sbin/syslog-ng, "{{ log_forwarder_ca_file }}"]
 rules:
   - variable: log_forwarder_address
     that: log_forwarder_address is match('^[A-Za-z0-9.:_-]{1,253}$')

@@ -17,6 +17,7 @@
   block:
     - name: Configure the log forwarder
       config_files:
+        transaction: log_forwarder
         files:
           - path: "{{ __log_forwarder_config }}"
             template: rsyslog.conf.j2
@@ -25,4 +26,5 @@
 
     - name: Start the log forwarder
       systemd_units:
+        transaction: [log_forwarder]
         units: "{{ __log_forwarder_units }}"

@@ -15,8 +15,20 @@
   when: not ansible_check_mode or __monitoring_proxy_package not in __common_probe.host.missing_packages
   tags: [monitoring_proxy]
   block:
+    - name: Create the proxy's account
+      ansible.builtin.include_role:
+        name: common
+        tasks_from: account.yml
+        rolespec_validate: false
+        apply:
+          tags: [always]
+      vars:
+        common_account: "{{ __monitoring_proxy_account }}"
+      when: __monitoring_proxy_is_second and __monitoring_proxy_account not in site_complete_accounts
+
     - name: Configure the proxy
       config_files:
+        transaction: monitoring_proxy
         files:
           # nginx reads it for each request.
           - path: "{{ __monitoring_proxy_users_file }}"
@@ -25,12 +37,16 @@
             mode: "0640"
             secret: true
           - {path: "{{ __monitoring_proxy_directory }}/www", contents: "{{ __monitoring_proxy_pages }}", only: true}
-          - {path: "{{ __monitoring_proxy_config }}", template: nginx.conf.j2}
+          - {path: "{{ __monitoring_proxy_config }}", template: nginx.conf.j2, validate: "{{ __monitoring_proxy_validate }}"}
+          - path: "/etc/systemd/system/{{ __monitoring_proxy_service }}"
+            template: proxy.service.j2
+            when: "{{ __monitoring_proxy_is_second }}"
           - {path: "/etc/systemd/system/{{ __monitoring_proxy_service }}.d/celery-platform.conf", template: override.conf.j2}
 
     # Connections that exist are served to their end. New addresses that it cannot have, it tells the journal alone.
     - name: Start the proxy
       systemd_units:
+        transaction: [monitoring_proxy]
         units:
           - name: "{{ __monitoring_proxy_service }}"
             reload_files: "{{ [__monitoring_proxy_config] + ([pki_certificate_file, pki_key_file] if monitoring_proxy_tls else []) }}"

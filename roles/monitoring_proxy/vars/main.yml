@@ -1,7 +1,15 @@
 ---
 __monitoring_proxy_package: nginx
-__monitoring_proxy_service: nginx.service
-__monitoring_proxy_account: www-data
+# Where the host's own nginx is in use, the proxy is a second instance with its own unit, account and runtime directory.
+__monitoring_proxy_is_second: "{{ 'nginx.service' in __common_probe.ownership.taken_over | default([]) }}"
+__monitoring_proxy_name: "{{ 'celery-platform-proxy' if __monitoring_proxy_is_second else 'nginx' }}"
+__monitoring_proxy_service: "{{ __monitoring_proxy_name }}.service"
+__monitoring_proxy_account: "{{ 'celery-platform-proxy' if __monitoring_proxy_is_second else 'www-data' }}"
+# As the service's account and with a private runtime directory: run as root, nginx -t changes the owner of the real one.
+__monitoring_proxy_validate: >-
+  systemd-run --quiet --wait --pipe --collect --uid={{ __monitoring_proxy_account }}
+  --property=SupplementaryGroups={{ pki_group if monitoring_proxy_tls else '' }} --property=AmbientCapabilities=CAP_NET_BIND_SERVICE
+  --property=TemporaryFileSystem=/run/{{ __monitoring_proxy_name }}:mode=1777 /usr/sbin/nginx -t -q -e stderr -c %s
 __monitoring_proxy_config: /etc/nginx/celery-platform.conf
 __monitoring_proxy_directory: /etc/nginx/celery-platform
 __monitoring_proxy_users_file: "{{ __monitoring_proxy_directory }}/htpasswd"

@@ -27,6 +27,12 @@
     - __packages_wanted | length > 0
     - not ansible_check_mode
 
+# Without these records, the run after an interrupted one could not tell a newly installed service from the host's own.
+- name: Create the records of services that this run installs or takes over
+  config_files:
+    files: "{{ __common_probe.ownership.records | entries('path', content='') }}"
+  when: __common_probe.ownership.records | default([]) | length > 0
+
 # A service would run with its package's settings: without a password, on all addresses.
 - name: Install packages without starting their services
   ansible.builtin.apt:

@@ -3,7 +3,7 @@ probes:
   - name: host
     module: probe_host
     arguments:
-      disks: [{path: "{{ __prometheus_data }}", needed_mb: 1024}]
+      disks: [{path: /var/lib/prometheus/metrics2, needed_mb: 1024}]
       packages: [prometheus]
 rules:
   - variable: group monitoring

@@ -17,6 +17,7 @@
   block:
     - name: Configure Prometheus
       config_files:
+        transaction: prometheus
         files:
           - path: "{{ __prometheus_config }}"
             template: prometheus.yml.j2
@@ -41,6 +42,11 @@
             template: rules/monitoring.yml.j2
             delimiters: angle
             validate: /usr/bin/promtool check rules %s
+          - path: "{{ __prometheus_data }}"
+            state: directory
+            owner: prometheus
+            group: prometheus
+            when: "{{ __prometheus_taken_over }}"
           # Pages, to where alerts point.
           - path: "{{ prometheus_assets }}/runbooks"
             contents: "{{ __prometheus_runbook_pages }}"
@@ -50,6 +56,7 @@
 
     - name: Start Prometheus
       systemd_units:
+        transaction: [prometheus]
         units:
           - name: prometheus.service
             reload_files: ["{{ __prometheus_config }}", "{{ __prometheus_rules }}"]

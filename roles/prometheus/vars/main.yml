@@ -1,7 +1,9 @@
 ---
 __prometheus_config: /etc/prometheus/celery-platform.yml
 __prometheus_rules: /etc/prometheus/celery-platform-rules
-__prometheus_data: /var/lib/prometheus/metrics2
+# After a takeover, the retention settings must not delete the metrics that the host had before.
+__prometheus_taken_over: "{{ 'prometheus.service' in __common_probe.ownership.taken_over | default([]) }}"
+__prometheus_data: "/var/lib/prometheus/{{ 'celery-platform' if __prometheus_taken_over else 'metrics2' }}"
 __prometheus_runbooks: "{{ role_path | dirname | dirname }}/docs/runbooks"
 __prometheus_runbook_pages: "{{ __prometheus_runbooks | runbook_pages(lookup('ansible.builtin.file', 'runbook.html.j2'), prometheus_site)
   | combine({'runbook.js': lookup('ansible.builtin.file', 'runbook.js', rstrip=false)}) }}"

@@ -5,7 +5,7 @@ argument_specs:
     short_description: What roles know of each other
     description:
       - The defaults and variables of all other roles, so that each knows the names, ports and users of the others, in every play.
-      - It has no tasks. All roles depend on it. An inventory sets only C(site_allow_untested_releases);
+      - It has no tasks. All roles depend on it. An inventory sets only C(site_allow_untested_releases) and C(site_takeover);
         C(make rotate) writes C(site_previous_secrets).
     options:
       site_allow_untested_releases:
@@ -14,6 +14,13 @@ argument_specs:
           old for, 22.04.
         type: bool
         default: false
+      site_takeover:
+        description: >-
+          Services that a run may take over although they are in use and Celery Platform did not set them up: C(redis),
+          C(redis_sentinel), C(rabbitmq), C(nginx), C(prometheus), C(alertmanager), C(exporters). Set it for a host, for the first run.
+        type: list
+        elements: str
+        default: []
       site_previous_secrets:
         description: >-
           While passwords are rotated, the one before each new one, by the new one. C(make rotate) writes it into the vault, and

@@ -1,5 +1,11 @@
 ---
 # What holds for each host, whatever its roles are.
+probes:
+  - name: ownership
+    module: probe_ownership
+    arguments:
+      claims: "{{ (__common_probe.roles | default([]) + common_roles) | unique | select('in', __site_claims)
+        | map('extract', __site_claims) | flatten }}"
 warnings:
   - that: site_release.untested is not defined
     text: "Not tested: hosts with {{ site_release_name }}."
@@ -32,3 +38,35 @@ rules:
     that: __site_machine_applications | unique | length == __site_machine_applications | length
     found: __site_machine_applications
     allowed: another application for each name of a machine ({{ site_machine_names | join(', ') }})
+  - variable: site_takeover
+    that: site_takeover | reject('in', __site_takeover_effects) | length == 0
+    found: site_takeover | reject('in', __site_takeover_effects)
+    allowed: a list of {{ __site_takeover_effects | join(', ') }}
+  - variable: "{{ inventory_hostname }}"
+    that: __site_refused_takeovers | length == 0
+    found: "'services in use that Celery Platform did not set up: ' ~ __site_refused_takeovers | map(attribute='value') | flatten
+      | join('; ')"
+    file: host_vars/{{ inventory_hostname }}.yml
+    allowed: >-
+      another host, or site_takeover: [{{ __common_probe.ownership.in_use | join(', ') }}] to take the services over.
+      {{ __site_refused_takeovers | map(attribute='key') | map('extract', __site_takeover_effects) | join(' ') }}
+  - variable: "{{ inventory_hostname }}"
+    that: __common_probe.ownership.foreign | length == 0
+    found: __common_probe.ownership.foreign
+    file: none, these paths are on the host
+    allowed: >-
+      a host on which these paths are free. Celery Platform did not write them and would overwrite them. Rename them, or set another
+      celery_app_name or celery_app_home if the paths contain it
+  - variable: "{{ inventory_hostname }}"
+    that: __common_probe.ownership.closed | length == 0
+    found: __common_probe.ownership.closed
+    file: none, these directories are on the host
+    allowed: >-
+      directories that the application's account can enter. Celery Platform does not change their permissions; run
+      chmod o+x {{ __common_probe.ownership.closed | map('quote') | join(' ') }}
+  - variable: "{{ __common_probe.ownership.ports | map(attribute='variable') | first | default('A port') }}"
+    that: __common_probe.ownership.ports | length == 0
+    found: __common_probe.ownership.ports | map(attribute='description') | first
+    allowed: >-
+      a port that is free on {{ inventory_hostname }}. Change {{ __common_probe.ownership.ports | map(attribute='variable') | unique
+      | join(', ') }}, or stop the other service

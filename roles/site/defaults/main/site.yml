@@ -1,7 +1,9 @@
 ---
 # What is made of the variables of several roles. The other files here are links to the roles' defaults.
-# But for these two. Whether hosts may have releases that no test has run on (vars/main/releases.yml). They are taken with a warning.
+# But for these three. Whether hosts may have releases that no test has run on (vars/main/releases.yml). They are taken with a warning.
 site_allow_untested_releases: false
+# Services that are in use on a host and that a run may take over (vars/main/ownership.yml).
+site_takeover: []
 # While passwords are rotated, the one before each new one, by the new one: `make rotate` writes it into the vault, and removes it.
 site_previous_secrets: {}
 # The roles of a host in the order in which they are judged, by its groups. An alias has only those of its application.

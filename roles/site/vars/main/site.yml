@@ -1,5 +1,5 @@
 ---
-# What several roles read of the site. The other files here but releases.yml are links to the variables of roles.
+# What several roles read of the site. The other files here but releases.yml and ownership.yml are links to the variables of roles.
 # The groups whose hosts are measured.
 __site_measured: "{{ exporters_groups if groups['monitoring'] | default([]) | length > 0 else [] }}"
 __site_roles:
@@ -65,12 +65,12 @@ site_app_deployed: "{{ celery_app_home ~ '/releases' in __common_probe.host.path
 site_app_in_container: "{{ celery_app_runtime == 'container' }}"
 site_app_unit_type: "{{ 'container' if site_app_in_container else 'service' }}"
 # How `podman run` lets a container be what a service of the host is: its user, network, settings, folders and certificates.
-site_app_podman_options: "{{ (['--runtime=runc'] if site_app_uses_runc else []) + __site_app_podman_sandbox
-  + __site_app_volumes | volume_options
+site_app_podman_options: "{{ __site_app_podman_runtime + __site_app_podman_sandbox + __site_app_volumes | volume_options
   + (['--group-add=' ~ pki_client_group] if site_runtime_connections.tls_key_file else []) + celery_app_podman_options }}"
 # With no-new-privileges, crun stacks its AppArmor profile on the container's, which then denies the signals that enforce time limits
 # (podman-container-tools/container-libs#805). The inventory may name another runtime, and only crun runs without cgroups.
 site_app_uses_runc: "{{ celery_app_podman_options | join(' ') is not search('(^| )--(runtime[= ]|cgroups[= ]disabled)') }}"
+__site_app_podman_runtime: "{{ ['--runtime=runc'] if site_app_uses_runc else [] }}"
 __site_app_podman_sandbox:
   [--read-only, --cap-drop=all, --security-opt=no-new-privileges, --network=host, --env-host, --env=HOME,
    "--env=PATH=/opt/app/venv/bin:/usr/local/bin:/usr/bin:/bin", "--user={{ celery_app_user }}"]
@@ -176,7 +176,7 @@ site_application_number: 0
 site_monitor_suffix: "{{ '-' ~ celery_app_name if site_application_number else '' }}"
 site_monitor_settings: "{{ site_monitor_etc }}{{ '/applications/' ~ celery_app_name if site_application_number else '' }}"
 # Where Flower listens, and its path behind the proxy.
-site_flower_socket: "/run/flower{{ site_monitor_suffix }}/flower.sock"
+site_flower_socket: "/run/{{ site_flower_name }}{{ site_monitor_suffix }}/flower.sock"
 site_flower_path: "flower{{ '/' ~ celery_app_name if site_application_number else '' }}"
 # What they read when they start.
 site_monitor_files:

@@ -1,0 +1,251 @@
+#!/usr/bin/python
+"""Ansible module `probe_ownership`: find out whether the services, names and ports that roles need belong to someone else."""
+
+from __future__ import annotations
+
+DOCUMENTATION = r"""
+module: probe_ownership
+short_description: Find services, files and ports that roles need and that belong to someone else
+description: Changes nothing. The claims of all roles are in C(roles/site/vars/main/ownership.yml).
+options:
+  claims:
+    description:
+      - Each claim has one of the following keys. A claim with C(when) false is skipped.
+      - C(service), the unit of a Debian package that a role configures. It is in use if no role has configured it and it runs, a glob
+        of C(data) matches anything but C(stock), or a configuration file of C(packages) was edited. A stopped service is not in use
+        if C(trace) exists. C(takeover) is its name in C(site_takeover). C(beside) is the unit that a role runs instead of changing it.
+      - C(unit), a glob of the names of units that a role writes.
+      - C(path), a file or directory that a role writes. It is the role's if it contains the string C(containing), is a link that
+        matches a glob of C(link), belongs to the account C(owner), or if a glob of C(proof) matches.
+      - C(parent), a directory that the services' accounts must be able to enter.
+      - C(port), on which only a unit that matches a glob of C(holders) may listen, at the addresses C(binds). C(variable) sets it.
+      - C(account), a name to look up.
+      - A conflict with a C(unit) or C(path) that has C(avoid) is no error. The role uses another name.
+    type: list
+    elements: dict
+    required: true
+author: Celery Platform
+"""
+
+EXAMPLES = r"""
+- name: Check that Prometheus is free
+  probe_ownership:
+    claims:
+      - {service: prometheus.service, takeover: prometheus, packages: [prometheus], data: [/var/lib/prometheus/metrics2/*]}
+      - {port: 9090, binds: [127.0.0.1], holders: [prometheus.service], variable: prometheus_port}
+"""
+
+RETURN = r"""
+in_use:
+  description: Why a service counts as in use, as a list of reasons for each C(takeover) name.
+  returned: always
+  type: dict
+taken_over:
+  description: Units that are in use, or were before a run took them over.
+  returned: always
+  type: list
+foreign:
+  description: Claimed paths and units that someone else wrote.
+  returned: always
+  type: list
+avoided:
+  description: The C(avoid) values of claims that conflict.
+  returned: always
+  type: list
+closed:
+  description: Parent directories that other accounts cannot enter.
+  returned: always
+  type: list
+ports:
+  description: Ports that another service holds, each with its C(variable) and a C(description).
+  returned: always
+  type: list
+accounts:
+  description: >-
+    For each claimed account that exists, its C(uid) and C(home), whether a group has its name (C(has_group)), and the id of its primary
+    group if that is another group (C(other_group)).
+  returned: always
+  type: dict
+units:
+  description: Unit files on the host that roles wrote.
+  returned: always
+  type: list
+records:
+  description: Files to create before packages are installed, so that later runs know which services were installed or taken over.
+  returned: always
+  type: list
+deployed:
+  description: Whether an application has been activated on the host.
+  returned: always
+  type: bool
+"""
+
+import fnmatch
+import glob
+import grp
+import hashlib
+import os
+import pwd
+import re
+import stat
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+from ansible.module_utils import ownership
+from ansible.module_utils.basic import AnsibleModule
+from ansible.module_utils.legacy_layout import LegacyLayout
+from ansible.module_utils.listeners import Listeners
+
+Claim = dict[str, Any]
+
+#: dpkg's list of packages, with the checksums of their configuration files (dpkg(1)).
+STATUS = Path("/var/lib/dpkg/status")
+#: Directories of units besides the administrator's (systemd.unit(5)).
+OTHER_UNITS = ("/run/systemd/system", "/usr/local/lib/systemd/system", "/usr/lib/systemd/system", "/lib/systemd/system")
+APPLICATIONS = "/etc/celery"
+
+
+def matches(patterns: list[str]) -> list[str]:
+    """Return the paths that match any of the globs."""
+    return sorted(path for pattern in patterns for path in glob.glob(pattern))
+
+
+def unit_files(pattern: str) -> list[str]:
+    """Return the files that define the units whose names match a glob, including the template of an instance."""
+    names = {pattern, re.sub(r"@.+\.", "@.", pattern)}
+    return matches([f"{directory}/{name}" for directory in (ownership.UNITS, *OTHER_UNITS) for name in names])
+
+
+def edited_configuration(packages: list[str]) -> Iterator[str]:
+    """Yield the configuration files of Debian packages that differ from the packaged version."""
+    for entry in STATUS.read_text(errors="replace").split("\n\n"):
+        if entry.partition("\n")[0].removeprefix("Package: ") in packages:
+            for path, checksum in re.findall(r"^ (/\S+) ([0-9a-f]{32})$", entry, re.MULTILINE):
+                if os.path.isfile(path) and hashlib.md5(Path(path).read_bytes(), usedforsecurity=False).hexdigest() != checksum:
+                    yield path
+
+
+def use_of(module: AnsibleModule, claim: Claim) -> str:
+    """Return why a service counts as used by someone else; '' if it does not."""
+    unit = claim["service"]
+    if ownership.is_managed(unit) or os.path.exists(ownership.installed_record(unit)):
+        return ""
+    state = module.run_command(["systemctl", "show", "--property=ActiveState", "--value", "--", unit], check_rc=True)[1].strip()
+    if state not in ("inactive", "failed"):
+        return f"{unit} is running"
+    if os.path.exists(claim.get("trace", "")):
+        return ""
+    found = [path for path in matches(claim.get("data", [])) if path not in claim.get("stock", [])]
+    found += matches([f"{ownership.UNITS}/{unit}", f"{ownership.UNITS}/{unit}.d/*.conf"])
+    found += edited_configuration(claim.get("packages", []))
+    return f"{unit} is stopped, but has {found[0]}" if found else ""
+
+
+def foreign_units(pattern: str) -> list[str]:
+    """Return the files of units with a claimed name that no role wrote."""
+    files = unit_files(pattern) + matches([ownership.container_of(pattern)])
+    return sorted({os.path.realpath(os.path.dirname(path)) + "/" + os.path.basename(path) for path in files if _is_foreign_unit(path)})
+
+
+def _is_foreign_unit(path: str) -> bool:
+    # An administrator may mask a unit for a while. It stays the role's.
+    return not ownership.is_own_unit_file(path) and os.path.realpath(path) != os.devnull
+
+
+def is_foreign_path(claim: Claim) -> bool:
+    """Return whether someone else's file, link or directory with files is at a claimed path."""
+    path = claim["path"]
+    if not os.path.lexists(path) or matches(claim.get("proof", [])):
+        return False
+    if os.path.islink(path) and "link" in claim:
+        return not any(fnmatch.fnmatch(os.readlink(path), pattern) for pattern in claim["link"])
+    if not os.path.isdir(path):
+        return "containing" not in claim or not ownership.contains(path, claim["containing"])
+    owner = account(claim.get("owner", ""))
+    if owner and os.stat(path).st_uid == owner["uid"]:
+        return False
+    # An interrupted run leaves empty directories and hidden partial files.
+    return any(not name.startswith(".") for _, _, names in os.walk(path) for name in names)
+
+
+def account(name: str) -> dict[str, Any] | None:
+    """Return the facts that roles need about an account; None if it does not exist."""
+    try:
+        entry = pwd.getpwnam(name)
+    except (KeyError, ValueError):
+        return None
+    try:
+        group_id = grp.getgrnam(name).gr_gid
+    except KeyError:
+        group_id = None
+    other_group = None if group_id == entry.pw_gid else entry.pw_gid
+    return {"uid": entry.pw_uid, "home": entry.pw_dir, "has_group": group_id is not None, "other_group": other_group}
+
+
+def is_closed(directory: str) -> bool:
+    """Return whether a directory exists that only its owner and its group can enter."""
+    return os.path.isdir(directory) and not os.stat(directory).st_mode & stat.S_IXOTH
+
+
+def held_ports(claims: list[Claim], untouched: list[str]) -> Iterator[dict[str, str]]:
+    """Yield the claimed ports that another service holds. The units in `untouched` keep theirs."""
+    listeners = Listeners()
+    # The check of the settings reports a port that is not a number.
+    for claim in (claim for claim in claims if str(claim["port"]).isdecimal()):
+        for holder in sorted(listeners.holders(int(claim["port"]), [str(bind) for bind in claim["binds"] or ()])):
+            if holder in untouched or not any(fnmatch.fnmatch(holder, pattern) for pattern in claim["holders"]):
+                yield {"variable": claim["variable"], "description": f"port {claim['port']}, on which {holder} listens"}
+
+
+def probe(module: AnsibleModule, claims: list[Claim]) -> dict[str, Any]:
+    """Return the module's result."""
+
+    def having(key: str) -> list[Claim]:
+        return [claim for claim in claims if key in claim and claim.get("when", True)]
+
+    in_use: dict[str, list[str]] = {}
+    records, untouched, taken_over = [], [], []
+    for claim in having("service"):
+        unit, beside = claim["service"], claim.get("beside")
+        reason = use_of(module, claim) if "takeover" in claim else ""
+        settled = ownership.is_managed(beside) if beside else os.path.exists(ownership.takeover_record(unit))
+        if reason and not (beside and settled):
+            in_use.setdefault(claim["takeover"], []).append(reason)
+        if reason or settled:
+            (untouched if beside else taken_over).append(unit)
+        if reason and not beside:
+            records.append(ownership.takeover_record(unit))
+        elif not unit_files(unit):
+            records.append(ownership.installed_record(unit))
+
+    conflicts = [(claim, path) for claim in having("unit") for path in foreign_units(claim["unit"])]
+    conflicts += [(claim, claim["path"]) for claim in having("path") if is_foreign_path(claim)]
+    legacy = LegacyLayout(APPLICATIONS).is_here()
+    accounts = {str(claim["account"]): account(str(claim["account"])) for claim in having("account")}
+    return {
+        "in_use": in_use,
+        "taken_over": taken_over + untouched,
+        "foreign": [path for claim, path in conflicts if "avoid" not in claim],
+        "avoided": sorted({claim["avoid"] for claim, _ in conflicts if "avoid" in claim}),
+        # The migration opens the directories of the old layout.
+        "closed": [] if legacy else [claim["parent"] for claim in having("parent") if is_closed(claim["parent"])],
+        "ports": list(held_ports(having("port"), untouched)) if having("port") else [],
+        "accounts": {name: found for name, found in accounts.items() if found},
+        "units": [os.path.basename(path) for path in matches([f"{ownership.UNITS}/*.service"]) if ownership.is_own_unit_file(path)],
+        "records": [path for path in dict.fromkeys(records) if not os.path.exists(path)],
+        "deployed": legacy or bool(matches([f"{APPLICATIONS}/*/current/platform.conf"])),
+    }
+
+
+def main() -> None:
+    """Run the module."""
+    module = AnsibleModule({"claims": {"type": "list", "elements": "dict", "required": True}}, supports_check_mode=True)
+    try:
+        module.exit_json(changed=False, **probe(module, module.params["claims"]))
+    except OSError as error:
+        module.fail_json(msg=f"Cannot check which services and files of this host are in use: {error}")
+
+
+if __name__ == "__main__":
+    main()

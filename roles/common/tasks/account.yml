@@ -1,0 +1,18 @@
+---
+# An account that exists is used as it is: someone may log in with it. Units and files need a group of its name.
+- name: Create the account's group
+  ansible.builtin.group:
+    name: "{{ common_account }}"
+    system: true
+  throttle: "{{ site_machine_throttle }}"
+
+- name: Create the account
+  ansible.builtin.user:
+    name: "{{ common_account }}"
+    group: "{{ common_account }}"
+    system: true
+    home: /nonexistent
+    create_home: false
+    shell: /usr/sbin/nologin
+  throttle: "{{ site_machine_throttle }}"
+  when: common_account not in __common_probe.ownership.accounts
