@@ -183,3 +183,28 @@ def test_the_soft_limit_interrupts_no_process_that_tells_of_an_error(site: Site,
         assert app.send_task("echo", ("x",)).get(timeout=20) == "x"
         assert type(failed.get(timeout=20, propagate=False)) is ValueError
         assert worker.poll() is None
+
+
+#: Runs `check` under a seccomp filter that answers kill(2) with EACCES, as AppArmor does when it denies a signal.
+WITHOUT_SIGNALS = """
+import ctypes, errno, platform, struct
+from celery_platform import cli
+
+kill = {"x86_64": 62, "aarch64": 129}[platform.machine()]
+LOAD, JUMP_IF_EQUAL, RETURN, ERRNO, ALLOW = 0x20, 0x15, 0x06, 0x00050000, 0x7FFF0000
+rules = [(LOAD, 0, 0, 0), (JUMP_IF_EQUAL, 0, 1, kill), (RETURN, 0, 0, ERRNO | errno.EACCES), (RETURN, 0, 0, ALLOW)]
+code = ctypes.create_string_buffer(b"".join(struct.pack("HBBI", *rule) for rule in rules))
+NO_NEW_PRIVS, SET_SECCOMP, FILTER = 38, 22, 2
+prctl = ctypes.CDLL(None).prctl
+assert prctl(NO_NEW_PRIVS, 1, 0, 0, 0) == 0
+assert prctl(SET_SECCOMP, FILTER, struct.pack("HP", len(rules), ctypes.addressof(code)), 0, 0) == 0
+cli.main(["check"])
+"""
+
+
+def test_check_fails_when_signals_to_children_are_denied(site: Site) -> None:
+    site.write("from celery import Celery\napp = Celery('shop')\n")
+    site.set(broker_url="memory://")
+    run = site.run("python", "-c", WITHOUT_SIGNALS, check=False, timeout=60)
+    assert run.returncode == 1
+    assert "may not send SIGUSR1, SIGTERM, SIGKILL to its own child, so time limits" in run.stderr

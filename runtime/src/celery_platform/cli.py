@@ -85,7 +85,15 @@ def _source(name: str) -> str:
 @click.option("--waiting", is_flag=True, help="Fail, too, if it lacks a task or a queue that workers have, and that waits or holds tasks.")
 def check(scheduler: str | None, waiting: bool) -> None:
     """Load all that a worker loads before it consumes, and tell why it could not start. Its broker need not be there."""
+    from celery_platform import limits
+
     settings = read_settings()
+    if denied := limits.denied_signals():
+        raise click.ClickException(
+            f"This process may not send {', '.join(denied)} to its own child, so time limits and revoke(terminate=True) would stop no "
+            "task. A security profile (AppArmor, SELinux or seccomp) denies it. With Podman on a host with AppArmor, use the runtime "
+            "runc instead of crun; otherwise allow signals between the service's processes."
+        )
     if clusters := broker.redis_clusters(settings):
         which = " and the ".join(clusters)
         raise click.ClickException(f"The {which} is a Redis Cluster, which Celery cannot use; allowed: one Redis, or Sentinel")

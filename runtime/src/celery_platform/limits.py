@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import functools
+import os
 import signal
 from collections.abc import Callable
 from typing import Any
@@ -33,6 +34,32 @@ def install(app: Celery, settings: Settings) -> None:
     signals.celeryd_init.connect(lambda **_: see_ends_first(), weak=False)
     signals.celeryd_init.connect(lambda **_: interrupt_only_tasks(), weak=False)
     app.steps["worker"].add(HardLimits)
+
+
+def denied_signals() -> list[str]:
+    """Return the names of the signals that time limits need and that this process may not send to its own child."""
+    return [signal.Signals(number).name for number in (SIG_SOFT_TIMEOUT, signal.SIGTERM, signal.SIGKILL) if not _can_signal_child(number)]
+
+
+def _can_signal_child(number: int) -> bool:
+    reader, writer = os.pipe()
+    child = os.fork()
+    if child == 0:
+        try:
+            # If no signal arrives, the child ends when the parent closes the pipe.
+            os.close(writer)
+            os.read(reader, 1)
+        finally:
+            os._exit(0)
+    try:
+        os.kill(child, number)
+    except PermissionError:
+        return False
+    finally:
+        os.close(reader)
+        os.close(writer)
+        os.waitpid(child, 0)
+    return True
 
 
 class HardLimits(bootsteps.Step):  # type: ignore[misc]
