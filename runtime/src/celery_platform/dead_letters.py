@@ -30,7 +30,7 @@ from kombu.utils import json
 from kombu.utils.encoding import str_to_bytes
 
 from celery_platform import redis_transport
-from celery_platform.messages import MOST, check_form, is_plain
+from celery_platform.messages import BROKER_HISTORY, MOST, check_form, is_plain
 from celery_platform.messages import OF_FORM as OF_FORM
 from celery_platform.queues import DEAD_LETTERS
 from celery_platform.serialization import DEAD_LETTER, belonging_to
@@ -58,19 +58,7 @@ DELIVERY_LIMIT = 1_000_000
 #: One try at once beyond the first: for a pooled connection that has been closed since its last use.
 RETRY_POLICY = {"max_retries": 1, "interval_start": 0.1}
 #: Headers that tell of earlier deliveries, which a replayed task begins without.
-HISTORY = (
-    "redelivered",
-    RUNS_HEADER,
-    SINCE_HEADER,
-    "x-delivery-count",
-    "x-death",
-    "x-first-death-exchange",
-    "x-first-death-queue",
-    "x-first-death-reason",
-    "x-last-death-exchange",
-    "x-last-death-queue",
-    "x-last-death-reason",
-)
+HISTORY = ("redelivered", RUNS_HEADER, SINCE_HEADER, *BROKER_HISTORY)
 
 #: What Celery and kombu raise as well of messages and results that they cannot read.
 UNREADABLE = (*OF_FORM, InvalidTaskError, SerializationError, SerializerNotInstalled)

@@ -24,6 +24,13 @@ MOST_NESTED = 50
 #: The largest number in a header: up to here, whole numbers and those with a point are the same (RFC 8259, 6).
 MOST = 2**53 - 1
 
+#: Headers in which RabbitMQ records the queues that a message has been through.
+BROKER_HISTORY = (
+    "x-delivery-count",
+    "x-death",
+    *(f"x-{which}-death-{field}" for which in ("first", "last") for field in ("exchange", "queue", "reason")),
+)
+
 #: Types of what Celery reads of a task beside its arguments, by names. All but the first two may be None.
 NUMBER = (int, float, type(None))
 TEXT = (str, type(None))

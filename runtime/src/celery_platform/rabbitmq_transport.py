@@ -15,7 +15,7 @@ from celery import Celery
 from kombu import transport
 from kombu.transport import pyamqp
 
-from celery_platform.messages import MOST_NESTED, UNREADABLE, is_plain
+from celery_platform.messages import BROKER_HISTORY, MOST_NESTED, UNREADABLE, is_plain
 from celery_platform.settings import Settings
 
 logger = logging.getLogger(__name__)
@@ -106,12 +106,19 @@ class Channel(_Waiting, pyamqp.Channel):
         A task that expires is left to its worker, which tells so: RabbitMQ would make a dead letter of it. Can go when
         Celery (celery/app/base.py, send_task) does not tell both, or a policy can keep it from dead letters.
 
+        No message is published with the history of an earlier delivery, which a retry copies before Celery 5.6.3. RabbitMQ 3 takes
+        a second pass through a delay queue for a cycle: it holds the message for ever, and after 32 of them, all others in that
+        queue. Can go with support for RabbitMQ 3.
+
         Raises:
             TimeoutError: if none came in time; kombu takes that for a lost connection, and tries again.
             amqp.exceptions.MessageNacked: if the queue does not take it, say for lack of a majority; kombu tries again.
             amqp.exceptions.ChannelError: if it is mandatory (queues.py), and there is no queue for it.
         """
-        if "task" in (message.properties.get("application_headers") or {}):
+        headers = message.properties.get("application_headers") or {}
+        if not headers.keys().isdisjoint(BROKER_HISTORY):
+            message.properties["application_headers"] = {name: value for name, value in headers.items() if name not in BROKER_HISTORY}
+        if "task" in headers:
             message.properties.pop("expiration", None)
         if self.connection is not None and "exchange" in options:
             options["exchange"] = self.connection.entrances.get(options["exchange"], options["exchange"])
