@@ -17,6 +17,7 @@ from celery import Celery
 
 from celery_platform import redis_transport, versions
 from celery_platform.settings import BadSettings, Settings
+from helpers.early_binding import assert_same_as_unused
 from helpers.sites import Site, wait_for
 from helpers.targets import only_in_test_all
 
@@ -49,7 +50,8 @@ def fail():
 @app.task(bind=True, max_retries=2)
 def again(self):
     if self.request.retries < 2:
-        raise self.retry(countdown=1)
+        # Three seconds pass through two of RabbitMQ's delay queues.
+        raise self.retry(countdown=3)
     return self.request.retries
 
 @app.task
@@ -142,6 +144,13 @@ def test_all_that_a_user_does(
     print(f"Celery {minor}, {broker}, {pool}: {sum(map(len, done))} of {2 * len(EXPECTED)}")
     assert "kombu's own Redis transport is used" not in site.log()
     assert "accept_content of the application is overridden" in site.log()
+
+
+@only_in_test_all
+@pytest.mark.parametrize("role", ["worker", "producer", "imported-first"])
+def test_use_at_import_changes_no_setting(site: Site, pinned: str, role: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(sys, "executable", pinned.split(" ")[1])
+    assert_same_as_unused(site, role)
 
 
 @only_in_test_all

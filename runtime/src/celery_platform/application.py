@@ -21,7 +21,7 @@ from celery.app.utils import find_app
 from celery.beat import Scheduler
 from celery.utils.imports import import_from_cwd, load_extension_class_names, symbol_by_name
 
-from celery_platform import systemd
+from celery_platform import early_binding, systemd
 from celery_platform.masking import masker
 from celery_platform.settings import BadSettings, load_settings
 
@@ -138,6 +138,7 @@ def serve_twins(app: Celery, broker_url: str) -> None:
         app._pending.extend(other._pending)
         vars(other).clear()
         other.__dict__ = vars(app)
+        early_binding.update_tasks(app, {setting: app.conf[setting] for _, setting in app.Task.from_config})
 
     def unite_all(**_: Any) -> None:
         for other in list(_state._get_active_apps()):

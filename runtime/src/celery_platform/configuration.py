@@ -12,7 +12,7 @@ from typing import Any, NamedTuple
 from celery import Celery, signals
 from celery.app.defaults import DEFAULTS
 
-from celery_platform import beat, broker, queues, versions
+from celery_platform import beat, broker, early_binding, queues, versions
 from celery_platform.application import NO_PICKLE
 from celery_platform.settings import PREFIX, BadSettings, Settings
 
@@ -205,12 +205,7 @@ def apply(app: Celery, settings: Settings) -> list[Choice]:
     if any(choice.name == "result_backend" and choice.source == "application" for choice in choices):
         choices = [choice for choice in choices if choice.name != "task_ignore_result" or choice.source == "application"]
     versions.put(app, {choice.name: choice.value for choice in choices})
-    # An application that used its result backend while it was imported holds one made from its own settings.
-    app._backend_cache = None
-    vars(app._local).pop("backend", None)
-    # The same for its routes.
-    app.amqp._rtable = None
-    vars(app.amqp).pop("router", None)
+    early_binding.clear_caches(app)
     return choices
 
 

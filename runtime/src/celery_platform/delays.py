@@ -7,6 +7,7 @@ to 5.5 with its tasks there. Can go when 5.4 is no longer supported.
 
 from __future__ import annotations
 
+import functools
 import math
 from datetime import UTC, datetime
 from typing import Any
@@ -24,7 +25,9 @@ def install(app: Celery, declares: bool) -> None:
     """Let an application's tasks wait in RabbitMQ, and its workers consume from quorum queues."""
     # Such queues refuse a prefetch limit for all consumers of a channel, which Celery sets unless this says otherwise.
     pyamqp.Transport.qos_semantics_matches_spec = lambda *_: True  # type: ignore[method-assign]
-    send = app.amqp.send_task_message
+    # Made on first use: Celery's sender copies settings that are still to be changed.
+    own = vars(app.amqp).get("send_task_message")
+    sender = functools.cache(lambda: own or app.amqp._create_task_sender())
 
     def send_task_message(
         producer: Any, name: str, message: Any, exchange: Any = None, routing_key: str | None = None, queue: Any = None, **options: Any
@@ -33,7 +36,7 @@ def install(app: Celery, declares: bool) -> None:
             queue = app.amqp.queues[queue] if isinstance(queue, str) else queue
             routing_key = calculate_routing_key(seconds, queue.routing_key if queue else routing_key or "")
             exchange, queue = Exchange(level_name(MAX_LEVEL), type="topic"), None
-        return send(producer, name, message, exchange=exchange, routing_key=routing_key, queue=queue, **options)
+        return sender()(producer, name, message, exchange=exchange, routing_key=routing_key, queue=queue, **options)
 
     app.amqp.send_task_message = send_task_message
     if declares:

@@ -317,6 +317,8 @@ class BindingBackend:
 
 def _hide_arguments(app: Celery) -> None:
     app.events.dispatcher_cls = DiscreetDispatcher
+    # Cached if the application used it while it was imported.
+    vars(app.events).pop("Dispatcher", None)
     mailbox.change(app, node_cls=DiscreetNode)
 
 

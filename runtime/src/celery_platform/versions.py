@@ -14,7 +14,7 @@ from celery import VERSION, Celery, signals
 from celery.app.utils import Settings as CelerySettings
 from celery.backends.redis import ResultConsumer
 
-from celery_platform import delays
+from celery_platform import delays, early_binding
 from celery_platform.settings import Settings
 
 try:
@@ -161,11 +161,12 @@ def is_set(app: Celery, name: str) -> bool:
 
 
 def put(app: Celery, values: dict[str, Any]) -> None:
-    """Put settings of Celery, by their new names, over all that an application sets.
+    """Put settings of Celery, by their new names, over all that an application sets, also in the tasks that are bound already.
 
     Before 5.7, one that an application sets with a namespace (`CELERY_ACCEPT_CONTENT`, as Django projects do) wins over one without.
     """
     conf: Any = app.conf
+    early_binding.update_tasks(app, values)
     # Not by `conf.update`, which makes a new router: who has the lock for that may be a thread that waits for this configuration.
     conf.changes.update(values)
     if conf.prefix:
