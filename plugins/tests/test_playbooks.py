@@ -155,7 +155,7 @@ def test_an_application_that_is_not_there_is_told_before_a_host_is_started(tmp_p
 
 @only_in_test_all
 def test_a_lab_is_removed_without_the_password_of_its_vault(inventory: Path) -> None:
-    (inventory / "lab.yml").write_text("lab: {}\n")
+    (inventory / "lab.yml").write_text("# Written by `make deploy` for hosts that run on this machine; not kept in git.\nlab: {}\n")
     (inventory / "group_vars/all/vault.yml").write_text("$ANSIBLE_VAULT;1.1;AES256\n6162\n")
     removed = run(["make", "destroy", f"INVENTORY={inventory}"], REPOSITORY)
     assert removed.returncode == 0, removed.stdout + removed.stderr

@@ -1,8 +1,11 @@
 ---
 - name: Install Podman and what builds and joins its hosts
   ansible.builtin.apt:
-    name: [aardvark-dns, iproute2, iptables, mmdebstrap, netavark, nftables, openssh-client, podman, runc, uidmap]
+    # Docker's containerd.io has its own runc, and conflicts with Debian's.
+    name: "{{ ['aardvark-dns', 'iproute2', 'iptables', 'mmdebstrap', 'netavark', 'nftables', 'openssh-client', 'podman', 'uidmap']
+      + ([] if '/usr/bin/runc' is exists else ['runc']) }}"
     install_recommends: false
+    fail_on_autoremove: true
     update_cache: true
     cache_valid_time: 86400
 

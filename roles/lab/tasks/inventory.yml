@@ -5,10 +5,10 @@
     content: "{{ item.content }}"
     mode: "0600"
   loop:
-    - dest: "{{ lab_inventory }}/lab.yml"
+    - dest: "{{ __lab_connections }}"
       content: |
         ---
-        # Written by `make deploy` for hosts that run on this machine; not kept in git.
+        {{ __lab_connections_header }}
         lab:
           vars:
             ansible_user: root

@@ -2,9 +2,18 @@
 - name: Read the lab's hosts and the names of its parts
   ansible.builtin.set_fact:
     __lab_hosts: "{{ ['lab'] | machines(groups) }}"
-    __lab_name: "celery-lab-{{ (lab_inventory | hash('sha1'))[:8] }}"
-    __lab_snapshot: "localhost/celery-lab-snapshot:{{ (lab_inventory | hash('sha1'))[:8] }}"
+    __lab_name: "celery-lab-{{ lab_inventory | lab_id }}"
+    __lab_snapshot: "localhost/celery-lab-snapshot:{{ lab_inventory | lab_id }}"
     __lab_files: "{{ lab_directory }}/{{ lab_inventory | relpath(role_path | dirname | dirname) | replace('/', '-') }}"
+
+- name: Check that the inventory has no lab.yml of its own
+  ansible.builtin.assert:
+    that: __lab_connections is not exists or __lab_connections_generated
+    fail_msg: "`make deploy` writes the addresses of the lab's hosts to {{ __lab_connections }}, but did not create this file. Rename it."
+    quiet: true
+  when:
+    - lab_state != 'absent'
+    - __lab_hosts | length > 0
 
 - name: Stop the lab
   ansible.builtin.include_tasks: stop.yml

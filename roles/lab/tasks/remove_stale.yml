@@ -1,21 +1,14 @@
 ---
-- name: Read which lab containers this machine has
+- name: Read which containers this machine has
   containers.podman.podman_container_info:
   register: __lab_all
 
-- name: Remove containers whose inventory no longer exists, and those that never came up
-  containers.podman.podman_container:
-    name: "{{ item.Name }}"
-    state: absent
-    delete_time: "0"
-  loop: "{{ __lab_all.containers | selectattr('Config.Labels.celery-lab', 'defined') }}"
-  loop_control:
-    label: "{{ item.Name }}"
-  # One of another lab that never came up may be about to.
-  when: >-
-    item.Config.Labels['celery-lab'] is not directory
-    or item.State.Status == 'created' and item.Config.Labels['celery-lab'] == lab_inventory
+- name: Remove stale hosts
+  ansible.builtin.import_tasks: remove_hosts.yml
+  vars:
+    __lab_unwanted: "{{ __lab_all.containers | stale_lab_containers(lab_inventory) }}"
+    __lab_reason: never booted, or the inventory no longer exists
 
-- name: Read which lab containers are left
+- name: Read which containers are left
   containers.podman.podman_container_info:
   register: __lab_all

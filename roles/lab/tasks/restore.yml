@@ -10,7 +10,14 @@
     fail_msg: "Nothing was saved of the lab of {{ lab_inventory }}. Save it first: make lab-snapshot ENV={{ lab_inventory | basename }}"
     quiet: true
 
-# What is on them is of no use any more, so they need not end by themselves.
+- name: Read the hosts
+  containers.podman.podman_container_info:
+    name: "{{ __lab_hosts | map('regex_replace', '^', __lab_name ~ '-') }}"
+  register: __lab_found
+
+# Their data is about to be replaced, so they need no clean shutdown.
 - name: Remove the hosts as they are
-  ansible.builtin.command: podman rm --force --time 0 --ignore {{ __lab_hosts | map('regex_replace', '^', __lab_name ~ '-') | join(' ') }}
-  changed_when: true
+  ansible.builtin.import_tasks: remove_hosts.yml
+  vars:
+    __lab_unwanted: "{{ __lab_found.containers | lab_containers(lab_inventory) }}"
+    __lab_reason: replaced by the snapshot

@@ -6,7 +6,7 @@
 
 - name: Check that there are hosts to copy
   ansible.builtin.assert:
-    that: __lab_found.containers | length == __lab_hosts | length
+    that: __lab_found.containers | lab_containers(lab_inventory) | length == __lab_hosts | length
     fail_msg: "The lab of {{ lab_inventory }} does not run on this machine. Start it first: make deploy ENV={{ lab_inventory | basename }}"
     quiet: true
 

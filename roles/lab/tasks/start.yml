@@ -1,6 +1,12 @@
 ---
-- name: Remove hosts of checkouts that are gone
+- name: Remove stale hosts
   ansible.builtin.include_tasks: remove_stale.yml
+
+# Its comment proves that the folder belongs to this lab.
+- name: Create the key that opens the hosts
+  ansible.builtin.command:
+    argv: [ssh-keygen, -q, -t, ed25519, -N, "", -C, "{{ __lab_name }}", -f, "{{ __lab_files }}/id_ed25519"]
+    creates: "{{ __lab_files }}/id_ed25519"
 
 - name: Create the lab's network
   containers.podman.podman_network:
@@ -15,12 +21,20 @@
 - name: Read which hosts run
   ansible.builtin.set_fact:
     __lab_address_prefix: "{{ __lab_network.networks[0].subnets[0].subnet | regex_replace('\\.\\d+/\\d+$', '') }}"
-    __lab_standing: "{{ __lab_all.containers | selectattr('Config.Labels.celery-lab', 'defined')
-      | selectattr('Config.Labels.celery-lab', 'equalto', lab_inventory) }}"
+    __lab_standing: "{{ __lab_all.containers | lab_containers(lab_inventory) }}"
 
 - name: Read which hosts are missing
   ansible.builtin.set_fact:
     __lab_missing: "{{ __lab_hosts | reject('in', __lab_standing | map(attribute='Config.Hostname')) }}"
+
+- name: Check that no other container has the name of a missing host
+  ansible.builtin.assert:
+    that: __lab_taken | length == 0
+    fail_msg: "The lab needs the name of a container that it did not create: {{ __lab_taken | join(', ') }}. Rename or remove it."
+    quiet: true
+  vars:
+    __lab_taken: "{{ __lab_missing | map('regex_replace', '^', __lab_name ~ '-')
+      | select('in', __lab_all.containers | map(attribute='Name')) }}"
 
 - name: Check that the hosts run the wanted release
   ansible.builtin.assert:
@@ -64,7 +78,12 @@
     systemd: always
     # sshd gives nobody a terminal without AUDIT_WRITE.
     cap_add: "{{ ['SYS_ADMIN', 'NET_ADMIN', 'SYS_PTRACE', 'AUDIT_WRITE'] + (['MKNOD'] if lab_nested else []) }}"
-    security_opt: [seccomp=unconfined]
+    # systemd sandboxes its generators and services with mounts, which Podman's AppArmor profile denies.
+    security_opt: [seccomp=unconfined, apparmor=unconfined]
+    # systemd reports a failed boot only on a console.
+    tty: true
+    # With Podman's limit of 2048, systemd allows each service only 307 threads.
+    pids_limit: "-1"
     ulimit: "{{ __lab_ulimits }}"
     # As systemd sets it where it may. With the kernel's 10, it misses what services tell it while it is busy.
     sysctl:
@@ -77,6 +96,15 @@
     state: started
   loop: "{{ __lab_missing }}"
 
+- name: Remove the host keys of earlier hosts
+  ansible.builtin.file:
+    path: "{{ __lab_files }}/known_hosts"
+    state: absent
+  when: __lab_missing | length > 0
+
+- name: Wait for the hosts
+  ansible.builtin.import_tasks: boot.yml
+
 - name: Configure the bridge to outlast any of its containers
   ansible.builtin.include_role:
     name: common
@@ -84,29 +112,9 @@
   vars:
     common_network: "{{ __lab_name }}"
 
-- name: Create the key that opens the hosts
-  ansible.builtin.command:
-    argv: [ssh-keygen, -q, -t, ed25519, -N, "", -C, "{{ __lab_name }}", -f, "{{ __lab_files }}/id_ed25519"]
-    creates: "{{ __lab_files }}/id_ed25519"
-
 - name: Install the SSH key
   ansible.builtin.command:
     cmd: podman exec -i {{ __lab_name }}-{{ item }} install -m 0600 /dev/stdin /root/.ssh/authorized_keys
     stdin: "{{ lookup('ansible.builtin.file', __lab_files ~ '/id_ed25519.pub') }}"
   loop: "{{ __lab_hosts }}"
   changed_when: item in __lab_missing
-
-- name: Remove the host keys of earlier hosts
-  ansible.builtin.file:
-    path: "{{ __lab_files }}/known_hosts"
-    state: absent
-  when: __lab_missing | length > 0
-
-- name: Wait until every host has booted
-  ansible.builtin.command: podman exec {{ __lab_name }}-{{ item }} systemctl is-system-running --wait
-  loop: "{{ __lab_hosts }}"
-  register: __lab_boot
-  until: __lab_boot.stdout == 'running'
-  retries: 30
-  delay: 1
-  changed_when: false

@@ -8,41 +8,48 @@
 - name: Remove the hosts and their network
   when: __lab_podman.rc == 0
   block:
-    - name: Remove hosts of checkouts that are gone
+    - name: Remove stale hosts
       ansible.builtin.include_tasks: remove_stale.yml
 
     - name: Read which snapshots there are
-      ansible.builtin.command: podman images --format {{ '{{.Repository}}:{{.Tag}}' | quote }} --filter reference={{ __lab_snapshot }}-*
+      ansible.builtin.command: >-
+        podman images --format {{ '{{.Repository}}:{{.Tag}}' | quote }} --filter {{ ('label=celery-lab=' ~ lab_inventory) | quote }}
       register: __lab_saved
       changed_when: false
 
-    # Podman fails where a host ends just as it is killed.
     - name: Remove the hosts
-      containers.podman.podman_container:
-        name: "{{ item }}"
-        state: absent
-        delete_time: "0"
-      loop: "{{ __lab_all.containers | selectattr('Config.Labels.celery-lab', 'defined')
-        | selectattr('Config.Labels.celery-lab', 'equalto', lab_inventory) | map(attribute='Name') }}"
-      register: __lab_removed
-      until: __lab_removed is succeeded
-      retries: 2
+      ansible.builtin.import_tasks: remove_hosts.yml
+      vars:
+        __lab_unwanted: "{{ __lab_all.containers | lab_containers(lab_inventory) }}"
+        __lab_reason: the hosts of this lab
 
-    - name: Remove what was saved of the hosts
-      containers.podman.podman_image:
-        name: "{{ item }}"
-        state: absent
-      loop: "{{ __lab_saved.stdout_lines }}"
+    # Without --force, Podman keeps an image or network that another container uses, and exits with 2. With 1, it does not exist.
+    - name: Remove the snapshots and the network
+      ansible.builtin.command: podman {{ item.0 }} rm {{ item.1 }}
+      loop: "{{ ['image'] | product(__lab_saved.stdout_lines | select('match', __lab_snapshot ~ '-')) + [['network', __lab_name]] }}"
+      register: __lab_parts
+      changed_when: __lab_parts.rc == 0
+      failed_when: __lab_parts.rc not in [0, 1, 2]
 
-    - name: Remove the network
-      containers.podman.podman_network:
-        name: "{{ __lab_name }}"
-        state: absent
+    - name: Show the removed snapshots and network
+      ansible.builtin.debug:
+        msg: |-
+          {% for part in __lab_reported %}
+          {{ 'Kept' if part.rc else 'Removed' }} the {{ part.item | join(' ') }}{{ ', which another container uses' if part.rc }}.
+          {% endfor %}
+      vars:
+        __lab_reported: "{{ __lab_parts.results | reject('skipped') | rejectattr('rc', 'equalto', 1) }}"
+      when: __lab_reported | length > 0
 
-- name: Remove what the lab kept on this machine
-  ansible.builtin.file:
-    path: "{{ item }}"
+- name: Remove the lab's files
+  owned_folder:
+    path: "{{ __lab_files }}"
     state: absent
-  loop:
-    - "{{ __lab_files }}"
-    - "{{ lab_inventory }}/lab.yml"
+    signatures: {id_ed25519.pub: "{{ __lab_name }}"}
+    files: [containers-*, deploy.log, known_hosts, known_hosts.old, ssh_config, id_ed25519, id_ed25519.pub]
+
+- name: Remove the addresses of the hosts from the inventory
+  ansible.builtin.file:
+    path: "{{ __lab_connections }}"
+    state: absent
+  when: __lab_connections_generated

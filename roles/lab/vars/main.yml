@@ -1,0 +1,10 @@
+---
+__lab_booted: [running, degraded]
+# Escape sequences and control characters, except for line feeds.
+__lab_terminal_codes: '\x1b\[[0-?]*[ -/]*[@-~]|[\x00-\x09\x0b-\x1f\x7f-\x9f]'
+__lab_connections: "{{ lab_inventory }}/lab.yml"
+__lab_connections_header: "# Written by `make deploy` for hosts that run on this machine; not kept in git."
+__lab_connections_text: "{{ lookup('ansible.builtin.file', __lab_connections) if __lab_connections is file else '' }}"
+# Tools that rewrite YAML drop the header, but keep the path of the lab's key.
+__lab_connections_generated: "{{ __lab_connections_header in __lab_connections_text
+  or __lab_files ~ '/id_ed25519' in __lab_connections_text }}"
