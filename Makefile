@@ -2,104 +2,145 @@
 ENV  ?= quickstart
 ARGS ?=
 
-INVENTORY := inventories/$(ENV)
+# Make would expand a $ in these values. They are used as typed.
+$(foreach name,ARGS APP DO FAULT FILE FORMAT FROM HOST SECRETS SURE TO,$(eval override $(name) := $$(value $(name))))
+space := $() $()
+tab   := $()	$()
+# $(call quote,text): one word for the shell.
+quote    = '$(subst ','\'',$(1))'
+# $(call extra,name,text): an Ansible variable that is not split, converted or templated; nothing if the text is empty.
+extra    = $(if $(2),-e $(call quote,{"$(1)": {"__ansible_unsafe": "$(subst $(tab),\t,$(subst ",\",$(subst \,\\,$(2))))"}}))
+# $(call path,text): expands a leading ~/, which not every shell does in NAME=~/x.
+path     = $(subst <start>,,$(subst <start>~/,$(HOME)/,<start>$(1)))
+# $(call absolute,path): abspath for a path that may contain spaces.
+absolute = $(subst <tab>,$(tab),$(subst <space>,$(space),$(abspath $(subst $(tab),<tab>,$(subst $(space),<space>,$(1))))))
+
+# INVENTORY= names a folder or a hosts file, and wins over ENV=.
+ifeq ($(origin INVENTORY),command line)
+override INVENTORY := $(call path,$(value INVENTORY))
+SITE = INVENTORY=$(if $(word 2,$(INVENTORY)),$(call quote,$(INVENTORY)),$(INVENTORY))
+else
+IGNORED_INVENTORY := $(if $(filter file,$(origin ENV)),$(value INVENTORY))
+INVENTORY := inventories/$(value ENV)
 # What to type after a target to choose the same inventory again.
-SITE = $(if $(filter inventories/$(ENV),$(INVENTORY)),ENV=$(ENV),INVENTORY=$(INVENTORY))
+SITE = ENV=$(value ENV)
+endif
+# The inventory's folder, relative to this one where realpath can tell, as roles/lab names it.
+FOLDER := $(shell folder=$(call quote,$(INVENTORY)); [ ! -f "$$folder" ] || folder=$$(dirname -- "$$folder"); \
+  realpath --canonicalize-missing --no-symlinks --relative-to=. -- "$$folder" 2>/dev/null || printf %s "$$folder")
+# A lab's addresses are in a file of their own, which Ansible does not read if it is given only the hosts file.
+LAB_HOSTS = $(shell [ -f $(call quote,$(INVENTORY)) ] && grep -ls '^. Written by .make deploy. ' $(call quote,$(FOLDER)/lab.yml))
+SOURCES = -i $(call quote,$(INVENTORY))$(if $(LAB_HOSTS), -i $(call quote,$(LAB_HOSTS)))
 PYTHON ?= python3
 VENV   := .venv
 BIN    := $(VENV)/bin
-PLAY   := $(BIN)/ansible-playbook -i $(INVENTORY)
-LAB    := .lab/$(subst /,-,$(INVENTORY))
+PLAY    = $(BIN)/ansible-playbook $(SOURCES)
+LAB    := $(call quote,.lab/$(subst /,-,$(FOLDER)))
 LOG    := $(LAB)/deploy.log
 SSH    := ssh -F $(LAB)/ssh_config
-WORKER  = $(shell $(BIN)/ansible -i $(INVENTORY) --list-hosts 'celery_worker[0]' | awk 'END {print $$1}')
+WORKER  = $(shell $(BIN)/ansible $(SOURCES) --list-hosts 'celery_worker[0]' | awk 'END {print $$1}')
 export ANSIBLE_CONFIG := $(CURDIR)/ansible.cfg
 # macOS ends processes that fork, as Ansible does, without it.
 export OBJC_DISABLE_INITIALIZE_FORK_SAFETY := YES
 # A line for each part of a run, or, without parts, only what it shows; all else is in the log. No inventory has all groups.
 SHOW   := ANSIBLE_STDOUT_CALLBACK=progress ANSIBLE_HOST_PATTERN_MISMATCH=ignore
-ASK    := CELERY_PLATFORM_PARTS=no $(SHOW) $(PLAY)
-DEPLOY := ANSIBLE_LOG_PATH=$(LOG) $(SHOW) $(PLAY)
+ASK     = CELERY_PLATFORM_PARTS=no $(SHOW) $(PLAY)
+DEPLOY  = ANSIBLE_LOG_PATH=$(LOG) $(SHOW) $(PLAY)
 STARTED := $(shell date +%s)
 # Print a part as the callback plugin does: $(call part,name,start)
 part    = printf '%-52s %10s s\n' '$(1)' $$(($$(date +%s) - $(2)))
 
 .DEFAULT_GOAL := help
-.PHONY: help deploy demo status dead-letters releases rollback drain undrain backup restore rotate replace-ca upgrade drill compose ssh environment secrets vendor destroy lab-snapshot lab-restore test packages debian-packages lint unit coverage molecule test-all drills bench bench-converge bench-scale docs clean
+.PHONY: help inventory lab-hosts deploy demo status dead-letters releases rollback drain undrain backup restore rotate replace-ca upgrade drill compose ssh environment secrets vendor destroy lab-snapshot lab-restore test packages debian-packages lint unit coverage molecule test-all drills bench bench-converge bench-scale docs clean
 
 help: ## List the targets
 	@awk -F ':.*## ' '/^##@ / {print "\n" substr($$0, 5)} /^[a-z-]+:.*## / {printf "  make %-15s%s\n", $$1, $$2}' Makefile
-	@printf '\nENV=<name> chooses inventories/<name> (now: $(ENV)). ARGS=… goes to ansible-playbook.\n'
+	@printf '\nENV=<name> chooses inventories/<name>, INVENTORY=<path> any folder or hosts file (now: %s).\n' $(call quote,$(INVENTORY))
+	@echo 'ARGS=… goes to ansible-playbook.'
+
+secrets lab-hosts demo compose vendor status dead-letters releases rollback drain undrain backup restore rotate replace-ca upgrade drill \
+  lab-snapshot lab-restore ssh destroy: inventory
+# A lab can be destroyed after its inventory was deleted.
+inventory:
+	@[ -z $(call quote,$(IGNORED_INVENTORY)) ] || \
+	  { echo 'INVENTORY is set in the environment, where it has no effect. Choose with: make <target> INVENTORY=… or ENV=…' >&2; exit 2; }
+	@[ $(if $(filter destroy,$(MAKECMDGOALS)),-n,-e) $(call quote,$(INVENTORY)) ] || \
+	  { printf 'There is no %s.\n' $(call quote,$(INVENTORY)) >&2; exit 2; }
 
 ##@ Set up
 environment: $(VENV)/controller ## Create inventories/<ENV> from an example (FROM=production, quickstart, compose)
-	@$(BIN)/ansible-playbook -i localhost, playbooks/operations/create_environment.yml
+	@[ '$(origin INVENTORY)' = file ] || { echo 'This target creates inventories/<name>. Use ENV=<name>, not INVENTORY=.' >&2; exit 2; }
+	@ENV=$(call quote,$(if $(filter file,$(origin ENV)),,$(value ENV))) FROM=$(call quote,$(FROM)) \
+	  $(BIN)/ansible-playbook -i localhost, playbooks/operations/create_environment.yml
 
 secrets: $(VENV)/controller ## Generate the secrets that ENV lacks
-	@test -d inventories/$(ENV) || { echo "There is no inventories/$(ENV)." >&2; exit 2; }
-	@$(BIN)/ansible-playbook -i localhost, playbooks/operations/generate_secrets.yml -e secrets_inventory=$(CURDIR)/inventories/$(ENV) $(ARGS)
+	@$(BIN)/ansible-playbook -i localhost, playbooks/operations/generate_secrets.yml \
+	  $(call extra,secrets_inventory,$(call absolute,$(FOLDER))) $(ARGS)
 
-# What was deployed is shown also if it does not work.
-deploy: $(VENV)/controller ## Install everything in ENV; start its lab hosts first
+# A target of its own, so that LAB_HOSTS is evaluated again afterwards.
+lab-hosts: $(VENV)/controller
 	@umask 077 && mkdir -p $(LAB) && : > $(LOG)
 	@$(DEPLOY) playbooks/lab.yml $(ARGS)
+
+# What was deployed is shown also if it does not work.
+deploy: lab-hosts ## Install everything in ENV; start its lab hosts first
 	@$(DEPLOY) site.yml $(ARGS)
-	@wrong=0; echo; \
+	@wrong=0; site=$(call quote,$(SITE)); echo; \
 	  if [ -f $(LAB)/ssh_config ]; then $(ASK) playbooks/operations/demo.yml $(ARGS) || wrong=1; echo; fi; \
 	  $(ASK) playbooks/operations/status.yml $(ARGS) || wrong=1; \
 	  echo; echo "What to type next:"; \
-	  if [ -f $(LAB)/ssh_config ]; then echo "  make ssh $(SITE)          a shell on $(WORKER); there: celery-exec celery inspect active"; fi; \
-	  echo "  make deploy $(SITE)       again, after a change in $(INVENTORY)"; \
-	  if [ -f $(LAB)/ssh_config ]; then echo "  make destroy $(SITE)      remove the lab's hosts"; fi; \
+	  if [ -f $(LAB)/ssh_config ]; then echo "  make ssh $$site          a shell on $(WORKER); there: celery-exec celery inspect active"; fi; \
+	  echo "  make deploy $$site       again, after a change in "$(call quote,$(INVENTORY)); \
+	  if [ -f $(LAB)/ssh_config ]; then echo "  make destroy $$site      remove the lab's hosts"; fi; \
 	  seconds=$$(($$(date +%s) - $(STARTED))); echo; \
-	  echo "Deployed in $$((seconds / 60)) min $$((seconds % 60)) s. All that Ansible said: $(LOG)"; exit $$wrong
+	  echo "Deployed in $$((seconds / 60)) min $$((seconds % 60)) s. All that Ansible said: "$(LOG); exit $$wrong
 
 demo: $(VENV)/controller ## Send tasks through all queues and show their results
 	@$(ASK) playbooks/operations/demo.yml $(ARGS)
 
-compose: INVENTORY = inventories/$(if $(filter file,$(origin ENV)),compose,$(ENV))
+compose: INVENTORY = inventories/$(if $(filter file,$(origin ENV)),compose,$(value ENV))
 compose: $(VENV)/controller ## Run an application and its broker in containers
 	@umask 077 && mkdir -p .lab/compose
-	@ANSIBLE_LOG_PATH=.lab/compose/run.log $(SHOW) $(BIN)/ansible-playbook -i $(INVENTORY) playbooks/operations/compose.yml $(ARGS)
+	@ANSIBLE_LOG_PATH=.lab/compose/run.log $(SHOW) $(PLAY) playbooks/operations/compose.yml $(ARGS)
 
 ssh: ## Open a shell on a lab host (HOST=)
-	@[ -f $(LAB)/ssh_config ] || { echo "No lab of $(INVENTORY) runs on this machine: make deploy $(SITE)" >&2; exit 1; }
-	@$(SSH) $(or $(HOST),$(WORKER))
+	@[ -f $(LAB)/ssh_config ] || { echo $(call quote,No lab of $(INVENTORY) runs on this machine: make deploy $(SITE)) >&2; exit 1; }
+	@$(SSH) -- $(call quote,$(or $(HOST),$(WORKER)))
 
 vendor: $(VENV)/controller ## Gather packages for hosts without a network
 	@$(SHOW) $(PLAY) playbooks/operations/vendor.yml $(ARGS)
 
 destroy: $(VENV)/controller ## Remove the lab hosts of ENV
 	@$(SHOW) $(BIN)/ansible-playbook -i localhost, playbooks/lab.yml \
-	  -e lab_state=absent -e lab_inventory=$(abspath $(INVENTORY)) $(ARGS)
+	  -e lab_state=absent $(call extra,lab_inventory,$(call absolute,$(FOLDER))) $(ARGS)
 
 ##@ Operate
 status: $(VENV)/controller ## Show services, queues and problems; fail if there are any (FORMAT=json)
-	@$(ASK) playbooks/operations/status.yml $(if $(FORMAT),-e status_format=$(FORMAT)) $(ARGS)
+	@$(ASK) playbooks/operations/status.yml $(call extra,status_format,$(FORMAT)) $(ARGS)
 
 dead-letters: $(VENV)/controller ## List tasks that failed for good (DO='replay ID', show, purge; APP=)
-	@$(ASK) playbooks/operations/dead_letters.yml $(if $(DO),-e "{dead_letters_do: '$(DO)'}") $(if $(APP),-e dead_letters_application=$(APP)) $(ARGS)
+	@$(ASK) playbooks/operations/dead_letters.yml $(call extra,dead_letters_do,$(DO)) $(call extra,dead_letters_application,$(APP)) $(ARGS)
 
 releases: $(VENV)/controller ## List the releases that hosts keep
 	@$(ASK) playbooks/operations/releases.yml $(ARGS)
 
 rollback: $(VENV)/controller ## Switch to the previous release (TO=<release>, APP=)
-	@$(SHOW) $(PLAY) playbooks/operations/rollback.yml $(if $(TO),-e rollback_to=$(TO)) $(if $(APP),-e rollback_application=$(APP)) $(ARGS)
+	@$(SHOW) $(PLAY) playbooks/operations/rollback.yml $(call extra,rollback_to,$(TO)) $(call extra,rollback_application,$(APP)) $(ARGS)
 
 drain: $(VENV)/controller ## Let HOST finish its tasks and take no more
-	@$(ASK) playbooks/operations/drain.yml $(if $(HOST),--limit=$(HOST)) $(ARGS)
+	@$(ASK) playbooks/operations/drain.yml $(if $(HOST),--limit=$(call quote,$(HOST))) $(ARGS)
 
 undrain: $(VENV)/controller ## Let HOST take tasks again
-	@$(ASK) playbooks/operations/drain.yml -e drain_state=active $(if $(HOST),--limit=$(HOST)) $(ARGS)
+	@$(ASK) playbooks/operations/drain.yml -e drain_state=active $(if $(HOST),--limit=$(call quote,$(HOST))) $(ARGS)
 
 backup: $(VENV)/controller ## Save what Redis holds, encrypted, into backups/<ENV>
 	@$(ASK) playbooks/operations/backup.yml $(ARGS)
 
 restore: $(VENV)/controller ## Load the last backup into an empty Redis (FILE=)
-	@$(SHOW) $(PLAY) playbooks/operations/restore.yml $(if $(FILE),-e redis_restore_file=$(abspath $(FILE))) $(ARGS)
+	@$(SHOW) $(PLAY) playbooks/operations/restore.yml $(call extra,redis_restore_file,$(call absolute,$(call path,$(FILE)))) $(ARGS)
 
 rotate: $(VENV)/controller ## Replace passwords and keys without downtime (SECRETS=<glob>,…)
-	@$(SHOW) $(PLAY) playbooks/operations/rotate_secrets.yml $(if $(SECRETS),-e 'rotate_names=$(SECRETS)') $(ARGS)
+	@$(SHOW) $(PLAY) playbooks/operations/rotate_secrets.yml $(call extra,rotate_names,$(SECRETS)) $(ARGS)
 
 replace-ca: $(VENV)/controller ## Replace the private CA and all certificates without downtime
 	@$(SHOW) $(PLAY) playbooks/operations/replace_ca.yml $(ARGS)
@@ -108,7 +149,7 @@ upgrade: $(VENV)/controller ## Upgrade Debian's packages host by host
 	@$(SHOW) $(PLAY) playbooks/operations/upgrade.yml $(ARGS)
 
 drill: $(VENV)/drill ## Break something while tasks flow, and write a report (FAULT=)
-	@$(ASK) playbooks/operations/drill.yml $(if $(FAULT),-e drill_fault=$(FAULT)) $(if $(SURE),-e drill_sure=$(SURE)) $(ARGS)
+	@$(ASK) playbooks/operations/drill.yml $(call extra,drill_fault,$(FAULT)) $(call extra,drill_sure,$(SURE)) $(ARGS)
 
 ##@ Develop
 lab-snapshot: $(VENV)/controller ## Take a snapshot of the lab hosts
@@ -146,9 +187,9 @@ unit: packages ## Run the unit tests
 
 coverage: packages ## Report the test coverage of the runtime package
 	@mkdir -p .lab/coverage
-	COVERAGE_FILE=$(CURDIR)/.lab/coverage/data $(BIN)/coverage run -m pytest -q $(or $(ARGS),runtime/tests)
-	COVERAGE_FILE=$(CURDIR)/.lab/coverage/data $(BIN)/coverage combine --quiet
-	COVERAGE_FILE=$(CURDIR)/.lab/coverage/data $(BIN)/coverage report --fail-under=90
+	COVERAGE_FILE="$$PWD/.lab/coverage/data" $(BIN)/coverage run -m pytest -q $(or $(ARGS),runtime/tests)
+	COVERAGE_FILE="$$PWD/.lab/coverage/data" $(BIN)/coverage combine --quiet
+	COVERAGE_FILE="$$PWD/.lab/coverage/data" $(BIN)/coverage report --fail-under=90
 
 molecule: scenario-default-bookworm scenario-lab-trixie ## Test the quickstart on Debian 12 and the lab on Debian 13
 
@@ -202,11 +243,12 @@ docs: $(VENV)/test ## Generate the tables of variables and settings, and the das
 # Other checkouts may use an image that was built here: it is kept as long as one of their hosts does.
 clean: $(VENV)/controller ## Remove labs, images, virtual environment and caches of this checkout
 	@if command -v podman >/dev/null; then \
-	  podman ps --all --filter label=celery-lab --format '{{index .Labels "celery-lab"}}' | sort -u | grep '^$(CURDIR)/' | \
-	    while read -r inventory; do $(MAKE) --no-print-directory destroy INVENTORY=$$inventory </dev/null || exit; done || exit; \
-	  for image in $$(podman images --quiet --filter label=celery-lab-built-by=$(CURDIR) | sort -u); do \
+	  podman ps --all --filter label=celery-lab --format '{{index .Labels "celery-lab"}}' | sort -u | \
+	    while read -r inventory; do case $$inventory in $(call quote,$(CURDIR))/*) \
+	      $(MAKE) --no-print-directory destroy INVENTORY="$$inventory" </dev/null || exit;; esac; done || exit; \
+	  for image in $$(podman images --quiet --filter label=celery-lab-built-by=$(call quote,$(CURDIR)) | sort -u); do \
 	    podman image rm $$image >/dev/null 2>&1 || echo "Kept the image $$image, which another checkout's lab uses."; done; fi
-	@for project in .lab/compose/*/compose; do [ ! -x "$$project" ] || $$project down --volumes; done
+	@for project in .lab/compose/*/compose; do [ ! -x "$$project" ] || "$$project" down --volumes; done
 	rm -rf $(VENV) .lab .ansible .pytest_cache .ruff_cache .mypy_cache
 
 # --no-compile: Python compiles a module when it is first used. To compile all of Ansible took two thirds of the time. But where Python

@@ -15,6 +15,13 @@
         inventory: "{{ secrets_inventory | default(hostvars[groups['all'] | first]['inventory_dir'], true) }}"
       register: __secrets
 
+    - name: Show why nothing was written
+      ansible.builtin.debug:
+        msg: "No secrets were generated: their names are read from {{ __secrets.vault }}.example, which does not exist."
+      when:
+        - secrets_inventory is defined
+        - __secrets.no_example is defined
+
     - name: Show what was written
       vars:
         __file: "{{ __secrets.vault | relpath(playbook_dir | dirname | dirname) }}"

@@ -208,7 +208,7 @@ class ActionModule(ActionBase):
         if "rotation" in self._task.args:
             return result | self._rotate(vault)
         if not example.is_file():
-            return result | {"changed": False, "missing": [], "encrypted": False, "vault": str(vault)}
+            return result | {"changed": False, "missing": [], "encrypted": False, "vault": str(vault), "no_example": True}
 
         library = VaultLib(self._loader._vault.secrets)
         text = example.read_text()

@@ -1,11 +1,16 @@
-"""How the Makefile installs its tools."""
+"""How the Makefile installs its tools, chooses the inventory, and passes on values."""
 
 from __future__ import annotations
 
+import json
 import os
+import shutil
 import subprocess
+import sys
 
 import pytest
+from ansible.parsing.dataloader import DataLoader
+from ansible.template import Templar, trust_as_template
 
 from helpers import REPOSITORY
 
@@ -17,3 +22,95 @@ def test_pip_compiles_modules_where_python_may_not_keep_bytecode(forbidden: str,
     planned = subprocess.run(command, cwd=REPOSITORY, env=environment, check=True, capture_output=True, text=True).stdout
 
     assert {option in line.split() for line in planned.splitlines() if "pip install" in line} == {True}
+
+
+TEXT = """a  b 'c' "d" $e $$ $(f) ${g} %h \\ \\n ; # , ) {{ 1 + 1 }} `i` * \t é"""
+RECORDER = f"#!{sys.executable}\nimport json, sys\nprint(json.dumps(sys.argv[1:]))\n"
+
+
+@pytest.fixture
+def checkout(tmp_path):
+    """The Makefile in a folder with an awkward name, with an ansible-playbook that prints its arguments."""
+    folder = tmp_path / "it's a checkout"
+    for name in (".venv/bin", "inventories/quickstart", "inventories/shop", "../my site"):
+        (folder / name).mkdir(parents=True)
+    shutil.copy(REPOSITORY / "Makefile", folder)
+    for name in ("requirements.txt", ".venv/controller", "../my site/hosts.yml"):
+        (folder / name).touch()
+    (folder / ".venv/bin/ansible-playbook").write_text(RECORDER)
+    (folder / ".venv/bin/ansible-playbook").chmod(0o755)
+    return folder
+
+
+def make(checkout, *arguments, **environment):
+    environment = {"PATH": os.environ["PATH"], "HOME": str(checkout.parent), **environment}
+    return subprocess.run(["make", *arguments], cwd=checkout, env=environment, capture_output=True, text=True)
+
+
+def extra_variable(checkout, name, *arguments):
+    """Return a variable as Ansible evaluates it."""
+    (option,) = (word for word in json.loads(make(checkout, *arguments).stdout) if name in word)
+    loader = DataLoader()
+    return Templar(loader).template(loader.load(trust_as_template(option))[name])
+
+
+@pytest.mark.parametrize("text", [TEXT, "012", "no"])
+@pytest.mark.parametrize(
+    ("target", "given", "name"),
+    [
+        ("dead-letters", "DO", "dead_letters_do"),
+        ("dead-letters", "APP", "dead_letters_application"),
+        ("rollback", "TO", "rollback_to"),
+        ("rollback", "APP", "rollback_application"),
+        ("rotate", "SECRETS", "rotate_names"),
+        ("status", "FORMAT", "status_format"),
+    ],
+)
+def test_values_reach_ansible_unchanged(checkout, target, given, name, text):
+    assert extra_variable(checkout, name, target, f"{given}={text}") == text
+
+
+def test_file_is_made_absolute(checkout):
+    assert extra_variable(checkout, "redis_restore_file", "restore", f"FILE={TEXT}") == str(checkout / TEXT)
+    assert extra_variable(checkout, "redis_restore_file", "restore", "FILE=~/a b") == str(checkout.parent / "a b")
+
+
+def test_host_and_args_reach_ansible_unchanged(checkout):
+    passed = json.loads(make(checkout, "drain", "HOST=all:&web:!a*", "ARGS=-e 'x=a$b'").stdout)
+
+    assert passed[-3:] == ["--limit=all:&web:!a*", "-e", "x=a$b"]
+
+
+@pytest.mark.parametrize("inventory", ["../my site", "../my site/", "../my site/hosts.yml", "~/my site"])
+@pytest.mark.parametrize(("target", "name"), [("secrets", "secrets_inventory"), ("destroy", "lab_inventory")])
+def test_inventory_wins_over_env(checkout, target, name, inventory):
+    assert extra_variable(checkout, name, target, "ENV=shop", f"INVENTORY={inventory}") == str(checkout.parent / "my site")
+
+
+def test_env_chooses_the_vault(checkout):
+    assert extra_variable(checkout, "secrets_inventory", "secrets", "ENV=shop") == str(checkout / "inventories/shop")
+
+
+@pytest.mark.parametrize(("first_line", "sources"), [("# Written by `make deploy` for", 2), ("# Another site", 1)])
+def test_hosts_file_is_joined_by_the_generated_lab_file(checkout, first_line, sources):
+    (checkout / "../my site/lab.yml").write_text(f"{first_line}\n")
+
+    passed = json.loads(make(checkout, "status", "INVENTORY=../my site/hosts.yml").stdout)
+
+    assert passed[:-1] == ["-i", "../my site/hosts.yml", "-i", "../my site/lab.yml"][: 2 * sources]
+
+
+@pytest.mark.parametrize(
+    ("arguments", "environment", "message"),
+    [
+        (["secrets", "INVENTORY=nowhere"], {}, "There is no nowhere."),
+        (["deploy", "ENV=nowhere"], {}, "There is no inventories/nowhere."),
+        (["secrets"], {"INVENTORY": "inventories/shop"}, "INVENTORY is set in the environment"),
+        (["environment", "INVENTORY=new"], {}, "Use ENV=<name>"),
+    ],
+)
+def test_unusable_inventory_is_refused(checkout, arguments, environment, message):
+    done = make(checkout, *arguments, **environment)
+
+    assert (done.returncode, done.stdout) == (2, "")
+    assert message in done.stderr
