@@ -14,6 +14,7 @@ import importlib.machinery
 import itertools
 import json
 import math
+import os
 import re
 import runpy
 import sys
@@ -25,7 +26,7 @@ from typing import Any
 import jinja2
 import yaml
 from ansible import constants, context
-from ansible.errors import AnsibleError
+from ansible.errors import AnsibleActionFail, AnsibleError
 from ansible.module_utils.common.arg_spec import ArgumentSpecValidator
 from ansible.plugins.action import ActionBase
 from ansible.template import trust_as_template
@@ -261,6 +262,25 @@ def switch_for_number(name: str, option: Mapping[str, Any], value: Any) -> str:
     return next(filter(None, found), "")
 
 
+def text_for_collection(option: Mapping[str, Any], value: Any) -> str:
+    """Say which entry of a list of mappings is text, or has a scalar in place of a list or mapping; '' if none does.
+
+    Argument specs convert these, but roles use them as they are: `queues: mail` would be the queues m, a, i and l.
+    """
+    for entry in value if isinstance(value, list) and "options" in option else ():
+        if isinstance(entry, str):
+            return "has an entry that is text, not a mapping"
+        for key, known in option["options"].items() if isinstance(entry, Mapping) else ():
+            if not entry.get(key):
+                continue
+            if known.get("type") in ("list", "dict") and isinstance(entry[key], str | int | float):
+                kind, example = NEVER_TEXT[known["type"]]
+                return f"has {key}, which is {'text' if isinstance(entry[key], str) else 'a number'}, not {kind} such as {example}"
+            if known.get("elements") == "str" and any(isinstance(item, NEVER_CONVERTED["str"]) for item in entry[key]):
+                return f"has {key} with an entry that is no text"
+    return ""
+
+
 def without_none(value: Any) -> Any:
     """Return a value without the None that argument specs put where an option was left out."""
     if isinstance(value, Mapping):
@@ -274,6 +294,20 @@ def shown(path: Path) -> str:
         return str(path.relative_to(Path.cwd()))
     except ValueError:
         return str(path)
+
+
+def require_run_lock() -> None:
+    """Make sure that the callback plugin `one_run` has locked the inventory. Ansible skips a callback that it does not find.
+
+    Raises:
+        AnsibleActionFail: if this run can change hosts and holds no lock.
+    """
+    locked = os.environ.get("CELERY_PLATFORM_LOCKED_BY") == str(os.getppid())
+    if not locked and not context.CLIARGS.get("check") and any(map(os.path.exists, context.CLIARGS.get("inventory") or ())):
+        raise AnsibleActionFail(
+            "This run holds no lock on its inventory, so another run could change the same hosts at the same time. "
+            f"Add {ROLES.parent / 'plugins/callback'} to callback_plugins in your ansible.cfg, or to ANSIBLE_CALLBACK_PLUGINS."
+        )
 
 
 class ActionModule(ActionBase):
@@ -310,6 +344,7 @@ class ActionModule(ActionBase):
     def run(self, tmp: str | None = None, task_vars: dict[str, Any] | None = None) -> dict[str, Any]:
         """Judge the settings of this host for one role."""
         result: dict[str, Any] = super().run(tmp, task_vars)
+        require_run_lock()
         self._vars = task_vars or {}
         groups = set(self._vars.get("group_names", ()))
         if "celery_app_name" not in self._vars and groups & WATCHING and not groups & RUNNING:
@@ -351,7 +386,8 @@ class ActionModule(ActionBase):
                 continue
             if value is None:
                 self._unfit.add(name)
-                yield self._problem(name, "has no value", f"{self._allowed(name).rstrip('.')}; without the line, the default holds")
+                default = "" if all_options()[name].get("required") else "; without the line, the default holds"
+                yield self._problem(name, "has no value", self._allowed(name).rstrip(".") + default)
             else:
                 yield from self._misfit(name, value)
 
@@ -366,6 +402,8 @@ class ActionModule(ActionBase):
             problems = [("is infinite", "")]
         elif isinstance(value, NEVER_CONVERTED.get(option["type"], ())):
             problems = [(f"is {NOT_OF_TYPE[option['type']]}", "")]
+        elif nested := text_for_collection(option, value):
+            problems = [(nested, "")]
         elif number := switch_for_number(name, option, value):
             problems = [("is no number" if number == name else f"has {number}, which is no number", "")]
         elif option.get("elements") == "str" and any(isinstance(item, NEVER_CONVERTED["str"]) for item in value or ()):

@@ -28,6 +28,18 @@ from ansible.plugins.callback import CallbackBase
 
 #: Playbooks that change nothing of a site.
 READING = ("dead_letters.yml", "demo.yml", "releases.yml", "status.yml")
+OPERATIONS = Path(__file__).resolve().parents[2] / "playbooks" / "operations"
+#: The descriptor of each folder that this process has locked. One command can run several playbooks.
+LOCKS: dict[str, int] = {}
+
+
+def close_inherited_locks() -> None:
+    """Close the descriptors in a forked worker, which can outlive a killed run."""
+    while LOCKS:
+        os.close(LOCKS.popitem()[1])
+
+
+os.register_at_fork(after_in_child=close_inherited_locks)
 
 
 def holder(path: str) -> str:
@@ -58,21 +70,30 @@ class CallbackModule(CallbackBase):
         """Lock the site, or end the run.
 
         Raises:
-            SystemExit: if another one has locked it.
+            SystemExit: if another run has locked it, or it cannot be locked.
         """
-        if context.CLIARGS.get("check") or Path(playbook._file_name).name in READING:
+        path = Path(playbook._file_name).resolve()
+        if context.CLIARGS.get("check") or (path.parent == OPERATIONS and path.name in READING):
             return
         for source in context.CLIARGS.get("inventory") or ():
             # A list of hosts (`localhost,`) is no site.
             if os.path.exists(source):
-                self._lock(os.path.realpath(source))
+                # A hosts file stands for its folder, which has the variables.
+                folder = os.path.realpath(source if os.path.isdir(source) else os.path.dirname(source))
+                if folder not in LOCKS:
+                    self._lock(folder)
+        # Read by the action check_settings.
+        os.environ["CELERY_PLATFORM_LOCKED_BY"] = str(os.getpid())
 
     def _lock(self, path: str) -> None:
-        lock = os.open(path, os.O_RDONLY)
         try:
+            lock = os.open(path, os.O_RDONLY)
             fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:
             self._display.error(f"Another run changes this site: {holder(path)}. This one has changed nothing.")
             raise SystemExit(1) from None
-        # What this process starts for its tasks may outlast it, if it is killed.
-        os.register_at_fork(after_in_child=lambda: os.close(lock))
+        except OSError as error:
+            # Ansible would turn this exception into a warning, and continue without the lock.
+            self._display.error(f"Cannot lock {path} against concurrent runs: {error.strerror}. Nothing was changed.")
+            raise SystemExit(1) from None
+        LOCKS[path] = lock
