@@ -2,7 +2,8 @@
 # Judges all settings of all hosts before the first change: a mistake stops the run here, in one message.
 # With check_settings_without_hosts, for a lab whose hosts are not there yet, what only they can tell is left out.
 - name: Check the inventory before a host is contacted
-  hosts: all
+  # Without any host, Ansible would skip every play and report success.
+  hosts: "{{ 'all' if groups['all'] else 'localhost' }}"
   gather_facts: false
   any_errors_fatal: true
   tags: [always]

@@ -16,6 +16,7 @@
     - name: Read which files of the inventory are in no commit
       ansible.builtin.command:
         argv: [git, -C, "{{ inventory_dir }}", ls-files, --others, --modified, --exclude-standard]
+        expand_argument_vars: false
       delegate_to: localhost
       vars: {ansible_become: false}
       run_once: true

@@ -1,6 +1,6 @@
 ---
 # Lists the dead letters of all applications, or does something with them.
-#   -e dead_letters_do='replay ID'   what `celery-platform dead-letters` has: list, show, replay and purge, with their options
+#   -e "dead_letters_do='replay ID'"   what `celery-platform dead-letters` has: list, show, replay and purge, with their options
 #   -e dead_letters_application=<name>
 - name: Show or change the dead letters
   hosts: celery_worker
@@ -17,8 +17,26 @@
       ansible.builtin.import_role:
         name: site
 
+    # Ansible splits -e name=value at spaces, and puts the remaining words into _raw_params.
+    - name: Check that the command is complete
+      ansible.builtin.assert:
+        that: _raw_params is not defined and __dead_letters_do is string and [__dead_letters_do] | invalid_commands | length == 0
+        fail_msg: >-
+          The command is incomplete, or has an unclosed quote. Write it as DO='replay ID', or as -e "dead_letters_do='replay ID'".
+        quiet: true
+      run_once: true
+
+    - name: Check that the application exists
+      ansible.builtin.assert:
+        that: dead_letters_application is not defined or dead_letters_application in site_applications | map(attribute='name')
+        fail_msg: "APP must be one of: {{ site_applications | map(attribute='name') | join(', ') }}"
+        quiet: true
+      run_once: true
+
     - name: Run celery-platform dead-letters
-      ansible.builtin.command: celery-exec --application {{ celery_app_name }} celery-platform dead-letters {{ __dead_letters_do }}
+      ansible.builtin.command:
+        cmd: celery-exec --application {{ celery_app_name }} celery-platform dead-letters {{ __dead_letters_do }}
+        expand_argument_vars: false
       check_mode: "{{ ansible_check_mode and not __dead_letters_looks }}"
       changed_when: not __dead_letters_looks
       when:

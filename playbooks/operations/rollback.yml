@@ -53,7 +53,9 @@
         - not ansible_check_mode
 
     - name: Run the rollback commands
-      ansible.builtin.command: celery-exec --application {{ celery_app_name }} {{ item }}
+      ansible.builtin.command:
+        cmd: celery-exec --application {{ celery_app_name }} {{ item }}
+        expand_argument_vars: false
       loop: "{{ celery_app_rollback_commands }}"
       changed_when: true
       when:

@@ -91,6 +91,9 @@ class ActionModule(ActionBase):
         """Fail with one message that lists all that is wrong, by file and line."""
         result: dict[str, Any] = super().run(tmp, task_vars)
         variables = task_vars or {}
+        if not variables["groups"]["all"]:
+            sources = ", ".join(shown(Path(source)) for source in variables["ansible_inventory_sources"])
+            return result | {"failed": True, "msg": f"The inventory has no hosts: {sources}. See inventories/production/hosts.yml."}
         inventory = Path(variables.get("inventory_dir") or Path.cwd())
         hosts = {host: variables["hostvars"].raw_get(host) for host in variables["groups"]["all"]}
         known = {name for values in hosts.values() for name in values}

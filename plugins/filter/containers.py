@@ -52,9 +52,9 @@ def compose_yaml(value: Any) -> str:
 def compose_limits(worker: dict[str, Any]) -> dict[str, str]:
     """Return the limits of a worker's container: a `memory_max` that is no share of the host's, and `cpu_quota` in processors."""
     limits = {}
-    if not str(worker.get("memory_max", "%")).endswith("%"):
+    if not str(worker.get("memory_max") or "infinity").endswith(("%", "infinity")):
         limits["memory"] = worker["memory_max"]
-    if "cpu_quota" in worker:
+    if worker.get("cpu_quota"):
         limits["cpus"] = str(float(worker["cpu_quota"].rstrip("%")) / 100)
     return limits
 

@@ -2,8 +2,22 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable
 from typing import Any
+
+INTEGER_KEYS = ("concurrency", "concurrency_max", "cpu_weight", "max_memory_per_child", "soft_time_limit", "time_limit")
+#: Python and Celery alone need more than this many bytes. A lower limit is a number without its unit.
+MIN_MEMORY = 32 * 2**20
+#: systemd.unit(5). A template (name@.service) cannot be a dependency.
+UNIT_NAME = re.compile(
+    r"(?=.{1,255}$)[\w:.\\-]+(@[\w:.@\\-]+)?[.](service|socket|target|device|mount|automount|swap|path|timer|slice|scope)", re.ASCII
+)
+
+
+def _normalized(worker: dict[str, Any]) -> dict[str, Any]:
+    """Return a worker as validation saw it: without empty keys, and with integers in place of "2" and 2.0."""
+    return {key: int(float(value)) if key in INTEGER_KEYS else value for key, value in worker.items() if value is not None}
 
 
 def worker_units(workers: Iterable[dict[str, Any]], prefix: str, unit_type: str) -> list[dict[str, Any]]:
@@ -16,7 +30,7 @@ def worker_units(workers: Iterable[dict[str, Any]], prefix: str, unit_type: str)
     """
     return [
         {"path": f"{prefix}@{worker['name']}.{unit_type}", "template": "celery-worker.service.j2", "vars": {"worker": worker}}
-        for worker in workers
+        for worker in map(_normalized, workers)
     ]
 
 
@@ -65,7 +79,8 @@ def worker_options(worker: dict[str, Any], concurrency: int, pool: str) -> list[
         concurrency: what holds where it says none.
         pool: what holds where it says none.
     """
-    concurrency = worker.get("concurrency", concurrency)
+    worker = _normalized({"concurrency": concurrency} | _normalized(worker))
+    concurrency = worker["concurrency"]
     options = [f"--queues={','.join(worker['queues'])}", f"--pool={worker.get('pool', pool)}", f"--concurrency={concurrency}"]
     if "concurrency_max" in worker:
         options.append(f"--autoscale={worker['concurrency_max']},{concurrency}")
@@ -84,10 +99,33 @@ def queues_by_time_limit(workers: Iterable[dict[str, Any]], default: int, longes
         longest: what holds for all of them instead, if it is set.
     """
     limits: dict[str, int] = {}
-    for worker in workers:
+    for worker in map(_normalized, workers):
         for queue in worker["queues"]:
             limits[queue] = max(limits.get(queue, 0), int(longest or worker.get("time_limit", default)))
     return {limit: sorted(queue for queue in limits if limits[queue] == limit) for limit in sorted(set(limits.values()))}
+
+
+def invalid_memory_limits(limits: Iterable[str], host_mb: int | None = None) -> list[str]:
+    """Return the values of MemoryMax= that systemd would ignore, or with which no worker could start.
+
+    Args:
+        limits: the workers' `memory_max`.
+        host_mb: the host's memory in MiB, if it is known.
+    """
+
+    def is_valid(limit: str) -> bool:
+        if share := re.fullmatch(r"((?:0|[1-9][0-9]*)(?:[.][0-9]{1,2})?)%", limit):
+            return 0 < float(share[1]) <= 100 and (not host_mb or float(share[1]) / 100 * host_mb * 2**20 >= MIN_MEMORY)
+        if size := re.fullmatch(r"([0-9]+(?:[.][0-9]+)?)([KMGT]?)", limit):
+            return bool(MIN_MEMORY <= float(size[1]) * 1024 ** ["", "K", "M", "G", "T"].index(size[2]) < 2**63)
+        return limit == "infinity"
+
+    return [limit for limit in limits if not is_valid(str(limit))]
+
+
+def invalid_unit_names(names: Iterable[str]) -> list[str]:
+    """Return the names that systemd would ignore in After=."""
+    return [name for name in names if not UNIT_NAME.fullmatch(str(name))]
 
 
 def release_search_path(release: str) -> str:
@@ -102,6 +140,8 @@ class FilterModule:
         """Return the filters by name."""
         return {
             "environment_of_workers": environment_of_workers,
+            "invalid_memory_limits": invalid_memory_limits,
+            "invalid_unit_names": invalid_unit_names,
             "queues_by_time_limit": queues_by_time_limit,
             "release_search_path": release_search_path,
             "worker_options": worker_options,

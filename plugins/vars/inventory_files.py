@@ -12,6 +12,7 @@ import jinja2
 from ansible import context
 
 # What errors and warnings show of a file: internal to ansible-core 2.19.
+from ansible._internal._datatag._tags import Origin
 from ansible._internal._errors._error_utils import SourceContext
 from ansible.errors import AnsibleError
 from ansible.plugins.vars import host_group_vars
@@ -44,6 +45,16 @@ def hide_text_of_variables() -> None:
 
 
 hide_text_of_variables()
+
+
+def unusual_space(source: Any) -> str:
+    """Return a hint at the first space that YAML does not recognize in the file that an error names; '' if there is none."""
+    origin = source if isinstance(source, Origin) else Origin.get_tag(source)
+    if origin and origin.path and Path(origin.path).is_file():
+        for number, line in enumerate(Path(origin.path).read_text(errors="replace").split("\n"), 1):
+            if found := re.search(r"(?:^|:|-) *([^\S\x00-\x7f])", line):
+                return f" Line {number} has the character U+{ord(found[1]):04X}, which looks like a space: replace it with a plain one."
+    return ""
 
 
 class VarsModule(host_group_vars.VarsModule):
@@ -79,7 +90,7 @@ class VarsModule(host_group_vars.VarsModule):
             text = re.sub(r"\b(tag|alias|handle) '.*'", r"\1", str(cause))
             if "vault secrets" in text:
                 text += " Give the password: --ask-vault-pass or --vault-id NAME@FILE, and with make ARGS=--ask-vault-pass."
-            raise AnsibleError(text, obj=cause.obj) from None
+            raise AnsibleError(text + unusual_space(cause.obj), obj=cause.obj) from None
 
     @staticmethod
     def _judge(variables: dict[str, Any]) -> None:

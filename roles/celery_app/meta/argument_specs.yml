@@ -221,7 +221,9 @@ argument_specs:
         type: str
         default: ""
       celery_app_deploy_commands:
-        description: Commands that a new release needs before it runs (python manage.py migrate), run on one host by celery-exec.
+        description: >-
+          Commands that a new release needs before it runs (python manage.py migrate), run on one host by celery-exec. Quotes group words;
+          for variables, pipes and other shell syntax, use C(sh -c '...').
         type: list
         elements: str
         default: []
@@ -235,6 +237,13 @@ argument_specs:
         description: >-
           Commands that undo what the release that runs has changed in a database, run by it on one host before C(make rollback) leaves it
           (C(python manage.py migrate orders 0007)).
+        type: list
+        elements: str
+        default: []
+      celery_app_after:
+        description: >-
+          Further systemd units that workers, beat and producers start after and stop before, such as C(postgresql.service). This only sets
+          the order, and starts no unit.
         type: list
         elements: str
         default: []

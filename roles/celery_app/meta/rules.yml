@@ -11,11 +11,30 @@ probes:
         - "{{ celery_app_uv }}"
         - /sys/fs/cgroup/cgroup.controllers
         - /sys/fs/cgroup/unified
+  - name: order
+    module: unit_order
+    when: celery_app_after | length > 0 and celery_app_after | invalid_unit_names | length == 0
+    arguments:
+      after: "{{ celery_app_after }}"
+      # The target is ordered after the services that it wants.
+      services: ["{{ site_app_units }}-worker@*.service", "{{ site_app_units }}-beat.service", multi-user.target]
 runtime_settings: [site_runtime_defaults, celery_app_settings, site_runtime_settings, site_runtime_connections]
 runtime_secrets: __celery_app_runtime_secrets
 environments: [celery_app_build_environment, celery_app_environment, celery_app_secret_environment]
 service_environments: [celery_app_environment, celery_app_secret_environment]
 secret_environments: [celery_app_secret_environment]
+warnings:
+  - that: __common_probe.order.missing | default([]) | length == 0
+    text: >-
+      celery_app_after names {{ __common_probe.order.missing | join(', ') }}, which is not installed on {{ inventory_hostname }} and has no
+      effect there.
+  - that: >-
+      (celery_app_deploy_commands + celery_app_rollback_commands)
+      | shell_syntax(__celery_app_other_variables + celery_app_secret_environment | list) | length == 0
+    text: >-
+      Deploy and rollback commands are not run by a shell, so these are passed on as plain text: {{ (celery_app_deploy_commands
+      + celery_app_rollback_commands) | shell_syntax(__celery_app_other_variables + celery_app_secret_environment | list) | join(' ') }}
+      (for shell syntax, write the command as sh -c '...').
 rules:
   - variable: celery_app_name
     that: celery_app_name is match('^[a-z][a-z0-9_-]{0,24}$') and celery_app_name not in __celery_app_taken_names
@@ -24,7 +43,15 @@ rules:
       which folders and users of this bundle are called
   - variable: celery_app_source
     that: __celery_app_is_git or __celery_app_source is exists
-    allowed: an existing folder or wheel on this machine, or git+https://host/path@version
+    allowed: >-
+      an existing folder or wheel on this machine (a relative path starts at {{ __celery_app_top }}; ~ is not expanded), or a repository as
+      git+https://host/path@version or git+ssh://git@host/path@version
+  - variable: celery_app_source
+    that: not __celery_app_is_git or (__celery_app_git_parts | length > 0 and celery_app_source is not search('#(egg|subdirectory)='))
+    found: __celery_app_source_shown
+    allowed: >-
+      a repository as git+https://host/path@version or git+ssh://git@host/path@version (with a slash after the host), without #egg= or
+      #subdirectory=
   - variable: celery_app_source
     that: site_app_hosts | map('extract', hostvars) | map(attribute='celery_app_source', default='') | unique | length == 1
     found: site_app_hosts | map('extract', hostvars) | map(attribute='celery_app_source', default='') | unique
@@ -49,6 +76,22 @@ rules:
   - variable: celery_app_deploy_serial
     that: "[celery_app_deploy_serial] | flatten | map('string') | reject('match', '^([1-9][0-9]*|[1-9][0-9]?%|100%)$') | length == 0"
     allowed: a number of hosts, a share of them (50%), or a list of both ([1, 100%])
+  - variable: celery_app_after
+    that: celery_app_after | invalid_unit_names | length == 0
+    found: celery_app_after | invalid_unit_names
+    allowed: full names of systemd units, such as postgresql.service or postgresql@15-main.service
+  - variable: celery_app_after
+    that: __common_probe.order.cycles | default([]) | length == 0
+    found: __common_probe.order.cycles
+    allowed: units that do not themselves start after the workers, beat or multi-user.target, which would be an ordering cycle
+  - variable: celery_app_deploy_commands
+    that: celery_app_deploy_commands | invalid_commands | length == 0
+    found: celery_app_deploy_commands | invalid_commands
+    allowed: commands that are not empty, and whose quotes are closed
+  - variable: celery_app_rollback_commands
+    that: celery_app_rollback_commands | invalid_commands | length == 0
+    found: celery_app_rollback_commands | invalid_commands
+    allowed: commands that are not empty, and whose quotes are closed
   - variable: celery_app_user
     that: __celery_app_others_here | selectattr('celery_app_user', 'defined') | selectattr('celery_app_user', 'equalto', celery_app_user)
       | length == 0
@@ -139,9 +182,13 @@ rules:
       less than half of rabbitmq_consumer_timeout ({{ rabbitmq_consumer_timeout }}), since a task also waits in a worker,
       and RabbitMQ would hand out tasks that still run
   - variable: celery_app_credentials
-    that: celery_app_credentials | reject('match', '^[A-Za-z0-9_.-]+$') | length == 0
-    found: celery_app_credentials | reject('match', '^[A-Za-z0-9_.-]+$')
+    that: celery_app_credentials | reject('match', '^(?![.][.]?$)[A-Za-z0-9_.-]{1,200}$') | length == 0
+    found: celery_app_credentials | reject('match', '^(?![.][.]?$)[A-Za-z0-9_.-]{1,200}$')
     allowed: names of letters, digits, _ . and -
+  - variable: celery_app_credentials
+    that: celery_app_runtime == 'service' or 'environment' not in celery_app_credentials
+    found: "['environment']"
+    allowed: other names with celery_app_runtime container, where this file holds celery_app_secret_environment
   - variable: celery_app_credentials
     that: celery_app_credentials | select('in', __celery_app_runtime_secrets) | length == 0
     found: celery_app_credentials | select('in', __celery_app_runtime_secrets)

@@ -1,6 +1,8 @@
 ---
 - name: Run the deploy commands
-  ansible.builtin.command: celery-exec --application {{ celery_app_name }} {{ item }}
+  ansible.builtin.command:
+    cmd: celery-exec --application {{ celery_app_name }} {{ item }}
+    expand_argument_vars: false
   environment:
     CELERY_REVISION: next
   loop: "{{ celery_app_deploy_commands }}"

@@ -14,7 +14,21 @@ probes:
       units: "{{ celery_producer_units | select('match', '^[A-Za-z0-9:_.@-]+[.]service$') }}"
       python_modules: "{{ ['celery', 'redis'] + (['cryptography'] if celery_app_encryption_keys else []) }}"
       python_path: "{{ celery_producer_python_path | select('match', '^/[^:]*$') }}"
+  - name: producer_order
+    module: unit_order
+    when: __celery_producer_after | length > 0 and celery_app_after | invalid_unit_names | length == 0
+    arguments:
+      after: "{{ __celery_producer_after }}"
+      services: "{{ celery_producer_units + ['multi-user.target'] if celery_producer_units else [] }}"
 rules:
+  - variable: celery_app_after
+    that: celery_app_after | invalid_unit_names | length == 0
+    found: celery_app_after | invalid_unit_names
+    allowed: full names of systemd units, such as postgresql.service or postgresql@15-main.service
+  - variable: celery_app_after
+    that: __common_probe.producer_order.cycles | default([]) | length == 0
+    found: __common_probe.producer_order.cycles
+    allowed: units that do not themselves start after celery_producer_units or multi-user.target, which would be an ordering cycle
   - variable: celery_producer_units
     that: celery_producer_units | reject('match', '^[A-Za-z0-9:_.@-]+[.]service$') | length == 0
     found: celery_producer_units | reject('match', '^[A-Za-z0-9:_.@-]+[.]service$')

@@ -21,6 +21,8 @@ __celery_producer_credentials: "{{ __celery_producer_secrets | dict2items | reje
 # The services' modules are there, and would no longer be found.
 __celery_producer_lost_folders: "{{ __common_probe.host.units | map(attribute='python_path') | flatten | unique
   | reject('in', celery_producer_python_path) }}"
+# Producers that are named in celery_app_after would otherwise be ordered after each other.
+__celery_producer_after: "{{ celery_app_after | reject('in', celery_producer_units) }}"
 # What its processes read when they start.
 __celery_producer_files:
   ["{{ __celery_producer_etc }}/producer.env", "{{ __celery_producer_etc }}/secret.env", "{{ __celery_producer_etc }}/credentials",

@@ -16,9 +16,9 @@ rules:
     found: celery_worker_list | map(attribute='name')
     allowed: workers with different names
   - variable: celery_worker_list
-    that: celery_worker_list | rejectattr('name', 'match', '^[A-Za-z0-9_.]+$') | length == 0
+    that: celery_worker_list | rejectattr('name', 'match', '^[A-Za-z0-9_.]{1,100}$') | length == 0
     found: celery_worker_list | map(attribute='name')
-    allowed: names of letters, digits, _ and .
+    allowed: names of letters, digits, _ and ., at most 100 characters long
   - variable: celery_worker_list
     that: celery_worker_list | selectattr('queues', 'falsy') | length == 0
     found: celery_worker_list | selectattr('queues', 'falsy') | map(attribute='name')
@@ -38,7 +38,7 @@ rules:
       celery_worker_pool)
     allowed: a concurrency_max above the concurrency, and with the pool prefork, since threads are not made and ended with the load
   - variable: celery_worker_list
-    that: celery_worker_list | selectattr('cpu_quota', 'defined') | rejectattr('cpu_quota', 'match', '^[1-9][0-9]*%$') | length == 0
+    that: celery_worker_list | selectattr('cpu_quota', 'defined') | rejectattr('cpu_quota', 'match', '^[1-9][0-9]{0,6}%$') | length == 0
     found: celery_worker_list | selectattr('cpu_quota', 'defined') | map(attribute='cpu_quota')
     allowed: "a cpu_quota in percent of one processor: 150%"
   - variable: celery_worker_list
@@ -48,11 +48,25 @@ rules:
     found: celery_worker_list | selectattr('cpu_weight', 'defined') | map(attribute='cpu_weight')
     allowed: a cpu_weight from 1 to 10000
   - variable: celery_worker_list
-    that: >-
-      celery_worker_list | selectattr('memory_max', 'defined')
-      | rejectattr('memory_max', 'match', '^([0-9]+[KMGT]?|[0-9.]+%|infinity)$') | length == 0
-    found: celery_worker_list | selectattr('memory_max', 'defined') | map(attribute='memory_max')
-    allowed: "a memory_max as systemd takes it: bytes, a number and K, M, G or T, or a share of the host's memory (25%)"
+    that: __celery_worker_invalid_memory_limits | length == 0
+    found: __celery_worker_invalid_memory_limits
+    allowed: >-
+      a memory_max of at least 32M: bytes, a number and K, M, G or T, a share of the host's memory up to 100% (25%), or infinity
+  - variable: celery_worker_list
+    that: __celery_worker_limits | map('string') | reject('match', '^[0-9]{1,9}$') | length == 0
+    found: __celery_worker_limits | map('string') | reject('match', '^[0-9]{1,9}$')
+    allowed: a soft_time_limit, time_limit and max_memory_per_child from 0 to 999999999
+  - variable: celery_worker_list
+    that: __celery_worker_invalid_arguments | length == 0
+    found: __celery_worker_invalid_arguments
+    allowed: >-
+      --max-tasks-per-child=N and --prefetch-multiplier=N with a whole number, --optimization=default or fair, and --include=MODULES
+  - variable: celery_worker_watchdog
+    that: celery_worker_watchdog == 0 or 5 <= celery_worker_watchdog < 10 ** 9
+    allowed: 5 or more seconds, or 0 for no watchdog
+  - variable: celery_worker_stop_margin
+    that: 0 <= celery_worker_stop_margin < 10 ** 9
+    allowed: 0 or more seconds
   - variable: celery_worker_list
     that: >-
       celery_app_settings.redis_transport | default('atomic', true) != 'kombu' or celery_worker_list | selectattr('time_limit', 'defined')

@@ -13,4 +13,10 @@ __celery_worker_owned_options:
 # Words that are no options would change Celery's configuration: worker.task_acks_late=no.
 __celery_worker_refused_arguments: "{{ celery_worker_list | map(attribute='arguments', default=[]) | flatten
   | reject('match', '^--(?!(' ~ __celery_worker_owned_options | join('|') ~ ')(=|$))[A-Za-z][A-Za-z0-9_-]*(=|$)') }}"
+__celery_worker_invalid_arguments: "{{ celery_worker_list | map(attribute='arguments', default=[]) | flatten | select('match',
+  '^--((max-tasks-per-child|prefetch-multiplier)(?!=[0-9]+$)|optimization(?!=(default|fair)$)|include(?!=.))(=|$)') }}"
+__celery_worker_invalid_memory_limits: "{{ celery_worker_list | selectattr('memory_max', 'defined') | map(attribute='memory_max')
+  | invalid_memory_limits(ansible_facts['memtotal_mb'] | default(none)) }}"
+__celery_worker_limits: "{{ celery_worker_list | map('dict2items') | flatten
+  | selectattr('key', 'in', ['soft_time_limit', 'time_limit', 'max_memory_per_child']) | map(attribute='value') }}"
 __celery_worker_without_grace: "{{ celery_worker_list | workers_without_grace(site_soft_time_limit, site_time_limit) }}"

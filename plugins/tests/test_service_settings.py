@@ -1,0 +1,130 @@
+"""Settings that end up in the units of workers, beat and producers: what is refused, and what systemd makes of the rest."""
+
+from __future__ import annotations
+
+import subprocess
+
+import pytest
+
+from filter.commands import shell_syntax
+from filter.containers import compose_limits
+from filter.workers import invalid_memory_limits, invalid_unit_names, worker_options
+from helpers.preflight import site
+from modules.unit_order import chain_to_service, names_in
+
+WORKER = {"name": "a", "queues": ["default"]}
+
+
+@pytest.mark.parametrize(
+    ("keys", "message"),
+    [
+        ({"queues": "default"}, "has queues, which is text, not a list"),
+        ({"arguments": "--include=a"}, "has arguments, which is text, not a list"),
+        ({"environment": "A=b"}, "has environment, which is text, not a mapping"),
+        ({"name": "a" * 240}, "at most 100 characters"),
+        ({"memory_max": 512}, "at least 32M"),
+        ({"cpu_quota": "99999999%"}, "a cpu_quota in percent"),
+        ({"max_memory_per_child": -1}, "from 0 to"),
+        ({"arguments": ["--prefetch-multiplier=x", "--includes"]}, 'has ["--prefetch-multiplier=x"]'),
+    ],
+)
+def test_invalid_worker_is_refused(tmp_path, keys, message):
+    (problem,) = site(tmp_path, celery_worker_list=[WORKER | keys]).judge("celery_worker")
+
+    assert problem.startswith("celery_worker_list ")
+    assert message in problem
+
+
+@pytest.mark.parametrize(
+    ("role", "variable", "value"),
+    [
+        ("celery_worker", "celery_worker_watchdog", -1),
+        ("celery_worker", "celery_worker_stop_margin", -1000),
+        ("celery_worker", "celery_worker_list", ["name=a queues=default"]),
+        ("celery_beat", "celery_beat_watchdog", 60),
+        ("celery_app", "celery_app_after", ["postgresql"]),
+        ("celery_app", "celery_app_deploy_commands", ["python -c 'print(1)"]),
+        ("celery_app", "celery_app_rollback_commands", [" "]),
+        ("celery_app", "celery_app_credentials", {"..": "x"}),
+        ("celery_app", "celery_app_source", "git+git@host:org/repo.git"),
+        ("celery_app", "celery_app_source", "git+https://host/repo.git@main#subdirectory=x"),
+    ],
+)
+def test_invalid_setting_is_refused(tmp_path, role, variable, value):
+    (problem,) = site(tmp_path, **{variable: value}).judge(role)
+
+    assert problem.startswith(f"{variable} ")
+    assert "cannot be judged" not in problem
+
+
+def test_numbers_are_written_as_integers_and_empty_keys_are_unset():
+    worker = WORKER | {"max_memory_per_child": "200", "time_limit": 60.0, "soft_time_limit": None, "concurrency": None, "pool": None}
+
+    assert worker_options(worker, 4.0, "prefork") == [
+        *("--queues=default", "--pool=prefork", "--concurrency=4", "--time-limit=60", "--max-memory-per-child=204800")
+    ]
+    assert compose_limits({"memory_max": "infinity", "cpu_quota": None}) == {}
+
+
+def systemd_complaints(folder, section, line):
+    unit = folder / "probe.service"
+    unit.write_text(f"[Service]\nExecStart=/bin/true\n[{section}]\n{line}\n")
+    done = subprocess.run(["systemd-analyze", "verify", "--man=no", unit], capture_output=True, text=True)
+    return [text for text in done.stderr.splitlines() if text.startswith(f"{unit}:")]
+
+
+def test_memory_limits_agree_with_systemd(tmp_path):
+    valid = ["32M", "1.5G", "1T", "268435456", "100%", "12.25%", "infinity"]
+    ignored = ["0", "0%", "101%", "1.2.3%", "1.234%", "2GB", "512m", "99999999T", "-1G"]
+
+    assert invalid_memory_limits(valid + ignored) == ignored
+    assert systemd_complaints(tmp_path, "Service", "\n".join(f"MemoryMax={limit}" for limit in valid)) == []
+    assert len(systemd_complaints(tmp_path, "Service", "\n".join(f"MemoryMax={limit}" for limit in ignored))) == len(ignored)
+    assert invalid_memory_limits(["1%", "10%"], 1000) == ["1%"]
+
+
+def test_unit_names_agree_with_systemd(tmp_path):
+    valid = ["postgresql.service", "postgresql@15-main.service", r"srv-my\x2ddata.mount", "docker.socket"]
+    ignored = ["postgresql", "pg.servce", "a,b.service", "é.service", "a" * 250 + ".service"]
+
+    assert invalid_unit_names([*valid, *ignored, "postgresql@.service"]) == [*ignored, "postgresql@.service"]
+    assert systemd_complaints(tmp_path, "Unit", f"After={' '.join(valid)}") == []
+    assert len(systemd_complaints(tmp_path, "Unit", f"After={' '.join(ignored)}")) == len(ignored)
+
+
+def ordered_after(unit):
+    return {name for line in unit.splitlines() if line.startswith("After=") for name in line.removeprefix("After=").split()}
+
+
+def test_services_are_ordered_after_their_dependencies(tmp_path):
+    settings = {"celery_app_after": ["postgresql.service", "web.service"], "celery_producer_units": ["web.service"]}
+    settings |= {"celery_app_writable_paths": ["/srv/media"], "celery_producer_redis_password": "x", "worker": WORKER}
+    here = site(tmp_path, **settings)
+    worker, beat = (here.render(f"celery_{name}/templates/celery-{name}.service.j2") for name in ("worker", "beat"))
+    producer = here.render("celery_producer/templates/producer.conf.j2")
+
+    for unit in (worker, beat, producer):
+        assert {"rabbitmq-server.service", "valkey-sentinel.service", "redis-server@cache.service"} < ordered_after(unit)
+        assert "postgresql.service" in ordered_after(unit)
+        assert [line for line in unit.splitlines() if line.startswith(("Wants=", "Requires="))] == ["Wants=network-online.target"]
+    assert "web.service" in ordered_after(worker) - ordered_after(producer)
+    assert "\nRequiresMountsFor=/opt/celery/orders /srv/media\n" in worker
+
+
+def test_ordering_cycle_is_found_through_other_units():
+    after = {"a.service": "b.service c.service", "b.service": "a.service", "c.service": "w@x.service"}
+
+    def read(units):
+        return {unit: {"Id": unit, "After": after.get(unit, "")} for unit in units}
+
+    assert chain_to_service("a.service", ["w@*.service"], read) == ["a.service", "c.service", "w@x.service"]
+    assert chain_to_service("a.service", ["other.service"], read) == []
+    assert names_in(r'a.service "srv-my\\x2ddata.mount"') == ["a.service", r"srv-my\x2ddata.mount"]
+
+
+def test_shell_syntax_without_a_shell_is_reported(tmp_path):
+    assert shell_syntax(["sh -c 'psql $URL && b'", "echo '$5' $OTHER"], ["URL"]) == []
+    here = site(tmp_path, celery_app_deploy_commands=["psql ${URL} && b"], celery_app_environment={"URL": "x"})
+
+    assert here.judge() == []
+    assert [warning for warning in here.warnings if "plain text: $URL &&" in warning]
