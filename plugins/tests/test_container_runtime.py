@@ -4,6 +4,7 @@ import re
 import shlex
 
 import pytest
+import yaml
 
 from helpers import preflight
 
@@ -36,3 +37,13 @@ def test_options_that_need_another_runtime_are_respected(tmp_path, options):
 
     assert "--runtime=runc" not in site.value("site_app_podman_options")
     assert "runc" not in site.value("__celery_app_packages")
+
+
+@pytest.mark.parametrize(("signal_test", "runtime"), [(0, None), (1, "runc")])
+def test_compose_names_runc_where_the_default_runtime_denies_signals(tmp_path, signal_test, runtime):
+    found = {"__celery_app_pack": {"id": "1"}, "__image_pulls": {"results": []}, "__compose_signals": {"rc": signal_test}}
+    site = preflight.site(tmp_path, celery_monitor_redis_password=preflight.SECRET, celery_flower_users=[], **found)
+
+    services = yaml.safe_load(site.render("compose/templates/compose.yml.j2"))["services"].values()
+
+    assert {service.get("runtime") for service in services} == {runtime}

@@ -1,13 +1,29 @@
 ---
+- name: Check that Compose would touch only this project
+  ansible.builtin.import_tasks: ownership.yml
+  when: compose_state == 'started' or __compose_written_name != ''
+
 - name: Remove the containers and what they keep
   ansible.builtin.import_tasks: remove.yml
-  when: compose_state == 'absent'
+  when:
+    - compose_state == 'absent'
+    - __compose_written_name != ''
 
 - name: Configure the containers
   when: compose_state == 'started'
   block:
+    - name: Create the project's folder
+      owned_folder:
+        path: "{{ compose_directory }}"
+        signatures: "{{ __compose_signatures }}"
+        setting: compose_directory
+
     - name: Create the application's image
       ansible.builtin.import_role: {name: image, rolespec_validate: false}
+
+    - name: Configure the container runtime
+      ansible.builtin.import_tasks: runtime.yml
+      when: image_engine == 'podman'
 
     - name: Configure the Compose project
       ansible.builtin.import_tasks: configure.yml

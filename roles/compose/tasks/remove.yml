@@ -1,10 +1,21 @@
 ---
-- name: Remove the containers and what they keep
-  ansible.builtin.command: "{{ compose_directory }}/compose down --volumes"
-  args:
-    removes: "{{ compose_directory }}/compose"
+- name: Remove the containers and their volumes
+  ansible.builtin.command:
+    argv: ["{{ compose_directory }}/compose", down, --volumes]
+  # The script of an earlier version lets this variable select another project.
+  environment: {COMPOSE_PROJECT_NAME: "{{ __compose_project }}"}
+  changed_when: true
+
+- name: Show what was removed
+  ansible.builtin.debug:
+    msg: >-
+      Removed the volumes and network of the Compose project {{ __compose_project }}, and its containers:
+      {{ __compose_found.containers | join(', ') or 'none' }}.
+  when: not ansible_check_mode
 
 - name: Remove the Compose project
-  ansible.builtin.file:
+  owned_folder:
     path: "{{ compose_directory }}"
     state: absent
+    signatures: "{{ __compose_signatures }}"
+    files: [compose, compose.yml, flowerconfig.py, prometheus.yml, rabbitmq, redis, secrets]

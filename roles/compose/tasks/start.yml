@@ -22,8 +22,7 @@
     name: common
     tasks_from: pin_bridge.yml
   vars:
-    # As podman-compose names it.
-    common_network: "{{ compose_name | regex_replace('[^-_a-z0-9]', '') }}_default"
+    common_network: "{{ __compose_project }}_default"
   when: image_engine == 'podman'
 
 - name: Run tasks in all queues

@@ -1,5 +1,19 @@
 ---
 __compose_exporter_port: 9808
+__compose_volumes: [redis, rabbitmq, prometheus, state]
+# Texts from the templates that identify a project's folder, also if an earlier version wrote it.
+__compose_signatures: {compose.yml: "# Secrets are files beside this one.\nname: "}
+__compose_written: "{{ lookup('ansible.builtin.file', compose_directory ~ '/compose.yml')
+  if (compose_directory ~ '/compose.yml') is file else '' }}"
+__compose_written_name: "{{ (__compose_written | from_yaml).name if __compose_signatures['compose.yml'] in __compose_written else '' }}"
+# A removal applies to the project as it was written, even if compose_name has changed since.
+__compose_target_name: "{{ compose_name if compose_state == 'started' else __compose_written_name }}"
+# As podman-compose normalizes it.
+__compose_project: "{{ __compose_target_name | regex_replace('[^-_a-z0-9]', '') }}"
+__compose_signal_test:
+  [--rm, --pull=never, --network=none, --cap-drop=all, --security-opt=no-new-privileges, "{{ site_image_debian_base }}",
+   sh, -c, "sleep 60 & kill -KILL $!"]
+__compose_uses_runc: "{{ __compose_signals.rc | default(0) != 0 }}"
 __compose_brokers: "{{ ['redis'] + (['rabbitmq'] if celery_broker == 'rabbitmq' else []) }}"
 # What the services are told, as on hosts.
 __compose_environment: "{{ site_runtime_defaults | combine(celery_app_settings, site_runtime_settings, site_runtime_connections)

@@ -1,0 +1,19 @@
+---
+- name: Read what else on this machine has the project's name
+  compose_conflicts:
+    engine: "{{ image_engine }}"
+    name: "{{ __compose_project }}"
+    directory: "{{ compose_directory }}"
+    volumes: "{{ __compose_volumes }}"
+    established: "{{ __compose_written_name == __compose_target_name }}"
+  register: __compose_found
+
+- name: Check that the project's name is not in use
+  ansible.builtin.assert:
+    that: __compose_found.conflicts | length == 0
+    fail_msg: >-
+      Compose would replace or remove what the project in {{ compose_directory }} did not create:
+      {{ __compose_found.conflicts | join(', ') }}.
+      {{ 'Set another compose_name in the inventory, or remove them.' if compose_state == 'started'
+         else 'Remove the containers and volumes of this project with ' ~ image_engine ~ ' instead.' }}
+    quiet: true
