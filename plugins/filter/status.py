@@ -82,6 +82,8 @@ def services_of(host: str, told: Mapping[str, Any]) -> list[dict[str, Any]]:
     for service in services:
         if not service["wrong"]:
             service["what"] = brokers.get(BROKERS.get(service["name"], "")) or service["what"]
+            if BROKERS.get(service["name"]) == "redis" and brokers.get("redis_refuses"):
+                service |= {"state": "refusing writes", "wrong": True}
     for release in (told.get("__status_releases") or {}).get("releases", []):
         if release["state"] == "current":
             what = f"{release['name']} of {plain(release['source'])}, built {release['built']} UTC"

@@ -1,8 +1,12 @@
-"""What our modules need of Redis and Sentinel: a connection, with TLS and a login, and the files that they own."""
+"""What our modules need of Redis and Sentinel: a connection, with TLS and a login, and the files that they own.
+
+The role `redis` also installs this file for its scripts on the host, so it imports only the standard library.
+"""
 
 from __future__ import annotations
 
 import fcntl
+import glob
 import os
 import pwd
 import re
@@ -30,6 +34,10 @@ SERVER = {
         "tls": {"type": "dict", "default": {}},
     },
 }
+#: The `maxmemory` with which the disk guard makes Redis refuse new data.
+PAUSED_MAXMEMORY = "1"
+#: The directory, in the data directory, for copies of append-only files that were repaired.
+DAMAGED = "celery-platform-damaged"
 
 
 class RedisError(Exception):
@@ -67,26 +75,35 @@ class Client:
     """A connection. Replies are int, str, None, or lists of them; with `raw`, what keys hold is bytes."""
 
     def __init__(self, address: str, port: int, server: dict[str, Any], timeout: float = 3) -> None:
-        """Connect and log in.
+        """Connect and log in, as `default` unless the server has a `login`. An absolute path as the address is a UNIX socket.
 
         Raises:
             OSError: if nobody answers, or not as TLS wants it; without TLS, also if who answers on this host is not Redis' user.
             RedisError: if no password is accepted.
         """
-        connection = socket.create_connection((address, port), timeout)
+        if address.startswith("/"):
+            connection = socket.socket(socket.AF_UNIX)
+            connection.settimeout(timeout)
+            try:
+                connection.connect(address)
+            except OSError:
+                connection.close()
+                raise
+        else:
+            connection = socket.create_connection((address, port), timeout)
         self.encrypted = bool(server["tls"])
         if files := server["tls"]:
             context = ssl.create_default_context(cafile=files["ca"])
             context.load_cert_chain(files["certificate"], files["key"])
             connection = context.wrap_socket(connection, server_hostname=address)
-        elif connection.getpeername()[0] == connection.getsockname()[0]:
+        elif connection.family != socket.AF_UNIX and connection.getpeername()[0] == connection.getsockname()[0]:
             check_listener(port, server["user"])
         self.raw = False
         self._connection = connection
         self._replies = connection.makefile("rb")
         for number, password in enumerate(server["passwords"], 1):
             try:
-                self("AUTH", "default", password)
+                self("AUTH", server.get("login", "default"), password)
                 self.password = password
                 return
             except RedisError:
@@ -230,6 +247,7 @@ QUOTED = re.compile(r""""((?:[^"\\]|\\.)*)"(?=\s|$)|'((?:[^'\\]|\\'|\\(?!'))*)'(
 WORD = re.compile(rf"(?:{QUOTED.pattern}|[^\"'\s])+")
 ESCAPED = re.compile(r"\\(?:x([0-9a-fA-F]{2})|(.))")
 ESCAPES = {"n": "\n", "r": "\r", "t": "\t", "b": "\b", "a": "\a"}
+UNITS = {"": 1, "k": 1000, "kb": 1024, "m": 1000**2, "mb": 1024**2, "g": 1000**3, "gb": 1024**3}
 
 
 def words_of(line: str) -> list[str]:
@@ -249,8 +267,96 @@ def _unquoted(quoted: re.Match[str]) -> str:
     return ESCAPED.sub(lambda found: chr(int(found[1], 16)) if found[1] else ESCAPES.get(found[2], found[2]), quoted[1])
 
 
+def plain(value: str) -> str:
+    """Return a setting's value as CONFIG GET prints it: sizes in bytes."""
+    size = re.fullmatch(r"(\d+)([kmg]b?)?", value.lower())
+    return str(int(size[1]) * UNITS[size[2] or ""]) if size else value
+
+
 def lines_of(path: str) -> Iterator[list[str]]:
     """Yield the words of each line of a configuration file that says something."""
     for line in Path(path).read_text().split("\n"):
         if line.strip() and not line.startswith("#"):
             yield words_of(line)
+
+
+def configuration(*paths: str) -> list[tuple[str, list[str], str]]:
+    """Return the name, arguments and text of each directive in the files that exist, with their `include` directives expanded.
+
+    Raises:
+        OSError: if a file cannot be read.
+        ValueError: if a line has unbalanced quotes, or includes form a loop.
+    """
+    found: list[tuple[str, list[str], str]] = []
+
+    def read(path: str, parents: tuple[str, ...]) -> None:
+        if path in parents:
+            raise ValueError(f"{path} includes itself")
+        for line in map(str.strip, Path(path).read_text(errors="surrogateescape").split("\n")):
+            if line and not line.startswith("#"):
+                name, *arguments = words_of(line)
+                if name.lower() == "include" and arguments:
+                    # Redis changes its working directory as soon as it reads `dir`.
+                    pattern = os.path.join(settings_of(found).get("dir", "/"), arguments[0])
+                    for included in sorted(glob.glob(pattern)) if glob.has_magic(pattern) else [pattern]:
+                        read(included, (*parents, path))
+                else:
+                    found.append((name.lower(), arguments, line))
+
+    for path in filter(os.path.exists, paths):
+        read(path, ())
+    return found
+
+
+def settings_of(directives: list[tuple[str, list[str], str]]) -> dict[str, str]:
+    """Return the last value of each directive."""
+    return {name: " ".join(arguments) for name, arguments, _ in directives}
+
+
+def aof_manifest(settings: dict[str, str]) -> Path:
+    """Return the path of the manifest that lists a server's append-only files."""
+    name = settings.get("appendfilename", "appendonly.aof")
+    return Path(settings.get("dir", "/"), settings.get("appenddirname", "appendonlydir"), f"{name}.manifest")
+
+
+def incremental_files(manifest: Path) -> list[Path]:
+    """Return the incremental append-only files, oldest first; Redis appends to the last. Raises OSError or ValueError if unreadable."""
+    lines = [words_of(line) for line in manifest.read_text().splitlines() if not line.startswith("#")]
+    entries = [dict(zip(words[::2], words[1::2], strict=True)) for words in lines]
+    return [manifest.parent / entry["file"] for entry in entries if entry.get("type") == "i"]
+
+
+def write_file(path: str, content: str, owner: tuple[int, int], check: bool = False) -> bool:
+    """Replace a file atomically and durably, with mode 0640 and this uid and gid; return whether it differed.
+
+    Raises:
+        OSError: if it cannot be written.
+    """
+    data = content.encode(errors="surrogateescape")
+    if os.path.isfile(path) and not os.path.islink(path) and Path(path).read_bytes() == data:
+        status = os.stat(path)
+        if (status.st_uid, status.st_gid, status.st_mode & 0o7777) == (*owner, 0o640):
+            return False
+    if check:
+        return True
+    # The directory belongs to Redis, which could plant a link there to make root write elsewhere.
+    partial = Path(f"{path}.new")
+    partial.unlink(missing_ok=True)
+    with open(os.open(partial, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "wb") as file:
+        file.write(data)
+        file.flush()
+        os.fchown(file.fileno(), *owner)
+        os.fchmod(file.fileno(), 0o640)
+        os.fsync(file.fileno())
+    partial.replace(path)
+    sync_directory(partial.parent)
+    return True
+
+
+def sync_directory(directory: Path) -> None:
+    """Flush a directory's entries to disk. Raises OSError if that fails."""
+    descriptor = os.open(directory, os.O_RDONLY)
+    try:
+        os.fsync(descriptor)
+    finally:
+        os.close(descriptor)

@@ -15,21 +15,26 @@ author: Celery Platform
 
 RETURN = r"""
 redis:
-  description: Its version, whose master or replica it is, and its memory.
+  description: Its version, whose master or replica it is, its memory, and the last repair of its append-only file.
   returned: always
   type: str
+redis_refuses:
+  description: Whether the disk guard makes Redis refuse new tasks.
+  returned: always
+  type: bool
 rabbitmq:
   description: Its version, how many nodes of its cluster run, and how many queues it leads.
   returned: always
   type: str
 """
 
+import os
 import re
 from typing import Any
 
 from ansible.module_utils.basic import AnsibleModule
 from ansible.module_utils.rabbitmq_cli import Rabbit, RabbitError
-from ansible.module_utils.redis_client import SERVER, RedisError, connect
+from ansible.module_utils.redis_client import DAMAGED, PAUSED_MAXMEMORY, SERVER, RedisError, connect
 
 #: Queues that a node leads, and those of the cluster.
 LED = "{length(rabbit_amqqueue:list_local_leaders()), length(rabbit_amqqueue:list())}."
@@ -40,8 +45,16 @@ def megabytes(size: str) -> str:
     return f"{int(size) / 2**20:.0f} MB"
 
 
-def redis_line(server: dict[str, Any]) -> str:
-    """Return what a Redis does.
+def last_repair(directory: str) -> str:
+    """Return a note on the newest copy of a repaired append-only file; '' if there is none."""
+    folder = os.path.join(directory, DAMAGED)
+    names = os.listdir(folder) if os.path.isdir(folder) else []
+    times = [found.groups() for name in names if (found := re.match(r"(\d{4})(\d\d)(\d\d)T(\d\d)(\d\d)", name))]
+    return ", damaged end of the append-only file cut on {}-{}-{} {}:{} UTC (copy in {})".format(*max(times), folder) if times else ""
+
+
+def redis_line(server: dict[str, Any]) -> tuple[str, bool]:
+    """Return what a Redis does, and whether it refuses new tasks because its disk is nearly full.
 
     Raises:
         OSError: if it does not answer.
@@ -56,7 +69,9 @@ def redis_line(server: dict[str, Any]) -> str:
         role = f"replica of {state['master_host']}, {'in touch' if state['master_link_status'] == 'up' else 'NOT IN TOUCH'}"
     version = about.get("valkey_version") or about["redis_version"]
     most = f" of {megabytes(memory['maxmemory'])}" if memory["maxmemory"] != "0" else ""
-    return f"{version}, {role}, {megabytes(memory['used_memory'])}{most}"
+    paused = memory["maxmemory"] == PAUSED_MAXMEMORY
+    note = (", its disk is nearly full" if paused else most) + last_repair(client.pairs("CONFIG", "GET", "dir")["dir"])
+    return f"{version}, {role}, {megabytes(memory['used_memory'])}{note}", paused
 
 
 def rabbitmq_line(module: AnsibleModule, node: str) -> str:
@@ -78,10 +93,10 @@ def main() -> None:
     """Run the module."""
     server = {name: value for name, value in SERVER.items() if name != "required"}
     module = AnsibleModule({"redis": server, "rabbitmq": {"type": "str"}}, supports_check_mode=True)
-    told = {"redis": "", "rabbitmq": ""}
+    told: dict[str, Any] = {"redis": "", "redis_refuses": False, "rabbitmq": ""}
     # What is wrong with a service is told by systemd and its log (module `service_status`).
     try:
-        told["redis"] = redis_line(module.params["redis"]) if module.params["redis"] else ""
+        told["redis"], told["redis_refuses"] = redis_line(module.params["redis"]) if module.params["redis"] else ("", False)
     except (OSError, RedisError) as error:
         told["redis"] = f"does not answer: {error}"
     try:

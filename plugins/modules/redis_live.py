@@ -7,13 +7,16 @@ DOCUMENTATION = r"""
 module: redis_live
 short_description: Apply changed settings and users to a running Redis or Sentinel
 description:
+  - Enables and starts the service. A server that is being taken over is restarted with the new files.
   - Settings that differ from the files are changed by CONFIG SET, SENTINEL SET and SENTINEL CONFIG SET, users by
-    ACL SETUSER. That cuts no connection, which ACL LOAD would.
+    ACL SETUSER. That cuts no connection, which ACL LOAD would. A value that the server rejects fails the task. Only users that
+    C(redis_prepare) has recorded as managed are changed.
   - What cannot be changed live is returned as C(restart), a list of reasons. Only where TLS is switched on or off, it is restarted at
     once, since nobody could reach it otherwise, its replicas among them.
   - A Sentinel also returns C(strangers), the servers that it knows and C(sentinel.known) lacks.
 options:
   unit_files: {description: Files that it must be restarted for if they are newer than its start., type: list, elements: path, default: []}
+  transaction: {description: "Transaction with its files, which is committed unless a restart is still needed.", type: str}
   settings: {description: Its files with settings., type: list, elements: path, required: true}
   acl: {description: Its file with users., type: path, required: true}
   sentinel:
@@ -28,21 +31,19 @@ import re
 import ssl
 
 from ansible.module_utils.basic import AnsibleModule
-from ansible.module_utils.redis_client import SERVER, Client, RedisError, connect, lines_of, speaks_tls, strangers, wait_for
+from ansible.module_utils.redis_acl import Record, users_in
+from ansible.module_utils.redis_client import SERVER, Client, RedisError, connect, lines_of, plain, speaks_tls, strangers, wait_for
+from ansible.module_utils.systemd_units import Systemd, UnitError
+from ansible.module_utils.transactions import Transaction
 
 END = "-----END CERTIFICATE-----"
-UNITS = {"": 1, "k": 1000, "kb": 1024, "m": 1000**2, "mb": 1024**2, "g": 1000**3, "gb": 1024**3}
 #: Seconds that a server may take to load its data.
 LOAD_TIME = 120
 #: Seconds that a replica may take to reach its master, which may just start, and to copy all its data.
 LINK_TIME = 30
 SYNC_TIME = 600
-
-
-def plain(value: str) -> str:
-    """Return a setting's value as CONFIG GET prints it: sizes in bytes."""
-    size = re.fullmatch(r"(\d+)([kmg]b?)?", value.lower())
-    return str(int(size[1]) * UNITS[size[2] or ""]) if size else value
+#: The errors of CONFIG SET for a directive that only a start can apply.
+NEEDS_RESTART = re.compile(r"'([^']+)'\) - can't set (?:immutable|protected) config|Unknown option .* - '([^']+)'")
 
 
 class Live:
@@ -90,15 +91,17 @@ class Live:
             return
         if not different:
             return
-        try:
-            # In one command, since some settings (all of TLS) are only valid together.
-            self.client("CONFIG", "SET", *(word for pair in different.items() for word in pair))
-        except RedisError:
-            for name, value in different.items():
-                try:
-                    self.client("CONFIG", "SET", name, value)
-                except RedisError as error:
-                    self.restart.append(f"{name}: {error}")
+        remaining = dict(different)
+        while remaining:
+            try:
+                # In one command, since some settings (all of TLS) are only valid together, and Redis applies all or none.
+                self.client("CONFIG", "SET", *(word for pair in remaining.items() for word in pair))
+                break
+            except RedisError as error:
+                found = NEEDS_RESTART.search(str(error))
+                if not found or remaining.pop(found[1] or found[2], None) is None:
+                    raise
+                self.restart.append(f"{found[1] or found[2]}: {error}")
         after = self.client.pairs("CONFIG", "GET", "*")
         self.changed += [name for name in different if after.get(name) != before.get(name)]
 
@@ -139,18 +142,14 @@ class Live:
 
     def users(self) -> None:
         """Change the users, without cutting the connections of those that stay."""
-        # The words of this file have no quotes.
-        with open(self.arguments["acl"]) as file:
-            wanted = {words[1]: words[2:] for words in map(str.split, file) if words}
+        kept = Record.read(self.arguments["acl"]).kept
         before = self.listed_users()
-        unwanted = sorted(set(before) - set(wanted))
+        wanted = {name: rules for name, rules in users_in(self.arguments["acl"]).items() if name not in kept or name not in before}
         if self.check:
-            self.changed += sorted(set(before) ^ set(wanted))
+            self.changed += sorted(set(wanted) - set(before))
             return
         for name, rules in wanted.items():
             self.client("ACL", "SETUSER", name, "reset", *rules)
-        if unwanted:
-            self.client("ACL", "DELUSER", *unwanted)
         after = self.listed_users()
         self.changed += [f"user {name}" for name in sorted(before.keys() | after.keys()) if before.get(name) != after.get(name)]
 
@@ -167,6 +166,35 @@ def follows(client: Client) -> bool:
     return state["master_link_status"] == "up"
 
 
+def commit(module: AnsibleModule) -> None:
+    """Discard the previous version of the server's files."""
+    if module.params["transaction"] and not module.check_mode:
+        Transaction(module.params["transaction"]).commit()
+
+
+def start(module: AnsibleModule) -> list[str]:
+    """Start the service, or restart it if it could not be reached as it runs; return what was done.
+
+    Raises:
+        UnitError: if it does not start.
+    """
+    systemd, server, acl = Systemd(module), module.params["server"], module.params["acl"]
+    if module.check_mode:
+        return list(filter(None, [systemd.start(server["service"], check=True)]))
+    systemd("daemon-reload")
+    record = Record.read(acl)
+    reason = "takeover" if record.takeover else "TLS" if speaks_tls(server) == (not server["tls"]) else ""
+    if reason:
+        systemd("stop", server["service"])
+    done = systemd.start(server["service"])
+    if record.takeover:
+        # From now on the data is in the append-only file, which the previous configuration may not read.
+        commit(module)
+        record.takeover = ""
+        record.write(acl)
+    return list(filter(None, [reason, done]))
+
+
 def main() -> None:
     """Run the module."""
     module = AnsibleModule(
@@ -176,23 +204,26 @@ def main() -> None:
             "settings": {"type": "list", "elements": "path", "required": True},
             "acl": {"type": "path", "required": True},
             "sentinel": {"type": "dict"},
+            "transaction": {"type": "str"},
         },
         supports_check_mode=True,
     )
     arguments = module.params
     service = arguments["server"]["service"]
+    unchecked = {"settings": [], "restart": [], "role": "", "strangers": []}
+    files = [*arguments["settings"], *arguments["unit_files"], arguments["acl"]]
     try:
-        switched = not module.check_mode and speaks_tls(arguments["server"]) == (not arguments["server"]["tls"])
-        if switched:
-            module.run_command(["systemctl", "restart", service], check_rc=True)
+        if module.check_mode and (Record.read(arguments["acl"]).takeover or not all(map(os.path.exists, files))):
+            module.exit_json(changed=True, **unchecked)
+        started = start(module)
         try:
             client = connect(arguments["server"], seconds=0 if module.check_mode else LOAD_TIME)
         except OSError:
             if not module.check_mode:
                 raise
-            module.exit_json(changed=False, settings=[], restart=[], role="", strangers=[])
+            module.exit_json(changed=bool(started), **unchecked)
         live = Live(client, module)
-        live.changed += ["TLS"] if switched else []
+        live.changed += started
         if arguments["sentinel"]:
             live.sentinel()
         else:
@@ -202,10 +233,12 @@ def main() -> None:
         role = client.role()
         if role == "slave" and not module.check_mode:
             wait_for(f"data from the master, {client.info('replication')['master_host']}", lambda: follows(client), SYNC_TIME)
+        if not live.restart:
+            commit(module)
     except ssl.SSLCertVerificationError as error:
         told = "If CAs were exchanged at once, not one after the other as roles/pki/README.md has it, restart it on all hosts"
         module.fail_json(msg=f"{service} on this host does not talk to it: {error}\n{told}: systemctl restart {service}")
-    except (OSError, RedisError, LookupError) as error:
+    except (OSError, RedisError, LookupError, UnitError) as error:
         module.fail_json(msg=f"{service} on this host does not serve as configured: {error}\nLook at: journalctl -u {service}")
     module.exit_json(changed=bool(live.changed), settings=live.changed, restart=live.restart, role=role, strangers=live.strangers)
 

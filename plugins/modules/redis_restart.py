@@ -19,6 +19,7 @@ options:
     choices: [restarted, handed_over, stopped], default: restarted}
   stay: {description: "Servers that may become the master, as address:port; all if empty.", type: list, elements: str, default: []}
   package: {description: "Do nothing unless apt offers a newer version of this package, and install that in between.", type: str}
+  transaction: {description: "Transaction with its files, which is committed once it serves again.", type: str}
   others: {description: "The servers of this kind on all other hosts of the run, as address:port.", type: list, elements: str, default: []}
   server: {description: "The server: address, port, service, user, passwords, tls (ca, certificate, key).", type: dict, required: true}
 """
@@ -30,6 +31,7 @@ from typing import Any
 from ansible.module_utils.apt_packages import has_newer, upgrade
 from ansible.module_utils.basic import AnsibleModule
 from ansible.module_utils.redis_client import SERVER, Client, RedisError, connect, endpoint, joined, wait_for
+from ansible.module_utils.transactions import Transaction
 
 #: Seconds that a failover may take, and loading and synchronizing all data.
 FAILOVER_TIME = 30
@@ -161,6 +163,7 @@ def main() -> None:
             "others": {"type": "list", "elements": "str", "default": []},
             "stay": {"type": "list", "elements": "str", "default": []},
             "package": {"type": "str"},
+            "transaction": {"type": "str"},
         },
         supports_check_mode=True,
     )
@@ -188,6 +191,8 @@ def main() -> None:
                     upgrade(module, package)
                 module.run_command(["systemctl", "restart", service], check_rc=True)
                 wait_for(f"{service} in service", lambda: _serves(arguments), SYNC_TIME)
+                if arguments["transaction"]:
+                    Transaction(arguments["transaction"]).commit()
     except (OSError, RedisError) as error:
         module.fail_json(msg=f"{service}: {error}\nLook at: journalctl -u {service}")
     module.exit_json(changed=state != "handed_over" or handed_over, handed_over=handed_over)

@@ -25,11 +25,10 @@ options:
 
 import os
 from collections.abc import Iterator
-from contextlib import suppress
 from typing import Any
 
 from ansible.module_utils.basic import AnsibleModule
-from ansible.module_utils.redis_client import SERVER, Client, RedisError, endpoint, joined
+from ansible.module_utils.redis_client import SERVER, Client, RedisError, endpoint, joined, write_file
 
 
 def masters_by_sentinels(sentinels: list[str], name: str, server: dict[str, Any]) -> Iterator[tuple[int, str]]:
@@ -101,14 +100,8 @@ def main() -> None:
         if master == module.params["itself"] and module.params["content_of_master"] is not None:
             content = module.params["content_of_master"]
         address, port = endpoint(master)
-        # The folder is Redis' own: a link that it put there would have root write elsewhere.
-        with suppress(FileNotFoundError):
-            os.unlink(f"{path}.new")
-        with open(f"{path}.new", "x", opener=lambda name, flags: os.open(name, flags | os.O_NOFOLLOW, 0o640)) as file:
-            file.write(content.format(address=address, port=port))
-            folder = os.stat(os.path.dirname(path))
-            os.fchown(file.fileno(), folder.st_uid, folder.st_gid)
-        os.replace(f"{path}.new", path)
+        folder = os.stat(os.path.dirname(path))
+        write_file(path, content.format(address=address, port=port), (folder.st_uid, folder.st_gid))
     module.exit_json(changed=True, master=master)
 
 

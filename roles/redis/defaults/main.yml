@@ -29,6 +29,13 @@ redis_maxmemory: "{{ ansible_facts['memtotal_mb'] // 2 }}mb"
 # host that has it: the caches of several hosts know nothing of each other.
 redis_cache_maxmemory: ""
 redis_cache_port: 6380
+# Disk space in MiB that is allocated in advance for the append-only file. Redis refuses new tasks when less than this is free
+# besides. 0 switches the disk guard off.
+redis_disk_reserve_mb: 64
+# After a takeover, keep accepting the password that the user `default` had, so that existing clients keep working.
+redis_keep_default_login: true
+# Further systemd units that Redis, the cache and Sentinel start after and stop before, such as a VPN that provides redis_address.
+redis_after: []
 # When the append-only file is flushed to disk: always, or every second.
 redis_appendfsync: everysec
 # Replicas that must be in touch for the master to take writes: half of them. The loss of one host of three stops

@@ -107,6 +107,23 @@ argument_specs:
         description: TCP port of the cache.
         type: int
         default: 6380
+      redis_disk_reserve_mb:
+        description: >-
+          Disk space in MiB that is allocated in advance for the append-only file, at least 8. Redis refuses new tasks when less than
+          this is free besides. 0 switches the disk guard off.
+        type: int
+        default: 64
+      redis_keep_default_login:
+        description: After a takeover, keep accepting the password that the user C(default) had, so that existing clients keep working.
+        type: bool
+        default: true
+      redis_after:
+        description: >-
+          Further systemd units that Redis, the cache and Sentinel start after and stop before, such as a VPN that provides
+          redis_address.
+        type: list
+        elements: str
+        default: []
       redis_appendfsync:
         description: When the append-only file is flushed to disk.
         type: str

@@ -5,7 +5,7 @@ probes:
     arguments:
       # One with a minus need not be there.
       binds: "{{ redis_bind | reject('search', '^-|[*]') }}"
-      disks: [{path: "{{ site_redis_data }}", needed_mb: 256}]
+      disks: [{path: "{{ site_redis_data }}", needed_mb: "{{ [256, 3 * redis_disk_reserve_mb | int] | max }}"}]
       names: "{{ __redis_group_addresses | unique if redis_tls else [] }}"
       # For `make backup`, which hosts without a network could not install then.
       packages: "{{ [site_redis_server] + (['age'] if redis_backup_recipients else []) }}"
@@ -15,9 +15,33 @@ probes:
     module: broker_status
     arguments:
       redis: "{{ __redis_server }}"
+  - name: redis_setup
+    module: redis_inspect
+    arguments:
+      server: "{{ __redis_server }}"
+      base: "{{ __redis_base }}"
+      config: "{{ __redis_config }}"
+      state: "{{ __redis_state }}"
+      acl: "{{ __redis_acl_choices }}"
+      users: "{{ site_redis_users | map(attribute='name') }}"
+      bind: "{{ redis_bind }}"
+      maxmemory: "{{ redis_maxmemory }}"
+      replicated: "{{ __redis_replicated }}"
+      cache: "{{ {'service': __redis_cache_service, 'config': __redis_cache_config, 'acl': __redis_cache_acl}
+        if __redis_has_cache else {} }}"
+warnings:
+  - that: not redis_kernel_settings or __redis_other_overcommit | length == 0
+    text: >-
+      {{ __redis_other_overcommit | join(', ') }} on {{ inventory_hostname }} sets vm.overcommit_memory to another value than 1, which is
+      kept. Redis may be unable to rewrite its append-only file when memory is short. Set it to 1, or set redis_kernel_settings: false.
 rules:
+  - variable: group redis
+    that: __redis_setup.obstacles | default([]) | length == 0
+    found: "inventory_hostname ~ ', where ' ~ __redis_setup.obstacles | map(attribute='found') | join('; ')"
+    file: hosts.yml
+    allowed: "this host after these steps: {{ __redis_setup.obstacles | map(attribute='fix') | join('; ') }}"
   - variable: redis_requirepass
-    that: "'WRONGPASS' not in __common_probe.redis.redis"
+    that: "'WRONGPASS' not in __common_probe.redis.redis or __redis_setup.takeover | default(false)"
     found: "'another password than that of the ' ~ site_redis_server ~ ' that runs on ' ~ inventory_hostname"
     allowed: >-
       the one that it has. make rotate replaces it while tasks flow. If nobody knows it any more, stop Redis and Sentinel on all their
@@ -44,6 +68,19 @@ rules:
   - variable: redis_cache_port
     that: redis_cache_port not in [redis_port, redis_sentinel_port] and 1 <= redis_cache_port <= 65535
     allowed: a number from 1 to 65535 that is neither redis_port nor redis_sentinel_port
+  - variable: redis_maxmemory
+    that: redis_maxmemory | string is match('(?i)^(0+([kmg]?b?)|[1-9][0-9]{6,}b?|[1-9][0-9]{3,}kb?|[1-9][0-9]*[mg]b?)$')
+    allowed: a size of at least 1m as redis.conf writes it (512mb, 4gb), or 0 for no limit
+  - variable: redis_disk_reserve_mb
+    that: redis_disk_reserve_mb == 0 or redis_disk_reserve_mb >= 8
+    allowed: at least 8, or 0 to switch the disk guard off
+  - variable: redis_after
+    that: redis_after | reject('match', '^[A-Za-z0-9:_.@\\\\-]+[.](service|target|mount|device|socket)$') | length == 0
+    found: redis_after
+    allowed: full names of systemd units, such as wg-quick@wg0.service
+  - variable: redis_min_replicas_max_lag
+    that: redis_min_replicas_max_lag | int >= 0
+    allowed: a number of seconds, 0 or more
   - variable: redis_cache_maxmemory
     that: redis_cache_maxmemory is match('^([1-9][0-9]*([kKmMgG][bB]?)?)?$')
     allowed: a size as redis.conf has it (512mb), or nothing for no cache

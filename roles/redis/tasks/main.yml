@@ -15,10 +15,24 @@
   when: not ansible_check_mode or site_redis_server not in __common_probe.host.missing_packages
   tags: [redis]
   block:
-    - name: Configure Redis
-      ansible.builtin.import_tasks: configure.yml
+    - name: Check the new configuration
+      ansible.builtin.import_tasks: prepare.yml
       tags: [redis_configure]
 
-    - name: Start Redis
-      ansible.builtin.import_tasks: start.yml
-      tags: [redis_start]
+    - name: Configure and start Redis, or roll back
+      block:
+        - name: Configure Redis
+          ansible.builtin.import_tasks: configure.yml
+          tags: [redis_configure]
+
+        - name: Start Redis
+          ansible.builtin.import_tasks: start.yml
+          tags: [redis_start]
+      rescue:
+        - name: Restore the previous configuration of Redis
+          redis_rollback:
+            service: "{{ __redis_service }}"
+            acl: "{{ __redis_acl }}"
+            transactions: [redis, redis-cache]
+            reason: "{{ ansible_failed_result.msg | default('Redis failed on another host.') }}"
+          tags: [redis_configure, redis_start]

@@ -7,9 +7,21 @@
     stay: "{{ redis_endpoints }}"
     state: stopped
 
+- name: Read which files of Redis the role wrote
+  redis_inspect:
+    server: "{{ __redis_server }}"
+    base: "{{ __redis_base }}"
+    config: "{{ __redis_config }}"
+    state: "{{ __redis_state }}"
+    acl: "{{ __redis_acl_choices }}"
+  register: __redis_retired
+
+- name: Remove the disk guard
+  systemd_units:
+    units:
+      - {name: "{{ __redis_guard_service }}", state: absent, remove: ["{{ __redis_guard_settings }}"]}
+
 - name: Remove the replication state, and passwords
   config_files:
-    files:
-      - {path: "{{ __redis_state }}", state: absent}
-      - {path: "{{ __redis_secrets }}", state: absent}
-      - {path: "{{ __redis_acl }}", state: absent}
+    files: "{{ ([__redis_state, __redis_secrets] + __redis_retired.removable) | map('community.general.dict_kv', 'path')
+      | map('combine', {'state': 'absent'}) }}"

@@ -12,18 +12,9 @@
     server: "{{ __redis_server }}"
   when: __redis_state not in __common_probe.host.paths
 
-- name: Start Redis now and at boot
-  systemd_units:
-    units:
-      # What is different for it comes below.
-      - {name: "{{ __redis_service }}", state: running}
-      - name: "{{ __redis_cache_service }}"
-        state: "{{ 'started' if __redis_has_cache else 'absent' }}"
-        files: "{{ __redis_cache_files + site_redis_tls_files.values() | list }}"
-        remove: "{{ __redis_cache_files }}"
-
-- name: Configure the running Redis
+- name: Start Redis and apply its configuration
   redis_live:
+    transaction: redis
     server: "{{ __redis_server }}"
     settings: ["{{ __redis_config }}", "{{ __redis_secrets }}"]
     acl: "{{ __redis_acl }}"
@@ -34,6 +25,7 @@
 # the others as they are: any_errors_fatal ends a run only after a task was tried on all hosts.
 - name: Restart replicas for what cannot be changed while they run
   redis_restart: &restart
+    transaction: redis
     server: "{{ __redis_server }}"
     sentinels: "{{ redis_sentinel_endpoints }}"
     master_name: "{{ redis_sentinel_master }}"
@@ -52,3 +44,16 @@
   when:
     - __redis_live.restart | length > 0
     - __redis_live.role == 'master'
+
+- name: Start the disk guard and the cache
+  systemd_units:
+    transaction: [redis-cache]
+    units:
+      - name: "{{ __redis_guard_service }}"
+        state: "{{ 'started' if __redis_has_guard else 'absent' }}"
+        files: ["{{ __redis_guard_settings }}", "{{ __redis_scripts }}"]
+        remove: ["{{ __redis_guard_settings }}"]
+      - name: "{{ __redis_cache_service }}"
+        state: "{{ 'started' if __redis_has_cache else 'absent' }}"
+        files: "{{ [__redis_cache_config, __redis_cache_acl] + site_redis_tls_files.values() | list }}"
+        remove: "{{ __redis_cache_files }}"

@@ -4,7 +4,31 @@ __redis_for_others: "{{ (['redis'] + redis_client_groups) | machines(groups) | l
 __redis_service: "{{ site_redis_server }}.service"
 __redis_config: "{{ site_redis_etc }}/celery-platform.conf"
 __redis_secrets: "{{ site_redis_etc }}/celery-platform-secrets.conf"
-__redis_acl: "{{ site_redis_etc }}/users.acl"
+# What the module redis_inspect found on the host.
+__redis_setup: "{{ __common_probe.redis_setup | default({}) }}"
+# The second path is for hosts on which somebody else's file has the first.
+__redis_acl_choices: ["{{ site_redis_etc }}/users.acl", "{{ site_redis_etc }}/celery-platform-users.acl"]
+__redis_acl: "{{ __redis_setup.acl | default(__redis_acl_choices[0]) }}"
+# The host's own configuration. Redis refuses `user` directives beside an ACL file, so it then reads a copy without them.
+__redis_base: "{{ site_redis_etc }}/{{ redis_implementation }}.conf"
+__redis_base_copy: "{{ site_redis_etc }}/celery-platform-base.conf"
+__redis_included_base: "{{ __redis_base_copy if __redis_setup.has_user_directives | default(false) else __redis_base }}"
+__redis_directory: "{{ __redis_setup.directory | default(site_redis_data, true) }}"
+__redis_sysctl_file: /etc/sysctl.d/60-celery-platform-redis.conf
+__redis_other_overcommit: "{{ __redis_setup.overcommit | default({}) | dict2items | rejectattr('value', 'eq', '1')
+  | map(attribute='key') }}"
+__redis_scripts: /usr/local/lib/celery-platform-redis
+__redis_python: /usr/bin/python3 -BES
+__redis_has_guard: "{{ redis_disk_reserve_mb | int > 0 }}"
+__redis_guard_service: "{{ site_redis_server }}-disk-guard.service"
+# Outside the directory of Redis, whose user could replace it with a link to any file that root reads.
+__redis_guard_settings: /etc/celery-platform-redis-guard.json
+__redis_guard:
+  server: "{{ __redis_server | combine({'port': redis_port | int}) }}"
+  files: ["{{ __redis_included_base }}", "{{ __redis_config }}"]
+  reserve_mb: "{{ redis_disk_reserve_mb | int }}"
+  sentinels: "{{ redis_sentinel_endpoints }}"
+  master_name: "{{ redis_sentinel_master }}"
 # What Redis itself writes: whose replica it is.
 __redis_state: "{{ site_redis_data }}/state.conf"
 __redis_state_of_other: /var/lib/{{ site_redis_other }}/state.conf
@@ -13,7 +37,7 @@ __redis_has_cache: "{{ redis_cache_maxmemory | length > 0 }}"
 __redis_cache_service: "{{ site_redis_server }}@cache.service"
 __redis_cache_config: "{{ site_redis_etc }}/celery-platform-cache.conf"
 __redis_cache_acl: "{{ site_redis_etc }}/cache-users.acl"
-__redis_cache_files: ["{{ __redis_cache_config }}", "{{ __redis_cache_acl }}"]
+__redis_cache_files: ["{{ __redis_cache_config }}", "{{ __redis_cache_acl }}", "{{ __redis_cache_acl }}.celery-platform.json"]
 __redis_cache_users: "{{ __redis_users_of_purpose | selectattr('purpose', 'in', ['cache', 'exporter', 'operator']) }}"
 # Who can fill it can drive out all that others have there, so he may as well empty it (Django's `cache.clear()`).
 __redis_cache_purposes: "{{ __redis_purposes | combine({'cache': __redis_purposes.cache ~ ' +flushdb'}) }}"

@@ -44,6 +44,9 @@ rules:
   - variable: redis_sentinel_down_after
     that: 500 <= redis_sentinel_down_after | int <= 15000
     allowed: from 500 to 15000 milliseconds, since a Redis that crashed comes back after 20 seconds
+  - variable: redis_sentinel_failover_timeout
+    that: redis_sentinel_failover_timeout | int > 0
+    allowed: a positive number of milliseconds
   - variable: group redis_sentinel
     that: groups['redis'] | default([]) | length > 1
     found: groups['redis'] | default([])

@@ -15,10 +15,33 @@
   when: not ansible_check_mode or site_redis_sentinel not in __common_probe.host.missing_packages
   tags: [redis_sentinel]
   block:
-    - name: Configure Sentinel
-      ansible.builtin.import_tasks: configure.yml
+    - name: Check the new configuration of Sentinel, and write its users
+      redis_prepare:
+        server: "{{ __redis_sentinel_server }}"
+        settings: "{{ lookup('ansible.builtin.template', 'celery-platform-sentinel.conf.j2') }}"
+        users: "{{ lookup('ansible.builtin.template', 'sentinel-users.acl.j2') }}"
+        config: "{{ __redis_sentinel_config }}"
+        acl: "{{ __redis_sentinel_acl }}"
+        base: "{{ site_redis_etc }}/sentinel.conf"
+        state: "{{ __redis_sentinel_state }}"
+        master_name: "{{ redis_sentinel_master }}"
+      register: __redis_sentinel_prepared
       tags: [redis_sentinel_configure]
 
-    - name: Start Sentinel
-      ansible.builtin.import_tasks: start.yml
-      tags: [redis_sentinel_start]
+    - name: Configure and start Sentinel, or roll back
+      block:
+        - name: Configure Sentinel
+          ansible.builtin.import_tasks: configure.yml
+          tags: [redis_sentinel_configure]
+
+        - name: Start Sentinel
+          ansible.builtin.import_tasks: start.yml
+          tags: [redis_sentinel_start]
+      rescue:
+        - name: Restore the previous configuration of Sentinel
+          redis_rollback:
+            service: "{{ __redis_sentinel_service }}"
+            acl: "{{ __redis_sentinel_acl }}"
+            transactions: [redis-sentinel]
+            reason: "{{ ansible_failed_result.msg | default('Sentinel failed on another host.') }}"
+          tags: [redis_sentinel_configure, redis_sentinel_start]

@@ -8,17 +8,11 @@
     sentinels: "{{ redis_sentinel_endpoints }}"
     master_name: "{{ redis_sentinel_master }}"
     server: "{{ __redis_sentinel_server }}"
-  when: __redis_sentinel_state not in __common_probe.host.paths
+  when: __redis_sentinel_state not in __common_probe.host.paths or __redis_sentinel_prepared.state_removed | default(false)
 
-- name: Start Sentinel now and at boot
-  ansible.builtin.systemd_service:
-    name: "{{ __redis_sentinel_service }}"
-    state: started
-    enabled: true
-    daemon_reload: true
-
-- name: Configure the running Sentinel
+- name: Start Sentinel and apply its configuration
   redis_live:
+    transaction: redis-sentinel
     server: "{{ __redis_sentinel_server }}"
     settings: ["{{ __redis_sentinel_config }}"]
     acl: "{{ __redis_sentinel_acl }}"
@@ -32,6 +26,7 @@
 
 - name: Restart Sentinels for what cannot be changed while they run
   redis_restart:
+    transaction: redis-sentinel
     server: "{{ __redis_sentinel_server }}"
     master_name: "{{ redis_sentinel_master }}"
     is_sentinel: true

@@ -1,0 +1,236 @@
+#!/usr/bin/python
+"""Ansible module `redis_inspect`: find where a host's Redis keeps its files, and what would make a takeover unsafe."""
+
+from __future__ import annotations
+
+DOCUMENTATION = r"""
+module: redis_inspect
+short_description: Find the files of a host's Redis, and obstacles to taking it over
+description: Changes nothing and returns no secret.
+options:
+  server: {description: "The server: address, port, service, user, passwords, tls (ca, certificate, key).", type: dict, required: true}
+  base: {description: The host's own redis.conf., type: path, required: true}
+  config: {description: The role's configuration file., type: path, required: true}
+  state: {description: The role's replication state file., type: path, required: true}
+  acl: {description: "Paths for the role's ACL file: the usual one, and one for hosts on which that is taken.", type: list,
+    elements: path, required: true}
+  users: {description: Names of the inventory's users., type: list, elements: str, default: []}
+  bind: {description: Addresses that Redis is to listen on., type: list, elements: str, default: []}
+  maxmemory: {description: "The memory limit, as redis.conf writes sizes.", type: str, default: "0"}
+  replicated: {description: Whether the inventory has several Redis hosts., type: bool, default: false}
+  cache: {description: "The cache that the inventory asks for: service, config, acl.", type: dict}
+author: Celery Platform
+"""
+
+RETURN = r"""
+acl: {description: The path of the role's ACL file., returned: always, type: str}
+removable: {description: "That file and its record, if a role wrote it and it holds only managed users.", returned: always, type: list}
+directory: {description: "The data directory, if redis.conf names one.", returned: always, type: str}
+has_user_directives: {description: "Whether redis.conf defines users, and so cannot be included as it is.", returned: always, type: bool}
+takeover: {description: Whether the server does not run with the role's configuration yet., returned: always, type: bool}
+overcommit: {description: "Values of vm.overcommit_memory in sysctl's files, by path.", returned: always, type: dict}
+obstacles: {description: "Reasons to refuse the run, each with C(found) and C(fix).", returned: always, type: list}
+"""
+
+import glob
+import ipaddress
+import os
+import re
+import socket
+from collections.abc import Iterator
+from contextlib import suppress
+from pathlib import Path
+from typing import Any
+
+from ansible.module_utils.basic import AnsibleModule
+from ansible.module_utils.ownership import is_managed
+from ansible.module_utils.redis_acl import Record, is_own, live_users
+from ansible.module_utils.redis_client import SERVER, Client, RedisError, aof_manifest, endpoint, plain
+from ansible.module_utils.redis_takeover import WILDCARDS, Existing, is_running
+
+#: What was found, and how to fix it.
+Obstacle = tuple[str, str]
+
+#: Commands that the modules need under their own names.
+NEEDED_COMMANDS = {"acl", "auth", "client", "config", "info", "ping", "role"}
+#: Directories that the service's sandbox hides.
+HIDDEN = re.compile(r"/(home|root|run/user|tmp|var/tmp)(/|$)")
+SYSCTL_FILES = ("/etc/sysctl.conf", "/etc/sysctl.d/*.conf")
+
+
+def unit_of(module: AnsibleModule, service: str) -> dict[str, str]:
+    """Return the properties of a service."""
+    properties = "--property=ActiveState,ExecStart,LoadState,SubState,Type,UnitFileState,User"
+    return dict(line.split("=", 1) for line in module.run_command(["systemctl", "show", service, properties])[1].splitlines())
+
+
+def choose_acl(paths: list[str], config: str, existing: Existing) -> str:
+    """Return the path of the role's ACL file, which is never the path of somebody else's."""
+    usual, other = paths
+    if own := [path for path in (other, usual) if is_own(path, config)]:
+        return own[0]
+    return other if os.path.lexists(usual) or existing.acl == usual else usual
+
+
+def overcommit() -> dict[str, str]:
+    """Return the value of vm.overcommit_memory in each of the administrator's sysctl files that sets it."""
+    setting = re.compile(r"^\s*-?vm[./]overcommit_memory\s*=\s*(\d)", re.MULTILINE)
+    paths = [path for pattern in SYSCTL_FILES for path in sorted(glob.glob(pattern)) if os.path.isfile(path)]
+    return {path: values[-1] for path in paths if (values := setting.findall(Path(path).read_text(errors="replace")))}
+
+
+def unit_obstacles(unit: dict[str, str], arguments: dict[str, Any]) -> Iterator[Obstacle]:
+    """Yield the changes to Debian's unit that the role's drop-in would conflict with."""
+    service, user, base = arguments["server"]["service"], arguments["server"]["user"], arguments["base"]
+    if unit.get("LoadState") == "masked":
+        yield f"{service} is masked", f"run systemctl unmask {service}"
+    if unit.get("LoadState") != "loaded":
+        return
+    command = f"argv[]=/usr/bin/{user}-server {base} --supervised systemd --daemonize no ;"
+    if command not in unit.get("ExecStart", "") or (unit["Type"], unit["User"]) != ("notify", user):
+        fix = f"move its options into {base}, restore Debian's ExecStart, Type and User (systemctl cat {service}), and restart it"
+        yield f"{service} has its own ExecStart, Type or User", fix
+
+
+def file_obstacles(existing: Existing, arguments: dict[str, Any]) -> Iterator[Obstacle]:
+    """Yield the settings in redis.conf that prevent a takeover."""
+    base, settings, port = arguments["base"], existing.settings, arguments["server"]["port"]
+    if settings.get("cluster-enabled", "").lower() == "yes":
+        yield "Redis is a cluster node", "use another host: Redis Cluster is not supported"
+    if (settings.get("replicaof") or settings.get("slaveof") or "no one").lower() != "no one":
+        yield "Redis is configured as a replica", f"run REPLICAOF NO ONE and remove replicaof from {base}, or use another host"
+    ports = {existing.port(), int(settings.get("tls-port", 0))} - {0}
+    if (found := existing.port() or min(ports, default=port)) != port:
+        yield f"Redis listens on port {found}, and its clients would lose it", f"set redis_port: {found}"
+    renamed = {words[0].lower() for name, words, _ in existing.directives if name == "rename-command" and words}
+    if needed := ", ".join(sorted(renamed & NEEDED_COMMANDS)):
+        yield f"{base} renames {needed}", f"remove rename-command for {needed}, and restart Redis"
+    if not os.path.isabs(existing.directory) or HIDDEN.match(os.path.realpath(existing.directory)):
+        found = f"the data directory is {existing.directory or 'not set'}"
+        yield found, f"set dir in {base} to an absolute path outside /home, /root and /tmp, and move the data there"
+
+
+def drops_clients(client: Client, bind: list[str]) -> set[str]:
+    """Return the addresses, other than loopback, through which clients are connected and on which Redis would no longer listen."""
+    names = [address.removeprefix("-") for address in bind]
+    if set(names) & set(WILDCARDS):
+        return set()
+    kept = set()
+    for name in names:
+        with suppress(OSError):
+            kept |= {entry[4][0] for entry in socket.getaddrinfo(name, None)}
+    own = f"id={client('CLIENT', 'ID')} "
+    others = [line for line in client("CLIENT", "LIST").splitlines() if not line.startswith(own)]
+    used = {endpoint(address)[0] for address in re.findall(r" laddr=([\[\d]\S+)", "\n".join(others))}
+    return {address for address in used - kept if not ipaddress.ip_address(address).is_loopback}
+
+
+def running_obstacles(client: Client, existing: Existing, arguments: dict[str, Any]) -> Iterator[Obstacle]:
+    """Yield what the running server shows that prevents a takeover."""
+    replication, live = client.info("replication"), client.pairs("CONFIG", "GET", "*")
+    if replication["role"] != "master":
+        yield "Redis is a replica", "run REPLICAOF NO ONE, or use another host"
+    if replication["connected_slaves"] != "0":
+        yield "Redis has replicas, which would lose their master", "detach them with REPLICAOF NO ONE"
+    if aof_manifest(live).resolve() != existing.manifest.resolve() or live["dbfilename"] != existing.snapshot.name:
+        yield f"Redis keeps its data elsewhere than {arguments['base']} says", "correct the file, or run CONFIG REWRITE"
+    used, limit = int(client.info("memory")["used_memory"]), plain(arguments["maxmemory"])
+    if limit.isdigit() and 0 < int(limit) < used:
+        yield f"Redis holds {used >> 20} MB, and would refuse all writes", "raise redis_maxmemory"
+    if lost := ", ".join(sorted(drops_clients(client, arguments["bind"]))):
+        yield f"clients are connected through {lost}", f"add {lost} to redis_bind"
+
+
+def is_damaged(module: AnsibleModule, snapshot: Path) -> bool:
+    """Return whether the server's user cannot load an RDB file. Without the package, only the later conversion can tell."""
+    user = module.params["server"]["user"]
+    checker = module.get_bin_path(f"{user}-check-rdb")
+    return bool(checker and module.run_command(["runuser", "-u", user, "--", checker, str(snapshot)], cwd="/")[0])
+
+
+def takeover_obstacles(module: AnsibleModule, existing: Existing, running: bool, record: Record) -> Iterator[Obstacle]:
+    """Yield what prevents a takeover without loss."""
+    arguments = module.params
+    server, base, state = arguments["server"], arguments["base"], arguments["state"]
+    yield from file_obstacles(existing, arguments)
+    if os.path.lexists(state) and os.path.getsize(state) and not record.managed:
+        yield f"{state} exists, and the role needs that path", "rename the file"
+    users, has_data = existing.users(), existing.snapshot.exists() or existing.has_aof()
+    if running:
+        try:
+            client = existing.log_in(server)
+            users, has_data = users | live_users(client), bool(client.info("keyspace"))
+            yield from running_obstacles(client, existing, arguments)
+        except RedisError:
+            fix = f"write the password of default as requirepass into {base}, or run SAVE and stop {server['service']}"
+            yield "no password in the files of Redis or in the inventory belongs to an administrator", fix
+        except OSError as error:
+            yield f"Redis runs but cannot be examined ({error})", f"wait until it answers, or run SAVE and stop {server['service']}"
+    elif existing.data_is_in_snapshot() and is_damaged(module, existing.snapshot):
+        yield f"{existing.snapshot} is damaged or unreadable", "restore it from a backup, or move it away to start empty"
+    if taken := ", ".join(sorted(set(arguments["users"]) & set(users) - set(record.managed))):
+        yield f"Redis already has users with names that the inventory uses: {taken}", "rename them in Redis or in the inventory"
+    if has_data and arguments["replicated"]:
+        fix = "take it over with only this host in the group redis, then add the others and the Sentinels"
+        yield "Redis has data, which it would lose as a replica", fix
+
+
+def cache_obstacles(module: AnsibleModule) -> Iterator[Obstacle]:
+    """Yield an instance or an ACL file that has the cache's name and that no role set up."""
+    cache, fix = module.params["cache"], "rename it, or unset redis_cache_maxmemory"
+    if not is_managed(cache["service"]):
+        unit = unit_of(module, cache["service"])
+        used = unit.get("ActiveState") in ("active", "activating") or unit.get("UnitFileState") == "enabled"
+        if used or os.path.exists(module.params["base"].removesuffix(".conf") + "-cache.conf"):
+            yield f"{cache['service']} exists and was not set up by this project", fix
+    if os.path.lexists(cache["acl"]) and not is_own(cache["acl"], cache["config"]):
+        yield f"{cache['acl']} exists and was not written by this project", fix
+
+
+def inspect(module: AnsibleModule) -> dict[str, Any]:
+    """Return the module's result. Raises OSError or ValueError if a file is unreadable."""
+    arguments = module.params
+    existing, service = Existing(arguments["base"]), arguments["server"]["service"]
+    acl = choose_acl(arguments["acl"], arguments["config"], existing)
+    record, managed = Record.read(acl), is_managed(service)
+    obstacles = list(cache_obstacles(module)) if arguments["cache"] else []
+    if not managed and existing.directives:
+        unit = unit_of(module, service)
+        obstacles += [*unit_obstacles(unit, arguments), *takeover_obstacles(module, existing, is_running(unit), record)]
+    return {
+        "acl": acl,
+        "removable": [acl, Record.path(acl)] if is_own(acl, arguments["config"]) and not record.kept else [],
+        "directory": existing.directory,
+        "has_user_directives": existing.has_user_directives,
+        "takeover": not managed or bool(record.takeover),
+        "obstacles": [{"found": found, "fix": fix} for found, fix in obstacles],
+    }
+
+
+def main() -> None:
+    """Run the module."""
+    module = AnsibleModule(
+        argument_spec={
+            "server": SERVER,
+            "base": {"type": "path", "required": True},
+            "config": {"type": "path", "required": True},
+            "state": {"type": "path", "required": True},
+            "acl": {"type": "list", "elements": "path", "required": True},
+            "users": {"type": "list", "elements": "str", "default": []},
+            "bind": {"type": "list", "elements": "str", "default": []},
+            "maxmemory": {"type": "str", "default": "0"},
+            "replicated": {"type": "bool", "default": False},
+            "cache": {"type": "dict"},
+        },
+        supports_check_mode=True,
+    )
+    try:
+        result = inspect(module)
+    except (OSError, ValueError) as error:
+        obstacle = {"found": f"the configuration of Redis is unreadable ({error})", "fix": f"correct {module.params['base']}"}
+        result = {"obstacles": [obstacle], "removable": []}
+    module.exit_json(changed=False, overcommit=overcommit(), **result)
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,285 @@
+#!/usr/bin/python
+"""Ansible module `redis_prepare`: validate a new configuration, and secure the data and users that must outlast it."""
+
+from __future__ import annotations
+
+DOCUMENTATION = r"""
+module: redis_prepare
+short_description: Validate the new configuration of a Redis or Sentinel, and write its ACL file
+description:
+  - Starts the installed server with the new configuration in a temporary directory, without a network port. If that fails, nothing is
+    changed.
+  - Writes the ACL file with the inventory's users and all users that no role created. Deletes managed users that have left the inventory.
+  - Before a takeover, writes all data into the append-only file, which is the only file that the new configuration loads.
+options:
+  server: {description: "The server: address, port, service, user, passwords, tls (ca, certificate, key).", type: dict, required: true}
+  settings: {description: The text of the new configuration., type: str, required: true}
+  users: {description: "The inventory's users, as the text of an ACL file.", type: str, required: true}
+  config: {description: The role's configuration file., type: path, required: true}
+  acl: {description: The role's ACL file., type: path, required: true}
+  base: {description: "The host's own configuration file. A Redis reads it first; a Sentinel inherits only its users.", type: path}
+  base_copy: {description: "Where to write a copy of O(base) without users, if it defines any.", type: path}
+  state: {description: The file in which the server stores who the master is., type: path}
+  master_name: {description: "For a Sentinel, the name of the master.", type: str}
+  keep_default_login: {description: Keep accepting the password that C(default) had before a takeover., type: bool, default: true}
+author: Celery Platform
+"""
+
+RETURN = r"""
+configured: {description: Whether there is a configuration in use that a failed run can return to., returned: success, type: bool}
+state_removed: {description: Whether a Sentinel's damaged state file was moved away., returned: success, type: bool}
+"""
+
+import os
+import pwd
+import socket
+from contextlib import suppress
+from typing import Any
+
+from ansible.module_utils.basic import AnsibleModule
+from ansible.module_utils.redis_acl import Record, Users, divide, generated, is_own, live_users, parse_users, render, users_in
+from ansible.module_utils.redis_client import (
+    SERVER,
+    Client,
+    RedisError,
+    aof_manifest,
+    configuration,
+    connect,
+    settings_of,
+    words_of,
+    write_file,
+)
+from ansible.module_utils.redis_takeover import DATA_TIME, Existing, administrator_passwords, is_running, wait_for_rewrite
+from ansible.module_utils.redis_trial import Rejected, private_server
+from ansible.module_utils.systemd_units import Systemd
+
+COPY_HEADER = "# Ansible managed: a copy of {} without its users, which are in the ACL file. Edit the original and run the playbook.\n"
+
+
+class Refused(Exception):
+    """The new configuration would lose data or users; the message has the fix."""
+
+
+class Preparation:
+    """One server, its present state and its new configuration."""
+
+    def __init__(self, module: AnsibleModule, systemd: Systemd) -> None:
+        self.module, self.arguments, self.check = module, module.params, module.check_mode
+        self.server, self.acl = self.arguments["server"], self.arguments["acl"]
+        self.service = self.server["service"]
+        self.is_sentinel = bool(self.arguments["master_name"])
+        self.existing = Existing(self.arguments["base"] or "")
+        self.record = Record.read(self.acl)
+        self.managed = systemd.manages(self.service)
+        self.running = is_running(systemd.show(self.service))
+        self.takeover = bool(self.arguments["base"]) and (not self.managed or bool(self.record.takeover))
+        self.client = self._connect() if self.running else None
+        self.changed = self.state_removed = False
+
+    def _connect(self) -> Client | None:
+        if self.takeover and not self.managed and not self.is_sentinel:
+            return self.existing.log_in(self.server, DATA_TIME)
+        # If this run switches TLS off, the server still wants the certificate of its present configuration.
+        present = settings_of(configuration(self.arguments["config"]))
+        names = {"ca": "tls-ca-cert-file", "certificate": "tls-cert-file", "key": "tls-key-file"}
+        tls = self.server["tls"] or {key: present[name] for key, name in names.items() if name in present}
+        with suppress(OSError, RedisError):
+            return connect(self.server | {"tls": tls}, timeout=30)
+        return self.existing.log_in(self.server, DATA_TIME) if self.takeover and not self.is_sentinel else None
+
+    def run(self) -> None:
+        """Validate, then change the host.
+
+        Raises:
+            Refused: if data or users would be lost.
+            Rejected: if the server does not start with the new configuration.
+            OSError: if a file cannot be read or written.
+            RedisError: if the running server refuses a command.
+        """
+        wanted = parse_users(self.arguments["users"])
+        live = live_users(self.client) if self.client else None
+        managed, others = self.sort_users(wanted, live)
+        warnings = self.inherit_password(live, wanted["default"]) if self.takeover and not self.managed and not self.is_sentinel else []
+        if not self.arguments["keep_default_login"] and self.record.inherited_passwords:
+            self.record.inherited_passwords = []
+            warnings.append(f"Removed the password that the user default of {self.service} had before the takeover.")
+        wanted["default"] += [password for password in self.record.inherited_passwords if password not in wanted["default"]]
+        text = render(wanted | others)
+        if self.is_sentinel:
+            self.validate_sentinel(text)
+        else:
+            self.validate(text)
+        if self.takeover:
+            self.take_over(warnings)
+        if self.arguments["base_copy"] and self.existing.has_user_directives:
+            self.write(self.arguments["base_copy"], COPY_HEADER.format(self.arguments["base"]) + "\n".join([*self.existing.lines(), ""]))
+        self.store_users(text, set(wanted), managed - set(wanted), others)
+        for warning in warnings:
+            self.module.warn(warning)
+
+    def sort_users(self, wanted: Users, live: Users | None) -> tuple[set[str], Users]:
+        """Return the names of the managed users, and all other users."""
+        stored, recorded = users_in(self.acl), os.path.exists(Record.path(self.acl))
+        # A Sentinel that left its group under an earlier release still has its ACL file.
+        if stored and not is_own(self.acl, self.arguments["config"]) and not (self.is_sentinel and "sentinel" in generated(stored)):
+            raise Refused(f"{self.acl} was not written by this project. Rename it.")
+        managed, others = divide(self.record, stored, live)
+        if self.takeover and not self.managed:
+            defined = {name: rules for name, rules in self.existing.users().items() if name not in managed}
+            others = dict(sorted((others | defined | {name: rules for name, rules in (live or {}).items() if name in others}).items()))
+        if self.managed and not recorded:
+            # Earlier releases overwrote these users in every run.
+            others = {name: rules for name, rules in others.items() if name not in wanted}
+        if taken := ", ".join(sorted(set(others) & set(wanted))):
+            raise Refused(f"It has users that this project did not create: {taken}. Use other names, or delete them with ACL DELUSER.")
+        return managed, others
+
+    def inherit_password(self, live: Users | None, own: list[str]) -> list[str]:
+        """Record the passwords of `default` that its new rules lack; return warnings about clients that can no longer log in."""
+        rules = (live or self.existing.users())["default"]
+        passwords = administrator_passwords(rules)
+        self.record.inherited_passwords = [one for one in passwords if one not in own and self.arguments["keep_default_login"]]
+        if self.record.inherited_passwords:
+            return ["The previous password of the Redis user default stays valid until you set redis_keep_default_login: false."]
+        locked_out = self.in_use() and "off" not in rules and not set(passwords) & set(own)
+        return ["Clients that use the Redis user default now need redis_requirepass."] if locked_out else []
+
+    def in_use(self) -> bool:
+        """Return whether the server runs or has data."""
+        return self.running or (not self.is_sentinel and (self.existing.snapshot.exists() or self.existing.has_aof()))
+
+    def new_lines(self) -> list[str]:
+        """Return the new configuration without `dir`, which may exist only while the service runs."""
+        return [line for line in self.arguments["settings"].split("\n") if not line.startswith("dir ")]
+
+    def validate(self, users: str) -> None:
+        """Start a Redis with the new configuration, and check that it would find all data."""
+        with private_server(self.server, [*self.existing.lines(), *self.new_lines()], users) as trial:
+            new = trial.pairs("CONFIG", "GET", "*") | {"dir": self.existing.directory}
+        if new["cluster-enabled"] == "yes":
+            raise Refused("Redis Cluster is not supported. Remove cluster-enabled.")
+        if not self.arguments["base"]:
+            return
+        stored = settings_of(configuration(self.arguments["base"], self.arguments["config"]))
+        old = self.client.pairs("CONFIG", "GET", "*") if self.client else stored
+        before, after = aof_manifest(old), aof_manifest(new)
+        if before.exists() and before.resolve() != after.resolve() and (self.client or not after.exists()):
+            fix = "Restore dir, appenddirname and appendfilename, or stop Redis and move the files first."
+            raise Refused(f"It would start empty: its data is listed in {before}, but it would read {after}. {fix}")
+        if self.client and int(new["databases"]) < int(old["databases"]):
+            needed = max((int(name.removeprefix("db")) + 1 for name in self.client.info("keyspace")), default=0)
+            if needed > int(new["databases"]):
+                raise Refused(f"Database {needed - 1} has keys. Set databases in redis_settings to at least {needed}.")
+            if not self.check and self.client.info("persistence")["aof_enabled"] == "1":
+                # Redis cannot load a file that selects a database that no longer exists, even an empty one.
+                wait_for_rewrite(self.client)
+                self.client("BGREWRITEAOF")
+                wait_for_rewrite(self.client)
+
+    def validate_sentinel(self, users: str) -> None:
+        """Start a Sentinel with the new configuration, and move a state file away with which it cannot start."""
+        name, state = self.arguments["master_name"], self.arguments["state"]
+        watched = watched_masters(state)
+        if watched and name not in watched:
+            raise Refused(f"It knows the master as {watched[0]}, and so do its clients. Set redis_sentinel_master: {watched[0]}.")
+        # A port that is reserved but not listening: the trial must not contact the real master.
+        with socket.socket() as reserved:
+            reserved.bind(("127.0.0.1", 0))
+            lines = [f"sentinel monitor {name} 127.0.0.1 {reserved.getsockname()[1]} 1", *self.new_lines()]
+            with private_server(self.server, lines, users):
+                pass
+        if os.path.exists(state) and not watched and not self.running:
+            self.changed = self.state_removed = True
+            if not self.check:
+                os.rename(state, f"{state}.damaged")
+            self.module.warn(f"Moved the damaged {state} to {state}.damaged. Sentinel asks the other hosts for the master.")
+
+    def take_over(self, warnings: list[str]) -> None:
+        """Secure the data of a server that does not run with the role's configuration yet, and add warnings about what changes."""
+        if self.managed or self.in_use():
+            self.record.takeover = self.record.takeover if self.managed else "running" if self.running else "stopped"
+            warnings += self.differences()
+        if self.check or self.is_sentinel or not self.record.takeover:
+            return
+        if self.client:
+            warnings += self.existing.save_running(self.client)
+        elif not self.managed:
+            warnings += self.existing.save_stopped(self.server)
+        if not os.path.lexists(self.arguments["state"]) and "replica-announce-ip" not in self.arguments["settings"]:
+            # The drop-in needs this file. Without it, an interrupted run would leave a server that cannot start.
+            account = pwd.getpwnam(self.server["user"])
+            write_file(self.arguments["state"], "", (account.pw_uid, account.pw_gid))
+
+    def differences(self) -> list[str]:
+        """Return a warning that names what a takeover changes for existing clients."""
+        if self.is_sentinel:
+            return [f"Taking over {self.service}: it stops monitoring {', '.join(watched_masters(self.arguments['base'])) or 'nothing'}."]
+        old = self.client.pairs("CONFIG", "GET", "*") if self.client else self.existing.settings
+        new = {words[0]: " ".join(words[1:]) for words in (words_of(line) for line in self.new_lines() if line[:1].isalpha())}
+        names = [name for name in ("bind", "tls-port", "maxmemory-policy", "save") if name in new and old.get(name) != new[name]]
+        changes = "".join(f'; {name} changes from "{old.get(name, "its default")}" to "{new[name]}"' for name in names)
+        return [f"Taking over {self.service}: it is restarted{changes}."]
+
+    def store_users(self, text: str, wanted: set[str], obsolete: set[str], others: Users) -> None:
+        """Write the ACL file and its record, and delete the managed users that have left the inventory."""
+        present = obsolete & {*users_in(self.acl), *(live_users(self.client) if self.client else ())}
+        # Obsolete users stay in the record until they are gone, so that an interrupted run cannot make them look foreign.
+        self.record.managed, self.record.kept = sorted(wanted | obsolete), list(others)
+        self.changed |= self.record.write(self.acl, self.check)
+        self.write(self.acl, text)
+        if obsolete and not self.check and (self.client or not self.running):
+            if self.client:
+                self.client("ACL", "DELUSER", *obsolete)
+            self.record.managed = sorted(wanted)
+            self.changed |= self.record.write(self.acl)
+        if present:
+            self.module.warn(f"Removed users of {self.service} that have left the inventory: {', '.join(sorted(present))}")
+
+    def write(self, path: str, text: str) -> None:
+        """Write a file that only root and the server can read."""
+        self.changed |= write_file(path, text, (os.getuid(), pwd.getpwnam(self.server["user"]).pw_gid), self.check)
+
+
+def watched_masters(path: str) -> list[str]:
+    """Return the masters that a Sentinel's file names; none if it is missing or damaged."""
+    try:
+        directives = configuration(path)
+    except ValueError:
+        return []
+    if any("\0" in line for _, _, line in directives):
+        return []
+    return [words[1] for name, words, _ in directives if name == "sentinel" and words[:1] == ["monitor"] and len(words) == 5]
+
+
+ARGUMENTS: dict[str, Any] = {
+    "server": SERVER,
+    "settings": {"type": "str", "required": True, "no_log": True},
+    "users": {"type": "str", "required": True, "no_log": True},
+    "config": {"type": "path", "required": True},
+    "acl": {"type": "path", "required": True},
+    "base": {"type": "path"},
+    "base_copy": {"type": "path"},
+    "state": {"type": "path"},
+    "master_name": {"type": "str"},
+    "keep_default_login": {"type": "bool", "default": True},
+}
+
+
+def main() -> None:
+    """Run the module."""
+    module = AnsibleModule(ARGUMENTS, supports_check_mode=True)
+    service = module.params["server"]["service"]
+    try:
+        preparation = Preparation(module, Systemd(module))
+        preparation.run()
+    except Rejected as error:
+        fix = "Correct the inventory's redis_ variable that sets it."
+        module.fail_json(msg=f"{service} would not start with the new configuration, so it keeps the present one.\n{error}\n{fix}")
+    except (Refused, OSError, RedisError, ValueError) as error:
+        module.fail_json(msg=f"{service} keeps its present configuration. {error}")
+    configured = preparation.managed or preparation.in_use()
+    module.exit_json(changed=preparation.changed, configured=configured, state_removed=preparation.state_removed)
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,40 @@
+---
+# vm.overcommit_memory=1 lets Redis fork when memory is nearly full. A value that the host sets itself is kept.
+- name: Configure memory overcommit
+  ansible.posix.sysctl:
+    name: vm.overcommit_memory
+    value: "1"
+    sysctl_file: "{{ __redis_sysctl_file }}"
+  when:
+    - redis_kernel_settings
+    - not __redis_in_container
+    - __redis_setup.overcommit | reject('eq', __redis_sysctl_file) | length == 0
+
+- name: Show kernel settings that containers cannot change
+  ansible.builtin.debug:
+    msg: "A container shares its kernel: set vm.overcommit_memory=1 on the machine that runs {{ inventory_hostname }}."
+  when:
+    - redis_kernel_settings
+    - __redis_in_container
+
+- name: Check the new configuration of Redis, and write its users
+  redis_prepare:
+    server: "{{ __redis_server }}"
+    settings: "{{ query('ansible.builtin.template', 'celery-platform.conf.j2', 'celery-platform-secrets.conf.j2') | select | join('\n') }}"
+    users: "{{ lookup('ansible.builtin.template', 'users.acl.j2') }}"
+    config: "{{ __redis_config }}"
+    acl: "{{ __redis_acl }}"
+    base: "{{ __redis_base }}"
+    base_copy: "{{ __redis_base_copy }}"
+    state: "{{ __redis_state }}"
+    keep_default_login: "{{ redis_keep_default_login }}"
+  register: __redis_prepared
+
+- name: Check the new configuration of the cache, and write its users
+  redis_prepare:
+    server: "{{ __redis_server | combine({'port': redis_cache_port, 'service': __redis_cache_service}) }}"
+    settings: "{{ lookup('ansible.builtin.template', 'celery-platform-cache.conf.j2') }}"
+    users: "{{ lookup('ansible.builtin.template', 'cache-users.acl.j2') }}"
+    config: "{{ __redis_cache_config }}"
+    acl: "{{ __redis_cache_acl }}"
+  when: __redis_has_cache
