@@ -82,7 +82,8 @@ def overcommit() -> dict[str, str]:
 def unit_obstacles(unit: dict[str, str], arguments: dict[str, Any]) -> Iterator[Obstacle]:
     """Yield the changes to Debian's unit that the role's drop-in would conflict with."""
     service, user, base = arguments["server"]["service"], arguments["server"]["user"], arguments["base"]
-    if unit.get("LoadState") == "masked":
+    # Removing the package can leave the unit masked, and installing it undoes that.
+    if unit.get("LoadState") == "masked" and os.path.exists(f"/usr/bin/{user}-server"):
         yield f"{service} is masked", f"run systemctl unmask {service}"
     if unit.get("LoadState") != "loaded":
         return

@@ -205,7 +205,8 @@ class Preparation:
             warnings += self.existing.save_running(self.client)
         elif not self.managed:
             warnings += self.existing.save_stopped(self.server)
-        if not os.path.lexists(self.arguments["state"]) and "replica-announce-ip" not in self.arguments["settings"]:
+        replicated = "\nreplica-announce-ip " in self.arguments["settings"]
+        if not replicated and not os.path.lexists(self.arguments["state"]):
             # The drop-in needs this file. Without it, an interrupted run would leave a server that cannot start.
             account = pwd.getpwnam(self.server["user"])
             write_file(self.arguments["state"], "", (account.pw_uid, account.pw_gid))

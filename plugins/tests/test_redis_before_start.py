@@ -10,6 +10,7 @@ import pytest
 
 from helpers import REPOSITORY
 from helpers.sentinels import Servers
+from modules import broker_status
 
 SCRIPT = REPOSITORY / "roles/redis/files/host/before_start.py"
 PUSH = b"*3\r\n$5\r\nRPUSH\r\n$5\r\nqueue\r\n$4\r\nlate\r\n"
@@ -60,6 +61,18 @@ def test_valid_commands_are_never_cut(crashed, tail):
     before_start(servers, port)
     assert (aof.read_bytes(), copies(servers)) == (content, [])
     assert (servers.folder / "state.conf").read_text() == "replicaof 127.0.0.1 1\n"
+
+
+def test_tail_before_an_empty_file_is_cut_and_shown_in_the_status(crashed):
+    servers, port, aof = crashed
+    aof.write_bytes(aof.read_bytes() + bytes(512))
+    aof.with_name("appendonly.aof.2.incr.aof").touch()
+    with aof.with_name("appendonly.aof.manifest").open("a") as manifest:
+        manifest.write("file appendonly.aof.2.incr.aof seq 2 type i\n")
+    assert broker_status.last_repair(servers.folder) == ""
+    before_start(servers, port)
+    assert servers.client(servers.redis(port=port)).llen("queue") == 5
+    assert "append-only file cut on" in broker_status.last_repair(servers.folder)
 
 
 def test_only_the_newest_copies_are_kept(crashed):

@@ -246,3 +246,21 @@ tests:
               summary: Memory of Redis on data1 is nearly full
               description: "Redis on data1 uses 96% of redis_maxmemory, and refuses tasks when that is full."
               runbook_url: https://ops1/prometheus/user/runbooks/RedisMemoryFull.html
+
+  - name: the disk guard pauses a server
+    interval: 1m
+    input_series:
+      - {series: 'redis_memory_used_bytes{job="redis", instance="data1"}', values: "100x20"}
+      - {series: 'redis_memory_max_bytes{job="redis", instance="data1"}', values: "1000x2 1x18"}
+    alert_rule_test:
+      - {eval_time: 2m, alertname: RedisDiskFull, exp_alerts: []}
+      - eval_time: 5m
+        alertname: RedisDiskFull
+        exp_alerts:
+          - exp_labels: {instance: data1, job: redis, severity: page}
+            exp_annotations:
+              summary: The disk of Redis on data1 is nearly full
+              description: Redis on data1 refuses new tasks and results, and cannot take over as master, until disk space is freed.
+              runbook_url: https://ops1/prometheus/user/runbooks/RedisDiskFull.html
+      - {eval_time: 20m, alertname: RedisMemoryHigh, exp_alerts: []}
+      - {eval_time: 20m, alertname: RedisMemoryFull, exp_alerts: []}

@@ -25,7 +25,7 @@ probes:
       acl: "{{ __redis_acl_choices }}"
       users: "{{ site_redis_users | map(attribute='name') }}"
       bind: "{{ redis_bind }}"
-      maxmemory: "{{ redis_maxmemory }}"
+      maxmemory: "{{ redis_maxmemory | string }}"
       replicated: "{{ __redis_replicated }}"
       cache: "{{ {'service': __redis_cache_service, 'config': __redis_cache_config, 'acl': __redis_cache_acl}
         if __redis_has_cache else {} }}"

@@ -19,7 +19,7 @@
       ansible.builtin.import_tasks: prepare.yml
       tags: [redis_configure]
 
-    - name: Configure and start Redis, or roll back
+    - name: Configure and start Redis
       block:
         - name: Configure Redis
           ansible.builtin.import_tasks: configure.yml
@@ -29,10 +29,17 @@
           ansible.builtin.import_tasks: start.yml
           tags: [redis_start]
       rescue:
-        - name: Restore the previous configuration of Redis
-          redis_rollback:
-            service: "{{ __redis_service }}"
-            acl: "{{ __redis_acl }}"
-            transactions: [redis, redis-cache]
-            reason: "{{ ansible_failed_result.msg | default('Redis failed on another host.') }}"
+        - name: Read the error
+          ansible.builtin.set_fact:
+            __redis_failure: "{{ ansible_failed_result.msg | default('Redis failed on another host.') }}"
           tags: [redis_configure, redis_start]
+
+    # Outside the block, since the progress callback shows no failure from within it.
+    - name: Restore the previous configuration of Redis
+      redis_rollback:
+        service: "{{ __redis_service }}"
+        acl: "{{ __redis_acl }}"
+        transactions: [redis, redis-cache]
+        reason: "{{ __redis_failure }}"
+      when: __redis_failure is defined
+      tags: [redis_configure, redis_start]

@@ -28,7 +28,7 @@
       register: __redis_sentinel_prepared
       tags: [redis_sentinel_configure]
 
-    - name: Configure and start Sentinel, or roll back
+    - name: Configure and start Sentinel
       block:
         - name: Configure Sentinel
           ansible.builtin.import_tasks: configure.yml
@@ -38,10 +38,17 @@
           ansible.builtin.import_tasks: start.yml
           tags: [redis_sentinel_start]
       rescue:
-        - name: Restore the previous configuration of Sentinel
-          redis_rollback:
-            service: "{{ __redis_sentinel_service }}"
-            acl: "{{ __redis_sentinel_acl }}"
-            transactions: [redis-sentinel]
-            reason: "{{ ansible_failed_result.msg | default('Sentinel failed on another host.') }}"
+        - name: Read the error
+          ansible.builtin.set_fact:
+            __redis_sentinel_failure: "{{ ansible_failed_result.msg | default('Sentinel failed on another host.') }}"
           tags: [redis_sentinel_configure, redis_sentinel_start]
+
+    # Outside the block, since the progress callback shows no failure from within it.
+    - name: Restore the previous configuration of Sentinel
+      redis_rollback:
+        service: "{{ __redis_sentinel_service }}"
+        acl: "{{ __redis_sentinel_acl }}"
+        transactions: [redis-sentinel]
+        reason: "{{ __redis_sentinel_failure }}"
+      when: __redis_sentinel_failure is defined
+      tags: [redis_sentinel_configure, redis_sentinel_start]

@@ -89,8 +89,9 @@ def save_copy(path: Path, offset: int, directory: Path) -> Path:
 
 def repair(manifest: Path) -> None:
     """Cut a damaged tail off the newest append-only file. Raises OSError or ValueError if a file is unreadable."""
-    files = incremental_files(manifest) if manifest.exists() else []
-    if not files or not files[-1].stat().st_size:
+    # Just after a rewrite has begun, the newest file is empty and the tail is in the one before it.
+    files = [path for path in incremental_files(manifest) if path.stat().st_size] if manifest.exists() else []
+    if not files:
         return
     path = files[-1]
     with path.open("r+b") as file:
@@ -110,7 +111,7 @@ def repair(manifest: Path) -> None:
 
 
 def reduce_state(path: Path) -> None:
-    """Drop everything but `replicaof` from the file into which CONFIG REWRITE writes all settings. Raises OSError if it is missing."""
+    """Drop everything but `replicaof` from the file into which CONFIG REWRITE writes all settings. Raises OSError if that fails."""
     lines = path.read_text(errors="replace").splitlines()
     write_file(str(path), "".join(f"{line}\n" for line in lines if line.startswith("replicaof ")), (os.getuid(), os.getgid()))
 
@@ -122,6 +123,8 @@ def main(user: str, state: str, *files: str) -> None:
         os.initgroups(user, account.pw_gid)
         os.setgid(account.pw_gid)
         os.setuid(account.pw_uid)
+    if not os.path.exists(state):
+        sys.exit(f"<3>{state} is missing, so Redis could start as an empty master. Run site.yml.")
     reduce_state(Path(state))
     try:
         repair(aof_manifest(settings_of(configuration(*files))))
