@@ -17,6 +17,7 @@
     - name: Read the lists of packages
       ansible.builtin.apt:
         update_cache: true
+        lock_timeout: "{{ __packages_lock_timeout }}"
       environment: "{{ site_apt_environment }}"
       changed_when: false
 
@@ -53,6 +54,7 @@
     - name: Read the lists of packages
       ansible.builtin.apt:
         update_cache: true
+        lock_timeout: "{{ __packages_lock_timeout }}"
       environment: "{{ site_apt_environment }}"
       changed_when: false
 
@@ -61,6 +63,9 @@
         upgrade: safe
         # aptitude, where there is one, tells what it would do in other words.
         force_apt_get: true
+        # Also where the host's apt is configured to remove unused packages.
+        fail_on_autoremove: true
+        lock_timeout: "{{ __packages_lock_timeout }}"
       environment: "{{ site_apt_environment }}"
       check_mode: true
       changed_when: false

@@ -2,10 +2,15 @@
 
 from __future__ import annotations
 
-from ansible.module_utils.basic import AnsibleModule
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from ansible.module_utils.basic import AnsibleModule
 
 #: Seconds that another apt, such as Debian's daily one, may take.
-LOCK_TIME = 300
+LOCK_TIME = 600
+#: needrestart would restart every service of the host that uses an outdated library.
+APT_ENVIRONMENT = {"DEBIAN_FRONTEND": "noninteractive", "LC_ALL": "C.UTF-8", "NEEDRESTART_SUSPEND": "1"}
 
 
 def has_newer(module: AnsibleModule, *packages: str) -> bool:
@@ -29,4 +34,4 @@ def upgrade(module: AnsibleModule, *packages: str) -> None:
 
 def _install(module: AnsibleModule, *arguments: str) -> None:
     command = ["apt-get", "install", "--yes", "--no-remove", "--only-upgrade", f"--option=DPkg::Lock::Timeout={LOCK_TIME}", *arguments]
-    module.run_command(command, check_rc=True, environ_update={"DEBIAN_FRONTEND": "noninteractive"})
+    module.run_command(command, check_rc=True, environ_update=APT_ENVIRONMENT)

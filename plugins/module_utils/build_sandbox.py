@@ -11,6 +11,8 @@ import subprocess
 from collections.abc import Iterable, Mapping
 from pathlib import Path
 
+from ansible.module_utils.build_home import Home
+
 #: Made by roles/common/tasks/release.yml.
 USER = "celery-build"
 #: As for the services (roles/common/templates/sandbox.conf.j2), but for what compilers and their tests look at.
@@ -39,8 +41,6 @@ SANDBOX = {
     "SystemCallFilter": "@system-service",
     "SystemCallErrorNumber": "EPERM",
 }
-#: Of root's own configuration, what it takes to fetch packages. Keys for ssh only where a repository is fetched by it.
-CONFIGURATION = (".netrc", ".gitconfig", ".pip/pip.conf", ".config/pip/pip.conf", ".config/uv/uv.toml")
 VARIABLE = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
 
 
@@ -72,24 +72,43 @@ class Sandbox:
     def __init__(self, release: Path, folders: list[Path], group: str) -> None:
         self.folders = folders
         self.group = group
+        self.properties = dict(SANDBOX)
         # No dash: systemd applies the drop-ins of every prefix that ends in one, such as celery-.service.d (systemd.unit(5)).
         self.unit = f"celery_build_{hashlib.sha256(bytes(release)).hexdigest()[:12]}.service"
         self.variables = release.with_name(f".{release.name}.environment")
         # Of a run that was killed, this may go on.
         subprocess.run(["systemctl", "stop", self.unit], capture_output=True, check=False)  # noqa: S603, S607
 
-    def prepare(self, with_ssh: bool) -> None:
-        """Create the folders, with what it takes to fetch packages at home."""
-        home = self.folders[0]
+    def prepare(self, environment: Mapping[str, str], requirements: list[Path]) -> dict[str, str]:
+        """Create the folders and hand root's configuration over to the build; return the environment for its commands.
+
+        Args:
+            environment: Root's, with pip's options as variables.
+            requirements: Files whose options are rewritten where they name a location that the build cannot read.
+
+        Raises:
+            HostError: if the configuration cannot be read or copied.
+        """
         for folder in self.folders:
             folder.mkdir(exist_ok=True)
-        for name in CONFIGURATION:
-            if (file := Path.home() / name).is_file():
-                (home / name).parent.mkdir(parents=True, exist_ok=True)
-                shutil.copy(file, home / name)
-        if with_ssh and (Path.home() / ".ssh").is_dir():
-            shutil.copytree(Path.home() / ".ssh", home / ".ssh")
+        self.folders[0].chmod(0o700)
+        home = Home(self.folders[0], self.output)
+        for file in requirements:
+            file.write_text(home.requirements(file.read_text()))
+        prepared = home.environment(environment, "".join(file.read_text() for file in requirements))
+        if (home.path / ".ssh").exists():
+            # ssh finds its keys through the passwd file, not through HOME.
+            user = pwd.getpwnam(USER)
+            (home.path / "passwd").write_text(f"{USER}:x:{user.pw_uid}:{user.pw_gid}::{home.path}:{user.pw_shell}\n")
+            self.properties["BindReadOnlyPaths"] = f"{home.path}/passwd:/etc/passwd"
+            self.properties["InaccessiblePaths"] += " -/run/nscd"
         own(self.folders, USER)
+        return prepared
+
+    def output(self, command: list[str]) -> str | None:
+        """Run a program of the system in the sandbox; return its output, or None if it fails."""
+        completed = subprocess.run(self.command(command, {}, Path("/")), capture_output=True, stdin=subprocess.DEVNULL)  # noqa: S603
+        return None if completed.returncode else os.fsdecode(completed.stdout)
 
     def command(self, command: list[str], environment: Mapping[str, str], folder: Path) -> list[str]:
         """Return what runs a command in the sandbox.
@@ -103,10 +122,10 @@ class Sandbox:
         # systemd.exec(5), EnvironmentFile=.
         quoted = {name: re.sub(r'(["\\`$])', r"\\\1", value) for name, value in variables.items() if VARIABLE.fullmatch(name)}
         self.variables.write_text("".join(f'{name}="{value}"\n' for name, value in quoted.items()))
-        properties = SANDBOX | {
+        properties = self.properties | {
             "CacheDirectory": f"{USER}/{self.group}",
             "EnvironmentFile": str(self.variables),
-            "ReadWritePaths": " ".join(f"-{folder}" for folder in self.folders),
+            "ReadWritePaths": " ".join(f'"-{folder}"' for folder in self.folders),
             "WorkingDirectory": str(folder),
         }
         if self.group != "root":
@@ -114,7 +133,8 @@ class Sandbox:
             properties["SupplementaryGroups"] = self.group
         options = [f"--property={name}={value}" for name, value in properties.items()]
         # systemd expands variables in arguments, and --expand-environment=no needs version 254.
-        arguments = [command[0], *(argument.replace("$", "$$") for argument in command[1:])]
+        # The shell reports a program that cannot be run on stderr; systemd would do so only in the journal.
+        arguments = [argument.replace("$", "$$") for argument in ("/bin/sh", "-c", 'exec "$@"', "sh", *command)]
         return ["systemd-run", "--quiet", "--pipe", "--wait", "--collect", f"--unit={self.unit}", *options, "--", *arguments]
 
     def close(self) -> None:

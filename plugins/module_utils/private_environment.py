@@ -29,4 +29,5 @@ def take_environment(module: AnsibleModule, **others: str) -> dict[str, Any]:
     module.params["environment"] = sorted(environment)
     named = {name: str(value) for name, value in {**environment, **others}.items() if value not in (None, "")}
     module.no_log_values = {value for name, value in named.items() if LOGIN.search(value) or SECRET.search(name)}
-    return environment
+    # YAML gives numbers and booleans, as in `PIP_RETRIES: 1`.
+    return {name: "" if value is None else str(value) for name, value in environment.items()}

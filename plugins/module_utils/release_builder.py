@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import fcntl
 import json
 import os
@@ -12,13 +11,15 @@ import shutil
 import subprocess
 import sys
 import tarfile
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-from ansible.module_utils import build_sandbox
+from ansible.module_utils import build_sandbox, host_configuration
+from ansible.module_utils.build_errors import BuildError, Conflict, HostError, host_cause, index_failure, offered_versions
+from ansible.module_utils.build_packages import installed_packages
 from ansible.module_utils.logins import Netrc, variables_of_git, without_repository_logins
-from ansible.module_utils.requirements_file import OF_UV, RUNTIME_EXTRAS, SOURCE, give_way, project_name, without_logins
+from ansible.module_utils.requirements_file import RUNTIME_EXTRAS, SOURCE, give_way, project_name, without_logins
 from packaging.requirements import InvalidRequirement, Requirement
 
 #: Prints which Python an environment has, and what is installed in it.
@@ -35,14 +36,8 @@ PRIVATE = ("requirements.txt", "constraints.txt", "indexes.txt")
 TOLD = 15
 #: Of pip: the project that it begins with, by name or by the archive of its source.
 BEGUN = re.compile(r"^(?:Collecting |Processing \S*/)([A-Za-z0-9][\w.-]*?)(?=[=<>~!\[; ]|-\d|$)", re.MULTILINE)
-#: Of `apt-get --simulate`: a package that is not there yet.
-NEW_PACKAGE = re.compile(r"^Inst (\S+) \(", re.MULTILINE)
-PURGED_PACKAGE = re.compile(r"^Purg (\S+) ", re.MULTILINE)
-
-
-#: Where the configuration of pip is, and what it says of where packages come from (pip's manual, "Configuration").
-CONFIGURATIONS = ("/etc/pip.conf", "/etc/xdg/pip/pip.conf", "~/.pip/pip.conf", "~/.config/pip/pip.conf")
-NAMES_INDEXES = re.compile(r"^\s*(index-url|extra-index-url|find-links|no-index)\b", re.MULTILINE)
+#: Of pip: a local location that it could not find.
+IGNORED_LOCATION = re.compile(r"Location '(?:file://)?(/[^']*)' is ignored")
 #: Beside what pip's variables say of indexes, of which it takes the newest version that any has, as pip does.
 SETTINGS_OF_UV = {
     "UV_COMPILE_BYTECODE": "1",
@@ -55,12 +50,8 @@ SETTINGS_OF_UV = {
 NAME = re.compile(r"[\w.-]+")
 
 
-class BuildError(Exception):
-    """A release that cannot be built as the application wants it."""
-
-
-class Conflict(BuildError):
-    """What is required does not go together."""
+class IndexOnlyOfUv(HostError):
+    """pip would build in place of uv, without uv's private index."""
 
 
 def finished(command: list[str], environment: Mapping[str, str], folder: Path | None = None) -> subprocess.CompletedProcess[str]:
@@ -90,19 +81,31 @@ class Release:
     ) -> None:
         self.path = path
         self.runtime = f"./runtime[{','.join((*RUNTIME_EXTRAS, *extras))}]"
-        written = [path / name for name in ("home", "venv", SOURCE, "runtime")]
+        written = [path / name for name in ("home", "tmp", "venv", SOURCE, "runtime")]
         self.sandbox = build_sandbox.Sandbox(path, written, group) if build_sandbox.is_possible() else None
         self.python = python
         self.uv = uv
-        self.environment = {**os.environ, **environment} | {"LC_ALL": "C.UTF-8", "PIP_DISABLE_PIP_VERSION_CHECK": "1", "PIP_NO_INPUT": "1"}
+        given = {**os.environ, **environment}
+        # As variables, pip's options reach a user who cannot read its files, and their logins can be hidden like any others.
+        configured = {name: value for name, (value, _) in host_configuration.pip_options(given).items()}
+        if self.sandbox:
+            # The sandbox has a cache of its own, and could not write to root's.
+            configured.pop("PIP_CACHE_DIR", None)
+        self.environment = given | configured | {"LC_ALL": "C.UTF-8", "PIP_DISABLE_PIP_VERSION_CHECK": "1", "PIP_NO_INPUT": "1"}
+        self.environment["PIP_CONFIG_FILE"] = os.devnull
+        self.tokens = host_configuration.url_tokens(" ".join(self.environment.values()))
         # Set by whoever started this: it would name another one.
         for name in ("PYTHONHOME", "PYTHONPATH", "VIRTUAL_ENV", "PIP_USER", "PIP_TARGET", "PIP_PREFIX"):
             self.environment.pop(name, None)
         self.warnings: list[str] = []
         self.vendor = path / "vendor"
 
-    def build(self, archive: Path) -> None:
+    def build(self, archive: Path, replaces_uv: bool = False) -> None:
         """Build it.
+
+        Args:
+            archive: What it is built from.
+            replaces_uv: Whether pip builds it although the inventory asks for uv.
 
         Raises:
             BuildError: if it cannot be built, or is not what the application wants.
@@ -115,26 +118,33 @@ class Release:
         if self.vendor.exists():
             # What was gathered where there is an index. There is none here, whatever this host's pip is told.
             self.environment |= {"PIP_NO_INDEX": "1", "PIP_FIND_LINKS": str(self.vendor)}
+        if not self.uv:
+            self.check_uv_indexes(replaces_uv)
         manifest = json.loads((self.path / "release.json").read_text())
         # What builds a package writes beside its source, and takes all that is in it: not what services keep in their state directory.
         shutil.copytree(self.path / "app", self.path / SOURCE, symlinks=True, ignore=links_elsewhere)
+        # Builds run programs from their temporary directory, and /tmp may be mounted noexec.
+        (self.path / "tmp").mkdir()
+        self.environment["TMPDIR"] = str(self.path / "tmp")
         if self.sandbox:
-            text = (self.path / "requirements.txt").read_text()
             for name in (*PRIVATE, "netrc"):
                 if (self.path / name).exists():
                     shutil.chown(self.path / name, group=build_sandbox.USER)
                     (self.path / name).chmod(0o640)
             shutil.chown(self.path, group=build_sandbox.USER)
             self.path.chmod(0o750)
-            self.sandbox.prepare(with_ssh="+ssh://" in text)
+            self.environment = self.sandbox.prepare(self.environment, [self.path / name for name in PRIVATE])
         if self.uv:
-            self.environment |= {OF_UV[name]: value for name, value in self.environment.items() if name in OF_UV}
+            self.environment |= host_configuration.uv_variables(self.environment, (self.path / "indexes.txt").read_text())
             self.environment |= SETTINGS_OF_UV | {"UV_PYTHON": str(self.path / "venv/bin/python")}
         self.run([self.python, "-m", "venv", *(["--without-pip"] if self.uv else []), "venv"])
+        self.check_extra_indexes()
         self.install()
         if manifest["install"]:
             try:
                 self.pip("install", "--no-deps", "-r", "indexes.txt", SOURCE)
+            except HostError:
+                raise
             except BuildError as error:
                 told = "the application's folder says how it is built, and cannot be installed (celery_app_install: false leaves it so)"
                 raise BuildError(f"{told}: {error}") from error
@@ -144,6 +154,37 @@ class Release:
         self.compare()
         folders = "".join(f"{self.path / 'app' / folder}\n" for folder in manifest["python_path"])
         self.run(["venv/bin/python", "-I", "-c", ADD_PATHS, folders])
+        shutil.rmtree(self.path / "tmp")
+
+    def check_uv_indexes(self, replaces_uv: bool) -> None:
+        """Warn if only uv is configured with a private index.
+
+        Raises:
+            IndexOnlyOfUv: instead, if pip builds in place of uv.
+        """
+        if sources := host_configuration.indexes_only_of_uv(self.environment, (self.path / "requirements.txt").read_text()):
+            problem = f"pip does not read the package index in {', '.join(sources)}, and uses the public one"
+            fix = "Set PIP_INDEX_URL in celery_app_build_environment, or index-url in /etc/pip.conf"
+            if replaces_uv:
+                raise IndexOnlyOfUv(f"{problem}. {fix}")
+            self.warnings.append(f"{problem}. {fix}")
+
+    def check_extra_indexes(self) -> None:
+        """Check that every index answers, where pip has several: it would skip one silently, and take its packages from another.
+
+        Raises:
+            HostError: if an index cannot be reached, or refuses the login.
+        """
+        options = (self.path / "indexes.txt").read_text()
+        extra = self.environment.get("PIP_EXTRA_INDEX_URL") or "--extra-index-url" in options
+        pages = "http" in self.environment.get("PIP_FIND_LINKS", "") or re.search(r"(-f|--find-links)[ =]*http", options)
+        if not self.uv and (extra or pages) and (failure := index_failure(self.look_up("celery", retries=3))):
+            raise HostError(f"{failure}. Without it, pip would take packages of the same names from another index")
+
+    def look_up(self, project: str, retries: int = 0) -> str:
+        """Return pip's debug output of asking all indexes for a project. Only there does it say why it skipped one."""
+        command = ["venv/bin/pip", "install", "-vv", "--dry-run", "--no-deps", f"--retries={retries}", "-r", "indexes.txt", f"{project}<0"]
+        return self.masked(self.execute(command))
 
     def hide_logins(self) -> None:
         """Take logins out of all that git and pip would show as arguments, and hand them over where nobody else can read them."""
@@ -203,6 +244,8 @@ class Release:
         """
         try:
             self.pip("check")
+        except HostError:
+            raise
         except BuildError as error:
             raise BuildError(f"what is installed does not fit together (pip check): {error}") from error
         python, versions = self.installed()
@@ -238,29 +281,81 @@ class Release:
             Conflict: if what is wanted does not go together.
             BuildError: if it fails for another reason.
         """
-        self.run([self.uv, "pip", *arguments] if self.uv else ["venv/bin/pip", *arguments])
+        more = host_configuration.uv_arguments(self.environment) if arguments[0] == "install" else []
+        self.run([self.uv, "pip", *arguments, *more] if self.uv else ["venv/bin/pip", *arguments])
+
+    def execute(self, command: list[str]) -> subprocess.CompletedProcess[str]:
+        """Run a command in the folder, in the sandbox if there is one."""
+        # A path of ours, unless it is absolute.
+        program = str(self.path / command[0]) if "/" in command[0] else command[0]
+        command = [program, *command[1:]]
+        if self.sandbox:
+            confined = self.sandbox.command(command, self.environment, self.path)
+            return finished(confined, {"PATH": os.environ["PATH"], "LC_ALL": "C.UTF-8"})
+        return finished(command, self.environment, self.path)
+
+    def masked(self, completed: subprocess.CompletedProcess[str]) -> str:
+        """Return all output of a command, without logins and tokens."""
+        output = without_logins(completed.stdout + completed.stderr)
+        for token in self.tokens:
+            output = output.replace(token, "****")
+        return output
 
     def run(self, command: list[str]) -> str:
         """Run a command in the folder, and return what it prints.
 
         Raises:
             Conflict: if it is pip, and what is wanted does not go together.
+            HostError: if the cause is the host or an index.
             BuildError: if it fails for another reason.
         """
-        # A path of ours, unless it is absolute.
-        program = str(self.path / command[0]) if "/" in command[0] else command[0]
-        command = [program, *command[1:]]
-        if self.sandbox:
-            confined = self.sandbox.command(command, self.environment, self.path)
-            completed = finished(confined, {"PATH": os.environ["PATH"], "LC_ALL": "C.UTF-8"})
+        completed = self.execute(command)
+        output = self.masked(completed)
+        # Named where the sandbox does not look, such as in a constraints file of the host.
+        if self.sandbox and (hidden := [path for path in IGNORED_LOCATION.findall(output) if os.path.exists(path)]):
+            raise HostError(
+                f"the build cannot read {hidden[0]}. Name it in /etc/pip.conf, or make it readable outside /home, /root and /tmp"
+            )
+        if not completed.returncode:
+            return completed.stdout
+        tail = "\n".join(output.strip().splitlines()[-TOLD:]) or f"exit status {completed.returncode}; see the host's journal"
+        if cause := host_cause(output):
+            raise HostError(f"{cause}:\n{tail}")
+        if command[0] != "venv/bin/pip" or not output.strip():
+            raise BuildError(f"{command[0]} fails:\n{tail}")
+        if "ResolutionImpossible" in output or "conflicting dependencies" in output:
+            # pip also reports a conflict where a constrained project is on no index that answers.
+            if failure := index_failure(self.look_up("celery")):
+                raise HostError(failure)
+            raise Conflict(self.conflict(output))
+        if missing := re.search(r"No matching distribution found for (\S+)", output):
+            self.check_available(missing[1], tail)
+        raise BuildError(self.explained(output))
+
+    def check_available(self, wanted: str, tail: str) -> None:
+        """Find out why pip found nothing for a requirement; return only if a matching version exists for another Python or platform.
+
+        Raises:
+            HostError: if an index cannot be read.
+            BuildError: if no index has the project or the version. The message ends with `tail`, pip's output.
+        """
+        try:
+            requirement = Requirement(wanted.rstrip(";"))
+        except InvalidRequirement:
+            return
+        log = self.look_up(requirement.name)
+        versions = offered_versions(log, requirement.name)
+        if failure := index_failure(log, ("403", "404") if versions else ("404",)):
+            raise HostError(failure)
+        if any(requirement.specifier.contains(version, prereleases=True) for version in versions):
+            return
+        if self.vendor.exists():
+            problem = "is not among the gathered wheels. Run `make vendor` again"
+        elif versions:
+            problem = f"matches no published version. The newest are {', '.join(map(str, versions[-5:]))}"
         else:
-            completed = finished(command, self.environment, self.path)
-        if completed.returncode:
-            output = without_logins(completed.stdout + completed.stderr)
-            if "ResolutionImpossible" in output or "conflicting dependencies" in output:
-                raise Conflict(self.conflict(output))
-            raise BuildError(self.explained(output))
-        return completed.stdout
+            problem = "is on no package index that this host uses. Check its name, and the index's address"
+        raise BuildError(f"{wanted}{self.origin(wanted)} {problem}. pip says:\n{tail}")
 
     def origin(self, wanted: str) -> str:
         """Return file and line of a requirement in parentheses, with a space before; nothing if it is none of the application's."""
@@ -311,62 +406,17 @@ class Release:
                 f"a package has no wheel for this host's {python}, and cannot be built from source: {wanted}{self.origin(wanted)}. Choose "
                 f"a version that has a wheel for it, or name what its build needs in celery_app_build_packages. pip says:\n{tail}"
             )
-        return f"{'uv' if self.uv else 'pip'} fails:\n{tail}"
+        return f"pip fails:\n{tail}"
 
 
-def apt(*arguments: str) -> str:
-    """Run apt-get, and return what it prints.
-
-    Raises:
-        BuildError: if it fails.
-    """
-    command = ["apt-get", "--quiet", "--yes", "-o", "DPkg::Lock::Timeout=120", *arguments]
-    completed = finished(command, os.environ | {"DEBIAN_FRONTEND": "noninteractive", "LC_ALL": "C.UTF-8"})
-    if completed.returncode:
-        tail = "\n".join((completed.stdout + completed.stderr).strip().splitlines()[-TOLD:])
-        raise BuildError(f"what its build needs cannot be installed or removed (celery_app_build_packages): {tail}")
-    return completed.stdout
-
-
-@contextlib.contextmanager
-def installed_packages(names: Sequence[str], record: Path) -> Iterator[None]:
-    """Have Debian packages while a release is built.
-
-    Args:
-        names: of the packages.
-        record: a file that names those that are to be removed, however this ends.
-
-    Raises:
-        BuildError: if they cannot be installed or removed.
-    """
-    if names:
-        install = ("install", "--no-install-recommends", *names)
-        try:
-            new = NEW_PACKAGE.findall(apt("--simulate", *install))
-        except BuildError:
-            apt("update")
-            new = NEW_PACKAGE.findall(apt("--simulate", *install))
-        with record.open("a") as file:
-            file.writelines(f"{name}\n" for name in new)
-        apt(*install)
-    try:
-        yield
-    finally:
-        if record.exists():
-            new = record.read_text().split()
-            # Where a killed build left them, others may have come to need them.
-            if new and set(PURGED_PACKAGE.findall(apt("--simulate", "purge", *new))) <= set(new):
-                apt("purge", *new)
-            record.unlink()
-
-
-def build(path: Path, archive: Path, *, packages: Sequence[str] = (), **options: Any) -> list[str]:
+def build(path: Path, archive: Path, *, packages: Sequence[str] = (), warn: Callable[[str], None] = print, **options: Any) -> list[str]:
     """Build a release, unless another process just has, and return what should be known of it.
 
     Args:
         path: its folder.
         archive: what it is built from. It is removed.
         packages: Debian packages that are there meanwhile.
+        warn: receives messages about what was removed, also if the build fails.
         options: of the module: those of the module, and further `extras` of the runtime package.
 
     Raises:
@@ -381,7 +431,7 @@ def build(path: Path, archive: Path, *, packages: Sequence[str] = (), **options:
         try:
             if (path / ".complete").exists():
                 return []
-            with installed_packages(packages, path.parent / ".build-packages"):
+            with installed_packages(packages, path.parent / ".build-packages", warn):
                 return _build_by_uv_or_pip(path, archive, **options)
         finally:
             archive.unlink(missing_ok=True)
@@ -391,17 +441,17 @@ def _build_by_uv_or_pip(path: Path, archive: Path, *, uv: str = "", **options: A
     """Build it with uv, if there is one; or else with pip, which can do all, and whose errors are explained."""
     if not uv:
         return _build(path, archive, **options)
-    files = [Path(name).expanduser() for name in CONFIGURATIONS]
-    unread = [str(file) for file in files if file.is_file() and NAMES_INDEXES.search(file.read_text(errors="replace"))]
-    unread += [name for name in options["environment"] if name.startswith("PIP_") and name not in OF_UV]
-    if unread:
+    if unread := host_configuration.unread_by_uv({**os.environ, **options["environment"]}):
         problem = f"does not read {', '.join(unread)}"
     else:
         try:
             return _build(path, archive, uv=uv, **options)
         except (BuildError, OSError) as error:
             problem = f"could not: {error}"
-    return [*_build(path, archive, **options), f"pip has built the release, since uv {problem}"]
+    try:
+        return [*_build(path, archive, replaces_uv=True, **options), f"pip has built the release, since uv {problem}"]
+    except IndexOnlyOfUv as error:
+        raise HostError(f"uv {problem}\npip cannot take its place: {error}") from error
 
 
 def _build(
@@ -415,6 +465,7 @@ def _build(
     note: str,
     uv: str = "",
     extras: Sequence[str] = (),
+    replaces_uv: bool = False,
 ) -> list[str]:
     release = Release(path, python, environment, uv, group, extras)
     # What an earlier run left that was killed.
@@ -422,7 +473,7 @@ def _build(
     path.mkdir(mode=0o700)
     try:
         try:
-            release.build(archive)
+            release.build(archive, replaces_uv)
         finally:
             if release.sandbox:
                 release.sandbox.close()

@@ -12,7 +12,9 @@ import tempfile
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
-from ansible.module_utils.requirements_file import INDEX_OPTIONS, OF_UV, SOURCE, BadRequirements, Line, give_way, without_logins
+from ansible.module_utils import host_configuration
+from ansible.module_utils.build_errors import HostError
+from ansible.module_utils.requirements_file import INDEX_OPTIONS, SOURCE, BadRequirements, Line, give_way, without_logins
 
 #: The newest glibc that wheels may want (2.28, as uv takes it for Linux); Debian 12 has 2.36.
 NEWEST_GLIBC, OLDEST_GLIBC = 28, 5
@@ -50,6 +52,7 @@ def gather(
         "ours.txt": constraints,
     }
     key = hashlib.sha256(without_logins(repr((sorted(texts.items()), sorted(targets)))).encode()).hexdigest()[:12]
+    texts["indexes.txt"] = "".join(f"{line.text}\n" for line in lines if line.options and set(line.options) <= set(INDEX_OPTIONS))
     folder = dest / f"wheels-{key}"
     if not folder.exists():
         dest.mkdir(parents=True, exist_ok=True)
@@ -71,13 +74,33 @@ def _is_wanted(line: Line) -> bool:
 
 def _gather(work: Path, python: str, machine: str, environment: Mapping[str, str]) -> None:
     """Gather the wheels for one Python into the folder `wheels`."""
-    environment = {**{OF_UV[name]: value for name, value in environment.items() if name in OF_UV}, **environment}
+    # uv resolves and pip downloads, so both must use the same indexes.
+    try:
+        environment = {
+            **environment,
+            **{name: value for name, (value, _) in host_configuration.pip_options(environment, "download").items()},
+        }
+    except HostError as error:
+        raise BadRequirements(f"wheels cannot be gathered (celery_app_vendor): {error}") from error
+    indexes = (work / "indexes.txt").read_text()
+    if sources := host_configuration.indexes_only_of_uv(environment, indexes):
+        raise BadRequirements(
+            f"wheels cannot be gathered (celery_app_vendor): pip does not read the package index in {', '.join(sources)}, and would "
+            "download from the public one. Set PIP_INDEX_URL in celery_app_build_environment"
+        )
+    certificates = {"SSL_CERT_FILE": environment.get("PIP_CERT"), "SSL_CLIENT_CERT": environment.get("PIP_CLIENT_CERT")}
+    environment = {
+        **host_configuration.uv_variables(environment, indexes),
+        **{name: path for name, path in certificates.items() if path},
+        **environment,
+    }
     uv = shutil.which("uv", path=f"{Path(sys.executable).parent}{os.pathsep}{environment.get('PATH', os.defpath)}")
     if not uv:
         raise BadRequirements("uv, which finds out what belongs to them, is not on the machine that Ansible runs on (celery_app_vendor)")
     # pip would judge markers by the Python that it runs in.
     resolve = [uv, "pip", "compile", "--quiet", "--no-header", "--no-annotate", "--only-binary=:all:", f"--python-version={python}"]
     resolve += [f"--python-platform={machine}-unknown-linux-gnu", "--output-file=pins.txt", "wanted.txt", "--constraint=own.txt"]
+    resolve += host_configuration.uv_arguments(environment)
 
     def choose(tested: str) -> None:
         (work / "tested.txt").write_text(tested)
@@ -89,6 +112,7 @@ def _gather(work: Path, python: str, machine: str, environment: Mapping[str, str
     platforms = [f"manylinux_2_{glibc}_{machine}" for glibc in range(NEWEST_GLIBC, OLDEST_GLIBC - 1, -1)]
     platforms += [f"manylinux{name}_{machine}" for name in ("2014", "2010", "1")]
     download = [sys.executable, "-m", "pip", "download", "--quiet", "--no-deps", "--only-binary=:all:", "--dest=wheels", "-r", "pins.txt"]
+    download += ["-r", "indexes.txt"]
     download += [f"--python-version={major}.{minor}", "--implementation=cp", *(f"--platform={name}" for name in platforms)]
     _run([*download, f"--abi=cp{major}{minor}", "--abi=abi3", "--abi=none"], work, environment)
 

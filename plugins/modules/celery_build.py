@@ -12,6 +12,7 @@ description:
     replaced by what comes after.
   - Packages run code of their own when they are built. On a host with systemd and the user C(celery-build), that runs as this user, in
     a sandbox, with nothing of the host to write but the release.
+  - Root's configuration of pip, uv and git applies to the build, also where that user cannot read it or the files that it names.
   - Where wheels were packed with it (C(vendor/)), it needs no package index, and asks none.
   - Then asks C(pip check), and compares what is installed with the pins. Whatever does not fit is an error, and leaves no
     folder. What is complete has a file C(.complete).
@@ -45,7 +46,7 @@ options:
   packages:
     description:
       - Debian packages that are there while it is built. Those that the host did not have, and what came with them, are removed then;
-        if this is killed, by the next build beside it.
+        if this is killed, by the next build beside it. Configuration files are not purged, and no package of the host is removed.
     type: list
     elements: str
     default: []
@@ -73,9 +74,11 @@ path:
 """
 
 import os
+import re
 import shutil
 import tarfile
 import traceback
+from collections.abc import Callable
 from pathlib import Path
 
 from ansible.module_utils.basic import AnsibleModule, missing_required_lib
@@ -88,21 +91,31 @@ try:
 except ImportError:
     MISSING = traceback.format_exc()
 
+#: A digest of its content, and the Python that it is built for.
+RELEASE_NAME = re.compile(r"[0-9a-f]{8,}-py[\w.-]+")
 
-def choose(path: Path, link: Path, check: bool) -> bool:
+
+def is_release(folder: Path) -> bool:
+    """Tell whether a build made a directory, complete or not. The first version of this project wrote no release.json."""
+    has_manifest = (folder / "release.json").is_file() or (folder / ".complete").is_file()
+    return not folder.is_symlink() and has_manifest and (folder / "runtime").is_dir() and bool(RELEASE_NAME.fullmatch(folder.name))
+
+
+def choose(path: Path, link: Path, check: bool, warn: Callable[[str], None] = print) -> bool:
     """Let a link lead to a release's environment, and remove the releases beside it but the latest; tell whether anything was to do.
 
     Args:
         path: folder of the release.
         link: the link; it is relative, and replaced in one step.
         check: only find what would be done.
+        warn: receives a message for each removed release.
 
     Raises:
         OSError: if the link cannot be written, or a folder not removed.
     """
     target = os.path.relpath(path / "venv", link.parent)
-    others = [folder for folder in path.parent.glob("[!.]*/") if folder != path and not folder.is_symlink()]
-    stale = sorted(others, key=lambda folder: folder.stat().st_mtime)[:-1]
+    others = [folder for folder in path.parent.glob("[!.]*/") if folder != path and is_release(folder)]
+    stale = sorted(others, key=lambda folder: ((folder / ".complete").exists(), folder.stat().st_mtime))[:-1]
     differs = not link.is_symlink() or os.readlink(link) != target
     if not check:
         if differs:
@@ -112,6 +125,7 @@ def choose(path: Path, link: Path, check: bool) -> bool:
             new.replace(link)
         for folder in stale:
             shutil.rmtree(folder)
+            warn(f"Removed the old release {folder}")
     return differs or bool(stale)
 
 
@@ -140,10 +154,10 @@ def main() -> None:
     try:
         if changed and not module.check_mode:
             options = {name: module.params[name] for name in ("packages", "python", "uv", "group", "mode", "note")}
-            for warning in build(path, Path(module.params["archive"]), environment=environment, **options):
+            for warning in build(path, Path(module.params["archive"]), environment=environment, warn=module.warn, **options):
                 module.warn(warning)
         if link:
-            changed |= choose(path, Path(link), module.check_mode)
+            changed |= choose(path, Path(link), module.check_mode, module.warn)
     except (BuildError, OSError, tarfile.TarError) as error:
         module.fail_json(msg=f"cannot build the release, and nothing was switched: {error}")
     module.exit_json(changed=changed, path=str(path))

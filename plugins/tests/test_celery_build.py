@@ -8,11 +8,12 @@ import hashlib
 import json
 import os
 import shutil
+import socket
 import subprocess
 import sys
 import threading
 import zipfile
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
@@ -128,7 +129,9 @@ def site(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Site:
     monkeypatch.setenv("PIP_NO_INDEX", "1")
     monkeypatch.setenv("PIP_FIND_LINKS", str(tmp_path / "index"))
     monkeypatch.setenv("UV_NO_CACHE", "1")
-    monkeypatch.setattr(release_builder, "CONFIGURATIONS", (str(tmp_path / "pip.conf"),))
+    monkeypatch.delenv("PIP_EXTRA_INDEX_URL", raising=False)
+    monkeypatch.setenv("XDG_CONFIG_DIRS", str(tmp_path / "xdg"))
+    monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path / "config"))
     monkeypatch.setenv("PATH", f"{Path(sys.executable).parent}:{os.environ['PATH']}")
     return Site(tmp_path)
 
@@ -406,45 +409,8 @@ def test_what_uv_cannot_build_pip_does(site: Site, tmp_path: Path) -> None:
 
     # Where uv would ask another index than the host's own, or take wheels that nobody wants.
     (tmp_path / "pip.conf").write_text("[global]\nindex-url = https://packages.example.org/simple\n")
-    (warning,) = site.build("queue==5.5\n", uv=UV, environment={"PIP_ONLY_BINARY": "queue"})
-    assert warning.endswith(f"since uv does not read {tmp_path}/pip.conf, PIP_ONLY_BINARY")
-
-
-@only_in_test_all
-@pytest.mark.skipif(os.geteuid() != 0 or not shutil.which("apt-get"), reason="installs a package of Debian")
-def test_what_a_build_needs_is_there_only_meanwhile(tmp_path: Path) -> None:
-    assert not shutil.which("hello")
-    record = tmp_path / "packages"
-
-    def fail() -> None:
-        with release_builder.installed_packages(["hello", "bash"], record):
-            assert shutil.which("hello")
-            raise release_builder.BuildError("no wheel")
-
-    with pytest.raises(release_builder.BuildError, match="no wheel"):
-        fail()
-    assert not shutil.which("hello")
-    assert shutil.which("bash")
-    assert not record.exists()
-
-    # As a killed build leaves it.
-    release_builder.apt("install", "hello")
-    record.write_text("hello\n")
-    with release_builder.installed_packages([], record):
-        assert shutil.which("hello")
-    assert not shutil.which("hello")
-
-    # As it leaves one that another package needs by now.
-    release_builder.apt("install", "toilet")
-    record.write_text("toilet-fonts\n")
-    with release_builder.installed_packages([], record):
-        pass
-    assert shutil.which("toilet")
-    release_builder.apt("purge", "toilet", "toilet-fonts")
-
-    with pytest.raises(release_builder.BuildError, match=r"(?s)celery_app_build_packages\): .*no-such-package"):
-        release_builder.installed_packages(["no-such-package"], record).__enter__()
-    assert not record.exists()
+    (warning,) = site.build("queue==5.5\n", uv=UV, environment={"PIP_ONLY_BINARY": "queue", "PIP_CONFIG_FILE": str(tmp_path / "pip.conf")})
+    assert warning.endswith(f"{tmp_path}/pip.conf, PIP_ONLY_BINARY")
 
 
 def test_a_build_of_a_killed_run_that_goes_on_is_waited_for(tmp_path: Path) -> None:
@@ -463,23 +429,134 @@ def test_a_build_of_a_killed_run_that_goes_on_is_waited_for(tmp_path: Path) -> N
 
 
 def test_a_link_chooses_the_release_and_the_one_before_stays(tmp_path: Path) -> None:
-    link = tmp_path / "venv"
-    for age, name in enumerate(("three", "two", "one"), 1):
-        (tmp_path / "releases" / name / "venv").mkdir(parents=True)
-        os.utime(tmp_path / "releases" / name, times=(1000 - age, 1000 - age))
+    link, releases = tmp_path / "venv", tmp_path / "releases"
+    one, two, three, killed = (f"{digit * 12}-py3.13" for digit in "1234")
+    # Somebody's copy of a release, and a directory that is only named like one.
+    foreign = [f"backup-of-{one}", f"{'5' * 12}-py3.13"]
+    for name in (one, two, three, foreign[0]):
+        write(releases / name, {"venv/pyvenv.cfg": "", "runtime/pyproject.toml": "", ".complete": ""})
+    write(releases / killed, {"runtime/pyproject.toml": "", "release.json": "{}"})
+    write(releases / foreign[1], {"notes.txt": ""})
+    for age, name in enumerate((killed, three, two, one, *foreign), 1):
+        os.utime(releases / name, times=(1000 - age, 1000 - age))
+    warnings: list[str] = []
 
     def choose(name: str, check: bool = False) -> bool:
-        return celery_build.choose(tmp_path / "releases" / name, link, check)
+        return celery_build.choose(releases / name, link, check, warnings.append)
 
-    assert choose("two", check=True)
+    assert choose(two, check=True)
     assert not link.is_symlink()
-    assert choose("two")
-    assert os.readlink(link) == "releases/two/venv"
-    assert sorted(os.listdir(tmp_path / "releases")) == ["three", "two"]
-    assert not choose("two")
+    assert choose(two)
+    assert os.readlink(link) == f"releases/{two}/venv"
+    assert set(os.listdir(releases)) == {two, three, *foreign}
+    assert warnings == [f"Removed the old release {releases / name}" for name in (killed, one)]
+    assert not choose(two)
 
     # Back to the one before.
-    assert choose("three", check=True)
-    assert choose("three")
-    assert os.readlink(link) == "releases/three/venv"
-    assert sorted(os.listdir(tmp_path / "releases")) == ["three", "two"]
+    assert choose(three, check=True)
+    assert choose(three)
+    assert os.readlink(link) == f"releases/{three}/venv"
+    assert set(os.listdir(releases)) == {two, three, *foreign}
+
+
+# --- The host's configuration, and the causes of failures ---
+
+
+@pytest.fixture
+def online(site: Site, monkeypatch: pytest.MonkeyPatch) -> Site:
+    """The site, with a pip that asks indexes."""
+    monkeypatch.delenv("PIP_NO_INDEX")
+    monkeypatch.delenv("PIP_FIND_LINKS")
+    monkeypatch.setenv("PIP_RETRIES", "0")
+    return site
+
+
+@pytest.fixture
+def closed_index() -> Iterator[str]:
+    """The address of an index that refuses connections."""
+    with socket.socket() as bound:
+        bound.bind(("127.0.0.1", 0))
+        yield f"http://127.0.0.1:{bound.getsockname()[1]}/simple"
+
+
+@only_in_test_all
+@pytest.mark.usefixtures("quick")
+def test_login_in_pip_conf_is_used_and_in_no_process_list(online: Site) -> None:
+    files = project("runtime", "1.0", "queue")
+    write(online.runtime, {"pyproject.toml": files["pyproject.toml"].replace("[]", '["client"]', 1)})
+    with serve(online.folder, {"/": "robot:c0nf-tok3n"}) as server:
+        write(online.folder, {"pip.conf": f"[install]\nindex_url = {server.url('/simple')}\n"})
+        assert online.build("queue==5.5\n", environment={"PIP_CONFIG_FILE": str(online.folder / "pip.conf")}) == []
+
+    assert online.version("queue") == "5.5"
+    assert server.shown == set()
+
+
+@pytest.mark.usefixtures("quick")
+@pytest.mark.parametrize("requirements", ["queue==5.5\n", pytest.param("queue\n-c pins.txt\n", marks=only_in_test_all)])
+def test_unreachable_index_is_reported_without_its_token(online: Site, closed_index: str, requirements: str) -> None:
+    write(online.source, {"pins.txt": "queue==5.5\n"})
+    with pytest.raises(release_builder.HostError, match=r"package index http://127.* cannot be reached: .*Connection refused") as error:
+        online.build(requirements, environment={"PIP_INDEX_URL": f"{closed_index}/Tok3nInThePath0123"})
+
+    assert "wheel" not in str(error.value)
+    assert "Tok3n" not in str(error.value)
+
+
+@only_in_test_all
+@pytest.mark.usefixtures("quick")
+@pytest.mark.parametrize("variable", ["PIP_INDEX_URL", "PIP_EXTRA_INDEX_URL"])
+def test_refused_login_stops_the_build(online: Site, variable: str) -> None:
+    with serve(online.folder, {}) as public, serve(online.folder, {"/": "robot:right"}) as private:
+        environment = {"PIP_INDEX_URL": public.url("/simple"), variable: private.url("/simple").replace("right", "expired")}
+        with pytest.raises(release_builder.HostError, match=rf"{private.server_port}/simple/\w+/ refused the login \(HTTP 401\)"):
+            online.build("queue==5.5\n", environment=environment)
+
+    assert "/simple/queue/" not in public.given
+
+
+@only_in_test_all
+@pytest.mark.usefixtures("quick")
+@pytest.mark.parametrize(
+    ("wanted", "message"),
+    [("queue==5.6", r"matches no published version\. The newest are 5\.3, 5\.5, 5\.7\."), ("qeueu==5.5", "is on no package index")],
+)
+def test_unknown_version_and_unknown_project_are_told_apart(site: Site, wanted: str, message: str) -> None:
+    with pytest.raises(release_builder.BuildError, match=rf"{wanted} \(requirements\.txt:1\) {message}"):
+        site.build(f"{wanted}\n")
+
+
+@only_in_test_all
+@pytest.mark.usefixtures("quick")
+def test_full_disk_is_not_blamed_on_the_application(site: Site) -> None:
+    write(site.source, project("shop", "3.1") | {"backend.py": "import os\nos.write(os.open('/dev/full', os.O_WRONLY), b'x')\n"})
+
+    with pytest.raises(release_builder.HostError, match=r"^the disk is full"):
+        site.build("queue==5.5\n")
+
+
+@only_in_test_all
+@pytest.mark.usefixtures("quick")
+def test_temporary_files_of_a_build_are_in_the_release(site: Site) -> None:
+    records = f"import tempfile\nopen({str(site.folder / 'seen')!r}, 'w').write(tempfile.gettempdir())\n"
+    write(site.runtime, {"backend.py": BACKEND + records})
+
+    site.build("queue==5.5\n")
+
+    assert (site.folder / "seen").read_text() == str(site.release / "tmp")
+    assert not (site.release / "tmp").exists()
+
+
+def test_pip_does_not_replace_the_private_index_of_uv(online: Site, closed_index: str) -> None:
+    write(online.folder, {"xdg/uv/uv.toml": f'[[index]]\nurl = "{closed_index}"\ndefault = true\n'})
+
+    with pytest.raises(release_builder.HostError, match=r"(?s)uv could not.*pip does not read the package index in .*xdg/uv/uv\.toml"):
+        online.build("queue==5.5\n", uv=UV, environment={"UV_HTTP_RETRIES": "0"})
+
+
+@only_in_test_all
+def test_uv_asks_no_index_where_pip_would_not(site: Site) -> None:
+    with serve(site.folder, {}) as server:
+        assert site.build("queue==5.5\n", uv=UV, environment={"UV_DEFAULT_INDEX": server.url("/simple")}) == []
+
+    assert server.given == []

@@ -131,3 +131,19 @@ def test_the_pythons_of_hosts_are_what_their_facts_say_and_nothing_else() -> Non
 
     odd = [host(minor="13 --index-url=x"), host(architecture="../x"), host(architecture=None), {}, {"ansible_facts": {}}]
     assert python_targets([host(), host(minor=11, micro=2), host(), *odd]) == ["3.11.2-x86_64", "3.13.5-x86_64"]
+
+
+@only_in_test_all
+@pytest.mark.parametrize("named_in", ["pip.conf", "requirements.txt"])
+def test_private_index_is_used_to_resolve_and_to_download(index: Index, tmp_path: Path, named_in: str) -> None:
+    public = Index(tmp_path / "public")
+    public.add("builder", "9.0")
+    (tmp_path / "pip.conf").write_text(f"[global]\nindex-url = file://{index.folder}\n")
+    if named_in == "pip.conf":
+        text, environment = "", {"PIP_CONFIG_FILE": str(tmp_path / "pip.conf")}
+    else:
+        text, environment = f"--index-url file://{index.folder}\n", {"PIP_INDEX_URL": f"file://{public.folder}"}
+
+    folder = wheels.gather(requirements_file.parse(text, "requirements.txt", tmp_path), ["builder"], "", TARGETS[:1], tmp_path, environment)
+
+    assert [path.name for path in folder.iterdir()] == ["builder-3.0-py3-none-any.whl"]

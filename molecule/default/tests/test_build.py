@@ -8,6 +8,7 @@ import json
 import tarfile
 
 from helpers.nodes import Node
+from helpers.targets import only_in_test_all
 
 testinfra_hosts = ["ansible://celery_worker"]
 
@@ -46,16 +47,21 @@ FILES = {
 }
 
 
-def test_a_package_that_is_built_sees_no_secret_and_writes_nowhere_else(node: Node) -> None:
+def upload(node: Node, path: str, files: dict[str, str]) -> None:
+    """Write a tar archive of files on the host."""
     buffer = io.BytesIO()
     with tarfile.open(fileobj=buffer, mode="w") as archive:
-        for name, text in FILES.items():
+        for name, text in files.items():
             entry = tarfile.TarInfo(name)
             entry.size, entry.mode = len(text), 0o644
             archive.addfile(entry, io.BytesIO(text.encode()))
+    node.host.check_output("echo %s | base64 -d > %s", base64.b64encode(buffer.getvalue()).decode(), path)
+
+
+def test_a_package_that_is_built_sees_no_secret_and_writes_nowhere_else(node: Node) -> None:
     release = "/opt/celery-test/spied"
-    node.write("/tmp/spy.b64", base64.b64encode(buffer.getvalue()).decode())
-    node.host.check_output("base64 -d /tmp/spy.b64 > /root/spy.tar && mkdir -p /tmp/outside && chmod 777 /tmp/outside")
+    upload(node, "/root/spy.tar", FILES)
+    node.host.check_output("mkdir -p /tmp/outside && chmod 777 /tmp/outside")
     try:
         built = node.host.ansible("celery_build", f"path={release} archive=/root/spy.tar", check=False, become=True)
         assert built["changed"], built
@@ -63,4 +69,46 @@ def test_a_package_that_is_built_sees_no_secret_and_writes_nowhere_else(node: No
         assert found == {"user": "celery-build", "read": [], "written": []}
         assert node.host.check_output(f"find {release} ! -user root -o -name home") == ""
     finally:
-        node.host.check_output("rm -rf /opt/celery-test /tmp/outside /tmp/spy.b64")
+        node.host.check_output("rm -rf /opt/celery-test /tmp/outside")
+
+
+#: Writes a wheel without modules: directory, name, version.
+MAKE_WHEEL = """
+import sys, zipfile
+folder, name, version = sys.argv[1:]
+with zipfile.ZipFile(f"{folder}/{name}-{version}-py3-none-any.whl", "w") as wheel:
+    wheel.writestr(f"{name}-{version}.dist-info/METADATA", f"Metadata-Version: 2.1\\nName: {name}\\nVersion: {version}\\n")
+    wheel.writestr(f"{name}-{version}.dist-info/WHEEL", "Wheel-Version: 1.0\\nRoot-Is-Purelib: true\\nTag: py3-none-any\\n")
+    wheel.writestr(f"{name}-{version}.dist-info/RECORD", "")
+"""
+TEXT = 'pa$$word ${HOME} $5 %h %% "a" `b` \\n\n second line '
+
+
+@only_in_test_all
+def test_build_gets_root_only_configuration_and_unchanged_text(node: Node) -> None:
+    private, release = "/root/private", "/opt/celery-configured/release"
+    node.write(f"{private}/pip.conf", f"[global]\nno-index = true\nfind-links = {private}/one\nconstraint = {private}/pins.txt\n")
+    node.write(f"{private}/pins.txt", "kit==1.0\n")
+    for folder, name, version in (("one", "kit", "1.0"), ("one", "kit", "2.0"), ("two", "tool", "3.0")):
+        node.host.check_output(
+            "mkdir -p %s && python3 -c %s %s %s %s", f"{private}/{folder}", MAKE_WHEEL, f"{private}/{folder}", name, version
+        )
+    node.host.check_output(f"chmod -R go= {private}")
+    # The temporary directory must not be in /tmp, which may be mounted noexec.
+    checks = f"assert os.environ['TEXT'] == {TEXT!r} and os.environ['JOBS'] == '2' and os.environ['TMPDIR'] == '{release}/tmp'\n"
+    files = {
+        "runtime/backend.py": BACKEND + checks,
+        "requirements.txt": f"--find-links {private}/two\nkit\ntool\n",
+        "release.json": json.dumps({"python_path": ["${HOME} $$ %h"], "install": False}),
+    }
+    upload(node, f"{private}/release.tar", FILES | files)
+    environment = {"PIP_CONFIG_FILE": f"{private}/pip.conf", "TEXT": TEXT, "JOBS": 2}
+    try:
+        arguments = json.dumps({"path": release, "archive": f"{private}/release.tar", "environment": environment})
+        built = node.host.ansible("celery_build", arguments, check=False, become=True)
+        assert built["changed"], built
+        assert {"kit==1.0", "tool==3.0"} <= set(node.host.check_output(f"{release}/venv/bin/pip list --format=freeze").split())
+        assert node.host.check_output(f"cat {release}/venv/lib/*/site-packages/application.pth") == f"{release}/app/${{HOME}} $$ %h"
+        assert node.host.check_output(f"find {release} -maxdepth 1 -name home -o -name tmp") == ""
+    finally:
+        node.host.check_output(f"rm -rf /opt/celery-configured {private}")

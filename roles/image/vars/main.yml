@@ -13,7 +13,9 @@ __image_arguments:
 __image_build: "{{ image_engine | build_command(image_directory, site_image, __image_arguments, __image_secrets) }}"
 __image_sources: "{{ role_path | dirname | dirname }}"
 # What builds the release, as on a host.
-__image_builder: [build_sandbox, logins, private_environment, release_builder, requirements_file]
+__image_builder:
+  [apt_packages, build_errors, build_home, build_packages, build_sandbox, host_configuration, logins, private_environment, release_builder,
+   requirements_file]
 __image_builder_texts: "{{ query('ansible.builtin.file', *(__image_builder
   | map('regex_replace', '^(.*)$', __image_sources ~ '/plugins/module_utils/\\1.py')), rstrip=false) }}"
 __image_files:

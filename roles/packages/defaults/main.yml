@@ -5,5 +5,5 @@ packages_vendor: false
 packages_sources: []
 # Proxy through which apt reaches them (http://proxy.example.org:3128), unless the host's own configuration names one.
 packages_proxy: ""
-# Whether hosts install Debian's security updates by themselves, each day, but for Redis, Valkey and RabbitMQ.
+# Whether to enable daily security updates. Brokers are always excluded; false does not disable the host's own schedule.
 packages_unattended_upgrades: false

@@ -3,7 +3,7 @@ argument_specs:
   main:
     short_description: Where Debian packages come from
     description:
-      - For what this project installs, and for nothing else. The host's own apt, and its configuration, stay as they are.
+      - For what this project installs, and for nothing else. The host's own sources stay as they are.
     options:
       packages_vendor:
         description: Whether packages come from this machine, where C(make vendor) has gathered them, for hosts that reach no mirror.
@@ -24,7 +24,7 @@ argument_specs:
         default: ""
       packages_unattended_upgrades:
         description: >-
-          Whether hosts install Debian's security updates by themselves, each day, but for Redis, Valkey and RabbitMQ, whose hosts must take
-          turns.
+          Whether to enable daily security updates. C(false) does not disable the host's own schedule. Brokers are excluded in either
+          case, because their nodes must restart one at a time.
         type: bool
         default: false
