@@ -104,7 +104,9 @@ def observe(site: Site, role: str, *, used: bool, more: str = "") -> dict[str, A
     # Nothing connects.
     site.set(broker_url="redis://127.0.0.1:1/0", timezone="Europe/Berlin", queues='["default", "mail"]')
     site.environment["USED"] = "yes" if used else ""
-    return dict(json.loads(site.run("python", "-c", OBSERVER, role).stdout))
+    run = site.run("python", "-c", OBSERVER, role)
+    assert "task attribute is deprecated" not in run.stderr
+    return dict(json.loads(run.stdout))
 
 
 def assert_same_as_unused(site: Site, role: str) -> dict[str, Any]:

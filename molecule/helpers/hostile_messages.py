@@ -22,6 +22,7 @@ SIGNATURE = {"task": "echo", "args": ["x"], "kwargs": {}, "options": {"task_id":
 #: Headers that a task can have beside those of `task`.
 MORE_HEADERS = (
     *("celery_platform_runs", "celery_platform_since", "celery_platform_turn", "compression", "x-death", "redelivered", "hostname"),
+    *("celery_platform_parked", "celery_platform_codec"),
     *("args", "kwargs", "properties", "delivery_info", "headers", "groups", "callbacks", "chord", "is_eager", "called_directly", "utc"),
 )
 TIMES = ("0001-01-01T00:00:00", "9999-12-31T23:59:59.999999+00:00", "2020-01-01T00:00:00+23:59", "now", "\0")

@@ -12,12 +12,11 @@ from pathlib import Path
 from typing import Any
 
 import kombu.message
-import kombu.transport.redis
 import pytest
 import redis
 from celery import Celery
 
-from celery_platform import configuration, dead_letters, deliveries, publishing, rabbitmq_transport
+from celery_platform import configuration, dead_letters, deliveries, lua, publishing, rabbitmq_transport
 from celery_platform.dead_letters import RabbitStore, RedisStore
 from celery_platform.settings import load_settings
 from helpers.brokers import lasting_redis
@@ -561,7 +560,7 @@ def test_an_interrupted_replay_loses_nothing(shop: Site, monkeypatch: pytest.Mon
         # After the first of RabbitMQ's two steps, whichever that is, and before the one of Redis.
         patch.setattr(kombu.message.Message, "ack", then_interrupted(kombu.message.Message.ack))
         patch.setattr(RabbitStore, "send", then_interrupted(RabbitStore.send))
-        patch.setattr(kombu.transport.redis.PrefixedRedisPipeline, "execute", then_interrupted(lambda *_: None))
+        patch.setattr(lua.REPLAY_LETTER, "run", then_interrupted(lambda *_: None))
         with pytest.raises(KeyboardInterrupt):
             store.replay(["1"])
     assert [letter.id for letter in store.list()] == ["1"]

@@ -18,6 +18,7 @@ def test_use_at_import_changes_no_setting(site: Site, role: str) -> None:
     assert_same_as_unused(site, role)
 
 
+@only_in_test_all
 def test_use_at_import_changes_no_setting_with_encryption(site: Site) -> None:
     site.set(encryption="on")
     site.secret(encryption_keys="A" * 43 + "=")

@@ -461,17 +461,19 @@ def test_other_tasks_and_tasks_called_as_functions_are_untouched(redis_url: str)
 
 
 @pytest.mark.parametrize("late", [True, False])
-def test_a_task_that_cannot_be_sent_again_is_not_lost(late: bool) -> None:
-    """Its message goes back to the queue, or where it is acknowledged already, to the dead letters."""
-    app = Celery(broker="memory://", set_as_current=False)
+@pytest.mark.parametrize("permanent", [True, False])
+def test_a_task_that_cannot_be_sent_again_is_not_lost(late: bool, permanent: bool) -> None:
+    """Its message goes back to the queue; to the dead letters if it is acknowledged already, or can never be sent."""
+    app = Celery(broker="memory://" if permanent else f"redis://127.0.0.1:{free_port()}/0", set_as_current=False)
+    app.conf.update(task_publish_retry=False, broker_transport_options={"max_retries": 0})
 
     @app.task(name="net.away", acks_late=late, shared=False)
     def away(_: object) -> None:
         raise ConnectionError("gone")
 
     resilience.protect_tasks(app, Settings(application="x", broker_url="memory://", retry_tasks=["net.*"]))
-    not_for_json = object()
-    away.push_request(id="1", args=[not_for_json], kwargs={}, called_directly=False)
+    argument = object() if permanent else "JSON"
+    away.push_request(id="1", args=[argument], kwargs={}, called_directly=False)
     with pytest.raises(Reject) as rejected:
-        away.run(not_for_json)
-    assert rejected.value.requeue is late
+        away.run(argument)
+    assert rejected.value.requeue is (late and not permanent)

@@ -26,6 +26,7 @@ from celery_platform.broker_state import ANSWER_TIMEOUT
 from celery_platform.console import open_site, print_table, printable, read_settings, shown
 from celery_platform.dead_letter_commands import dead_letters
 from celery_platform.dead_letters import store_of
+from celery_platform.delay_repair import command as repair_delays
 from celery_platform.masking import masker, without_secrets
 from celery_platform.queue_status import queues
 from celery_platform.scheduled import scheduled
@@ -220,6 +221,7 @@ def move_tasks(url: str) -> None:
 
 
 main.add_command(dead_letters)
+main.add_command(repair_delays)
 main.add_command(queues)
 main.add_command(stream)
 main.add_command(scheduled)

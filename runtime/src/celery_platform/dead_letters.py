@@ -12,7 +12,7 @@ import math
 import re
 import time
 from collections import Counter
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from dataclasses import asdict, dataclass, replace
 from datetime import UTC, datetime
@@ -23,16 +23,18 @@ from celery import Celery
 from celery.exceptions import (
     InvalidTaskError,
 )
-from kombu import serialization
+from kombu import compression, serialization
 from kombu.entity import Exchange, Queue
 from kombu.exceptions import SerializationError, SerializerNotInstalled
 from kombu.utils import json
 from kombu.utils.encoding import str_to_bytes
 
-from celery_platform import redis_transport
-from celery_platform.messages import BROKER_HISTORY, MOST, check_form, is_plain
+from celery_platform import letter_parts, redis_transport
+from celery_platform.lua import KEEP_LETTER, REPLAY_LETTER, pieces
+from celery_platform.messages import BROKER_HISTORY, LONGEST_ERROR, LONGEST_TRACEBACK, MOST, check_form, is_plain, shortened
 from celery_platform.messages import OF_FORM as OF_FORM
 from celery_platform.queues import DEAD_LETTERS
+from celery_platform.refusals import is_permanent, is_too_large, within_redis_limits
 from celery_platform.serialization import DEAD_LETTER, belonging_to
 from celery_platform.settings import Settings
 from celery_platform.versions import MAX_LEVEL, calculate_routing_key, level_name
@@ -43,6 +45,12 @@ logger = logging.getLogger(__name__)
 RUNS_HEADER = "celery_platform_runs"
 #: Header with the time of the first of these, or of its replay, in seconds since the epoch.
 SINCE_HEADER = "celery_platform_since"
+#: Header of a failed task whose dead letter the broker has refused: the dead letter without the message. Such a task is not run.
+PARKED_HEADER = "celery_platform_parked"
+#: Characters of the error and of the traceback in that header, which shares one frame with all others.
+LONGEST_PARKED = 2000
+#: Header of an `Original` that arrived compressed: the codec. It is never published.
+CODEC_HEADER = "celery_platform_codec"
 #: Hash of documents by key in Redis; exchange and queue in RabbitMQ.
 NAME = DEAD_LETTERS
 #: What a key has behind the task's id. Those of earlier versions have nothing there.
@@ -58,7 +66,7 @@ DELIVERY_LIMIT = 1_000_000
 #: One try at once beyond the first: for a pooled connection that has been closed since its last use.
 RETRY_POLICY = {"max_retries": 1, "interval_start": 0.1}
 #: Headers that tell of earlier deliveries, which a replayed task begins without.
-HISTORY = ("redelivered", RUNS_HEADER, SINCE_HEADER, *BROKER_HISTORY)
+HISTORY = ("redelivered", RUNS_HEADER, SINCE_HEADER, PARKED_HEADER, *BROKER_HISTORY)
 
 #: What Celery and kombu raise as well of messages and results that they cannot read.
 UNREADABLE = (*OF_FORM, InvalidTaskError, SerializationError, SerializerNotInstalled)
@@ -90,9 +98,9 @@ class Original:
         """Take a message of kombu, and the name of its queue."""
         # kombu's own transports have others, too, which no store could write.
         headers = dict(message.headers) if is_plain(message.headers) else {}
-        if not message.errors:
-            # kombu has unpacked the body.
-            headers.pop("compression", None)
+        # Without errors, kombu has unpacked the body.
+        if not message.errors and (codec := headers.pop("compression", None)):
+            headers[CODEC_HEADER] = codec
         not_of_the_sender = {"application_headers", "content_type", "content_encoding", "delivery_info", "delivery_tag", "body_encoding"}
         if not isinstance(message.properties.get("priority"), int):
             # In Redis it can be anything, by which no queue could be chosen.
@@ -145,6 +153,21 @@ class Original:
         headers = {name: value for name, value in self.headers.items() if name not in HISTORY} | {SINCE_HEADER: time.time()}
         headers |= {name: value for name, value in {"retries": 0, "eta": None, "expires": None}.items() if name in headers}
         return replace(self, headers=headers)
+
+    def without(self, header: str) -> Original:
+        """Return it without a header."""
+        return replace(self, headers={name: value for name, value in self.headers.items() if name != header})
+
+    def publish(self, publish: Callable[[Original], None]) -> None:
+        """Publish it with a function; compressed again if it arrived compressed and is too large otherwise."""
+        plain = self.without(CODEC_HEADER)
+        try:
+            publish(plain)
+        except Exception as error:
+            if CODEC_HEADER not in self.headers or not is_too_large(error):
+                raise
+            body, codec = compression.compress(self.body, self.headers[CODEC_HEADER])
+            publish(replace(plain, body=body, headers=plain.headers | {"compression": codec}))
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -205,7 +228,7 @@ def unreadable(original: Original, error: Exception) -> DeadLetter:
 
 #: A name of its own, since the stores have a method `list`.
 Letters = list[DeadLetter]
-Held = list[tuple[Any, DeadLetter]]
+Held = list[tuple[list[Any], DeadLetter]]
 
 
 def names_of(keys: Iterable[str]) -> dict[str, str]:
@@ -221,12 +244,21 @@ class Store(Protocol):
     Every method raises the errors of kombu and its drivers if the broker is away.
     """
 
+    #: Seconds for which dead letters are kept.
+    expire: int
+
     @property
     def least_delay(self) -> float:
         """Seconds until its time from which on a task waits in the broker; infinite if workers have to wait for it."""
 
     def add(self, letter: DeadLetter) -> None:
         """Keep a dead letter; return once the broker has it."""
+
+    def parked(self, letter: DeadLetter) -> Original:
+        """Return the message of a dead letter that cannot be kept now, marked so that a worker tries that again instead of running it."""
+
+    def unparked(self, original: Original) -> DeadLetter:
+        """Return the dead letter of such a message; raise one of UNREADABLE if its mark is damaged."""
 
     def list(self) -> Letters:
         """Return all, each message once, the oldest first."""
@@ -240,11 +272,18 @@ class Store(Protocol):
     def replay(self, ids: Iterable[str]) -> int:
         """Put the messages of some back on their queues, then forget these; return how many there were that can be read.
 
-        It can be interrupted at any point: that may run a task twice, it does not lose one.
+        It can be interrupted at any point: that may run a task twice, it does not lose one. One whose message the broker refuses
+        is logged, and stays.
         """
 
     def send(self, original: Original, delay: float = 0) -> None:
         """Put a message on its queue, behind the others, or let it come there after so many seconds; return once the broker has it."""
+
+
+def _with_short_error(letter: DeadLetter, message: int, traceback: int) -> DeadLetter:
+    return replace(
+        letter, message=shortened(letter.message, message), traceback=letter.traceback and shortened(letter.traceback, traceback)
+    )
 
 
 class _Documents:
@@ -253,8 +292,23 @@ class _Documents:
     def __init__(self, app: Celery) -> None:
         self.app = app
 
+    def parked(self, letter: DeadLetter) -> Original:
+        """See Store."""
+        empty = replace(letter.original, body=b"", headers={}, properties={})
+        mark = self.write(replace(_with_short_error(letter, LONGEST_PARKED, LONGEST_PARKED), original=empty))
+        return replace(letter.original, headers=letter.original.headers | {PARKED_HEADER: mark})
+
+    def unparked(self, original: Original) -> DeadLetter:
+        """See Store."""
+        # Any sender can write this header.
+        letter = self.read(original.headers[PARKED_HEADER])
+        if letter.reason not in REASONS:
+            raise ValueError("The parked task has an unknown reason")
+        letter = replace(letter, id=storable(letter.id), task=storable(letter.task))
+        return replace(letter, original=original.without(PARKED_HEADER), failed=min(letter.failed, time.time()))
+
     def write(self, letter: DeadLetter) -> str:
-        fields = asdict(letter)
+        fields = asdict(_with_short_error(letter, LONGEST_ERROR, LONGEST_TRACEBACK))
         said = {name: fields.pop(name) for name in ("message", "traceback")}
         with belonging_to(DEAD_LETTER, letter.id):
             return str(json.dumps(fields | {"said": serialization.dumps(said, serializer=self.app.conf.result_serializer)}))
@@ -310,9 +364,11 @@ class RedisStore(_Documents):
 
     def add(self, letter: DeadLetter) -> None:
         """See Store."""
-        with self._channel() as (_, client), client.pipeline() as pipe:
+        with self._channel() as (channel, client):
             key = letter.key.encode(errors="surrogateescape")
-            pipe.hset(NAME, key, self.write(letter)).zadd(INDEX, {key: letter.failed}).execute()
+            KEEP_LETTER.run(
+                client, [channel.global_keyprefix + name for name in (NAME, INDEX)], key, letter.failed, *pieces(self.write(letter))
+            )
             self._remove_old(client)
 
     def _remove_old(self, client: Any) -> None:
@@ -365,32 +421,32 @@ class RedisStore(_Documents):
         return removed
 
     def replay(self, ids: Iterable[str]) -> int:
-        """See Store. Here it is one transaction for each."""
+        """See Store. Here each is one atomic step."""
         replayed = 0
         with self._channel() as (channel, client):
             keys = self._keys(client)
             for key in filter(None, map(keys.get, ids)):
                 document = client.hget(NAME, key)
-                if document and self._read("", document).reason != UNREADABLE_LETTER:
-                    replayed += bool(client.transaction(partial(self._replay, channel, key), NAME)[0])
+                if document and (letter := self._read("", document)).reason != UNREADABLE_LETTER:
+                    replayed += self._replay(channel, client, key, letter.original.fresh().without(CODEC_HEADER))
         return replayed
 
-    def _replay(self, channel: Any, key: bytes, pipe: Any) -> None:
-        document = pipe.hget(NAME, key)
-        original = self.read(document).original.fresh() if document else None
-        if original:
-            # An error if it is no queue: in the transaction, it would come when the dead letter is gone.
-            pipe.llen(self._key(channel, original))
-        pipe.multi()
-        pipe.hdel(NAME, key).zrem(INDEX, key)
-        if original:
-            pipe.lpush(self._key(channel, original), json.dumps(self._message(channel, original)))
-            pipe.zadd(redis_transport.wake_key(original.queue), {"": 0})
+    def _replay(self, channel: Any, client: Any, key: bytes, original: Original) -> int:
+        names = [
+            channel.global_keyprefix + name
+            for name in (NAME, INDEX, self._key(channel, original), redis_transport.wake_key(original.queue))
+        ]
+        return int(REPLAY_LETTER.run(client, names, key, *pieces(json.dumps(self._message(channel, original)))))
 
     def send(self, original: Original, delay: float = 0) -> None:
         """See Store. With kombu's own transport, its worker waits for its time."""
-        with self._channel() as (channel, _):
-            channel._put(original.queue, self._message(channel, original), delay=delay)
+        original.publish(partial(self._send, delay=delay))
+
+    def _send(self, original: Original, delay: float) -> None:
+        with self._channel() as (channel, client):
+            message = self._message(channel, original)
+            # For kombu's own transport, which does not recognise the limits.
+            within_redis_limits(client, len(json.dumps(message)), lambda: channel._put(original.queue, message, delay=delay))
 
     def _key(self, channel: Any, original: Original) -> str:
         return str(channel._q_for_pri(original.queue, original.properties.get("priority") or 0))
@@ -433,9 +489,15 @@ class RabbitStore(_Documents):
 
     def add(self, letter: DeadLetter) -> None:
         """See Store."""
-        where = {"exchange": self.queue.exchange, "routing_key": NAME, "declare": [self.queue]}
-        kind = {"content_type": "application/json", "content_encoding": "utf-8"}
-        self._publish(self.write(letter), expiration=self.expire, **kind, **where)
+        where: dict[str, Any] = {"exchange": self.queue.exchange, "routing_key": NAME, "declare": [self.queue]}
+        document = self.write(letter)
+        publish: Callable[..., None] = partial(self._publish, **where | {"expiration": self.expire})
+        try:
+            publish(document, content_type="application/json", content_encoding="utf-8")
+        except Exception as error:
+            if not is_too_large(error):
+                raise
+            letter_parts.publish_parts(document, publish)
 
     @contextmanager
     def _held(self) -> Iterator[Held]:
@@ -448,14 +510,18 @@ class RabbitStore(_Documents):
                 messages = []
                 while message := queue.get(no_ack=False):
                     messages.append(message)
-                letters = list(map(self._letter, messages))
+                groups = letter_parts.grouped(messages)
+                letters = list(map(self._letter, groups))
                 keys = [letter.key for letter in letters]
                 ids = names_of(keys)
-                yield [(message, replace(letter, id=ids[key])) for message, letter, key in zip(messages, letters, keys, strict=True)]
+                yield [(group, replace(letter, id=ids[key])) for group, letter, key in zip(groups, letters, keys, strict=True)]
 
-    def _letter(self, message: Any) -> DeadLetter:
-        """Return the dead letter that a message holds, or is."""
+    def _letter(self, messages: Any) -> DeadLetter:
+        """Return the dead letter that a message holds or is, or that several hold as its parts."""
+        message = messages[0]
         try:
+            if letter_parts.is_part(message):
+                return self.read(letter_parts.joined(messages))
             deaths = message.headers.get("x-death")
             return self._given_up(message, deaths) if deaths else self.read(message.body)
         except UNREADABLE as error:
@@ -495,9 +561,10 @@ class RabbitStore(_Documents):
         """See Store."""
         wanted, removed = set(ids), set()
         with self._held() as held:
-            for message, letter in held:
+            for messages, letter in held:
                 if letter.id in wanted:
-                    message.ack()
+                    for message in messages:
+                        message.ack()
                     removed.add(letter.id)
         return len(removed)
 
@@ -505,13 +572,27 @@ class RabbitStore(_Documents):
         """See Store. Between its two steps a message is in both queues."""
         wanted, replayed = set(ids), set()
         with self._held() as held:
-            for message, letter in reversed(held):
-                if letter.id in wanted and letter.reason != UNREADABLE_LETTER:
-                    if letter.id not in replayed:
-                        self.send(letter.original.fresh())
-                    message.ack()
+            for messages, letter in reversed(held):
+                if letter.id in wanted and letter.reason != UNREADABLE_LETTER and (letter.id in replayed or self._replay(letter)):
+                    for message in messages:
+                        message.ack()
                     replayed.add(letter.id)
         return len(replayed)
+
+    def _replay(self, letter: DeadLetter) -> bool:
+        fresh = letter.original.fresh()
+        # Headers that fill their frame leave no room for another one.
+        for original in (fresh, fresh.without(SINCE_HEADER)):
+            try:
+                self.send(original)
+            except Exception as error:
+                if not is_permanent(error):
+                    raise
+                refusal = error
+            else:
+                return True
+        logger.error("Dead letter %r cannot be replayed and is kept: %s: %s", letter.id, type(refusal).__name__, refusal)
+        return False
 
     def send(self, original: Original, delay: float = 0) -> None:
         """See Store.
@@ -519,6 +600,9 @@ class RabbitStore(_Documents):
         Raises:
             amqp.exceptions.ChannelError: if the queue is no more.
         """
+        original.publish(partial(self._send, delay=delay))
+
+    def _send(self, original: Original, delay: float) -> None:
         queue = self.app.amqp.queues.get(original.queue)
         where = (queue.exchange, queue.routing_key) if queue else (original.exchange, original.routing_key)
         if delay:

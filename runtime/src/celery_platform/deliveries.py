@@ -2,6 +2,8 @@
 
 A dead letter is written before its message is acknowledged: a worker that dies in between has the message delivered again, and
 the same message is kept once. While the store cannot be written, the message stays unacknowledged and its worker tries again.
+If the broker keeps refusing a dead letter, the message is parked: it waits in the broker as a task with a countdown does, so that it
+holds no slot, and the worker that receives it tries again without running it. That ends when the dead letter would have expired.
 
 A task that takes its process down is run a bounded number of times. The runs are counted in a header of the message. A child that
 dies is seen by its worker, which sends the message again with one run more. A worker that dies leaves a message that the broker
@@ -49,6 +51,7 @@ from kombu.utils.imports import symbol_by_name
 from celery_platform.dead_letters import (
     FAILED,
     INVALID,
+    PARKED_HEADER,
     REJECTED,
     RUNS_HEADER,
     SINCE_HEADER,
@@ -65,6 +68,7 @@ from celery_platform.dead_letters import (
 )
 from celery_platform.messages import OF_FORM as OF_FORM
 from celery_platform.messages import check_task
+from celery_platform.refusals import NotSentAgain, is_permanent, is_too_large
 from celery_platform.settings import Settings
 from celery_platform.versions import MAX_NUMBER_OF_BITS_TO_USE
 
@@ -72,6 +76,10 @@ logger = logging.getLogger(__name__)
 
 #: Seconds until a dead letter is tried again that could not be written.
 RETRY_INTERVAL = 5
+#: Failed tries after which its message is parked although the error may be temporary, as that of a full queue.
+TRIES_BEFORE_PARKING = 6
+#: Seconds until the next try of a dead letter that the broker refuses.
+REFUSED_INTERVAL = 60
 #: Seconds that workers have to answer what became of a task. One that is busy with a task in its only process does not.
 ANSWER_TIMEOUT = 1
 #: Tasks that a worker remembers to have ended, the latest ones: some MB.
@@ -103,6 +111,9 @@ def _death_by(exception: BaseException, traceback: str | None) -> Death | None:
     """Return what an exception of a task means, as celery.worker.request judges it; None if the task lives on."""
     if isinstance(exception, ExceptionWithTraceback):
         exception = exception.exc
+    if isinstance(exception, NotSentAgain):
+        # Also when it is requeued, so that its runs are counted.
+        return Death(REJECTED, exception, traceback)
     if isinstance(exception, (Ignore, Retry, Terminated)) or (isinstance(exception, Reject) and exception.requeue):
         return None
     if isinstance(exception, Reject):
@@ -345,7 +356,12 @@ class CountedRequest(Request):  # type: ignore[misc]
     def _send_again(self) -> None:
         self.buried = True
         again = self.consumer.original(self.message).counted(self.runs)
-        self.consumer.insist(lambda: self.consumer.store.send(again), super().acknowledge)
+        self.consumer.send(again, 0, super().acknowledge, self._not_sent_again)
+
+    def _not_sent_again(self, error: Exception) -> None:
+        self.buried = False
+        self.death = self.death or Death(REJECTED, error)
+        self._give_up(self.death.exception)
 
     def _give_up(self, exception: BaseException) -> None:
         """Do what Celery does after a failure that the task's own process could not report."""
@@ -402,7 +418,8 @@ class CountingConsumer(Consumer):  # type: ignore[misc]
         def handle_any(message: Any) -> None:
             self.request = None
             try:
-                handle(message)
+                if not self._keep_parked(message):
+                    handle(message)
             except Exception as error:
                 if self._is_of_broker(error):
                     raise
@@ -415,6 +432,19 @@ class CountingConsumer(Consumer):  # type: ignore[misc]
                     self._bury(message, INVALID, error, partial(message.reject_log_error, logger, self.connection_errors))
 
         return handle_any
+
+    def _keep_parked(self, message: Any) -> bool:
+        """Try again to keep the dead letter of a parked message; tell whether the message is one."""
+        if not isinstance(message.headers, dict) or PARKED_HEADER not in message.headers:
+            return False
+        acknowledge = partial(message.ack_log_error, logger, self.connection_errors)
+        try:
+            letter = self.store.unparked(self.original(message))
+        except UNREADABLE as error:
+            self._bury(message, INVALID, error, acknowledge)
+        else:
+            self.keep(letter, acknowledge, TRIES_BEFORE_PARKING)
+        return True
 
     def _is_of_broker(self, error: Exception) -> bool:
         """Tell whether an error is one of the connection, which Celery makes anew."""
@@ -450,8 +480,8 @@ class CountingConsumer(Consumer):  # type: ignore[misc]
         Celery's senders let them wait in the broker. Others need not.
         """
         if isinstance(exc, TooEarly) and exc.delay < 2**MAX_NUMBER_OF_BITS_TO_USE:
-            original = self.original(message)
-            self.insist(lambda: self.store.send(original, exc.delay), partial(message.ack_log_error, logger, self.connection_errors))
+            acknowledge = partial(message.ack_log_error, logger, self.connection_errors)
+            self.send(self.original(message), exc.delay, acknowledge, lambda error: self._bury(message, REJECTED, error, acknowledge))
             return
         reason = UNDECODABLE if isinstance(exc, ContentDisallowed) else INVALID
         self._bury(message, reason, exc, partial(super().on_invalid_task, body, message, exc))
@@ -529,30 +559,72 @@ class CountingConsumer(Consumer):  # type: ignore[misc]
         by_route = (name for name, queue in self.app.amqp.queues.items() if (queue.exchange.name, queue.routing_key) == route)
         return Original.of(message, next(by_tag, None) or next(by_route, None) or str(route[1]))
 
-    def keep(self, letter: DeadLetter, settle: Callable[[], Any]) -> None:
-        """Keep a dead letter, settle its message, and tell who follows events."""
-
-        def settle_and_tell() -> None:
-            settle()
-            task, id, queue = (_one_line(text) for text in (letter.task, letter.id, letter.original.queue))
-            fields = {"task_name": task, "task_id": id, "queue": queue, "reason": letter.reason}
-            logger.error("Task %s[%s] of queue %s is a dead letter: %s", task, id, queue, letter.reason, extra=fields)
-            if self.event_dispatcher:
-                where = {"name": letter.task, "queue": letter.original.queue}
-                self.event_dispatcher.send("task-dead-lettered", uuid=letter.id, reason=letter.reason, **where)
-
-        self.insist(lambda: self.store.add(letter), settle_and_tell)
-
-    def insist(self, store: Callable[[], Any], settle: Callable[[], Any]) -> None:
-        """Store something, then settle its message; if it cannot be stored, try again later.
+    def keep(self, letter: DeadLetter, settle: Callable[[], Any], tries: int = 1) -> None:
+        """Keep a dead letter, settle its message, and tell who follows events; if it cannot be kept, try again later.
 
         A worker that stops before has its message delivered again, for it is still unacknowledged.
         """
+        task, id, queue = (_one_line(text) for text in (letter.task, letter.id, letter.original.queue))
         try:
-            store()
+            self.store.add(letter)
         except Exception as error:
-            logger.error("Dead letters cannot be written, next try in %d s: %s: %s", RETRY_INTERVAL, type(error).__name__, error)
-            self.timer.call_after(RETRY_INTERVAL, self.insist, (store, settle))
+            problem = f"{type(error).__name__}: {error}"
+            refused = is_permanent(error) or tries >= TRIES_BEFORE_PARKING
+            if refused and time.time() - letter.failed > self.store.expire:
+                logger.critical("Task %s[%s] is dropped: its dead letter has expired and could never be written: %s", task, id, problem)
+                settle()
+            elif refused and self._park(letter):
+                logger.error("Dead letter of %s[%s] is refused; the task is parked for %d s: %s", task, id, REFUSED_INTERVAL, problem)
+                settle()
+            else:
+                interval = REFUSED_INTERVAL if is_permanent(error) else RETRY_INTERVAL
+                logger.error("Dead letters cannot be written, next try in %d s: %s", interval, problem)
+                self._later(interval, self.keep, letter, settle, tries + 1, free_slot=is_permanent(error))
+            return
+        settle()
+        fields = {"task_name": task, "task_id": id, "queue": queue, "reason": letter.reason}
+        logger.error("Task %s[%s] of queue %s is a dead letter: %s", task, id, queue, letter.reason, extra=fields)
+        if self.event_dispatcher:
+            where = {"name": letter.task, "queue": letter.original.queue}
+            self.event_dispatcher.send("task-dead-lettered", uuid=letter.id, reason=letter.reason, **where)
+
+    def _park(self, letter: DeadLetter) -> bool:
+        """Let the message of a dead letter wait in the broker; tell whether the broker took it."""
+        if self.store.least_delay == math.inf:
+            return False
+        try:
+            self.store.send(self.store.parked(letter), REFUSED_INTERVAL)
+        except Exception as error:
+            logger.error("Task %s cannot be parked: %s: %s", _one_line(letter.id), type(error).__name__, error)
+            return False
+        return True
+
+    def _later(self, seconds: float, function: Callable[..., None], *arguments: Any, free_slot: bool) -> None:
+        """Call a function later; with `free_slot`, take one more task meanwhile, as for a task with an ETA."""
+        qos = self.qos
+
+        def call() -> None:
+            if free_slot:
+                qos.decrement_eventually()
+            function(*arguments)
+
+        if free_slot:
+            qos.increment_eventually()
+        self.timer.call_after(seconds, call)
+
+    def send(
+        self, original: Original, delay: float, settle: Callable[[], Any], on_refusal: Callable[[Exception], None], tries: int = 1
+    ) -> None:
+        """Publish a copy of a message, then settle the message; try again later, unless the broker will never take the copy."""
+        try:
+            self.store.send(original, delay)
+        except Exception as error:
+            # A queue or a permission may be missing for a moment only.
+            if is_too_large(error) or (is_permanent(error) and tries > 1):
+                on_refusal(error)
+                return
+            logger.error("A task cannot be requeued, next try in %d s: %s: %s", RETRY_INTERVAL, type(error).__name__, error)
+            self.timer.call_after(RETRY_INTERVAL, self.send, (original, delay, settle, on_refusal, tries + 1))
         else:
             settle()
 

@@ -44,7 +44,8 @@ def _mark_copies() -> None:
         for attribute, setting in cls.from_config:
             # A base class may be bound to another application.
             inherited = attribute not in vars(cls) and isinstance(inspect.getattr_static(cls, attribute, None), Copied)
-            if inherited or getattr(cls, attribute, None) is None:
+            # Celery 5.7 would warn of `priority` as a deprecated option of the task. This package never changes its setting.
+            if attribute != "priority" and (inherited or getattr(cls, attribute, None) is None):
                 setattr(cls, attribute, Copied(app.conf[setting]))
         return bind(cls, app)
 

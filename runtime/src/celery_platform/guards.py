@@ -7,8 +7,10 @@ Each says which defect it is for, where that is, and when it can go. What settin
 from __future__ import annotations
 
 import functools
+import logging
 from collections.abc import Callable
 from contextlib import suppress
+from types import SimpleNamespace
 from typing import Any
 
 from billiard.common import _should_have_exited
@@ -20,7 +22,10 @@ from celery.worker.request import Request
 from redis._parsers.base import BaseParser
 from redis.exceptions import BusyLoadingError
 
+from celery_platform.refusals import is_permanent
 from celery_platform.settings import Settings
+
+logger = logging.getLogger(__name__)
 
 #: Packages of pools that end a task by an exception of their own, at a time limit or when it is revoked.
 POOLS = frozenset({"gevent", "eventlet", "greenlet"})
@@ -120,11 +125,23 @@ def keep_events() -> None:
 
     Celery's heartbeat (celery/worker/heartbeat.py, _send) waits for the broker for ever, in the loop that would see that the worker is
     to stop. Can go when it does not.
+
+    An event that the broker will never take is dropped: Celery would send it again with each later one.
     """
     publish = EventDispatcher._publish
 
+    def publish_or_drop(producer: Any, *arguments: Any, **options: Any) -> None:
+        try:
+            producer.publish(*arguments, **options)
+        except Exception as error:
+            if not is_permanent(error):
+                raise
+            logger.warning("An event was dropped because the broker refuses it: %s: %s", type(error).__name__, error)
+
     @functools.wraps(publish)
     def publish_once(dispatcher: Any, event: Any, producer: Any, routing_key: str, **_: Any) -> None:
+        if producer is not None and dispatcher.buffer_while_offline:
+            producer = SimpleNamespace(publish=functools.partial(publish_or_drop, producer))
         publish(dispatcher, event, producer, routing_key)
 
     EventDispatcher._publish = publish_once

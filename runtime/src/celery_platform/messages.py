@@ -24,6 +24,8 @@ MOST_NESTED = 50
 #: The largest number in a header: up to here, whole numbers and those with a point are the same (RFC 8259, 6).
 MOST = 2**53 - 1
 
+#: Characters of an exception's text and of a traceback that dead letters and events keep. Either can repeat a task's arguments.
+LONGEST_ERROR, LONGEST_TRACEBACK = 10_000, 50_000
 #: Headers in which RabbitMQ records the queues that a message has been through.
 BROKER_HISTORY = (
     "x-delivery-count",
@@ -50,6 +52,15 @@ FORM_OF_BODY = {"args": (list, tuple), "kwargs": (dict,), "embedded": MAPPING}
 FORM_OF_LIMITS = {"time_limit": NUMBER, "soft_time_limit": NUMBER}
 #: Of a task that follows another one.
 FORM_OF_SIGNATURE = {"task": (str,), "args": LIST, "kwargs": MAPPING, "options": MAPPING}
+
+
+def shortened(text: str, limit: int) -> str:
+    """Return a text of at most `limit` characters, with its middle cut out if it is longer."""
+    if len(text) <= limit:
+        return text
+    mark = f" [shortened from {len(text)} characters] "
+    half = (limit - len(mark)) // 2
+    return text[:half] + mark + text[-half:]
 
 
 def is_plain(value: Any) -> bool:

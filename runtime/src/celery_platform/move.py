@@ -19,8 +19,9 @@ from celery import Celery
 from kombu.entity import Queue
 
 from celery_platform import configuration, publishing, rabbitmq_transport, redis_transport
-from celery_platform.dead_letters import OF_FORM, RUNS_HEADER, Original, Store, store_of, unreadable
+from celery_platform.dead_letters import PARKED_HEADER, REJECTED, RUNS_HEADER, UNREADABLE, Original, Store, storable, store_of, unreadable
 from celery_platform.queues import DELAY
+from celery_platform.refusals import is_too_large
 from celery_platform.settings import BadSettings, SecretStr, Settings
 from celery_platform.versions import MAX_NUMBER_OF_BITS_TO_USE, level_name
 
@@ -64,13 +65,7 @@ def bring(url: str, password: str, app: Celery, store: Store, settings: Settings
             for message in _messages(connection, queue.name, found):
                 name = DELAY.sub("", message.delivery_info["routing_key"]) if queue in delayed else queue.name
                 if name in app.amqp.queues:
-                    original = Original.of(message, name)
-                    try:
-                        _send(original, store)
-                    except OF_FORM as error:
-                        # Nobody could run it there either.
-                        store.add(unreadable(original, error))
-                        name = "dead-letters"
+                    name = name if deliver(Original.of(message, name), store) else "dead-letters"
                     message.ack()
                     brought[name] += 1
                 else:
@@ -120,6 +115,25 @@ def _give_back(channel: Any) -> None:
     with channel.conn_or_acquire() as client:
         for tag in client.zrange(channel.unacked_index_key, 0, -1):
             channel.qos.restore_by_tag(tag.decode(), client)
+
+
+def deliver(original: Original, store: Store) -> bool:
+    """Publish a task with its remaining delay; return False if it can never be published, and has become a dead letter instead."""
+    try:
+        if PARKED_HEADER not in original.headers:
+            _send(original, store)
+            return True
+        letter = store.unparked(original)
+    except UNREADABLE as error:
+        # Nobody could run it there either.
+        letter = unreadable(original, error)
+    except Exception as error:
+        if not is_too_large(error):
+            raise
+        now = time.time()
+        letter = replace(unreadable(original, error), task=storable(original.task), reason=REJECTED, received=now, failed=now)
+    store.add(letter)
+    return False
 
 
 def _send(original: Original, store: Store) -> None:

@@ -16,6 +16,7 @@ from kombu import transport
 from kombu.transport import pyamqp
 
 from celery_platform.messages import BROKER_HISTORY, MOST_NESTED, UNREADABLE, is_plain
+from celery_platform.refusals import TooLarge
 from celery_platform.settings import Settings
 
 logger = logging.getLogger(__name__)
@@ -40,6 +41,8 @@ RAW_PROPERTIES = "celery_platform_raw_properties"
 ANSWER_TIMEOUT = 10
 #: Seconds until a message that RabbitMQ refused is sent again.
 NACK_INTERVAL = 1
+#: Bytes before the properties in their frame: class, weight and size of the body.
+CONTENT_HEADER = 12
 decode_properties = serialization.PROPERTY_CLASSES[spec.Basic.CLASS_ID]
 
 
@@ -114,6 +117,7 @@ class Channel(_Waiting, pyamqp.Channel):
             TimeoutError: if none came in time; kombu takes that for a lost connection, and tries again.
             amqp.exceptions.MessageNacked: if the queue does not take it, say for lack of a majority; kombu tries again.
             amqp.exceptions.ChannelError: if it is mandatory (queues.py), and there is no queue for it.
+            TooLarge: if its headers do not fit into one frame. RabbitMQ would close the connection, and kombu try again.
         """
         headers = message.properties.get("application_headers") or {}
         if not headers.keys().isdisjoint(BROKER_HISTORY):
@@ -122,6 +126,8 @@ class Channel(_Waiting, pyamqp.Channel):
             message.properties.pop("expiration", None)
         if self.connection is not None and "exchange" in options:
             options["exchange"] = self.connection.entrances.get(options["exchange"], options["exchange"])
+        if self.connection is not None and (size := CONTENT_HEADER + len(message._serialize_properties())) > self.connection.frame_max:
+            raise TooLarge(f"The message's headers take {size} bytes; RabbitMQ's frame_max is {self.connection.frame_max}")
         # Without a connection, py-amqp raises what kombu connects again for.
         timeout = confirm_timeout or options.get("timeout") or getattr(self.connection, "confirm_timeout", None)
         returned: list[Exception] = []

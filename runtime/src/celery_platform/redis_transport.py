@@ -23,6 +23,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import replace
 from datetime import datetime
+from functools import partial
 from importlib.metadata import version
 from queue import Empty
 from types import SimpleNamespace
@@ -43,8 +44,9 @@ from redis.client import Pipeline
 from celery_platform import kombu_redis as base
 from celery_platform import mailbox
 from celery_platform.leases import TELL_INTERVAL, Leases, passes
-from celery_platform.lua import CLAIM, RELEASE, RESTORE, SCHEDULE
+from celery_platform.lua import CLAIM, RELEASE, RESTORE, SCHEDULE, pieces
 from celery_platform.messages import MOST_NESTED, OF_FORM, UNREADABLE, is_plain
+from celery_platform.refusals import within_redis_limits
 from celery_platform.settings import PREFIX, BadSettings, Settings
 
 logger = logging.getLogger(__name__)
@@ -185,7 +187,7 @@ class QoS(redis.QoS):
         keys = [self.unacked_index_key, self.unacked_key]
         for queue in queues:
             keys += [channel._q_for_pri(queue, priority), wake_key(queue)]
-        RESTORE.run(client, [channel.global_keyprefix + key for key in keys], tag, dumps(message), int(leftmost))
+        RESTORE.run(client, [channel.global_keyprefix + key for key in keys], tag, int(leftmost), *pieces(dumps(message)))
 
     def restore_visible(self, *_: Any, **options: Any) -> None:
         """Do nothing, where kombu redelivers what was not acknowledged in time: leases.py does so."""
@@ -386,6 +388,7 @@ class _Channel:
         Raises:
             Unconfirmed: if Redis refuses it for now, or too few replicas confirmed it. The message is withdrawn then,
                 lest it be there twice after the next try; one that a worker has already taken counts as published.
+            TooLarge: if it exceeds a size limit of Redis.
         """
         batch, delay = options.get("_publish_batch"), options.get("delay") or (self.schedules and _delay(message))
         commands: list[Any] = []
@@ -405,17 +408,22 @@ class _Channel:
         confirmed = self.confirm_replicas and not transient
         if confirmed:
             commands.append(("wait", self.confirm_replicas, round(self.confirm_timeout * 1000)))
-        with self.conn_or_acquire() as client, _refusals_told():
+
+        def write(client: Any) -> Any:
             # Within a transaction, WAIT does not wait.
             with client.pipeline(transaction=False) as pipe:
+                rest = commands
                 if delay:
                     names = [self.global_keyprefix + name(queue) for name in (times_key, tasks_key, wake_key)]
                     Pipeline.execute_command(pipe, *SCHEDULE.command([], *names, delay, tag, text))  # type: ignore[no-untyped-call]
-                    commands = commands[-1:] if confirmed else []
-                for name, *arguments in commands:
+                    rest = commands[-1:] if confirmed else []
+                for name, *arguments in rest:
                     getattr(pipe, name)(*arguments)
-                replies = pipe.execute(raise_on_error=False)
-                pushed, replicas = replies[0], replies[-1]
+                return pipe.execute(raise_on_error=False)
+
+        with self.conn_or_acquire() as client, _refusals_told():
+            replies = within_redis_limits(client, len(text), lambda: write(client))
+            pushed, replicas = replies[0], replies[-1]
             if isinstance(pushed, exceptions.NoScriptError):
                 client.script_load(SCHEDULE.text)
                 self._put(queue, message, **options)
@@ -450,9 +458,9 @@ class _Channel:
         if options.get("_publish_batch") is not None:
             super()._put_fanout(exchange, message, routing_key, **options)  # type: ignore[misc]
             return
-        payload = dumps(message)
+        payload, topics = dumps(message), self._get_publish_topics(exchange, routing_key)
         with self.conn_or_acquire() as client:
-            listeners.count = sum(client.publish(topic, payload) for topic in self._get_publish_topics(exchange, routing_key))
+            listeners.count = sum(within_redis_limits(client, len(payload), partial(client.publish, topic, payload)) for topic in topics)
 
     def _size(self: Any, queue: str) -> int:
         """Return the length of a queue, for which a producer asks before its first message."""

@@ -31,11 +31,12 @@ import kombu.exceptions
 import redis
 from celery import Celery, signals
 from celery.app.task import Task
-from celery.exceptions import Reject, Retry
+from celery.exceptions import Retry
 
 from celery_platform.application import BUILT_IN
 from celery_platform.queues import DELAY
 from celery_platform.rate_limits import RateLimit
+from celery_platform.refusals import NotSentAgain, TooLarge, is_permanent
 from celery_platform.settings import Settings
 from celery_platform.shared_store import PutOff, Store, store_of
 
@@ -74,6 +75,8 @@ LIBRARY_ERRORS = {
 
 def is_connection_error(error: BaseException) -> bool:
     """Tell whether an exception means that a connection failed, so that trying again may help."""
+    if isinstance(error, TooLarge):
+        return False
     if isinstance(error, URLError):
         # It wraps what happened; its subclass HTTPError is an answer.
         return not isinstance(error, HTTPError) and isinstance(error.reason, BaseException) and is_connection_error(error.reason)
@@ -116,7 +119,8 @@ def send_again(task: Task, countdown: int, retries: int, *, turn: float | None =
     """Publish the task that runs once more, for later.
 
     Raises:
-        Reject: if it cannot be published; its message goes back to the queue, or to the dead letters if it is no more.
+        NotSentAgain: if it cannot be published. Its message goes back to the queue, which counts as a run (`max_runs`). It becomes a
+            dead letter if the error is permanent or the message is already acknowledged.
     """
     request = task.request
     # Task.retry would send it by its route, which need not be where it was.
@@ -129,7 +133,7 @@ def send_again(task: Task, countdown: int, retries: int, *, turn: float | None =
         # Not by what the task's class makes of it: the lock that lets it run once at a time is this very run's.
         Task.apply_async(task, signature.args, signature.kwargs, **signature.options)
     except Exception as error:
-        raise Reject(error, requeue=bool(task.acks_late)) from error
+        raise NotSentAgain(error, requeue=bool(task.acks_late) and not is_permanent(error)) from error
 
 
 def protect(task: Task, retries: Retries | None, breaker: CircuitBreaker | None, limit: RateLimit | None) -> None:

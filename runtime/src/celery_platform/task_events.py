@@ -9,6 +9,7 @@ from celery import Celery, bootsteps
 from celery.worker.consumer.events import Events
 from celery.worker.request import Request
 
+from celery_platform.messages import LONGEST_ERROR, LONGEST_TRACEBACK, shortened
 from celery_platform.queues import DELAY
 from celery_platform.settings import Settings
 
@@ -37,6 +38,9 @@ def tell_name_and_queue() -> None:
             if getattr(request, "_celery_platform_failed", False):
                 return None
             request._celery_platform_failed = True
+        for name, limit in (("exception", LONGEST_ERROR), ("traceback", LONGEST_TRACEBACK)):
+            if isinstance(fields.get(name), str):
+                fields[name] = shortened(fields[name], limit)
         queue = DELAY.sub("", request.delivery_info.get("routing_key") or "")
         return send_event(request, type, **{"name": request.name, "queue": queue} | fields)
 

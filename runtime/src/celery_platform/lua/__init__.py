@@ -10,6 +10,18 @@ from typing import Any
 import redis
 from redis import exceptions
 
+#: Bytes of a piece: well below 1 MiB, the lowest value of Redis' proto-max-bulk-len and client-query-buffer-limit.
+PIECE = 2**18
+
+
+def pieces(text: str) -> list[bytes]:
+    """Split a text into arguments that a script joins again.
+
+    A message that Redis has accepted can grow beyond its limit for one argument, as a dead letter or by the mark of a redelivery.
+    """
+    data = text.encode()
+    return [data[offset : offset + PIECE] for offset in range(0, len(data), PIECE)]
+
 
 class Script:
     """A script, which a server is given when it does not know it: one that has restarted, or a replica that was promoted."""
@@ -38,4 +50,5 @@ class Script:
 
 CLAIM, RELEASE, RENEW, RESTORE, SCHEDULE = (Script(name) for name in ("claim", "release", "renew", "restore", "schedule"))
 ASK_CIRCUIT, COUNT_FAILURE, FORGET_FAILURES = (Script(name) for name in ("ask_circuit", "count_failure", "forget_failures"))
+KEEP_LETTER, REPLAY_LETTER = Script("keep_letter"), Script("replay_letter")
 TAKE_TURN = Script("take_turn")

@@ -1,0 +1,95 @@
+"""Retries that pass RabbitMQ's delay queues more than once, and those that earlier releases left there."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Iterator
+from datetime import UTC, datetime
+from typing import Any
+
+import pytest
+from celery import Celery
+
+from celery_platform import publishing, rabbitmq_transport
+from celery_platform.versions import calculate_routing_key, level_name
+from helpers.shop import shop
+from helpers.sites import Site, cli, wait_for
+from helpers.targets import only_in_test_all
+
+__all__ = ["shop"]
+pytestmark = pytest.mark.parametrize("shop", ["rabbitmq"], indirect=True)
+
+
+def send(app: Celery, id: str, countdown: int, *visited: int) -> None:
+    """Send a task with the history of a delay through some levels, as a retry has it before Celery 5.6.3."""
+    earlier = {"exchange": "celery_delayed_27", "routing-keys": [calculate_routing_key(sum(2**level for level in visited) or 1, "default")]}
+    deaths = [earlier | {"queue": level_name(level), "reason": "expired", "count": 1, "time": datetime.now(UTC)} for level in visited]
+    app.send_task("works", task_id=id, countdown=countdown, headers={"x-death": deaths} if deaths else {}, ignore_result=True)
+
+
+def arrivals(app: Celery, count: int, seconds: float = 10) -> Counter[str]:
+    arrived: Counter[str] = Counter()
+    with app.connection_for_read() as connection:
+        queue = app.amqp.queues["default"](connection.default_channel)
+
+        def complete() -> bool:
+            arrived.update(message.headers["id"] for message in iter(lambda: queue.get(no_ack=True), None))
+            return arrived.total() >= count
+
+        wait_for("the tasks", complete, seconds=seconds, why=lambda: arrived)
+    return arrived
+
+
+def waiting(control: Callable[..., str]) -> dict[str, int]:
+    rows = map(str.split, control("list_queues", "--no-table-headers", "name", "messages").splitlines())
+    return {name: int(count) for name, count in rows}
+
+
+def test_task_with_the_history_of_a_delay_arrives(shop: Site) -> None:
+    rabbitmq_transport.use_transport()
+    app = shop.producer()
+    publishing.declare_delays(app)
+    send(app, "retry", 3, 0, 1)
+    assert arrivals(app, 1) == {"retry": 1}
+
+
+@pytest.fixture
+def frequent_tries(rabbitmq_node: tuple[str, Callable[..., str]]) -> Iterator[None]:
+    """Let new queues try to route held messages every 2 seconds, instead of every 180."""
+    change = "application:set_env(rabbit, dead_letter_worker_publisher_confirm_timeout, {})."
+    rabbitmq_node[1]("eval", change.format(2000))
+    yield
+    rabbitmq_node[1]("eval", change.format(180_000))
+
+
+@only_in_test_all
+@pytest.mark.usefixtures("frequent_tries")
+def test_held_and_waiting_retries_arrive_once(
+    shop: Site, rabbitmq: tuple[str, Any], rabbitmq_node: tuple[str, Any], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(rabbitmq_transport, "BROKER_HISTORY", ())
+    rabbitmq_transport.use_transport()
+    app = shop.producer()
+    publishing.declare_delays(app)
+    # More than the 32 that block a delay queue.
+    held = [f"held-{number}" for number in range(40)]
+    for id in held:
+        send(app, id, 3, 0, 1)
+    send(app, "blocked", 2)
+    send(app, "timer", 5)
+    assert arrivals(app, 1) == {"timer": 1}
+    send(app, "waiting", 65, 0, 6)
+    send(app, "healthy", 65)
+    passing = [f"passing-{seconds}" for seconds in (5, 9, 13, 17)]
+    for id in passing:
+        send(app, id, int(id.partition("-")[2]), 7)
+
+    assert cli(shop, "repair-delays", "start", "--user=guest", input="guest\n").stdout.startswith("1 tasks repaired\n")
+    wait_for("copies by a periodic retry", lambda: waiting(rabbitmq[1])["celery_delayed_repair"] > 32)
+    rabbitmq_node[1]("stop_app")
+    rabbitmq_node[1]("start_app")
+    assert cli(shop, "repair-delays", "finish").stdout == "40 tasks repaired\n"
+    expected = Counter([*held, *passing, "blocked", "waiting", "healthy"])
+    assert arrivals(app, expected.total(), seconds=20) == expected
+    wait_for("empty queues", lambda: not any(waiting(rabbitmq[1]).values()), why=lambda: waiting(rabbitmq[1]))
+    assert "celery_delayed_repair" not in waiting(rabbitmq[1])
