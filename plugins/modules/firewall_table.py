@@ -12,6 +12,7 @@ description:
     the caller shows that he still reaches the host; if he cannot, or dies, or the host reboots, the former rules
     are back.
   - Each replacement is one transaction of the kernel; other tables are not touched.
+  - New rules are refused unless they load as they will at boot, without a network, and affect no other table.
 options:
   table:
     description: Family and name of the table, as C(inet name).
@@ -36,6 +37,7 @@ options:
 author: Celery Platform
 """
 
+import os
 import shutil
 import subprocess
 import tempfile
@@ -47,6 +49,10 @@ from ansible.module_utils.basic import AnsibleModule
 ROLLBACK = "nftables-celery-rollback"
 #: What the service loads. Gone after a reboot, as the timer is: then the kept rules were loaded.
 FORMER = Path("/run/nftables-celery.nft")
+#: The limits under which nftables-celery.service loads the rules at boot: no network, no name service, no home directories.
+AT_BOOT = ("RestrictAddressFamilies=AF_NETLINK", "ProtectHome=yes")
+#: Stands for the host's own tables while rules are checked.
+OTHER_TABLE = "inet celery_platform_check"
 
 
 class FirewallError(Exception):
@@ -83,6 +89,25 @@ def listed(table: str, content: str) -> str:
     """
     script = 'nft -f - && exec nft --stateless list table "$@"'
     return run("unshare", "--net", "sh", "-c", script, "sh", *table.split(), text=content)
+
+
+def validate(table: str, content: str) -> None:
+    """Load the rules in an empty network namespace, under the limits that they have at boot.
+
+    Raises FirewallError if they do not load there, or if they affect another table.
+    """
+    command = ["systemd-run", "--quiet", "--pipe", "--wait", "--collect", *(f"--property={limit}" for limit in AT_BOOT)]
+    # Not PrivateNetwork=, which systemd skips where it cannot set it up: the rules would then go into effect.
+    command += ["unshare", "--net"]
+    try:
+        tables = run(*command, "sh", "-c", f"nft add table {OTHER_TABLE} && nft -f - && nft list tables", text=content)
+    except FirewallError as error:
+        raise FirewallError(
+            "The rules would not load at boot, so the former ones hold. In firewall_extra_rules, use addresses instead of host names, "
+            f"and include no file of a home directory.\n{error}"
+        ) from error
+    if set(tables.splitlines()) != {f"table {OTHER_TABLE}", f"table {table}"}:
+        raise FirewallError(f"The rules would change other tables than {table}, so the former ones hold. Correct firewall_extra_rules.")
 
 
 def stop_timer() -> bool:
@@ -124,6 +149,9 @@ def keep_rules(table: str, content: str, path: Path) -> None:
     path.parent.mkdir(mode=0o755, exist_ok=True)
     with tempfile.NamedTemporaryFile("w", dir=path.parent, delete=False) as file:
         file.write(content)
+        # After a power loss, an empty file would leave the host open.
+        file.flush()
+        os.fsync(file.fileno())
     Path(file.name).chmod(0o644)
     Path(file.name).replace(path)
     FORMER.unlink(missing_ok=True)
@@ -155,6 +183,8 @@ def main() -> None:
                     run("nft", "-f", "-", text=emptied(table))
                 for file in (path, FORMER):
                     file.unlink(missing_ok=True)
+                if present or saved:
+                    module.warn(f"Removed the nftables table {table} and {path}")
             module.exit_json(changed=present or saved != "", diff={"before": saved, "after": ""})
         if not installed and module.check_mode:
             module.exit_json(changed=True, diff={"before": "", "after": content})
@@ -165,6 +195,7 @@ def main() -> None:
         now, wanted = live(table), listed(table, content)
         if now == wanted and saved == content:
             module.exit_json(changed=False)
+        validate(table, content)
         if not module.check_mode:
             try_rules(table, content, module.params["rollback_seconds"])
         # Where the file is right, the difference is what someone did to the rules by hand.

@@ -272,6 +272,26 @@ def test_absent_opens_the_host_and_leaves_nothing(lab: Lab, app: str) -> None:
 
 
 @only_in_test_all
+@pytest.mark.parametrize(
+    ("rule", "message"),
+    [
+        ('include "/root/rules.nft"', "would not load at boot"),
+        ("}\n}\nflush ruleset\ntable inet celery_platform {\nchain input {", "would change other tables"),
+    ],
+)
+def test_rules_that_fail_at_boot_or_affect_other_tables_are_refused(lab: Lab, app: str, rule: str, message: str) -> None:
+    node = lab.nodes[app]
+    node.write("/root/rules.nft", "tcp dport 8443 accept\n")
+    before = node.host.check_output(TABLE)
+    try:
+        with pytest.raises(AssertionError, match=message):
+            lab.converge(app, firewall_extra_rules=[rule])
+    finally:
+        node.host.check_output("rm /root/rules.nft")
+    assert node.host.check_output(TABLE) == before
+
+
+@only_in_test_all
 def test_settings_that_cannot_work_are_refused_before_a_host_is_touched(lab: Lab, app: str) -> None:
     before = lab.nodes[app].host.check_output(TABLE)
     flows = [{"name": "web", "port": 80443, "from": ["everywhere"]}, {"name": "x", "port": 80, "from": ["celery_wroker"]}]
