@@ -5,7 +5,15 @@ probes:
     when: pki_private_ca | bool
     arguments:
       packages: [python3-cryptography]
-      paths: ["{{ pki_client_key_file }}"]
+      paths: ["{{ pki_client_key_file }}", "{{ pki_directory }}"]
+  - name: pki_foreign_files
+    module: pki_foreign_files
+    when: pki_private_ca | bool
+    arguments:
+      ca: "{{ pki_ca_file }}"
+      certificates: ["{{ pki_certificate_file }}", "{{ pki_client_certificate_file }}"]
+      keys: ["{{ pki_key_file }}", "{{ pki_client_key_file }}"]
+      authorities: "{{ query('ansible.builtin.file', *__pki_signing_ca_files) }}"
   - name: certificate
     module: certificate_check
     when: not pki_private_ca | bool
@@ -17,6 +25,11 @@ probes:
       group: "{{ pki_group }}"
       client: {certificate: "{{ pki_client_certificate_file }}", key: "{{ pki_client_key_file }}", group: "{{ pki_client_group }}"}
 rules:
+  - variable: pki_private_ca
+    that: not pki_private_ca or __pki_foreign_files | length == 0
+    found: >-
+      'true, which would overwrite files that this role did not create on ' ~ inventory_hostname ~ ': ' ~ __pki_foreign_files | join(', ')
+    allowed: false to use these files as they are; or true, with another pki_directory or after moving them away
   - variable: pki_ca_file
     that: pki_private_ca or 'ca' not in __common_probe.certificate.problems
     found: __common_probe.certificate.problems.ca

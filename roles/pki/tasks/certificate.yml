@@ -2,7 +2,8 @@
 - name: Install the CAs that the host trusts
   config_files:
     files:
-      - {path: "{{ pki_directory }}", state: directory}
+      # An existing directory, such as /etc/ssl/private, keeps its owner and mode.
+      - {path: "{{ pki_directory }}", state: directory, when: "{{ pki_directory not in __common_probe.host.paths }}"}
       - {path: "{{ pki_ca_file }}", content: "{{ __pki_ca_bundle }}"}
   notify: Reload certificates
 

@@ -1,0 +1,127 @@
+#!/usr/bin/python
+"""Ansible module `pki_foreign_files`: find certificates and keys that the role pki would overwrite but did not create."""
+
+from __future__ import annotations
+
+DOCUMENTATION = r"""
+module: pki_foreign_files
+short_description: List existing certificates and keys that the private CA did not issue
+description:
+  - A certificate belongs to the role if its issuer is a CA that the role created, or one of I(authorities). So does its key.
+  - Changes nothing, and needs nothing but Python, because preflight runs before any package is installed.
+options:
+  ca: {description: File of the trusted CAs., type: path, required: true}
+  certificates: {description: Files of certificates., type: list, elements: path, required: true}
+  keys: {description: "Files of their keys, in the same order.", type: list, elements: path, required: true}
+  authorities: {description: "Certificates of the CAs that sign, or did, in PEM format.", type: list, elements: str, default: []}
+author: Celery Platform
+"""
+
+RETURN = r"""
+paths:
+  description: The files that exist and belong to someone else.
+  returned: always
+  type: list
+"""
+
+import base64
+import re
+import ssl
+from collections.abc import Sequence
+from pathlib import Path
+
+from ansible.module_utils.basic import AnsibleModule
+
+#: The common name of a CA that roles/pki/tasks/ca.yml creates, in any version.
+CA_NAME = re.compile(rb"Celery Platform .* \d{4}-\d\d-\d\d \d\d:\d\d:\d\d$")
+#: The curve of the role's keys, secp256r1, as an object identifier in DER (RFC 5480, 2.1.1.1).
+CURVE = bytes.fromhex("06082a8648ce3d030107")
+#: Positions in a certificate, after its optional version (RFC 5280, 4.1).
+ISSUER, SUBJECT = 2, 4
+VERSION_TAG = 0xA0
+
+
+def first_block(text: str, label: str) -> bytes:
+    """Return the content of the first PEM block with a label; empty if there is none, or it is damaged."""
+    found = re.search(rf"-----BEGIN {label}-----(.*?)-----END", text, re.DOTALL)
+    try:
+        return base64.b64decode(found[1]) if found else b""
+    except ValueError:
+        return b""
+
+
+def elements(der: bytes) -> list[tuple[int, bytes]]:
+    """Return tag and content of consecutive DER elements. Raises IndexError if they are cut off."""
+    found = []
+    while der:
+        start, length = 2, der[1]
+        if length & 0x80:
+            start += length & 0x7F
+            length = int.from_bytes(der[2:start], "big")
+        found.append((der[0], der[start : start + length]))
+        der = der[start + length :]
+    return found
+
+
+def name_in(text: str, position: int) -> bytes:
+    """Return the issuer or subject of the first certificate in a text, in DER; empty if there is none."""
+    try:
+        signed = elements(elements(first_block(text, "CERTIFICATE"))[0][1])[0][1]
+        return [content for tag, content in elements(signed) if tag != VERSION_TAG][position]
+    except IndexError:
+        return b""
+
+
+def read(path: Path) -> str:
+    """Return a file's text; empty if it does not exist."""
+    return path.read_text(errors="replace") if path.is_file() else ""
+
+
+def is_pair(certificate: Path, key: Path) -> bool:
+    """Tell whether a key belongs to a certificate."""
+    try:
+        ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT).load_cert_chain(certificate, key, password=lambda: "")
+    except OSError:
+        return False
+    return True
+
+
+def foreign_files(ca: Path, pairs: Sequence[tuple[Path, Path]], authorities: Sequence[str]) -> list[Path]:
+    """Return those of the CA file and the certificates and keys that have content which the role did not write."""
+    signers = {name_in(text, SUBJECT) for text in authorities} - {b""}
+
+    def is_own(path: Path, position: int) -> bool:
+        name = name_in(read(path), position)
+        return name in signers or bool(CA_NAME.search(name))
+
+    # The role writes the signing CA first.
+    own = {ca} if is_own(ca, SUBJECT) else set()
+    for certificate, key in pairs:
+        if is_own(certificate, ISSUER):
+            own.add(certificate)
+        # An interrupted run leaves a new key without its certificate.
+        is_unfinished = ca in own and key.parent == ca.parent and CURVE in first_block(read(key), "PRIVATE KEY")
+        if (certificate in own and is_pair(certificate, key)) or (is_unfinished and (certificate in own or not read(certificate))):
+            own.add(key)
+    return [path for path in dict.fromkeys([ca, *(path for pair in pairs for path in pair)]) if path not in own and read(path)]
+
+
+def main() -> None:
+    """Run the module."""
+    module = AnsibleModule(
+        argument_spec={
+            "ca": {"type": "path", "required": True},
+            "certificates": {"type": "list", "elements": "path", "required": True},
+            "keys": {"type": "list", "elements": "path", "required": True, "no_log": False},
+            "authorities": {"type": "list", "elements": "str", "default": []},
+        },
+        supports_check_mode=True,
+    )
+    pairs = [(Path(certificate), Path(key)) for certificate, key in zip(module.params["certificates"], module.params["keys"], strict=True)]
+    module.exit_json(
+        changed=False, paths=[str(path) for path in foreign_files(Path(module.params["ca"]), pairs, module.params["authorities"])]
+    )
+
+
+if __name__ == "__main__":
+    main()
