@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import json
+import re
+import socket
 import time
 from collections.abc import Callable
 from typing import Any
@@ -13,6 +15,9 @@ from ansible.module_utils.basic import AnsibleModule
 COMMAND_TIME = 60
 #: Seconds that a node may take to start, to copy its queues, or to be dispensable.
 START_TIME = 360
+#: Address of Erlang's port mapper, and the request for its names (erlang.org/doc/apps/erts/erl_dist_protocol).
+PORT_MAPPER = ("127.0.0.1", 4369)
+NAMES_REQUEST = b"\x00\x01n"
 
 
 class RabbitError(Exception):
@@ -32,7 +37,8 @@ class Rabbit:
         Raises:
             RabbitError: if it fails.
         """
-        line = [tool, "--silent", "--node", self.node, "--timeout", str(seconds), command, *arguments]
+        long_names = ["--longnames"] if "." in self.node else []
+        line = [tool, "--silent", *long_names, "--node", self.node, "--timeout", str(seconds), command, *arguments]
         # Names that clients chose may have any character; with another locale, the commands print these so that it is no JSON.
         code, out, errors = self.module.run_command(line, environ_update={"LC_ALL": "C.UTF-8"})
         if code:
@@ -66,13 +72,16 @@ class Rabbit:
         }
 
     def holds_anything(self) -> bool:
-        """Tell whether the node has vhosts or queues beside the vhost that it may have made itself.
+        """Tell whether the node has users, vhosts or anything in them, apart from the empty vhost that it may have made itself.
 
         Raises:
             RabbitError: if it does not answer.
         """
-        vhosts = [vhost["name"] for vhost in self.ask("list_vhosts", "name")]
-        return vhosts not in ([], ["/"]) or (bool(vhosts) and bool(self.ask("list_queues", "--vhost=/", "name")))
+        found = json.loads(self("export_definitions", "-"))
+        vhosts = [vhost["name"] for vhost in found["vhosts"]]
+        if vhosts not in ([], ["/"]) or any(found[kind] for kind in ("users", "exchanges", "policies", "parameters")):
+            return True
+        return bool(vhosts) and bool(self.ask("list_queues", "--vhost=/", "name"))
 
     def await_startup(self) -> None:
         """Wait until the node serves.
@@ -90,6 +99,17 @@ class Rabbit:
             RabbitError: if they have not in so many seconds.
         """
         self("await_online_quorum_plus_one", tool="rabbitmq-upgrade", seconds=seconds)
+
+
+def registered_names() -> list[str]:
+    """Return the names of the Erlang nodes that run on this host. Any command of RabbitMQ would start a port mapper beside systemd's."""
+    try:
+        with socket.create_connection(PORT_MAPPER, 5) as connection:
+            connection.sendall(NAMES_REQUEST)
+            answer = connection.makefile("rb").read(65536)
+    except OSError:
+        return []
+    return re.findall(r"name (\S+) at port", answer[4:].decode(errors="replace"))
 
 
 def wait_for(found: Callable[[], bool], seconds: float, problem: str) -> None:

@@ -8,11 +8,12 @@ module: rabbitmq_definitions
 short_description: Make vhosts, users, limits, policies, exchanges, queues and bindings of a RabbitMQ cluster as a document says
 description:
   - Only what differs is imported. A password is set if the one that the cluster knows is another.
-  - "What is ours and no longer in the document is removed: users with our mark among their tags and the user guest, permissions of our
-    users, and policies whose names begin with our mark in the document's vhosts."
-  - "In the document's vhosts, durable exchanges, queues and bindings that it does not have are removed, too, whoever made them. A queue
-    that holds messages is only told of (C(left)); so is one that has consumers, or that delayed messages may be for, unless applications
-    can have made it. What leads to such a queue stays as well. All else belongs to others."
+  - "Only the site's own objects are changed or removed. These are users with the mark among their tags; vhosts with a policy named
+    like the mark; and in those vhosts the permissions of these users, policies whose names begin with the mark, task queues with the
+    exchanges and bindings that the role gives them, and durable objects that an application's user has declared."
+  - "A queue that holds messages is only reported (C(left)); so is one that has consumers, or that delayed messages may be for, unless an
+    application has declared it. Its exchanges and bindings stay as well."
+  - A user, vhost or queue of someone else with a name that the document needs is a clash (C(clashes)), and is treated like a conflict.
   - What RabbitMQ cannot change, such as the arguments of a queue, is a conflict. Then nothing is changed at all; the module fails, or
     only returns C(conflicts) in check mode, also from a node that does not run yet.
 options:
@@ -39,6 +40,7 @@ import secrets
 import shutil
 import tempfile
 from collections.abc import Callable
+from functools import partial
 from typing import Any
 
 from ansible.module_utils.basic import AnsibleModule
@@ -81,8 +83,20 @@ QUEUE = """case rabbit_amqqueue:lookup(rabbit_misc:r(VHost, queue, A)) of
             [Consumers, atom_to_list(State), Messages + element(2, rabbit_amqqueue:stat(Queue)) =:= 0]
         catch _:_ -> [0, "down", false] end;
     _ -> null end"""
+#: The user who declared a queue or an exchange, as bytes after a 0, which keeps Erlang from printing them as text. An
+#: exchange's last field holds its options.
+CREATOR = {
+    "queues": """case rabbit_amqqueue:lookup(rabbit_misc:r(VHost, queue, A)) of
+        {ok, Queue} -> [0 | binary_to_list(maps:get(user, amqqueue:get_options(Queue), <<>>))]; _ -> [0] end""",
+    "exchanges": """case rabbit_exchange:lookup(rabbit_misc:r(VHost, exchange, A)) of
+        {ok, X} -> [0 | binary_to_list(maps:get(user, element(tuple_size(X), X), <<>>))]; _ -> [0] end""",
+}
+#: The exchange from which delayed tasks reach their queues.
+DELAYED = "celery_delayed_delivery"
 #: How many items one command is for.
 BATCH = 200
+#: How many names one message lists.
+LISTED = 100
 #: Seconds that an import may take.
 IMPORT_TIME = 60
 HASHING = "rabbit_password_hashing_sha256"
@@ -126,17 +140,71 @@ def title(kind: str, key: Key) -> str:
     return f"{name} {'/'.join(key[:2])} {' '.join(key[2:]).removesuffix('{}')}".strip()
 
 
-def strays(vhost: str, definitions: dict[str, Any], found: dict[str, Any], queues: Queues) -> tuple[list[tuple[str, Key]], list[str]]:
-    """Return the durable exchanges, queues and bindings of a vhost that are not wanted, less what stays, and what is to be told of that.
+def listed(names: list[str]) -> str:
+    """Return names for a message: escaped, since clients choose them, and not too many."""
+    more = f" and {len(names) - LISTED} more" if len(names) > LISTED else ""
+    return ", ".join(name if name.isprintable() else ascii(name) for name in names[:LISTED]) + more
+
+
+def task_routes(vhost: str, definitions: dict[str, Any], found: dict[str, Any]) -> set[Key]:
+    """Return the bindings of a vhost that this or a released version of definitions.yml.j2 has defined for a queue of tasks.
+
+    A queue that is no longer in the document counts only if it has a complete set of them.
+    """
+    present, wanted = by_key(found, "bindings").keys(), by_key(definitions, "queues")
+    routes: set[Key] = set()
+    for name in (key[1] for key in by_key(found, "queues") if key[0] == vhost):
+        current = [(f"tasks:{name}", name, "queue"), (DELAYED, "*." * 28 + name, "queue")]
+        released = [(name, name, "queue"), (name, f"#.{name}", "queue"), (DELAYED, f"#.{name}", "exchange")]
+        forms = [{(vhost, *route, name, "{}") for route in form} for form in (current, released)]
+        if (vhost, name) in wanted or any(form <= present for form in forms):
+            routes |= (forms[0] | forms[1]) & present
+    return routes
+
+
+def own_vhosts(found: dict[str, Any], mark: str) -> set[str]:
+    """Return the vhosts that the role has defined: every version gives them policies named after the mark."""
+    return {item["vhost"] for item in found["policies"] if item["name"] in (mark, f"{mark}-dead-letters")}
+
+
+def clashes(definitions: dict[str, Any], found: dict[str, Any], mark: str, cluster: Cluster) -> list[str]:
+    """Return the users, vhosts and queues of someone else whose names the document needs. A vhost that nobody else uses is free."""
+    foreign = {item["name"] for item in found["users"] if mark not in item["tags"]}
+    users = [f"user {item['name']}" for item in definitions["users"] if item["name"] in foreign]
+    # An interrupted import may have defined the document's permissions, limits and exchanges before its first policy.
+    used = {item["vhost"] for kind in ("queues", "policies") for item in found[kind]}
+    used |= {vhost for vhost, _ in by_key(found, "exchanges").keys() - by_key(definitions, "exchanges").keys()}
+    used |= {item["vhost"] for item in found["permissions"] if item["user"] in foreign}
+    used |= {item["vhost"] for item in found["parameters"] if item["component"] != "vhost-limits"}
+    vhosts = [f"vhost {item['name']}" for item in definitions["vhosts"] if item["name"] in used - own_vhosts(found, mark)]
+    # The role imports a queue, which no user has declared then, and binds it.
+    bound = {(key[0], key[4]) for key in by_key(found, "bindings").keys() & by_key(definitions, "bindings").keys() if key[3] == "queue"}
+    own = own_vhosts(found, mark)
+    # As released versions bound them.
+    bound |= {(key[0], key[4]) for key in by_key(found, "bindings") if key[1] in (DELAYED, "dead-letters")}
+    unbound = {key for key in by_key(found, "queues").keys() & by_key(definitions, "queues").keys() - bound if key[0] in own}
+    queues = [title("queues", key) for key in sorted(cluster.declared_by({item["name"] for item in found["users"]}, "queues", unbound))]
+    return [f"{name}, which the site did not create" for name in users + vhosts + queues]
+
+
+def strays(
+    vhost: str, definitions: dict[str, Any], found: dict[str, Any], queues: Queues, declared: Callable[[str, set[Key]], set[Key]]
+) -> tuple[list[tuple[str, Key]], list[str]]:
+    """Return the site's durable exchanges, queues and bindings in a vhost that are not wanted, and the queues that stay.
 
     Args:
         vhost: Its name.
         definitions: What is wanted.
         found: What is there.
         queues: Returns what there is to know of some queues of a vhost (Cluster.queues); only called if one is not wanted.
+        declared: Returns those of some queues or exchanges that an application has declared.
     """
     lasting = {kind: {key for key, item in by_key(found, kind).items() if key[0] == vhost and item["durable"]} for kind in FIXED}
     unwanted = {kind: lasting[kind] - by_key(definitions, kind).keys() for kind in FIXED}
+    defined = task_routes(vhost, definitions, found)
+    ends = {"queues": {(vhost, key[4]) for key in defined if key[3] == "queue"}, "exchanges": {key[:2] for key in defined}}
+    unwanted = {kind: unwanted[kind] & ends[kind] | declared(kind, unwanted[kind] - ends[kind]) for kind in FIXED}
+    obsolete = {(kind.removesuffix("s"), name) for kind in FIXED for _, name in unwanted[kind]}
     # What waits there may be for any queue.
     delays = {
         key for key, item in by_key(definitions, "queues").items() if key[0] == vhost and "x-dead-letter-exchange" in item["arguments"]
@@ -154,6 +222,7 @@ def strays(vhost: str, definitions: dict[str, Any], found: dict[str, Any], queue
             stay |= set() if temporary else {("queue", key[1])}
     bindings = {key for key in by_key(found, "bindings") if key[0] == vhost and (vhost, key[4]) in lasting[f"{key[3]}s"]}
     bindings -= by_key(definitions, "bindings").keys()
+    bindings = {key for key in bindings if key in defined or {key[3:5], ("exchange", key[1])} & obsolete}
     # What leads to a queue of tasks that stays, stays: its exchange, and what is bound to that.
     leading = {(vhost, source) for _, source, _, kind, name, _ in bindings if (kind, name) in stay} & unwanted["exchanges"]
     unwanted["exchanges"] -= leading
@@ -165,8 +234,9 @@ def strays(vhost: str, definitions: dict[str, Any], found: dict[str, Any], queue
 class Difference:
     """What a document has that a cluster lacks, and the other way round."""
 
-    def __init__(self, found: dict[str, Any], definitions: dict[str, Any], passwords: dict[str, str], mark: str, queues: Queues) -> None:
+    def __init__(self, found: dict[str, Any], definitions: dict[str, Any], passwords: dict[str, str], mark: str, cluster: Cluster) -> None:
         self.passwords = passwords
+        self.clashes = clashes(definitions, found, mark, cluster)
         #: Queues that are none of ours and stay, and vhosts with what is for earlier clients.
         self.left: list[str] = []
         definitions, self.earlier = with_earlier(definitions, found)
@@ -174,19 +244,26 @@ class Difference:
         self.removed: list[tuple[str, Key]] = []
         self.changes: list[str] = []
         self.conflicts: list[str] = []
+        self.default_guest = any(item["name"] == "guest" and knows(item, "guest") for item in found["users"])
         for kind in KEYS:
             self._compare(kind, by_key(definitions, kind), by_key(found, kind))
-        users = {item["name"] for item in found["users"] if mark in item["tags"]} | {"guest"}
+        users = {item["name"] for item in found["users"] if mark in item["tags"]}
         users -= self._remove("users", definitions, found, lambda key: key[-1] in users)
         # The permissions of those have gone with them.
-        self._remove("permissions", definitions, found, lambda key: key[-1] in users)
-        vhosts = {item["name"] for item in definitions["vhosts"]}
+        own = own_vhosts(found, mark)
+        self._remove("permissions", definitions, found, lambda key: key[0] in own and key[-1] in users)
+        vhosts = {item["name"] for item in definitions["vhosts"]} & own
+        # People log in as administrators.
+        applications = {item["name"] for item in found["users"] if mark in item["tags"] and "administrator" not in item["tags"]}
         self._remove("policies", definitions, found, lambda key: key[0] in vhosts and key[-1].startswith(mark))
         for vhost in sorted(vhosts):
-            removed, left = strays(vhost, definitions, found, queues)
+            removed, left = strays(vhost, definitions, found, cluster.queues, partial(cluster.declared_by, applications))
             self.removed += removed
             self.changes += [f"remove {title(*one)}" for one in removed]
             self.left += left
+        #: Queues with messages in the vhosts of applications that were renamed or removed.
+        abandoned = {key for key in by_key(found, "queues") if key[0] in own - vhosts}
+        self.stranded = ["/".join(key) for key, queue in cluster.queues("", abandoned).items() if not queue["empty"]]
 
     def _compare(self, kind: str, wanted: dict[Key, Item], found: dict[Key, Item]) -> None:
         for key, item in wanted.items():
@@ -240,7 +317,7 @@ class Cluster:
         except RabbitError:
             if not self.module.check_mode:
                 raise
-        return Difference(found, **{name: self.module.params[name] for name in ("definitions", "passwords", "mark")}, queues=self.queues)
+        return Difference(found, **{name: self.module.params[name] for name in ("definitions", "passwords", "mark")}, cluster=self)
 
     def queues(self, vhost: str, keys: set[Key]) -> dict[Key, Item]:
         """Return `consumers`, `state` and `empty` of those of these queues that exist."""
@@ -249,6 +326,12 @@ class Cluster:
         found = [one for text in self._each(QUEUE, asked) for one in json.loads(text)]
         names = ("consumers", "state", "empty")
         return {key: dict(zip(names, one, strict=True)) for key, one in zip(asked, found, strict=True) if one}
+
+    def declared_by(self, users: set[str], kind: str, keys: set[Key]) -> set[Key]:
+        """Return those of some queues or exchanges that one of these users has declared."""
+        asked = sorted(keys)
+        found = [bytes(one[1:]).decode(errors="replace") for text in self._each(CREATOR[kind], asked) for one in json.loads(text)]
+        return {key for key, user in zip(asked, found, strict=True) if user in users}
 
     def _each(self, code: str, keys: list[Key]) -> list[str]:
         """Run Erlang for items, whose keys are its variables VHost, A, B and so on; return lists of its values, as it prints them."""
@@ -302,20 +385,28 @@ def main() -> None:
     try:
         difference = cluster.difference()
         if not module.check_mode:
+            if difference.clashes:
+                raise RabbitError("RabbitMQ already has these names, and nothing was changed: " + "; ".join(difference.clashes))
             if difference.conflicts:
                 raise RabbitError("RabbitMQ cannot change what exists, and nothing was changed: " + "; ".join(difference.conflicts))
             if difference.changes:
                 cluster.follow(difference)
+            if difference.removed:
+                module.warn(f"Removed from RabbitMQ: {listed([title(*one) for one in difference.removed])}")
     except RabbitError as error:
         module.fail_json(msg=str(error))
     for queue in difference.left:
         module.warn(f"This is none of the site's, and stays since tasks may be in it (rabbitmqctl delete_queue removes it): {queue}")
+    if difference.stranded:
+        module.warn(f"Messages wait in the vhost of an application that is no longer in the inventory: {listed(difference.stranded)}")
+    if difference.default_guest:
+        module.warn("RabbitMQ has the user guest with its default password. If nothing uses it, run: rabbitmqctl delete_user guest")
     if difference.earlier:
         module.warn(
             "RabbitMQ still serves clients of earlier releases, for which applications have more rights than they need. Once all are "
             f"updated, run this with -e rabbitmq_earlier_clients=false: {', '.join(difference.earlier)}"
         )
-    told = {name: getattr(difference, name) for name in ("changes", "conflicts", "left", "earlier")}
+    told = {name: getattr(difference, name) for name in ("changes", "conflicts", "clashes", "left", "stranded", "earlier")}
     module.exit_json(changed=bool(difference.changes), **told, diff={"prepared": "".join(f"{change}\n" for change in difference.changes)})
 
 

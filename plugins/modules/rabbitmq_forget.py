@@ -11,6 +11,8 @@ description:
 options:
   node: {description: Name of the node that it is run on., type: str, required: true}
   nodes: {description: Names of all nodes that are wanted., type: list, elements: str, required: true}
+  members: {description: Names of the nodes that earlier runs have configured. No other node is removed., type: list, elements: str,
+    required: true}
 """
 
 from ansible.module_utils.basic import AnsibleModule
@@ -41,6 +43,7 @@ def main() -> None:
         argument_spec={
             "node": {"type": "str", "required": True},
             "nodes": {"type": "list", "elements": "str", "required": True},
+            "members": {"type": "list", "elements": "str", "required": True},
         },
         supports_check_mode=True,
     )
@@ -49,9 +52,13 @@ def main() -> None:
     if status is None:
         module.fail_json(msg=f"{rabbit.node} does not serve. Look at: journalctl -u rabbitmq-server")
     forgotten = sorted(set(status["nodes"]) - set(module.params["nodes"]))
+    if foreign := [node for node in forgotten if node not in module.params["members"]]:
+        fix = "Add their hosts to the group rabbitmq, or remove them with rabbitmqctl forget_cluster_node."
+        module.fail_json(msg=f"The cluster has nodes that no run has configured: {', '.join(foreign)}. {fix}")
     try:
         for node in forgotten if not module.check_mode else []:
             forget(rabbit, node, node in status["running_nodes"])
+            module.warn(f"Removed {node} from the RabbitMQ cluster, because it is no longer in the inventory.")
     except RabbitError as error:
         module.fail_json(msg=str(error))
     module.exit_json(changed=bool(forgotten), forgotten=forgotten)

@@ -21,6 +21,10 @@ from typing import Any
 
 from ansible.module_utils.basic import AnsibleModule
 from ansible.module_utils.rabbitmq_cli import START_TIME, Rabbit, RabbitError
+from ansible.module_utils.rabbitmq_host import NODE_NAME
+
+#: The cluster as a stopped node last recorded it.
+FORMER_CLUSTER = "rabbit_node_monitor:read_cluster_status()."
 
 
 def target_of(rabbit: Rabbit, nodes: list[str], known: dict[str, dict[str, Any]]) -> str:
@@ -40,7 +44,7 @@ def target_of(rabbit: Rabbit, nodes: list[str], known: dict[str, dict[str, Any]]
         if target == rabbit.node:
             return ""
     if rabbit.holds_anything():
-        told = f"{rabbit.node} is no part of the cluster of {target}, but has vhosts or queues, which it would lose by joining."
+        told = f"{rabbit.node} is no part of the cluster of {target}, but has users, vhosts or queues, which it would lose by joining."
         raise RabbitError(f"{told} If they may go, on its host: rabbitmqctl stop_app && rabbitmqctl reset && rabbitmqctl start_app")
     return target
 
@@ -52,7 +56,7 @@ def learn(rabbit: Rabbit, nodes: list[str], names_file: str) -> None:
     rabbit("eval", f'inet_db:add_rc("{names_file}"){f", {handling}" if others else ""}.')
 
 
-def resume(rabbit: Rabbit) -> None:
+def resume(rabbit: Rabbit, known: dict[str, dict[str, Any]]) -> None:
     """Start a node that a run which stopped in between left stopped, or one that was taken out of the cluster.
 
     Raises:
@@ -61,10 +65,13 @@ def resume(rabbit: Rabbit) -> None:
     try:
         rabbit("start_app", seconds=START_TIME)
     except RabbitError as error:
-        # The others have forgotten it, so it has nothing that they lack.
-        if "inconsistent_cluster" not in str(error):
+        # Its data is obsolete only if the cluster that has forgotten it is the one in the inventory.
+        forgotten_by = [name for name, info in known.items() if info["running"] and rabbit.node not in info["nodes"]]
+        former = rabbit("eval", FORMER_CLUSTER) if "inconsistent_cluster" in str(error) else ""
+        if not set(forgotten_by) & set(NODE_NAME.findall(former)):
             raise
         rabbit("force_reset")
+        rabbit.module.warn(f"Removed the data of {rabbit.node}, which its cluster had forgotten. It joins as a new node.")
         rabbit("start_app", seconds=START_TIME)
 
 
@@ -78,6 +85,7 @@ def join(rabbit: Rabbit, target: str) -> None:
     try:
         if rabbit.node in status["nodes"]:
             cluster("forget_cluster_node", rabbit.node)
+            rabbit.module.warn(f"Removed the former {rabbit.node} from the cluster. The empty node of that name takes its place.")
         rabbit("join_cluster", target)
     finally:
         rabbit("start_app", seconds=START_TIME)
@@ -100,7 +108,7 @@ def main() -> None:
     known = {info["node"]: info for info in module.params["known"]}
     try:
         if not known[rabbit.node]["running"] and not module.check_mode:
-            resume(rabbit)
+            resume(rabbit, known)
         target = target_of(rabbit, module.params["nodes"], known)
         if not module.check_mode:
             learn(rabbit, module.params["nodes"], module.params["names_file"])

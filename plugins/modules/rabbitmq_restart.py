@@ -1,28 +1,44 @@
 #!/usr/bin/python
-"""Ansible module `rabbitmq_restart`: restart or upgrade a node such that the cluster goes on."""
+"""Ansible module `rabbitmq_restart`: start, restart or upgrade a node such that the cluster goes on."""
 
 from __future__ import annotations
 
 DOCUMENTATION = r"""
 module: rabbitmq_restart
-short_description: Restart a RabbitMQ node whose files are newer than its process, or upgrade it
+short_description: Start a RabbitMQ node, restart it if its files are newer than its process, or upgrade it
 description:
   - Waits until no quorum queue needs the node, hands its queues and clients over, restarts it, and waits until its queues are
     in touch again. In a cluster of three or more nodes; a smaller one cannot do without one.
-  - To be run on one host at a time. Whether a restart is due is seen from the host, so a run that stopped in between goes on.
+  - To be run on one running host at a time. Whether a restart is due is seen from the host, so a run that stopped in between goes on.
+  - If the node does not come up, the files of the transaction are restored and the node is started with them.
 options:
   service: {description: The systemd unit., type: str, required: true}
   node: {description: The node's name., type: str, required: true}
   files: {description: Files that the node reads at its start., type: list, elements: path, default: []}
   packages: {description: "Upgrade these packages to what apt offers, if one is newer.", type: list, elements: str, default: []}
   patience: {description: Seconds to wait until no quorum queue needs the node., type: int, default: 120}
+  transaction: {description: The transaction in which config_files has written the files., type: str, default: rabbitmq}
+  port_mapper_files: {description: The files that systemd_units was given for epmd.socket., type: list, elements: path, default: []}
 """
 
 import os
+import re
+import time
 
 from ansible.module_utils import apt_packages
 from ansible.module_utils.basic import AnsibleModule
 from ansible.module_utils.rabbitmq_cli import Rabbit, RabbitError
+from ansible.module_utils.systemd_units import DROP_IN, UNITS, Systemd, UnitError, digest_of
+from ansible.module_utils.transactions import Transaction
+
+PORT_MAPPER = "epmd.socket"
+#: Lines of the journal that are searched for the reason of a failed start, and characters that are shown.
+JOURNAL_LINES = 400
+SHOWN = 1500
+
+
+class StartError(RabbitError):
+    """The node does not come up with its present files."""
 
 
 def started(module: AnsibleModule, service: str) -> float:
@@ -33,7 +49,26 @@ def started(module: AnsibleModule, service: str) -> float:
     return float(seconds)
 
 
-def restart(module: AnsibleModule, upgrade: bool) -> None:
+def bring_up(module: AnsibleModule, verb: str) -> None:
+    """Start or restart the service, and wait until the node serves.
+
+    Raises:
+        StartError: if it does not.
+    """
+    service = module.params["service"]
+    since = f"--since=@{int(time.time())}"
+    code, _, errors = module.run_command(["systemctl", verb, service])
+    try:
+        if code:
+            raise RabbitError(errors.strip())
+        Rabbit(module, module.params["node"]).await_startup()
+    except RabbitError as error:
+        command = ["journalctl", "--unit", service, since, "--lines", str(JOURNAL_LINES), "--output=cat", "--no-pager"]
+        _, found, reason = re.sub(r"\x1b\[[0-9;]*m", "", module.run_command(command)[1]).rpartition("BOOT FAILED")
+        raise StartError(f"{module.params['node']} does not start: {error}\n{reason[:SHOWN] if found else ''}".strip()) from error
+
+
+def restart(module: AnsibleModule, transaction: Transaction, upgrade: bool) -> None:
     """Restart the node, or upgrade its packages in between.
 
     Raises:
@@ -49,6 +84,8 @@ def restart(module: AnsibleModule, upgrade: bool) -> None:
         try:
             rabbit.await_dispensable(module.params["patience"])
         except RabbitError as error:
+            # Otherwise the next boot would use files that no node has started with.
+            restore(module, transaction)
             told = f"{rabbit.node} is not restarted, since quorum queues still need it. Bring the other nodes back, or replace them"
             raise RabbitError(f"{told} (--tags rabbitmq_preflight,rabbitmq_cluster).\n{error}") from error
         rabbit("drain", tool="rabbitmq-upgrade")
@@ -58,12 +95,68 @@ def restart(module: AnsibleModule, upgrade: bool) -> None:
             apt_packages.upgrade(module, *module.params["packages"])
         finally:
             # The package starts it by itself, unless it could not be installed.
-            module.run_command(["systemctl", "start", service], check_rc=True)
+            bring_up(module, "start")
     else:
-        module.run_command(["systemctl", "restart", service], check_rc=True)
-    rabbit.await_startup()
+        bring_up(module, "restart")
+    transaction.commit()
     if can_do_without:
         rabbit.await_dispensable(module.params["patience"])
+
+
+def restore(module: AnsibleModule, transaction: Transaction) -> list[str]:
+    """Restore the previous files, and restart the port mapper if its files are among them; return the paths.
+
+    Raises:
+        UnitError: if the port mapper does not start.
+    """
+    systemd = Systemd(module)
+    restored = transaction.rollback()
+    systemd("daemon-reload")
+    if os.path.exists(f"{UNITS}/{PORT_MAPPER}.d/{DROP_IN}"):
+        systemd.bring(PORT_MAPPER, digest_of(module.params["port_mapper_files"]), digest_of([]))
+    return restored
+
+
+def roll_back(module: AnsibleModule, transaction: Transaction) -> str:
+    """Start a node that has failed with its previous files, if it has any; return what happened."""
+    if not transaction.pending():
+        return ""
+    try:
+        # Before its files change, since the command that stops it reads them.
+        module.run_command(["systemctl", "stop", module.params["service"]])
+        told = f"\nThe previous configuration was restored: {', '.join(restore(module, transaction))}."
+        bring_up(module, "start")
+    except (StartError, UnitError) as error:
+        return f"\nThe previous configuration was restored, and does not work either: {error}"
+    return f"{told} The node runs again."
+
+
+def converge(module: AnsibleModule, transaction: Transaction) -> dict[str, object]:
+    """Let the node run with its present files, now and at boot; return the module's result.
+
+    Raises:
+        RabbitError: if it does not.
+        UnitError: if the service cannot be enabled.
+    """
+    service, packages, systemd = module.params["service"], module.params["packages"], Systemd(module)
+    if not module.check_mode:
+        systemd("daemon-reload")
+    state = systemd.show(service)
+    stopped, disabled = state.get("ActiveState") != "active", state.get("UnitFileState") == "disabled"
+    if disabled and not module.check_mode:
+        systemd.enable(service)
+    if stopped and not module.check_mode:
+        # A start that is under way may have read the previous files.
+        bring_up(module, "restart" if transaction.pending() else "start")
+        transaction.commit()
+    since = started(module, service)
+    newer = [file for file in module.params["files"] if os.path.exists(file) and os.stat(file).st_mtime > since]
+    upgrade = bool(packages) and apt_packages.has_newer(module, *packages)
+    if not module.check_mode:
+        if newer or upgrade:
+            restart(module, transaction, upgrade)
+        transaction.commit()
+    return {"changed": stopped or disabled or bool(newer) or upgrade, "because": newer, "upgraded": upgrade}
 
 
 def main() -> None:
@@ -75,19 +168,17 @@ def main() -> None:
             "files": {"type": "list", "elements": "path", "default": []},
             "packages": {"type": "list", "elements": "str", "default": []},
             "patience": {"type": "int", "default": 120},
+            "transaction": {"type": "str", "default": "rabbitmq"},
+            "port_mapper_files": {"type": "list", "elements": "path", "default": []},
         },
         supports_check_mode=True,
     )
-    since = started(module, module.params["service"])
-    newer = [file for file in module.params["files"] if os.path.exists(file) and os.stat(file).st_mtime > since]
-    upgrade = bool(module.params["packages"]) and apt_packages.has_newer(module, *module.params["packages"])
-    due = bool(newer) or upgrade
-    if due and not module.check_mode:
-        try:
-            restart(module, upgrade)
-        except RabbitError as error:
-            module.fail_json(msg=f"{error}\nLook at: journalctl -u {module.params['service']}")
-    module.exit_json(changed=due, because=newer, upgraded=upgrade)
+    transaction = Transaction(module.params["transaction"])
+    try:
+        module.exit_json(**converge(module, transaction))
+    except (RabbitError, UnitError) as error:
+        outcome = roll_back(module, transaction) if isinstance(error, StartError) else ""
+        module.fail_json(msg=f"{error}{outcome}\nLook at: journalctl -u {module.params['service']}, and /var/log/rabbitmq")
 
 
 if __name__ == "__main__":

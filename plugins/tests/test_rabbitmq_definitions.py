@@ -108,9 +108,6 @@ def declare(rabbitmq_node: tuple[str, Control]) -> Callable[[str, list[str]], No
 
     def declare_in(vhost: str, queues: list[str]) -> None:
         control("add_vhost", vhost)
-        # An earlier test may have removed it.
-        if "guest" not in names(control, "users"):
-            control("add_user", "guest", "guest")
         control("set_permissions", "--vhost", vhost, "guest", ".*", ".*", ".*")
         app = Celery("shop", set_as_current=False)
         settings = Settings(application="shop:app", broker_url=f"{url}/{vhost}", broker_password="guest", queues=queues)
@@ -172,7 +169,7 @@ def test_what_it_defines_is_what_the_runtime_declares(define: Define, control: C
         same = [[str(item) for item in items[kind] if not item[name].startswith(apart)] for items in (ours, declared)]
         assert len(same[0]) > 27
         assert sorted(same[0]) == sorted(same[1])
-    assert names(control, "users") == {"root", "orders", "web", "flower"}
+    assert names(control, "users") == {"root", "orders", "web", "flower", "guest"}
     for user in USERS:
         assert "Success" in control("authenticate_user", user["name"], password(user["name"]))
     for options in ([], ["--check"]):
@@ -197,7 +194,6 @@ def test_a_password_is_changed_when_it_is_another(define: Define, control: Contr
 @only_in_test_all
 def test_what_is_ours_and_unwanted_goes_and_all_else_stays(define: Define, control: Control) -> None:
     define([*USERS, {"name": "left"}], {"shop": ["default"], "other": ["default"]})
-    control("add_user", "guest", "guest")
     control("add_user", "own", "own")
     control("add_vhost", "own")
     for user, vhost in (("own", "own"), ("own", "shop"), ("orders", "own"), ("left", "own")):
@@ -210,15 +206,13 @@ def test_what_is_ours_and_unwanted_goes_and_all_else_stays(define: Define, contr
     for options in (["--check"], []):
         assert define(*arguments, *options)["changes"] == [
             "add permission other/web",
-            "remove user guest",
             "remove user left",
-            "remove permission own/orders",
             "remove permission shop/web",
             "remove policy shop/celery-platform-old",
         ]
-    assert names(control, "users") == {"root", "orders", "web", "flower", "own"}
+    assert names(control, "users") == {"root", "orders", "web", "flower", "own", "guest"}
     assert {"own", "shop", "other"} <= names(control, "vhosts")
-    assert [item["user"] for item in definitions(control, "own")["permissions"]] == ["own"]
+    assert sorted(item["user"] for item in definitions(control, "own")["permissions"]) == ["orders", "own"]
     assert [item["name"] for item in definitions(control, "own")["policies"]] == ["celery-platform-old"]
     assert sorted(item["name"] for item in definitions(control, "shop")["policies"]) == [*POLICIES, "own"]
 
@@ -240,6 +234,42 @@ def test_a_queue_that_is_no_longer_wanted_goes_once_no_task_is_for_it(
     found = definitions(control, "retired")
     assert not [item for items in found.values() for item in items if "old" in item.values()]
     assert define(*fewer)["changes"] == []
+
+
+@only_in_test_all
+def test_foreign_objects_in_an_application_vhost_are_kept(define: Define, control: Control, channel: Callable[..., Any]) -> None:
+    define(USERS, {"shared": ["default"]})
+    with closing(channel("root", "shared")) as one:
+        for name in ("audit", "tasks:audit", "celeryev.audit"):
+            one.exchange_declare(name, "topic", durable=True, auto_delete=False)
+            one.queue_declare(name, durable=True, auto_delete=False, arguments={"x-queue-type": "quorum"})
+            one.queue_bind(name, name, name)
+        one.queue_bind("audit", "celeryev", "#")
+        one.queue_bind("default", "audit", "late")
+    assert define(USERS, {"shared": ["default"]})["changes"] == []
+    assert define(USERS, {"shared": ["default", "audit"]}, "--check")["clashes"] == ["queue shared/audit, which the site did not create"]
+
+
+@only_in_test_all
+def test_foreign_user_and_vhost_are_not_taken_over(define: Define, control: Control) -> None:
+    control("add_vhost", "billing")
+    control("add_user", "billing", "billing")
+    control("set_permissions", "--vhost=billing", "billing", ".*", ".*", ".*")
+    before = definitions(control)
+    message = define([*USERS, {"name": "billing"}], {"billing": ["default"]})["msg"]
+    assert "user billing, which the site did not create; vhost billing, which" in message
+    assert definitions(control) == before
+    control("delete_user", "billing")
+    control("delete_vhost", "billing")
+
+
+@only_in_test_all
+def test_tasks_of_a_renamed_application_are_reported(define: Define, control: Control, channel: Callable[..., Any]) -> None:
+    define(USERS, {"before": ["default"]})
+    with closing(channel("root", "before")) as one:
+        sent(one, "tasks:default", "default")
+    assert "before/default" in define(USERS, {"after": ["default"]})["stranded"]
+    control("delete_vhost", "before")
 
 
 @only_in_test_all
@@ -558,10 +588,11 @@ def test_connections_are_limited(define: Define, channel: Callable[..., Any]) ->
 
 @only_in_test_all
 def test_clients_of_earlier_releases_are_served_until_the_operator_ends_it(
-    define: Define, declare: Callable[[str, list[str]], None], channel: Callable[..., Any]
+    define: Define, control: Control, declare: Callable[[str, list[str]], None], channel: Callable[..., Any]
 ) -> None:
     """They send to exchanges that are called like the queues, as the runtime does where it declares them."""
     declare("earlier", ["default"])
+    control("set_policy", "--vhost=earlier", "celery-platform", "^default$", '{"delivery-limit": 100}')
     applications = {"earlier": ["default"]}
     assert define(USERS, applications)["earlier"] == ["earlier"]
     with closing(channel("web", "earlier")) as web, closing(channel("root", "earlier")) as root:

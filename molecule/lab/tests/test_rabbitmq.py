@@ -237,7 +237,6 @@ def test_a_node_whose_disk_was_replaced_joins_again(cluster: RabbitCluster, kept
     assert "rabbitmq : Configure the node's cluster" in changed
     cluster.whole()
     assert {name: pid for name, pid in pids(cluster).items() if name != "data1"} == {n: p for n, p in processes.items() if n != "data1"}
-    # Before its queue is empty, and removed.
     assert cluster.application.converge(ONLY)["changed"] == []
     assert kept() == 0
 
@@ -266,7 +265,6 @@ def test_a_node_leaves_and_comes_with_the_inventory(
     changed = cluster.application.converge()["changed"]
     assert "rabbitmq : Configure the node's cluster" in changed
     cluster.whole()
-    # Before its queue is empty, and removed.
     assert cluster.application.converge()["changed"] == []
     assert kept() == 0
 
@@ -291,6 +289,19 @@ def test_a_rolling_restart_waits_for_a_majority_and_goes_on_where_it_stopped(clu
     assert cluster.ask("data2", "environment")["rabbit"]["channel_max"] == 2046
     cluster.application.converge(ONLY)
     cluster.whole()
+
+
+@only_in_drills
+def test_failed_restart_is_rolled_back_and_leaves_other_nodes_untouched(cluster: RabbitCluster) -> None:
+    before = pids(cluster)
+    # RabbitMQ's parser accepts this port, but the port mapper has it.
+    settings = {"rabbitmq_plugins": ["rabbitmq_stomp"], "rabbitmq_settings": {"stomp.listeners.tcp.1": 4369}}
+    output = cluster.application.run_playbook(ONLY, "-e", json.dumps(settings))
+    assert output.returncode == 2
+    assert "The node runs again" in output.stdout
+    cluster.whole()
+    assert [name for name, pid in pids(cluster).items() if pid != before[name]] == ["data1"]
+    assert not any(node.host.file("/etc/rabbitmq/rabbitmq.conf").contains("stomp") for node in cluster.nodes.values())
 
 
 @only_in_drills

@@ -3,6 +3,8 @@
 rabbitmq_address: "{{ ansible_host | default(inventory_hostname) }}"
 # What stands behind the @ in the node's name, and what other nodes call the host. It must never change. Set per host.
 rabbitmq_host: "{{ inventory_hostname_short | lower }}"
+# The part of the node name before the @, the same on all hosts. Change it only to match an existing node.
+rabbitmq_node_name: rabbit
 # Fewest hosts to accept: a quorum queue survives the loss of one of three. With 1, a single host is allowed, too.
 rabbitmq_minimum_nodes: 3
 # Encrypt all connections, also between nodes, and let in only hosts with a certificate: where more than one host is involved.

@@ -14,9 +14,13 @@ argument_specs:
         type: str
       rabbitmq_host:
         description: >-
-          What stands behind the @ in the node's name, and what other nodes call the host. It must never change. The first
+          What stands behind the @ in the node's name, and what other nodes call the host. The preflight refuses a change. The first
           part of the host's name in the inventory if unset.
         type: str
+      rabbitmq_node_name:
+        description: The part of the node name before the @, the same on all hosts. Change it only to match an existing node.
+        type: str
+        default: rabbit
       rabbitmq_minimum_nodes:
         description: "Fewest hosts to accept: a quorum queue survives the loss of one of three. With 1, a single host is allowed, too."
         type: int
@@ -75,7 +79,7 @@ argument_specs:
       rabbitmq_users:
         description: >-
           Users besides administrator and those of celery_app_rabbitmq_password and celery_monitor_rabbitmq_password, or more about
-          these, by their names. Those that an earlier run made and that are no longer named are removed, as is guest.
+          these, by their names. Those that an earlier run made and that are no longer named are removed.
         type: list
         elements: dict
         default: []

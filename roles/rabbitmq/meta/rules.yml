@@ -14,7 +14,17 @@ probes:
       package: "{{ __rabbitmq_package }}"
       cookie: "{{ rabbitmq_cookie | default('') }}"
       cookie_file: "{{ __rabbitmq_cookie_file }}"
+  - name: rabbitmq_check
+    module: rabbitmq_check
+    arguments:
+      node: "{{ __rabbitmq_node }}"
+      nodes: "{{ __rabbitmq_nodes }}"
+      settings: "{{ __rabbitmq_settings_text }}"
+      plugins: "{{ rabbitmq_plugins }}"
+      pending_files: "{{ __rabbitmq_pending_files }}"
 warnings:
+  - that: not __rabbitmq_checked.unused | default([])
+    text: "{{ inventory_hostname }} has data of other RabbitMQ nodes, which is not served: {{ __rabbitmq_checked.unused | join(', ') }}"
   - that: inventory_hostname != __rabbitmq_present | first or __rabbitmq_nodes | length is odd
     text: >-
       {{ __rabbitmq_nodes | length }} nodes of RabbitMQ survive the loss of no more of them than
@@ -22,11 +32,12 @@ warnings:
 rules:
   - variable: group rabbitmq
     that: __rabbitmq_nodes | length >= rabbitmq_minimum_nodes
-    found: groups['rabbitmq']
+    found: groups['rabbitmq'] | default([])
     file: hosts.yml
     allowed: at least three hosts, so that queues survive the loss of one (rabbitmq_minimum_nodes says how many are enough for you)
   - variable: rabbitmq_host
-    that: rabbitmq_host is match('^[a-z0-9]([a-z0-9-]*[a-z0-9])?$') and rabbitmq_host is not match('^[0-9]+$')
+    that: >-
+      rabbitmq_host is match('^[A-Za-z0-9_.-]+$' if __rabbitmq_adopted else '^(?![0-9]+$)[a-z0-9]([a-z0-9-]*[a-z0-9])?$')
       and __rabbitmq_nodes | unique | length == __rabbitmq_nodes | length
     found: __rabbitmq_group_names
     file: hosts.yml
@@ -37,6 +48,49 @@ rules:
     allowed: >-
       names that stand for an IPv4 address that all nodes reach (look at /etc/hosts); or in rabbitmq_address of each host an IPv4
       address, or of each an IPv6 address
+  - variable: rabbitmq_node_name
+    that: rabbitmq_node_name is match('^[A-Za-z0-9_-]+$')
+    allowed: a name of letters, digits, _ and -
+  - variable: "{{ __rabbitmq_problems.data.variable | default('rabbitmq_host') }}"
+    that: __rabbitmq_problems.data is not defined
+    found: "'on ' ~ inventory_hostname ~ ': ' ~ __rabbitmq_problems.data.found"
+    file: hosts.yml
+    allowed: "{{ __rabbitmq_problems.data.allowed }}"
+  - variable: "{{ __rabbitmq_problems.takeover.variable | default('site_takeover') }}"
+    that: __rabbitmq_problems.takeover is not defined
+    found: "'on ' ~ inventory_hostname ~ ': ' ~ __rabbitmq_problems.takeover.found"
+    allowed: "{{ __rabbitmq_problems.takeover.allowed }}"
+  - variable: "{{ __rabbitmq_problems.settings.variable | default('rabbitmq_settings') }}"
+    that: __rabbitmq_problems.settings is not defined
+    found: "'on ' ~ inventory_hostname ~ ': ' ~ __rabbitmq_problems.settings.found"
+    allowed: "{{ __rabbitmq_problems.settings.allowed }}"
+  - variable: group rabbitmq
+    that: __rabbitmq_adopted or __rabbitmq_problems.data is defined or __rabbitmq_foreign_nodes | length == 0
+    found: "'on ' ~ inventory_hostname ~ ': a cluster with nodes that no run has configured: ' ~ __rabbitmq_foreign_nodes | join(', ')"
+    file: hosts.yml
+    allowed: all nodes of the cluster. Add their hosts, or remove the nodes with rabbitmqctl forget_cluster_node
+  - variable: rabbitmq_port
+    that: __rabbitmq_ports | map('int') | select('ge', 1024) | select('le', 65535) | unique | length == __rabbitmq_ports | length
+    found: __rabbitmq_ports
+    allowed: different ports from 1024 to 65535 for it, rabbitmq_management_port, rabbitmq_metrics_port and rabbitmq_metrics_tls_port
+  - variable: rabbitmq_memory_watermark
+    that: 0 <= rabbitmq_memory_watermark | float <= 1
+    allowed: a fraction of the host's memory, from 0 to 1
+  - variable: rabbitmq_net_ticktime
+    that: rabbitmq_net_ticktime | int > 0
+    allowed: a positive number of seconds
+  - variable: rabbitmq_consumer_timeout
+    that: rabbitmq_consumer_timeout | int > 0
+    allowed: a positive number of seconds
+  - variable: rabbitmq_dead_letters_expire
+    that: rabbitmq_dead_letters_expire | int >= 0
+    allowed: a number of seconds that is not negative
+  - variable: rabbitmq_dead_letters_max
+    that: rabbitmq_dead_letters_max | int >= 0
+    allowed: a number that is not negative
+  - variable: rabbitmq_bind
+    that: rabbitmq_bind | length > 0
+    allowed: at least one address
   - variable: rabbitmq_bind
     that: rabbitmq_bind | select('search', '[][ ]') | length == 0
     found: rabbitmq_bind | select('search', '[][ ]')
@@ -52,7 +106,7 @@ rules:
     file: hosts.yml
     allowed: hosts of the group pki where RabbitMQ has clients on other hosts (false switches encryption off, on a network of your own)
   - variable: rabbitmq_cookie
-    that: not (__rabbitmq_info.running and __rabbitmq_info.cookie_differs)
+    that: __rabbitmq_adopted or not (__rabbitmq_info.running and __rabbitmq_info.cookie_differs)
     found: "'a value other than the cookie of the RabbitMQ that runs on ' ~ inventory_hostname"
     allowed: >-
       the cookie that all nodes have. To change it, stop all nodes (systemctl stop rabbitmq-server) and run this again
@@ -86,7 +140,7 @@ rules:
   - variable: rabbitmq_users
     that: "'guest' not in rabbitmq_users | map(attribute='name')"
     found: rabbitmq_users | map(attribute='name')
-    allowed: any name but guest, who is removed
+    allowed: any name but guest, which is RabbitMQ's default user
   - variable: rabbitmq_users
     that: site_rabbitmq_users | map(attribute='password', default='') | reject | length == 0
     found: site_rabbitmq_users | map(attribute='name') | zip(site_rabbitmq_users | map(attribute='password', default=''))

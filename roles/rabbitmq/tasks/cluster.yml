@@ -20,5 +20,6 @@
   rabbitmq_forget:
     node: "{{ __rabbitmq_node }}"
     nodes: "{{ __rabbitmq_nodes }}"
+    members: "{{ __rabbitmq_members }}"
   run_once: true
   when: not __rabbitmq_complete

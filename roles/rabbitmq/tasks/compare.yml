@@ -21,3 +21,10 @@
         allowed: >-
           queues as they are: RabbitMQ cannot change the type or the arguments of one that exists. Use another name, or
           empty it and delete it (rabbitmqctl delete_queue), and run this again
+      - variable: site_takeover
+        that: __rabbitmq_compared.clashes | length == 0
+        found: __rabbitmq_compared.clashes
+        allowed: >-
+          names that RabbitMQ does not already use for something else. For a vhost, choose another celery_app_name; for a queue,
+          another name in celery_app_queues. For a user, choose another name, or let the site replace its password and permissions:
+          rabbitmqctl set_user_tags <user> {{ __rabbitmq_mark }}

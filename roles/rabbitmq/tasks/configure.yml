@@ -1,18 +1,40 @@
 ---
-- name: Create the user that owns the cookie
+# The package has created the account. Not SupplementaryGroups in the unit: RabbitMQ's commands need the host's key, too.
+- name: Configure RabbitMQ's access to the host's key
   ansible.builtin.user:
     name: rabbitmq
-    system: true
-    home: "{{ site_rabbitmq_data }}"
     create_home: false
-    shell: /usr/sbin/nologin
-    # Not SupplementaryGroups in the unit: RabbitMQ's commands need the host's key, too.
-    groups: "{{ [pki_group] if rabbitmq_tls else [] }}"
+    groups: ["{{ pki_group }}"]
     append: true
+  when: rabbitmq_tls
+
+- name: Configure an existing RabbitMQ beside its own files
+  config_files:
+    transaction: rabbitmq
+    files:
+      # First, because this file marks the node as adopted.
+      - path: "{{ __rabbitmq_adopted_settings }}"
+        template: adopted.conf.j2
+        group: rabbitmq
+        mode: "0640"
+        secret: "{{ rabbitmq_settings | select('search', 'password') | length > 0 }}"
+      - path: "{{ __rabbitmq_adopted_plugins }}"
+        content: "[{{ __rabbitmq_checked.additions.plugins | join(',') }}].\n"
+        owner: rabbitmq
+        group: rabbitmq
+      - {path: "{{ __rabbitmq_drop_in }}", template: override.conf.j2}
+  when: __rabbitmq_adopted
 
 - name: Configure RabbitMQ
   config_files:
+    # A new node has no working configuration to return to: the package's would listen on all addresses.
+    transaction: "{{ 'rabbitmq' if __rabbitmq_checked.configured else omit }}"
     files:
+      # Erlang's port mapper, which tells nodes each other's port, listens only where nodes ask.
+      - {path: "{{ __rabbitmq_epmd_drop_in }}", template: epmd.conf.j2, when: "{{ not __rabbitmq_checked.shared_epmd }}"}
+      - {path: "{{ __rabbitmq_epmd_sandbox }}", template: epmd-service.conf.j2, when: "{{ not __rabbitmq_checked.shared_epmd }}"}
+      # Before the files below, so that the run after an interrupted one knows who wrote them.
+      - {path: "{{ __rabbitmq_drop_in }}", template: override.conf.j2}
       - {path: "{{ site_rabbitmq_data }}", state: directory, owner: rabbitmq, group: rabbitmq}
       # Before RabbitMQ starts, which would make another one: a node that runs with it can neither be stopped nor join.
       - path: "{{ __rabbitmq_cookie_file }}"
@@ -32,10 +54,7 @@
       # As the package leaves it with each upgrade.
       - {path: /etc/rabbitmq/enabled_plugins, template: enabled_plugins.j2, owner: rabbitmq, group: rabbitmq}
       - {path: /etc/rabbitmq/no-definitions.json, template: no-definitions.json.j2}
-      - {path: /etc/systemd/system/rabbitmq-server.service.d/celery-platform.conf, template: override.conf.j2}
       # What the nodes know of each other; they need no restart for it.
       - {path: "{{ __rabbitmq_inetrc }}", template: inetrc.j2}
       - {path: "{{ __rabbitmq_nodes_file }}", template: nodes.conf.j2}
-      # Erlang's port mapper, which tells nodes each other's port, listens only where nodes ask.
-      - {path: /etc/systemd/system/epmd.socket.d/celery-platform.conf, template: epmd.conf.j2}
-      - {path: "{{ __rabbitmq_epmd_sandbox }}", template: epmd-service.conf.j2}
+  when: not __rabbitmq_adopted

@@ -15,18 +15,53 @@
   when: not ansible_check_mode or __rabbitmq_package not in __common_probe.host.missing_packages
   tags: [rabbitmq]
   block:
-    - name: Configure RabbitMQ
-      ansible.builtin.import_tasks: configure.yml
+    - name: Check the configuration with the installed RabbitMQ
+      rabbitmq_check:
+        node: "{{ __rabbitmq_node }}"
+        nodes: "{{ __rabbitmq_nodes }}"
+        settings: "{{ __rabbitmq_settings_text }}"
+        plugins: "{{ rabbitmq_plugins }}"
+        pending_files: "{{ __rabbitmq_pending_files }}"
+      register: __rabbitmq_rechecked
+      failed_when: __rabbitmq_rechecked.problems is not defined or __rabbitmq_rechecked.problems | length > 0
+      any_errors_fatal: true
+      when: not __common_probe.rabbitmq_check.complete | default(false)
+      tags: [rabbitmq_configure, rabbitmq_start, rabbitmq_cluster]
+
+    # Before the turns, which may stop at a node that the queues need until a new one has joined.
+    - name: Configure the addresses of the other nodes
+      config_files:
+        files:
+          - {path: "{{ __rabbitmq_inetrc }}", template: inetrc.j2}
+          - {path: "{{ __rabbitmq_nodes_file }}", template: nodes.conf.j2}
+      when: __rabbitmq_takes_turn and not __rabbitmq_complete
       tags: [rabbitmq_configure]
 
-    - name: Start RabbitMQ
-      ansible.builtin.import_tasks: start.yml
+    - name: Configure a single or stopped node
+      ansible.builtin.import_tasks: node.yml
+      when: not __rabbitmq_takes_turn
+
+    # Ansible runs the tasks of an include for each loop item in sequence, so a failure leaves the later nodes untouched.
+    - name: Configure the running nodes of a cluster one at a time
+      # Keeps the inventory's order.
+      throttle: 1
+      block:
+        - name: Start the node's turn
+          ansible.builtin.include_tasks: node.yml
+          loop: ["{{ inventory_hostname }}"]
+          when: __rabbitmq_takes_turn
+          tags: [rabbitmq_configure, rabbitmq_start]
+
+    - name: Reload renewed certificates
+      ansible.builtin.import_tasks: certificate.yml
       tags: [rabbitmq_start]
 
     - name: Create the cluster
       ansible.builtin.import_tasks: cluster.yml
-      # A check cannot tell what nodes that do not run would do.
-      when: not ansible_check_mode or __rabbitmq_infos | rejectattr('running') | length == 0
+      when:
+        - not __rabbitmq_adopted
+        # A check cannot tell what nodes that do not run would do.
+        - not ansible_check_mode or __rabbitmq_infos | rejectattr('running') | length == 0
       tags: [rabbitmq_cluster]
 
     - name: Configure vhosts, users and queues

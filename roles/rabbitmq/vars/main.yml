@@ -14,14 +14,33 @@ __rabbitmq_nodes_file: /etc/rabbitmq/conf.d/nodes.conf
 __rabbitmq_ipv6: "{{ __rabbitmq_group_addresses | reject('search', ':') | length == 0 }}"
 __rabbitmq_is_address: "{{ '.*:' if __rabbitmq_ipv6 else '([0-9]+[.]){3}[0-9]+$' }}"
 __rabbitmq_cookie_file: "{{ site_rabbitmq_data }}/.erlang.cookie"
-# What a node must be restarted for.
-__rabbitmq_files:
+__rabbitmq_drop_in: /etc/systemd/system/rabbitmq-server.service.d/celery-platform.conf
+__rabbitmq_epmd_drop_in: /etc/systemd/system/epmd.socket.d/celery-platform.conf
+# The only files that an adopted node gets, apart from the drop-in. The module rabbitmq_check knows them too.
+__rabbitmq_adopted_settings: /etc/rabbitmq/conf.d/zz-celery-platform.conf
+__rabbitmq_adopted_plugins: /etc/rabbitmq/celery-platform.plugins
+# What a node must be restarted for. rabbitmq-plugins writes to the list of an adopted node while it runs, which costs one restart.
+__rabbitmq_files: "{{ [__rabbitmq_drop_in]
+  + ([__rabbitmq_adopted_settings, __rabbitmq_adopted_plugins] if __rabbitmq_adopted else __rabbitmq_own_files) }}"
+__rabbitmq_own_files:
   - /etc/rabbitmq/rabbitmq.conf
   - /etc/rabbitmq/rabbitmq-env.conf
   - /etc/rabbitmq/inter_node_tls.config
   - /etc/rabbitmq/enabled_plugins
   - /etc/rabbitmq/no-definitions.json
-  - /etc/systemd/system/rabbitmq-server.service.d/celery-platform.conf
+__rabbitmq_settings_text: "{{ lookup('ansible.builtin.template', role_path | dirname ~ '/rabbitmq/templates/rabbitmq.conf.j2',
+  template_vars={'ansible_managed': 'Ansible managed'}) }}"
+__rabbitmq_pending_files: "{{ ['/etc/rabbitmq/no-definitions.json']
+  + ([pki_ca_file, pki_certificate_file, pki_key_file] if rabbitmq_tls else []) }}"
+# The result of rabbitmq_check: from the preflight, or from after the installation of the package.
+__rabbitmq_checked: "{{ __rabbitmq_rechecked if __rabbitmq_rechecked.adopted is defined else __common_probe.rabbitmq_check | default({}) }}"
+__rabbitmq_problems: "{{ __rabbitmq_checked.problems | default({}) }}"
+# Whether someone else set up the node (site_takeover).
+__rabbitmq_adopted: "{{ __rabbitmq_checked.adopted | default(false) }}"
+# Running nodes of a cluster get their files one at a time. Stopped nodes start together, because each may wait for the others.
+__rabbitmq_takes_turn: "{{ __rabbitmq_nodes | length > 1 and __common_probe.rabbitmq.running | default(false) }}"
+__rabbitmq_ports: "{{ [rabbitmq_port] + ([rabbitmq_management_port] if 'rabbitmq_management' in rabbitmq_plugins else [])
+  + ([rabbitmq_metrics_port] + [rabbitmq_metrics_tls_port] * (rabbitmq_tls | int) if 'rabbitmq_prometheus' in rabbitmq_plugins else []) }}"
 # What rabbitmq_settings may not set: it has a variable, or the promises stand on it.
 __rabbitmq_owned_prefixes:
   [listeners, ssl_options, management, prometheus, default_user, default_pass, definitions, load_definitions, cluster_formation,
@@ -37,8 +56,12 @@ __rabbitmq_group_names: "{{ __rabbitmq_group_hosts | map(attribute='rabbitmq_hos
 # Of those that are no such addresses (inetrc.j2), the system must know the names.
 __rabbitmq_resolved_names: "{{ __rabbitmq_group_addresses | zip(__rabbitmq_group_names)
   | rejectattr(0, 'match', __rabbitmq_is_address) | map('last') }}"
-__rabbitmq_node: rabbit@{{ rabbitmq_host }}
-__rabbitmq_nodes: "{{ __rabbitmq_group_names | map('regex_replace', '^', 'rabbit@') }}"
+__rabbitmq_node: "{{ rabbitmq_node_name }}@{{ rabbitmq_host }}"
+__rabbitmq_nodes: "{{ __rabbitmq_group_names | map('regex_replace', '^', rabbitmq_node_name ~ '@') }}"
+# The nodes that this run or an earlier one has configured (nodes.conf.j2). No other node is ever removed from the cluster.
+__rabbitmq_members: "{{ (__rabbitmq_nodes + __rabbitmq_present | map('extract', hostvars)
+  | map(attribute='__common_probe.rabbitmq_check.members', default=[]) | flatten) | unique | sort }}"
+__rabbitmq_foreign_nodes: "{{ (__rabbitmq_info.nodes or __rabbitmq_checked.cluster | default([])) | reject('in', __rabbitmq_members) }}"
 __rabbitmq_application_names: "{{ rabbitmq_applications | map(attribute='name') }}"
 __rabbitmq_wrong_names: "{{ __rabbitmq_resolved_names | map('extract', __common_probe.host.wrong_names) | select('defined')
   + __rabbitmq_resolved_names | select('in', __common_probe.host.without_ipv4) | map('regex_replace', '$', ' has no IPv4 address') }}"
@@ -47,7 +70,7 @@ __rabbitmq_patience: 120
 # RabbitMQ's series in their order: a node goes from one to the next while the others run (rabbitmq.com/docs/upgrade).
 __rabbitmq_all_series: ["3.10", "3.11", "3.12", "3.13", "4.0", "4.1", "4.2"]
 # The hosts that answer, and what the preflight saw on them.
-__rabbitmq_present: "{{ groups['rabbitmq'] | select('in', ansible_play_hosts) }}"
+__rabbitmq_present: "{{ groups['rabbitmq'] | default([]) | select('in', ansible_play_hosts) }}"
 __rabbitmq_info: "{{ __common_probe.rabbitmq }}"
 __rabbitmq_infos: "{{ __rabbitmq_present | map('extract', hostvars, ['__common_probe', 'rabbitmq']) }}"
 # Whether all nodes are in one cluster, and no others.

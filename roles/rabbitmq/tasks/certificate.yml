@@ -1,0 +1,15 @@
+---
+- name: Check which certificate RabbitMQ shows
+  certificate_check:
+    certificate: "{{ pki_certificate_file }}"
+    key: "{{ pki_key_file }}"
+    ca: "{{ pki_ca_file }}"
+    service: "{{ __rabbitmq_local_address | endpoint(rabbitmq_port) }}"
+  register: __rabbitmq_certificate
+  when: rabbitmq_tls
+
+# It would do so by itself within two minutes.
+- name: Reload RabbitMQ's certificates
+  ansible.builtin.command: rabbitmqctl eval 'ssl:clear_pem_cache().'
+  changed_when: true
+  when: __rabbitmq_certificate.shown | default(true) is false
