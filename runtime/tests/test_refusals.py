@@ -136,8 +136,10 @@ def test_task_that_outgrows_the_limit_becomes_a_dead_letter(limited: Site) -> No
 @pytest.mark.parametrize("limited", ["proto-max-bulk-len", "client-query-buffer-limit"], indirect=True)
 def test_size_limit_of_redis_is_not_taken_for_an_outage(limited: Site) -> None:
     app = limited.producer()
-    with pytest.raises(TooLarge):
-        app.send_task("works", ("x" * 2 * LIMIT,), ignore_result=True)
+    # Whether the sender reads Redis' error or only sees the connection close is a race.
+    for countdown in (None, 60) * 4:
+        with pytest.raises(TooLarge):
+            app.send_task("works", ("x" * (LIMIT + 2**17),), countdown=countdown, ignore_result=True)
     store, large = store_of(app), with_body(os.urandom(2 * LIMIT))
     store.add(large)
     assert store.list() == [large]
@@ -267,3 +269,20 @@ def test_dead_letter_of_a_released_version_is_replayed(shop: Site, redis_url: st
     assert [(kept.id, kept.message) for kept in store.list()] == [("1", "no stock")]
     assert store.replay(["1"]) == 1
     assert take(app).decode() == [[1], {}, {}]
+
+
+LARGE_EVENT = f"""
+from celery_platform.worker import app
+with app.connection_for_write() as connection:
+    dispatcher = app.events.Dispatcher(connection)
+    dispatcher.send("shop-report", text="x" * {2 * LIMIT})
+    dispatcher.send("shop-report", text="small")
+    print(len(dispatcher._outbound_buffer))
+"""
+
+
+@only_in_test_all
+def test_large_event_is_not_sent_again(limited: Site) -> None:
+    run = limited.run("python", "-c", LARGE_EVENT, timeout=60)
+    assert run.stdout == "0\n"
+    assert run.stderr.count("An event was dropped") == 1

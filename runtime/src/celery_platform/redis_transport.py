@@ -46,7 +46,7 @@ from celery_platform import mailbox
 from celery_platform.leases import TELL_INTERVAL, Leases, passes
 from celery_platform.lua import CLAIM, RELEASE, RESTORE, SCHEDULE, pieces
 from celery_platform.messages import MOST_NESTED, OF_FORM, UNREADABLE, is_plain
-from celery_platform.refusals import within_redis_limits
+from celery_platform.refusals import is_protocol_error, within_redis_limits
 from celery_platform.settings import PREFIX, BadSettings, Settings
 
 logger = logging.getLogger(__name__)
@@ -419,7 +419,10 @@ class _Channel:
                     rest = commands[-1:] if confirmed else []
                 for name, *arguments in rest:
                     getattr(pipe, name)(*arguments)
-                return pipe.execute(raise_on_error=False)
+                replies = pipe.execute(raise_on_error=False)
+            if is_protocol_error(replies[0]):
+                raise replies[0]
+            return replies
 
         with self.conn_or_acquire() as client, _refusals_told():
             replies = within_redis_limits(client, len(text), lambda: write(client))

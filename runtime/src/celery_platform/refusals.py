@@ -55,6 +55,11 @@ def is_permanent(error: BaseException) -> bool:
     )
 
 
+def is_protocol_error(reply: Any) -> bool:
+    """Tell whether a reply of Redis is the error that it sends for an oversized argument, before it closes the connection."""
+    return isinstance(reply, exceptions.ResponseError) and "Protocol error" in str(reply)
+
+
 def within_redis_limits(client: Any, size: int, write: Callable[[], Any]) -> Any:
     """Write a value of `size` bytes to Redis, and return the reply.
 
@@ -73,7 +78,7 @@ def within_redis_limits(client: Any, size: int, write: Callable[[], Any]) -> Any
         except exceptions.ConnectionError:
             pass
         except exceptions.ResponseError as error:
-            if "Protocol error" not in str(error):
+            if not is_protocol_error(error):
                 raise
         with suppress(exceptions.NoPermissionError):
             client.ping()
