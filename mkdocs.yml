@@ -9,8 +9,6 @@ theme:
   # It would be loaded from a CDN.
   highlightjs: false
   navigation_depth: 3
-  # It would scroll the search box out of view.
-  sticky_navigation: false
 extra_css: [docs/site.css]
 markdown_extensions:
   - toc: {permalink: true}

@@ -1,0 +1,100 @@
+"""The manual: its site builds, its generated pages are current, and its examples and quotations match the code."""
+
+from __future__ import annotations
+
+import json
+import re
+import runpy
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from helpers import REPOSITORY
+
+DOCS = REPOSITORY / "docs"
+RUN_TWICE = """
+import django
+from django.conf import settings
+from django.core.management import call_command
+
+settings.configure(INSTALLED_APPS=["shop"], DATABASES={"default": {"ENGINE": "django.db.backends.sqlite3", "NAME": ":memory:"}})
+django.setup()
+call_command("migrate", run_syncdb=True, verbosity=0)
+from shop.models import Account
+from shop.tasks import credit_refund
+
+account = Account.objects.create()
+for refund, cents in [("first", 100), ("first", 100), ("second", 5)]:
+    credit_refund(refund, account.pk, cents)
+print(Account.objects.get().balance)
+"""
+
+
+def build_site(config: Path, site: Path) -> subprocess.CompletedProcess[str]:
+    command = [sys.executable, "-m", "mkdocs", "build", "--config-file", config, "--site-dir", site]
+    return subprocess.run(command, text=True, capture_output=True)
+
+
+def test_site_builds_with_every_page_in_the_search_index(tmp_path: Path) -> None:
+    built = build_site(REPOSITORY / "mkdocs.yml", tmp_path)
+    assert built.returncode == 0, built.stderr
+
+    indexed = {entry["location"] for entry in json.loads((tmp_path / "search/search_index.json").read_text())["docs"]}
+    pages = {str(page.relative_to(REPOSITORY)) for page in [*DOCS.rglob("*.md"), *REPOSITORY.glob("roles/*/README.md")]}
+    assert {page.replace("README.md", "index.md").replace(".md", ".html") for page in pages} - indexed == set()
+
+
+@pytest.mark.parametrize("link", ["missing.md", "missing.yml", "README.md#missing"])
+def test_dead_link_fails_the_build(tmp_path: Path, link: str) -> None:
+    (tmp_path / "docs").symlink_to(DOCS)
+    (tmp_path / "mkdocs.yml").write_text(f"INHERIT: {REPOSITORY / 'mkdocs.yml'}\nnav: [README.md]\nextra_css: []\n")
+    (tmp_path / "README.md").write_text(f"# Title\n\n[Link]({link})\n")
+
+    built = build_site(tmp_path / "mkdocs.yml", tmp_path / "site")
+
+    assert built.returncode == 1
+    assert f"contains a link '{link}'" in built.stderr
+
+
+def test_index_links_to_every_page() -> None:
+    linked = set(re.findall(r"\]\(([\w-]+\.md)\)", (DOCS / "README.md").read_text()))
+
+    assert linked == {page.name for page in DOCS.glob("*.md")} - {"README.md"}
+
+
+@pytest.mark.parametrize("name", ["cli.md", "metrics.md"])
+def test_generated_reference_is_current(name: str) -> None:
+    generate = runpy.run_path(str(DOCS / "generate_reference.py"))["PAGES"][name]
+
+    assert (DOCS / name).read_text() == generate(), "Run `make docs`."
+
+
+def test_idempotent_example_applies_each_refund_once(tmp_path: Path) -> None:
+    (tmp_path / "shop").mkdir()
+    for path, code in re.findall(r"```python\n# (shop/\w+\.py)\n(.*?)```", (DOCS / "delivery.md").read_text(), re.DOTALL):
+        (tmp_path / path).write_text(code)
+
+    ran = subprocess.run([sys.executable, "-c", RUN_TWICE], cwd=tmp_path, text=True, capture_output=True)
+
+    assert ran.stdout == "105\n", ran.stderr
+
+
+def test_troubleshooting_quotes_existing_messages() -> None:
+    patterns = ("plugins/*/*.py", "runtime/src/**/*.py", "roles/*/*/**/*.yml", "roles/*/templates/*.j2", "playbooks/**/*.yml")
+    files = [file for pattern in patterns for file in REPOSITORY.glob(pattern) if "tests" not in file.relative_to(REPOSITORY).parts]
+    # Join the messages that are wrapped in YAML, or split into adjacent Python strings.
+    source = " ".join(re.sub(r'"\n\s*f?"', "", "\n".join(file.read_text() for file in files)).split())
+    tables = re.findall(r"^\| Message \|.*\n((?:\|.*\n)+)", (DOCS / "troubleshooting.md").read_text(), re.MULTILINE)
+    messages = re.findall(r"^\| `([^`]+)`", "".join(tables), re.MULTILINE)
+    assert len(messages) > 30
+
+    assert [message for message in messages if any(part.strip() not in source for part in message.split("…"))] == []
+
+
+def test_testing_page_names_existing_tests() -> None:
+    paths = re.findall(r"`((?:molecule|plugins|runtime)/[\w/.]+)`", (DOCS / "testing.md").read_text())
+    assert len(paths) > 30
+
+    assert [path for path in paths if not (REPOSITORY / path).exists()] == []
