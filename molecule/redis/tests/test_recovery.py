@@ -40,7 +40,7 @@ def test_bad_setting_leaves_a_configuration_that_starts(node, settings, message)
     before = node.host.file(CONFIG).content
     run = node.run_playbook("-e", json.dumps({"redis_settings": settings}), playbook=PLAYBOOK, callback="progress")
     assert run.returncode != 0
-    assert message in run.stdout
+    assert message in run.stderr
     assert node.host.file(CONFIG).content == before
     assert node.redis_admin().ping()
     node.host.check_output("systemctl restart %s", SERVICE)
