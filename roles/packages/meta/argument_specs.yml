@@ -24,7 +24,7 @@ argument_specs:
         default: ""
       packages_unattended_upgrades:
         description: >-
-          Whether to enable daily security updates. C(false) does not disable the host's own schedule. Brokers are excluded in either
-          case, because their nodes must restart one at a time.
+          Whether to enable daily security updates. Turning it off does not disable the host's own schedule. Brokers are always
+          excluded, because their nodes must restart one at a time.
         type: bool
         default: false
