@@ -1,0 +1,1 @@
+../../../../../inventories/quickstart/group_vars/all/main.yml
