@@ -54,3 +54,14 @@
         tasks_from: activate.yml
       when: not ansible_check_mode or site_app_deployed
       tags: [celery_app, celery_worker, celery_beat]
+
+- name: Restore tasks after an upgrade from 0.1.0
+  hosts: celery_worker:celery_beat
+  become: true
+  gather_facts: false
+  tasks:
+    - name: Restore unacknowledged tasks
+      ansible.builtin.import_role:
+        name: celery_app
+        tasks_from: requeue_legacy.yml
+      tags: [celery_app, celery_worker, celery_beat]

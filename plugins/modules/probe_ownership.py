@@ -74,6 +74,10 @@ records:
   description: Files to create before packages are installed, so that later runs know which services were installed or taken over.
   returned: always
   type: list
+legacy:
+  description: Whether the host has the layout of version 0.1.0.
+  returned: always
+  type: bool
 deployed:
   description: Whether an application has been activated on the host.
   returned: always
@@ -234,6 +238,7 @@ def probe(module: AnsibleModule, claims: list[Claim]) -> dict[str, Any]:
         "accounts": {name: found for name, found in accounts.items() if found},
         "units": [os.path.basename(path) for path in matches([f"{ownership.UNITS}/*.service"]) if ownership.is_own_unit_file(path)],
         "records": [path for path in dict.fromkeys(records) if not os.path.exists(path)],
+        "legacy": legacy,
         "deployed": legacy or bool(matches([f"{APPLICATIONS}/*/current/platform.conf"])),
     }
 

@@ -27,6 +27,7 @@ from celery_platform.console import open_site, print_table, printable, read_sett
 from celery_platform.dead_letter_commands import dead_letters
 from celery_platform.dead_letters import store_of
 from celery_platform.delay_repair import command as repair_delays
+from celery_platform.legacy import requeue_legacy
 from celery_platform.masking import masker, without_secrets
 from celery_platform.queue_status import queues
 from celery_platform.scheduled import scheduled
@@ -225,6 +226,7 @@ main.add_command(repair_delays)
 main.add_command(queues)
 main.add_command(stream)
 main.add_command(scheduled)
+main.add_command(requeue_legacy)
 
 # --- metrics ---
 
