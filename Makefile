@@ -51,7 +51,7 @@ STARTED := $(shell date +%s)
 part    = printf '%-52s %10s s\n' '$(1)' $$(($$(date +%s) - $(2)))
 
 .DEFAULT_GOAL := help
-.PHONY: help inventory lab-hosts deploy demo status dead-letters releases rollback drain undrain backup restore rotate replace-ca upgrade drill compose ssh environment secrets vendor destroy lab-snapshot lab-restore test packages debian-packages lint unit coverage molecule test-all drills bench bench-converge bench-scale docs clean
+.PHONY: help inventory lab-hosts deploy demo status dead-letters releases rollback drain undrain backup restore rotate replace-ca upgrade drill compose ssh environment secrets vendor destroy lab-snapshot lab-restore test packages debian-packages lint unit coverage molecule test-all drills bench bench-converge bench-scale docs docs-site clean
 
 help: ## List the targets
 	@awk -F ':.*## ' '/^##@ / {print "\n" substr($$0, 5)} /^[a-z-]+:.*## / {printf "  make %-15s%s\n", $$1, $$2}' Makefile
@@ -162,7 +162,7 @@ lab-restore: $(VENV)/controller ## Restore that snapshot, in seconds
 TWO_AT_A_TIME = $(MAKE) --no-print-directory --jobs=2 --output-sync=target --old-file=packages
 test: ## Run what CI runs
 	@$(MAKE) --no-print-directory --jobs=2 packages
-	@$(TWO_AT_A_TIME) scenario-lab-trixie unit scenario-default-bookworm lint
+	@$(TWO_AT_A_TIME) scenario-lab-trixie unit scenario-default-bookworm scenario-used_host-trixie lint
 
 lint: $(VENV)/test ## Run linters and type checks
 	$(BIN)/yamllint --strict .
@@ -201,7 +201,7 @@ scenario-%: packages
 test-all: packages ## Run all tests, and the lab on both releases (hours); goes on where it was interrupted
 	@$(TWO_AT_A_TIME) --keep-going $(addprefix .lab/passed/,scenario-lab-trixie unit scenario-default-trixie \
 	  scenario-managed-trixie scenario-next_debian-bookworm scenario-applications-trixie scenario-producer-trixie scenario-monitoring_proxy-trixie \
-	  scenario-container-trixie scenario-celery_app-trixie redises lint scenario-lab-bookworm)
+	  scenario-container-trixie scenario-celery_app-trixie scenario-used_host-trixie redises lint scenario-lab-bookworm)
 
 .lab/passed/%: $(shell git ls-files 2>/dev/null || echo always) | packages
 	@TEST_ALL=$(if $(filter scenario-lab-bookworm,$*),,yes) $(MAKE) --no-print-directory --old-file=packages $*
@@ -238,7 +238,11 @@ docs: $(VENV)/test ## Generate the tables of variables and settings, and the das
 	@for role in roles/*/; do $(BIN)/aar-doc --output-template docs/role-variables.md.j2 $$role markdown; done
 	@PYTHONPATH=plugins $(BIN)/python docs/runtime_settings.py
 	@$(BIN)/python docs/all_settings.py
+	@PYTHONPATH=runtime/src $(BIN)/python docs/generate_reference.py
 	@$(BIN)/python roles/dashboards/dashboards.py
+
+docs-site: $(VENV)/test ## Build the manual as a searchable site in .lab/site
+	@$(BIN)/mkdocs build
 
 # Other checkouts may use an image that was built here: it is kept as long as one of their hosts does.
 clean: $(VENV)/controller ## Remove labs, images, virtual environment and caches of this checkout

@@ -27,20 +27,26 @@ from helpers.brokers import running_rabbitmq
 from helpers.sentinels import PASSWORD, Servers
 from helpers.sites import free_port, wait_for
 
-PAGE = """# Tasks beside other libraries
+PAGE = """# Task throughput
 
-`make bench` runs the same task, which does next to nothing, by this package, bare Celery, Dramatiq, RQ and Taskiq: two processes,
-Redis that writes what it holds every second or RabbitMQ that confirms each message, all on one machine. Each acknowledges a task once it
-has run, unless its name says otherwise. They take turns; a ratio is the median of those of each turn. For its monitoring, this package
-also sends three events for each task, and it replaces a process after a thousand tasks; the others do neither.
+`make bench` runs a nearly empty task with Celery Platform ("this package"), plain Celery ("bare Celery"), Dramatiq, RQ and Taskiq. Each
+library uses two worker processes. The producer, broker and workers share one machine with two CPU cores.
 
-![Tasks a second, and the time from sending to running](peers.svg)
+- Redis syncs its append-only file every second, and RabbitMQ confirms every message.
+- Tasks are acknowledged after they run, unless the row says otherwise.
+- Celery Platform also sends three monitoring events per task, and replaces a worker process after 1,000 tasks. The others do neither.
+- The p50 and p99 columns give the latency from publishing a task until it starts.
+
+The libraries run in alternating rounds. The tasks/s column is the median rate, and the ratio column is the median of the per-round ratios.
+Rates vary between rounds, so a ratio can differ from the quotient of two rates, even in direction.
+
+![Throughput and latency of each library](peers.svg)
 """
 SETTINGS_PAGE = """
-## Settings of this package
+## Effect of settings
 
-The same, with one setting changed; each ratio is to the package as it is shipped, on the same broker. "As shipped" is measured in both
-tables: only a difference that is larger than that between its two rates says something.
+Each row changes one setting from the defaults ("as shipped"). The default configuration appears in both tables, and the difference between
+its two rates shows the measurement noise. Treat differences of that size as noise, too.
 """
 #: Bytes of a task's argument, by what the table calls them.
 SIZES = {"1 KiB": 1024, "100 KiB": 100 * 1024}

@@ -10,7 +10,7 @@ if TYPE_CHECKING:
     from celery import Celery
 
 __all__ = ["BadSettings", "Settings", "load", "load_settings"]
-__version__ = "0.1.0"
+__version__ = "0.3.0"
 
 
 def load(role: Literal["worker", "producer", "monitor"] = "worker") -> Celery:

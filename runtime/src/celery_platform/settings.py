@@ -245,9 +245,9 @@ class Settings:
     lease: Annotated[int, Between(1, 600, "seconds")] = 15
     """Time after which Redis hands out again what a worker had taken that is lost. A live one renews it, however long its tasks take."""
     visibility_timeout: Seconds = 3600
-    """The same for workers with kombu's own transport, where it must be more than the longest task and countdown.
+    """Seconds until Redis redelivers an unacknowledged task with kombu's transport. Must exceed the longest task and countdown.
 
-    All workers of a broker must have the same.
+    All workers of a broker must use the same value.
     """
     max_runs: Count = 3
     """How often a task is run at most if it takes its worker process down each time.
