@@ -17,7 +17,7 @@
     - name: Read the lists of packages
       ansible.builtin.apt:
         update_cache: true
-        lock_timeout: "{{ __packages_lock_timeout }}"
+        lock_timeout: "{{ site_apt_lock_timeout }}"
       environment: "{{ site_apt_environment }}"
       changed_when: false
 
@@ -54,7 +54,7 @@
     - name: Read the lists of packages
       ansible.builtin.apt:
         update_cache: true
-        lock_timeout: "{{ __packages_lock_timeout }}"
+        lock_timeout: "{{ site_apt_lock_timeout }}"
       environment: "{{ site_apt_environment }}"
       changed_when: false
 
@@ -65,7 +65,7 @@
         force_apt_get: true
         # Also where the host's apt is configured to remove unused packages.
         fail_on_autoremove: true
-        lock_timeout: "{{ __packages_lock_timeout }}"
+        lock_timeout: "{{ site_apt_lock_timeout }}"
       environment: "{{ site_apt_environment }}"
       check_mode: true
       changed_when: false

@@ -76,8 +76,14 @@ MAY_HOLD_CONTROL = OF_APPLICATION | {
     "celery_flower_options",
     "firewall_extra_rules",
 }
-#: Names of earlier versions, and what has taken their place.
-MOVED = {"celery_app_allow_jit": "celery_app_sandbox_allow: [jit]"}
+#: Variables of version 0.1.0 that are still accepted, each with the advice of its warning.
+DEPRECATED = {
+    "celery_app_allow_jit": "Replace it with celery_app_sandbox_allow: [jit].",
+    "prometheus_unacknowledged_after": "Remove it: the alert CeleryLostTasksWait now follows the tasks' leases.",
+}
+#: Version 0.1.0 had variables for the names of groups. Its playbooks only worked with these defaults.
+GROUP_VARIABLES = {f"{name}_group": name for name in ("redis", "redis_sentinel", "rabbitmq", "celery_worker", "celery_beat", "lab")}
+GROUP_VARIABLES |= {"prometheus_group": "monitoring"}
 #: Groups whose hosts look at applications, and those whose hosts have one.
 WATCHING = {"celery_flower", "monitoring"}
 RUNNING = {"celery_worker", "celery_beat", "celery_producer"}
@@ -534,11 +540,11 @@ class ActionModule(ActionBase):
 
         ignored = self._vars.get("check_settings_ignore", [])
         for name, meant in unknown_names(self._inventory_names() - {"check_settings_ignore"}):
-            if not any(fnmatch.fnmatch(name, pattern) for pattern in ignored):
+            if name in DEPRECATED or (name in GROUP_VARIABLES and self._raw(name) == GROUP_VARIABLES[name]):
+                self._warnings.append(f"{name} is deprecated. {DEPRECATED.get(name, 'Remove it: the names of groups are fixed.')}")
+            elif not any(fnmatch.fnmatch(name, pattern) for pattern in ignored):
                 perhaps = f"{meant}, perhaps; " if meant else ""
                 allowed = f"{perhaps}see the roles' READMEs, or name a variable of your own in check_settings_ignore"
-                if name in MOVED:
-                    allowed = f"{MOVED[name]}, which has taken its place"
                 if name.endswith("_group"):
                     allowed = "nothing: the names of groups are fixed (inventories/*/hosts.yml)"
                 yield self._problem(name, "is not a variable of this project", allowed)

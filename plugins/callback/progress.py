@@ -219,9 +219,11 @@ class CallbackModule(Default):
 
 def _is_rescued(task: Any) -> bool:
     """Whether a block around the task has a rescue."""
-    block = task._parent
+    step, block = task, task._parent
     while block is not None:
-        if getattr(block, "rescue", None):
+        rescue = getattr(block, "rescue", None)
+        # A rescue does not catch the failures of its own tasks.
+        if rescue and step._uuid not in {other._uuid for other in (*rescue, *block.always)}:
             return True
-        block = block._parent
+        step, block = block, block._parent
     return False

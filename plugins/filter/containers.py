@@ -30,10 +30,13 @@ def build_command(engine: str, context: str, tag: str, arguments: Mapping[str, s
 
 def portable_pip_options(listed: str) -> dict[str, str]:
     """Return the options in `pip config list` that work in an image, where this machine's folders do not exist."""
-    found = re.findall(r"(?m)^([^.\n]+)\.(?:default-)?(index-url|extra-index-url|proxy|trusted-host|timeout)='(.*)'$", listed)
+    found = re.findall(r"(?m)^([^.\n]+)\.(?:default-)?(index-url|extra-index-url|no-index|proxy|trusted-host|timeout)='(.*)'$", listed)
     # pip refuses a file that has an option twice. As for pip, the environment overrides a command's section, and that overrides [global].
     found.sort(key=lambda option: (option[0] == ":env:", option[0] != "global"))
-    return {name: value for _, name, value in found if "file:" not in value}
+    options = {name: value for _, name, value in found if "file:" not in value}
+    # A private package's name must not be looked up on the public index in place of a local one.
+    is_local = {name: value for _, name, value in found}.get("index-url", "").startswith("file:")
+    return options | ({"no-index": "true"} if is_local else {})
 
 
 def volume_options(paths: Iterable[str]) -> list[str]:

@@ -219,7 +219,9 @@ def lacking(module: AnsibleModule, found: dict[str, Any], needed: list[str], fol
 
 def installed(status: str) -> set[str]:
     """Return the names of the packages that are installed, of dpkg's list."""
-    return set(re.findall(r"^Package: (\S+)\nStatus: \S+ \S+ installed$", status, re.MULTILINE))
+    names = set(re.findall(r"^Package: (\S+)\nStatus: \S+ \S+ installed$", status, re.MULTILINE))
+    # Docker's containerd.io contains runc and conflicts with Debian's package.
+    return names | ({"runc"} if "containerd.io" in names else set())
 
 
 def main() -> None:

@@ -42,3 +42,8 @@ def test_a_path_is_mounted_once_where_it_is_on_the_host() -> None:
     paths = ["/etc/ssl:ro", "/srv/media", "/etc/ssl:ro"]
 
     assert volume_options(paths) == ["--volume=/etc/ssl:/etc/ssl:ro", "--volume=/srv/media:/srv/media"]
+
+
+def test_local_package_index_is_not_replaced_by_the_public_one() -> None:
+    assert portable_pip_options("global.index-url='file:///srv/wheels'") == {"no-index": "true"}
+    assert portable_pip_options(":env:.no-index='1'") == {"no-index": "1"}

@@ -12,9 +12,10 @@ import pytest
 from ansible.module_utils import ownership, systemd_units
 from ansible.module_utils.listeners import Listeners
 
+from celery_platform.serialization import generate_key
 from helpers import REPOSITORY, preflight
 from helpers.systemctl import systemd_in
-from modules import probe_ownership
+from modules import probe_host, probe_ownership
 
 FOREIGN = "# Ansible managed\n[Service]\nExecStart=/srv/venv/bin/celery -A shop flower\n"
 FINGERPRINT = "[Service]\nExecStartPost=-+/bin/ln -sfT 1.2 /run/%n.fingerprint\n"
@@ -199,3 +200,19 @@ def test_logrotate_validates_its_file(tmp_path, days, valid):
     run = subprocess.run(site.value("__celery_app_validate_logrotate").replace("%s", f"{tmp_path}/logrotate"), shell=True)
 
     assert (run.returncode == 0) == valid
+
+
+def test_upgrade_that_would_make_encrypted_tasks_unreadable_is_refused(tmp_path, monkeypatch):
+    monkeypatch.setitem(preflight.PROBE["ownership"], "legacy", True)
+    keys = {"celery_app_encryption_keys": [generate_key()]}
+
+    (problem,) = preflight.site(tmp_path / "on", celery_app_settings={"encryption": "on"}, **keys).judge()
+
+    assert "encryption: migrate for the upgrade" in problem
+    assert preflight.site(tmp_path / "migrate", celery_app_settings={"encryption": "migrate"}, **keys).judge() == []
+
+
+def test_runc_of_docker_counts_as_installed():
+    """Installing Debian's package would remove Docker."""
+    assert "runc" in probe_host.installed("Package: containerd.io\nStatus: install ok installed\n")
+    assert "runc" not in probe_host.installed("Package: containerd.io\nStatus: deinstall ok config-files\n")

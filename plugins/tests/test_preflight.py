@@ -650,11 +650,13 @@ def test_folders_that_can_be_opened_and_others(tmp_path: Path) -> None:
     assert told(problems) == [f"celery_app_writable_paths has {json.dumps(paths)}" for paths in (odd, closed)]
 
 
-def test_a_variable_that_has_moved_is_told_with_what_took_its_place(tmp_path: Path) -> None:
-    (problem,) = site(tmp_path, celery_app_allow_jit=True).judge()
+def test_variables_of_the_first_release_are_accepted_with_a_warning(tmp_path: Path) -> None:
+    variables = {"celery_app_allow_jit": True, "prometheus_unacknowledged_after": 600, "__celery_app_revision": "current"}
+    old = site(tmp_path, redis_group="redis", prometheus_group="monitoring", **variables)
 
-    assert problem.startswith("celery_app_allow_jit is not a variable of this project.\n")
-    assert problem.endswith("Allowed: celery_app_sandbox_allow: [jit], which has taken its place")
+    assert old.judge() == []
+    assert len([warning for warning in old.warnings if " is deprecated. " in warning]) == 4
+    assert "MemoryDenyWriteExecute=no" in old.render("celery_app/templates/services.conf.j2")
 
 
 def test_a_secret_of_the_application_is_taken_as_it_is(tmp_path: Path) -> None:

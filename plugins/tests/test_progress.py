@@ -117,6 +117,7 @@ def failing(task: str) -> str:
         (r'fail: {msg: "first line\n\n  second line"}', ["    first line\n\n      second line\n"]),
         ("shell: echo what was printed; echo the reason >&2; exit 3", ["non-zero return code", "the reason", "what was printed"]),
         ("shell: 'echo {{ item }} is away >&2; exit 1'\n      loop: [one, two]", ["one: non-zero", "one is away", "two: non-zero"]),
+        ("block: [{fail: {}}]\n      rescue: [{name: Break it, fail: {msg: rolled back}}]", ["rolled back"]),
     ],
 )
 def test_a_failure_names_host_task_message_and_the_log(tmp_path: Path, task: str, expected: list[str]) -> None:

@@ -481,7 +481,7 @@ BROKERS = [
         "Memory of its limit",
         "Full, Redis refuses new tasks.",
         {
-            "{{instance}}": '100 * redis_memory_used_bytes{job="redis"} / (redis_memory_max_bytes{job="redis"} > 0)',
+            "{{instance}}": '100 * redis_memory_used_bytes{job="redis"} / (redis_memory_max_bytes{job="redis"} > 1)',
             "cache {{instance}}": '100 * redis_memory_used_bytes{job="redis_cache"} / (redis_memory_max_bytes{job="redis_cache"} > 0)',
         },
         unit="percent",

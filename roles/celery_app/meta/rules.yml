@@ -36,6 +36,12 @@ warnings:
       + celery_app_rollback_commands) | shell_syntax(__celery_app_other_variables + celery_app_secret_environment | list) | join(' ') }}
       (for shell syntax, write the command as sh -c '...').
 rules:
+  - variable: celery_app_settings
+    that: not __common_probe.ownership.legacy or celery_app_settings.encryption | default('off') not in ['on', true]
+    found: "'encryption: on, and version 0.1.0 runs on ' ~ inventory_hostname"
+    allowed: >-
+      encryption: migrate for the upgrade, or waiting tasks become unreadable. Set it to "on" again when no task, result or dead letter of
+      0.1.0 is left
   - variable: celery_app_name
     that: celery_app_name is match('^[a-z][a-z0-9_-]{0,24}$') and celery_app_name not in __celery_app_taken_names
     allowed: >-

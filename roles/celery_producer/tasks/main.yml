@@ -13,5 +13,7 @@
 # systemd reads what is secret as root, before a service has its user.
 - name: Configure the services that send tasks
   config_files:
+    # Without a restart, nothing shows whether the new files work.
+    transaction: "{{ __celery_producer_transaction if celery_producer_units and celery_producer_restart else omit }}"
     files: "{{ __celery_producer_host_files + __celery_producer_drop_ins + __celery_producer_gone }}"
   tags: [celery_producer]

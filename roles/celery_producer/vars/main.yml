@@ -23,6 +23,7 @@ __celery_producer_lost_folders: "{{ __common_probe.host.units | map(attribute='p
   | reject('in', celery_producer_python_path) }}"
 # Producers that are named in celery_app_after would otherwise be ordered after each other.
 __celery_producer_after: "{{ celery_app_after | reject('in', celery_producer_units) }}"
+__celery_producer_transaction: "celery_producer-{{ celery_app_name }}"
 # What its processes read when they start.
 __celery_producer_files:
   ["{{ __celery_producer_etc }}/producer.env", "{{ __celery_producer_etc }}/secret.env", "{{ __celery_producer_etc }}/credentials",
@@ -51,4 +52,4 @@ __celery_producer_drop_in: "celery-producer-{{ celery_app_name }}.conf"
 # Services that are no longer named, and the drop-ins of earlier versions.
 __celery_producer_gone:
   - {path: "/etc/systemd/system/*.d/{{ __celery_producer_drop_in }}", state: absent}
-  - {path: /etc/systemd/system/*.d/celery-producer.conf, state: absent}
+  - {path: /etc/systemd/system/*.d/celery-producer.conf, state: absent, containing: /etc/celery-producer/}

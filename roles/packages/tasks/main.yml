@@ -42,8 +42,11 @@
     # What the module knows the age of are the lists of the host's own sources.
     cache_valid_time: "{{ 0 if site_apt_environment else 86400 }}"
     policy_rc_d: 101
-    lock_timeout: "{{ __packages_lock_timeout }}"
-  environment: "{{ site_apt_environment }}"
+    # apt would otherwise resolve a conflict by removing one of the host's packages.
+    fail_on_autoremove: true
+    lock_timeout: "{{ site_apt_lock_timeout }}"
+  # needrestart would restart the host's own services.
+  environment: "{{ site_apt_environment | combine({'NEEDRESTART_SUSPEND': '1'}) }}"
   throttle: "{{ site_machine_throttle }}"
   when:
     - __packages_wanted | length > 0

@@ -11,8 +11,6 @@ __packages_missing: "{{ site_machine_names | map('extract', hostvars)
 __packages_lacking: "{{ __packages_missing | reject('in', __packages_there) }}"
 __packages_there: "{{ (lookup('ansible.builtin.file', __packages_gathered ~ '.txt') if (__packages_gathered ~ '.txt') is file else '')
   .split() | map('regex_replace', '_.*', '') }}"
-# Seconds to wait for another apt: a new host often upgrades itself at its first boot.
-__packages_lock_timeout: 600
 # Name prefixes of the packages and units of this machine's brokers. RabbitMQ runs on Erlang.
 __packages_brokers: "{{ ([__packages_redis] if site_machine in groups.redis | default([]) + groups.redis_sentinel | default([]) else [])
   + ([__packages_rabbitmq] if site_machine in groups.rabbitmq | default([]) else []) }}"

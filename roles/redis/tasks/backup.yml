@@ -13,6 +13,7 @@
   ansible.builtin.apt:
     name: age
     install_recommends: false
+    lock_timeout: "{{ site_apt_lock_timeout }}"
   environment: "{{ site_apt_environment }}"
 
 - name: Read the replication roles

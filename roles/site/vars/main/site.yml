@@ -33,6 +33,8 @@ __site_machine_applications: "{{ site_machine_names | select('in', site_app_entr
 # What apt is told by its environment where packages come from elsewhere than from the host's own sources (roles/packages).
 site_apt_environment: "{{ {'APT_CONFIG': '/etc/apt/celery-platform/apt.conf'}
   if packages_vendor or packages_sources or packages_proxy else {} }}"
+# Seconds to wait for another apt: a new host often upgrades itself at its first boot.
+site_apt_lock_timeout: 600
 
 # --- Applications ---
 # The hosts that have one.
