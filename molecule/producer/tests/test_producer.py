@@ -103,6 +103,12 @@ def test_a_command_sends_as_the_services_do(web: Node) -> None:
     assert web.host.run("celery-producer-exec true").rc == 2
 
 
+def test_arguments_of_a_command_arrive_unchanged(web: Node) -> None:
+    command = "celery-producer-exec --user www-data printf %s %s %s %s"
+
+    assert web.host.check_output(command, "[%s]", "pa$$word", "${name}", "$5") == "[pa$$word][${name}][$5]"
+
+
 def test_redis_has_refused_nothing(web: Node) -> None:
     refused = {(entry["username"], entry["reason"], entry["object"]) for entry in web.redis_admin().acl_log()}
     assert {entry for entry in refused if entry[0] == "orders-producer" and entry[1] != "auth"} == set()
