@@ -42,7 +42,7 @@ OPTIONS: dict[str, Any] = {
     **dict.fromkeys(("path", *SOURCES, "state", "mode", "validate", "application", "containing")),
     **dict.fromkeys(("owner", "group"), "root"),
     **dict.fromkeys(("only", "secret"), False),
-    "when": True,
+    **dict.fromkeys(("when", "rollback"), True),
     "directory_mode": "0755",
     "vars": {},
     "delimiters": "curly",
@@ -93,7 +93,7 @@ class ActionModule(ActionBase):
         if unknown := set(given) - set(OPTIONS):
             raise AnsibleActionFail(f"config_files: {path} has {', '.join(sorted(unknown))}, which is unknown")
         entry = OPTIONS | given
-        if wrong := [name for name in ("only", "secret", "when") if not isinstance(entry[name], bool)]:
+        if wrong := [name for name in ("only", "secret", "when", "rollback") if not isinstance(entry[name], bool)]:
             raise AnsibleActionFail(f"config_files: {', '.join(wrong)} of {path} must be true or false")
         sources = [name for name in SOURCES if entry[name] is not None]
         if entry["state"] is None and sources:
@@ -111,7 +111,8 @@ class ActionModule(ActionBase):
 
     def _expanded(self, entry: dict[str, Any]) -> Iterator[dict[str, Any]]:
         """Yield what an entry stands for, as the module takes it: a folder of files is the folder and each of them."""
-        common = {name: entry[name] for name in ("path", "state", "owner", "group", "target", "only", "secret", "validate", "containing")}
+        common = {name: entry[name] for name in ("path", "state", "owner", "group", "target", "only", "secret", "validate")}
+        common |= {name: entry[name] for name in ("containing", "rollback")}
         mode = entry["mode"] or "0644"
         if entry["state"] != "directory":
             if entry["state"] == "file":

@@ -65,6 +65,7 @@ options:
         type: str
         choices: [curly, angle]
         default: curly
+      rollback: {description: Whether O(transaction) includes the file., type: bool, default: true}
       when: {description: Whether the entry counts., type: bool, default: true}
 author: Celery Platform
 """
@@ -308,7 +309,8 @@ def main() -> None:
             # The services' accounts must get through the directory above the transactions.
             os.umask(0o022)
             transaction = Transaction(module.params["transaction"])
-            for path in changes.paths:
+            permanent = {entry["path"] for entry in entries if not entry.get("rollback", True)}
+            for path in changes.paths.keys() - permanent:
                 transaction.save(path)
         for entry in entries:
             changes.apply(entry)

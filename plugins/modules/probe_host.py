@@ -16,6 +16,7 @@ options:
     suboptions:
       path: {description: The folder., type: path, required: true}
       needed_mb: {description: Free space in MiB., type: int, required: true}
+      preallocated: {description: Glob of files whose space allocated in advance counts as free., type: path}
   binds: {description: Addresses and names that services shall listen on., type: list, elements: str, default: []}
   names: {description: "Names that must stand for an address that other hosts reach; addresses may be among them.", type: list,
     elements: str, default: []}
@@ -136,12 +137,13 @@ def is_foreign(address: str) -> bool:
     return False
 
 
-def disk(path: str, needed_mb: int) -> dict[str, Any]:
+def disk(path: str, needed_mb: int, preallocated: str | None = None) -> dict[str, Any]:
     """Return what is known of the disk that a folder is, or would be, on."""
     folder = Path(path)
     while not folder.exists():
         folder = folder.parent
     found = os.statvfs(folder)
+    reserved = sum(max(0, status.st_blocks * 512 - status.st_size) for status in map(os.stat, glob.glob(preallocated or "")))
     while not folder.is_mount():
         folder = folder.parent
     return {
@@ -149,7 +151,7 @@ def disk(path: str, needed_mb: int) -> dict[str, Any]:
         "needed_mb": needed_mb,
         "mount": str(folder),
         "writable": not found.f_flag & os.ST_RDONLY,
-        "free_mb": found.f_bavail * found.f_frsize // 1024**2,
+        "free_mb": (found.f_bavail * found.f_frsize + reserved) // 1024**2,
     }
 
 
@@ -227,6 +229,7 @@ def installed(status: str) -> set[str]:
 def main() -> None:
     """Run the module."""
     suboptions = {"path": {"type": "path", "required": True}, "needed_mb": {"type": "int", "required": True}}
+    suboptions |= {"preallocated": {"type": "path"}}
     module = AnsibleModule(
         argument_spec={
             "disks": {"type": "list", "elements": "dict", "default": [], "options": suboptions},

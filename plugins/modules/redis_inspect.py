@@ -95,14 +95,11 @@ def unit_obstacles(unit: dict[str, str], arguments: dict[str, Any]) -> Iterator[
 
 def file_obstacles(existing: Existing, arguments: dict[str, Any]) -> Iterator[Obstacle]:
     """Yield the settings in redis.conf that prevent a takeover."""
-    base, settings, port = arguments["base"], existing.settings, arguments["server"]["port"]
+    base, settings = arguments["base"], existing.settings
     if settings.get("cluster-enabled", "").lower() == "yes":
         yield "Redis is a cluster node", "use another host: Redis Cluster is not supported"
     if (settings.get("replicaof") or settings.get("slaveof") or "no one").lower() != "no one":
         yield "Redis is configured as a replica", f"run REPLICAOF NO ONE and remove replicaof from {base}, or use another host"
-    ports = {existing.port(), int(settings.get("tls-port", 0))} - {0}
-    if (found := existing.port() or min(ports, default=port)) != port:
-        yield f"Redis listens on port {found}, and its clients would lose it", f"set redis_port: {found}"
     renamed = {words[0].lower() for name, words, _ in existing.directives if name == "rename-command" and words}
     if needed := ", ".join(sorted(renamed & NEEDED_COMMANDS)):
         yield f"{base} renames {needed}", f"remove rename-command for {needed}, and restart Redis"
@@ -157,6 +154,10 @@ def takeover_obstacles(module: AnsibleModule, existing: Existing, running: bool,
     if os.path.lexists(state) and os.path.getsize(state) and not record.managed:
         yield f"{state} exists, and the role needs that path", "rename the file"
     users, has_data = existing.users(), existing.snapshot.exists() or existing.has_aof()
+    port = existing.port() or int(existing.settings.get("tls-port", 0)) or server["port"]
+    # A package that has never run and has its default port has no clients.
+    if port != server["port"] and (running or has_data or port != 6379):
+        yield f"Redis listens on port {port}, and its clients would lose it", f"set redis_port: {port}"
     if running:
         try:
             client = existing.log_in(server)

@@ -19,7 +19,7 @@ from helpers import REPOSITORY
 from helpers.sentinels import MASTER, Servers
 from helpers.targets import only_in_test_all
 from helpers.waiting import wait_for
-from modules import broker_status
+from modules import broker_status, probe_host
 
 SCRIPT = REPOSITORY / "roles/redis/files/host/disk_guard.py"
 SETTINGS = {"requirepass": "secret", "masterauth": "secret", "appendonly": "yes", "maxmemory": "100mb"}
@@ -53,6 +53,7 @@ def guard(stack, servers, port, sentinels=()):
     stack.callback(process.kill)
     folder = servers.folder / servers.client(port).config_get("appenddirname")["appenddirname"]
     wait_for("the reserve", lambda: any(file.stat().st_blocks * 512 >= RESERVE_MB * 2**20 for file in folder.glob("*.incr.aof")))
+    return process
 
 
 def fill(servers):
@@ -103,6 +104,20 @@ def stored(client):
 def wait_for_more(items, count=50):
     target = len(items) + count
     wait_for("more sent tasks", lambda: len(items) > target, seconds=60)
+
+
+def test_reserve_counts_as_free_and_stopped_guard_leaves_redis_writable(stack, tmp_path):
+    servers = small_disk(stack, tmp_path / "disk", 40)
+    port = servers.redis(**SETTINGS)
+    client, process = servers.client(port), guard(stack, servers, port)
+    assert probe_host.disk(str(servers.folder), 0, f"{servers.folder}/*/*.incr.aof")["free_mb"] == 39
+    fill(servers)
+    wait_for("a refusal", lambda: refuses(client, "SET", "key", "value"))
+
+    process.terminate()
+
+    assert process.wait(30) == 0
+    assert refuses(client, "SET", "key", "value") == ""
 
 
 def test_full_disk_refuses_senders_lets_workers_drain_and_resumes(stack, tmp_path):

@@ -5,7 +5,10 @@ probes:
     arguments:
       # One with a minus need not be there.
       binds: "{{ redis_bind | reject('search', '^-|[*]') }}"
-      disks: [{path: "{{ site_redis_data }}", needed_mb: "{{ [256, 3 * redis_disk_reserve_mb | int] | max }}"}]
+      disks:
+        - path: "{{ site_redis_data }}"
+          needed_mb: "{{ [256, 3 * redis_disk_reserve_mb | int] | max }}"
+          preallocated: "{{ site_redis_data }}/appendonlydir/*.incr.aof"
       names: "{{ __redis_group_addresses | unique if redis_tls else [] }}"
       # For `make backup`, which hosts without a network could not install then.
       packages: "{{ [site_redis_server] + (['age'] if redis_backup_recipients else []) }}"

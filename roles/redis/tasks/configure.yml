@@ -11,6 +11,8 @@
         group: "{{ redis_implementation }}"
         mode: "0640"
         secret: true
+        # It must match the users, which are not rolled back either.
+        rollback: false
       - {path: "{{ site_redis_drop_in_file }}", template: override.conf.j2}
       - path: "{{ __redis_guard_settings }}"
         content: "{{ __redis_guard | to_json }}"

@@ -13,6 +13,7 @@ import enum
 import json
 import os
 import shutil
+import signal
 import sys
 import time
 from contextlib import suppress
@@ -195,7 +196,9 @@ def replicas(client: Client) -> list[dict[str, str]]:
 def main(path: str) -> None:
     """Guard the disk until the process is stopped."""
     guard, reported = Guard(json.loads(Path(path).read_text())), ""
-    while True:
+    stopped: list[int] = []
+    signal.signal(signal.SIGTERM, lambda number, _: stopped.append(number))
+    while not stopped:
         try:
             guard.step()
             reported = ""
@@ -205,6 +208,9 @@ def main(path: str) -> None:
                 print(f"<4>Cannot control Redis: {error}", flush=True)
             reported = str(error)
         time.sleep(INTERVAL)
+    # Nothing else would let Redis accept writes again.
+    if guard.client and guard.level is not Level.OPEN:
+        guard.apply(guard.client, Level.OPEN)
 
 
 if __name__ == "__main__":
