@@ -337,7 +337,7 @@ class Systemd:
         if check:
             return True
         remove_if_empty(folder)
-        remove_files(self._mark_path(unit), takeover_record(unit))
+        remove_files(self._mark_path(unit))
         if managed:
             self("reset-failed", unit)
         self("daemon-reload")
@@ -345,8 +345,12 @@ class Systemd:
             self._do("try-restart", unit)
         return True
 
-    def revert(self, unit: str, was_active: bool) -> None:
+    def revert(self, unit: str, before: dict[str, str]) -> None:
         """Return a unit to its earlier state after a rollback has removed its first configuration.
+
+        Args:
+            unit: its name.
+            before: its properties before the run started it, as `show` returns them.
 
         Raises:
             UnitError: if it does not stop, or does not start again.
@@ -354,13 +358,14 @@ class Systemd:
         remove_files(f"{self._units}/{unit}.d/{DROP_IN}", self._mark_path(unit))
         remove_if_empty(f"{self._units}/{unit}.d")
         self("daemon-reload")
-        if was_active:
+        # A newly installed service stays off: with its package's configuration it would listen on all addresses, without a password.
+        if before["UnitFileState"] != "enabled" or not os.path.exists(takeover_record(unit)):
+            self("disable", unit)
+        if before["ActiveState"] == "active":
             self("reset-failed", unit)
             self._do("restart", unit)
         else:
-            # With its package's configuration it would listen on all addresses, without a password.
             self("stop", unit)
-            self("disable", unit)
             self("reset-failed", unit)
 
     def wait_until_ready(self, unit: str, ready: dict[str, Any]) -> None:

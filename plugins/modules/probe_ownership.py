@@ -16,8 +16,8 @@ options:
         if C(trace) exists. C(takeover) is its name in C(site_takeover). C(beside) is the unit that a role runs instead of changing it.
       - C(unit), a glob of the names of units that a role writes.
       - C(path), a file or directory that a role writes. It is the role's if it contains the string C(containing), is a link that
-        matches a glob of C(link), belongs to the account C(owner), or if a glob of C(proof) matches.
-      - C(parent), a directory that the services' accounts must be able to enter.
+        matches a glob of C(link), belongs to the role's own account C(owner), or if a glob of C(proof) matches.
+      - C(parent), a directory that the account C(user) must be able to enter; without it, every account.
       - C(port), on which only a unit that matches a glob of C(holders) may listen, at the addresses C(binds). C(variable) sets it.
       - C(account), a name to look up.
       - A conflict with a C(unit) or C(path) that has C(avoid) is no error. The role uses another name.
@@ -107,6 +107,8 @@ Claim = dict[str, Any]
 STATUS = Path("/var/lib/dpkg/status")
 #: Directories of units besides the administrator's (systemd.unit(5)).
 OTHER_UNITS = ("/run/systemd/system", "/usr/local/lib/systemd/system", "/usr/lib/systemd/system", "/lib/systemd/system")
+#: Exists if the host was booted with systemd (sd_booted(3)).
+SYSTEMD_RUNS = "/run/systemd/system"
 APPLICATIONS = "/etc/celery"
 
 
@@ -130,20 +132,28 @@ def edited_configuration(packages: list[str]) -> Iterator[str]:
                     yield path
 
 
+def is_running(module: AnsibleModule, unit: str) -> bool:
+    """Return whether a unit is active, starting or stopping. Fails the module if systemd runs but does not answer."""
+    command = ["systemctl", "show", "--property=ActiveState", "--value", "--", unit]
+    return os.path.isdir(SYSTEMD_RUNS) and module.run_command(command, check_rc=True)[1].strip() not in ("inactive", "failed")
+
+
 def use_of(module: AnsibleModule, claim: Claim) -> str:
     """Return why a service counts as used by someone else; '' if it does not."""
     unit = claim["service"]
-    if ownership.is_managed(unit) or os.path.exists(ownership.installed_record(unit)):
-        return ""
-    state = module.run_command(["systemctl", "show", "--property=ActiveState", "--value", "--", unit], check_rc=True)[1].strip()
-    if state not in ("inactive", "failed"):
-        return f"{unit} is running"
-    if os.path.exists(claim.get("trace", "")):
+    if ownership.is_managed(unit):
         return ""
     found = [path for path in matches(claim.get("data", [])) if path not in claim.get("stock", [])]
+    if os.path.exists(ownership.installed_record(unit)):
+        # After an interrupted run and a reboot, it runs and writes data by itself. Only a person would have configured it.
+        found = [path for path in found if not path.startswith("/var/")]
+    elif is_running(module, unit):
+        return f"{unit} is running"
+    elif os.path.exists(claim.get("trace", "")) and not os.path.exists(ownership.takeover_record(unit)):
+        return ""
     found += matches([f"{ownership.UNITS}/{unit}", f"{ownership.UNITS}/{unit}.d/*.conf"])
     found += edited_configuration(claim.get("packages", []))
-    return f"{unit} is stopped, but has {found[0]}" if found else ""
+    return f"{unit} has {found[0]}" if found else ""
 
 
 def foreign_units(pattern: str) -> list[str]:
@@ -167,7 +177,8 @@ def is_foreign_path(claim: Claim) -> bool:
     if not os.path.isdir(path):
         return "containing" not in claim or not ownership.contains(path, claim["containing"])
     owner = account(claim.get("owner", ""))
-    if owner and os.stat(path).st_uid == owner["uid"]:
+    # An account that people or other programs use may have its own files there.
+    if owner and owner["home"] == "/nonexistent" and os.stat(path).st_uid == owner["uid"]:
         return False
     # An interrupted run leaves empty directories and hidden partial files.
     return any(not name.startswith(".") for _, _, names in os.walk(path) for name in names)
@@ -187,9 +198,18 @@ def account(name: str) -> dict[str, Any] | None:
     return {"uid": entry.pw_uid, "home": entry.pw_dir, "has_group": group_id is not None, "other_group": other_group}
 
 
-def is_closed(directory: str) -> bool:
-    """Return whether a directory exists that only its owner and its group can enter."""
-    return os.path.isdir(directory) and not os.stat(directory).st_mode & stat.S_IXOTH
+def is_closed(claim: Claim) -> bool:
+    """Return whether a claimed parent directory exists and its permissions keep the claim's account out."""
+    if not os.path.isdir(claim["parent"]):
+        return False
+    status, bit = os.stat(claim["parent"]), stat.S_IXOTH
+    if account(name := str(claim.get("user", ""))):
+        user = pwd.getpwnam(name)
+        if status.st_uid == user.pw_uid:
+            bit = stat.S_IXUSR
+        elif status.st_gid in os.getgrouplist(name, user.pw_gid):
+            bit = stat.S_IXGRP
+    return not status.st_mode & bit
 
 
 def held_ports(claims: list[Claim], untouched: list[str]) -> Iterator[dict[str, str]]:
@@ -233,7 +253,7 @@ def probe(module: AnsibleModule, claims: list[Claim]) -> dict[str, Any]:
         "foreign": [path for claim, path in conflicts if "avoid" not in claim],
         "avoided": sorted({claim["avoid"] for claim, _ in conflicts if "avoid" in claim}),
         # The migration opens the directories of the old layout.
-        "closed": [] if legacy else [claim["parent"] for claim in having("parent") if is_closed(claim["parent"])],
+        "closed": [] if legacy else [claim["parent"] for claim in having("parent") if is_closed(claim)],
         "ports": list(held_ports(having("port"), untouched)) if having("port") else [],
         "accounts": {name: found for name, found in accounts.items() if found},
         "units": [os.path.basename(path) for path in matches([f"{ownership.UNITS}/*.service"]) if ownership.is_own_unit_file(path)],

@@ -167,7 +167,7 @@ def bring_or_roll_back(systemd: Systemd, units: list[dict[str, Any]], transactio
                     # Without `ready`, which describes the rejected configuration.
                     bring_all(systemd, [unit | {"ready": None}], check=False)
                 else:
-                    systemd.revert(name, was_active=before[name]["ActiveState"] == "active")
+                    systemd.revert(name, before[name])
             except UnitError as second:
                 message += f"\n{name} does not start with the previous configuration either: {second}"
         raise UnitError(message) from error

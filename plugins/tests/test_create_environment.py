@@ -72,6 +72,8 @@ def test_an_environment_of_ones_own_is_made_filled_in_and_passes(checkout: Path,
 
     # As it is, it stops; filled in, it passes.
     local = ["-e", "ansible_connection=local", "-e", f"ansible_python_interpreter={sys.executable}", "-e", "firewall_state=absent"]
+    # This machine may have its own services.
+    local += ["-e", "{site_takeover: [redis, redis_sentinel, rabbitmq, nginx, prometheus, alertmanager, exporters]}"]
     # One host of each kind is enough.
     preflight = [BIN / "ansible-playbook", "-i", shop, "playbooks/preflight.yml", *local, "--limit", "data1,app1,ops1,shop1"]
     environment = os.environ | {"ANSIBLE_CONFIG": str(checkout / "ansible.cfg"), "ANSIBLE_NOCOLOR": "1", "HOME": str(checkout)}

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import getpass
 import hashlib
 import os
 import socket
@@ -28,6 +29,7 @@ def host(tmp_path, monkeypatch):
     monkeypatch.setattr(ownership, "UNITS", str(tmp_path))
     monkeypatch.setattr(ownership.is_managed, "__defaults__", (str(tmp_path),))
     monkeypatch.setattr(probe_ownership, "OTHER_UNITS", (f"{tmp_path}/vendor",))
+    monkeypatch.setattr(probe_ownership, "SYSTEMD_RUNS", str(tmp_path))
     monkeypatch.setattr(probe_ownership, "STATUS", tmp_path / "status")
     (tmp_path / "status").touch()
 
@@ -116,6 +118,7 @@ def test_removed_paths_are_named_even_if_the_module_fails():
         ("inactive", {"sites/shop": "", "trace": ""}, None),
         ("active", {"nginx.service.d/celery-platform.conf": ""}, None),
         ("active", {"records/installed/nginx": ""}, None),
+        ("active", {"records/installed/nginx": "", "nginx.conf": "edited"}, "nginx.conf"),
     ],
 )
 def test_service_in_use_is_detected(host, tmp_path, state, files, reason):
@@ -148,6 +151,14 @@ def test_foreign_units_and_paths_are_reported(host, tmp_path):
 
     assert list(map(os.path.basename, found["foreign"])) == ["celery-shop-worker@.service", "celery-exec", "current", "logs"]
     assert (found["avoided"], found["units"]) == (["flower"], ["own.service"])
+
+
+@pytest.mark.parametrize(("user", "mode", "closed"), [("nobody", 0o750, True), ("nobody", 0o711, False), (getpass.getuser(), 0o700, False)])
+def test_parent_directory_that_the_account_cannot_enter_is_reported(tmp_path, user, mode, closed):
+    (tmp_path / "celery").mkdir()
+    (tmp_path / "celery").chmod(mode)
+
+    assert probe({"parent": f"{tmp_path}/celery", "user": user})["closed"] == [f"{tmp_path}/celery"] * closed
 
 
 def test_port_of_another_process_is_reported():

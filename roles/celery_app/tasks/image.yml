@@ -37,6 +37,7 @@
       config_files:
         files:
           - {path: "{{ celery_app_home }}/releases", state: directory}
+      when: not site_app_deployed
 
     - name: Copy the image from its registry
       containers.podman.podman_image:

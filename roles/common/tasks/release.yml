@@ -2,12 +2,12 @@
 # An archive that celery_release packed on the controller, and its virtual environment.
 - name: Check for the release
   probe_host:
-    paths: ["{{ common_release.path }}/.complete"]
+    paths: ["{{ common_release.path | dirname }}", "{{ common_release.path }}/.complete"]
   register: __common_release
 
 - name: Copy the release to the host
   when:
-    - __common_release.paths | length == 0
+    - common_release.path ~ '/.complete' not in __common_release.paths
     - not ansible_check_mode
   block:
     # Each release is open to its own group.
@@ -15,6 +15,7 @@
       config_files:
         files:
           - {path: "{{ common_release.path | dirname }}", state: directory}
+      when: common_release.path | dirname not in __common_release.paths
 
     # Packages run code of their own when they are built (celery_build).
     - name: Create the account that builds releases
@@ -52,4 +53,4 @@
   environment: "{{ site_apt_environment }}"
   # Packages for one build must not be removed during another.
   throttle: "{{ site_machine_throttle }}"
-  when: __common_release.paths | length == 0 or common_release.link is defined
+  when: common_release.path ~ '/.complete' not in __common_release.paths or common_release.link is defined

@@ -38,7 +38,7 @@ __site_claims:
     - {path: "{{ __celery_app_etc }}/current", link: [revisions/*]}
     - {path: "{{ __celery_app_etc }}/celery.env", link: ["{{ __celery_app_etc }}/current/*"]}
     - {path: "{{ __celery_app_etc }}/credentials", link: ["{{ __celery_app_etc }}/current/*"]}
-    - {path: "{{ celery_app_home }}/current", link: ["{{ __celery_app_etc }}/current/release", "releases/????????????-py3.*"]}
+    - {path: "{{ celery_app_home }}/current", link: ["{{ __celery_app_etc | dirname }}/*/current/release", "releases/????????????-py3.*"]}
     # systemd would give all files in these directories to the application's account.
     - path: "{{ site_app_state }}"
       owner: "{{ celery_app_user }}"
@@ -47,16 +47,16 @@ __site_claims:
     - {path: "/etc/logrotate.d/{{ site_app_units }}", containing: "# Celery looks at the file's inode before each line"}
     - {path: "/etc/tmpfiles.d/{{ site_app_units }}.conf", containing: "e {{ site_app_state }}/tmp - - - 30d"}
     - {path: /usr/local/sbin/celery-exec, containing: "celery_platform.worker:app"}
-    - {parent: "{{ __celery_app_etc | dirname }}"}
+    - {parent: "{{ __celery_app_etc | dirname }}", user: "{{ celery_app_user }}"}
     - {parent: "{{ celery_app_home | dirname }}"}
-    - {parent: "{{ site_app_state | dirname }}"}
-    - {parent: "{{ site_app_logs | dirname }}"}
+    - {parent: "{{ site_app_state | dirname }}", user: "{{ celery_app_user }}"}
+    - {parent: "{{ site_app_logs | dirname }}", user: "{{ celery_app_user }}"}
   celery_worker: "{{ celery_worker_list | map(attribute='name') | map('regex_replace', '^(.*)$', site_app_units ~ '-worker@\\1.service')
     | entries('unit') }}"
   celery_beat:
     - {unit: "{{ site_app_units }}-beat.service"}
     - {path: "/var/lib/celery-beat/{{ celery_app_name }}", owner: "{{ celery_app_user }}", proof: *state}
-    - {parent: /var/lib/celery-beat}
+    - {parent: /var/lib/celery-beat, user: "{{ celery_app_user }}"}
   celery_producer:
     - {path: /usr/local/sbin/celery-producer-exec, containing: /etc/celery-producer}
   celery_monitor:
@@ -64,7 +64,7 @@ __site_claims:
     - {account: celery-build}
     - {path: "{{ site_monitor_home }}/venv", link: ["*releases/????????????-py3.*/venv"]}
     - {path: "{{ site_monitor_etc }}", proof: ["{{ site_monitor_etc }}/credentials/broker_password"]}
-  celery_flower:
+    # This role writes Flower's drop-in, so it needs Flower's name.
     - {unit: flower.service, avoid: flower}
     - {path: /etc/flower/flowerconfig.py, containing: '"flower_users"', avoid: flower}
     - "{{ site_monitored[1:] | map(attribute='name') | map('regex_replace', '^(.*)$', 'flower-\\1.service')
