@@ -35,6 +35,8 @@ PORT_MAPPER = "epmd.socket"
 #: Lines of the journal that are searched for the reason of a failed start, and characters that are shown.
 JOURNAL_LINES = 400
 SHOWN = 1500
+#: Colors, and the time, level and process before each line of RabbitMQ's log.
+DECORATION = re.compile(r"\x1b\[[0-9;]*m|\d{4}-\d\d-\d\d \S+ \[\w+\] <[\d.]+>")
 
 
 class StartError(RabbitError):
@@ -64,7 +66,7 @@ def bring_up(module: AnsibleModule, verb: str) -> None:
         Rabbit(module, module.params["node"]).await_startup()
     except RabbitError as error:
         command = ["journalctl", "--unit", service, since, "--lines", str(JOURNAL_LINES), "--output=cat", "--no-pager"]
-        _, found, reason = re.sub(r"\x1b\[[0-9;]*m", "", module.run_command(command)[1]).rpartition("BOOT FAILED")
+        _, found, reason = " ".join(DECORATION.sub("", module.run_command(command)[1]).split()).rpartition("BOOT FAILED")
         raise StartError(f"{module.params['node']} does not start: {error}\n{reason[:SHOWN] if found else ''}".strip()) from error
 
 
