@@ -70,8 +70,6 @@
       ansible.builtin.include_role:
         name: rabbitmq
         tasks_from: retire.yml
-      vars:
-        __rabbitmq_left_file: "{{ __clusters | first }}"
       when:
         - "'rabbitmq' not in group_names"
         - __clusters | length > 0

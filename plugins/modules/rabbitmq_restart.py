@@ -27,7 +27,7 @@ import time
 
 from ansible.module_utils import apt_packages
 from ansible.module_utils.basic import AnsibleModule
-from ansible.module_utils.rabbitmq_cli import Rabbit, RabbitError
+from ansible.module_utils.rabbitmq_cli import Rabbit, RabbitError, registered_names
 from ansible.module_utils.systemd_units import DROP_IN, UNITS, Systemd, UnitError, digest_of
 from ansible.module_utils.transactions import Transaction
 
@@ -37,6 +37,8 @@ JOURNAL_LINES = 400
 SHOWN = 1500
 #: Colors, and the time, level and process before each line of RabbitMQ's log.
 DECORATION = re.compile(r"\x1b\[[0-9;]*m|\d{4}-\d\d-\d\d \S+ \[\w+\] <[\d.]+>")
+#: Seconds within which a running node registers with a new port mapper.
+REGISTRATION_TIME = 70
 
 
 class StartError(RabbitError):
@@ -80,6 +82,10 @@ def restart(module: AnsibleModule, transaction: Transaction, upgrade: bool) -> N
     if upgrade:
         apt_packages.download(module, *module.params["packages"])
     rabbit = Rabbit(module, module.params["node"])
+    # After a restart of the port mapper, the node cannot be asked whether queues need it until it has registered again.
+    deadline = time.monotonic() + REGISTRATION_TIME
+    while not registered_names() and time.monotonic() < deadline:
+        time.sleep(1)
     status = rabbit.status()
     can_do_without = status is not None and len(status["nodes"]) > 2
     if can_do_without:

@@ -83,7 +83,9 @@ def test_tasks_that_are_included_in_a_loop_are_included_for_all_hosts_at_once() 
         step
         for file in files
         for step in steps_in(yaml.safe_load(file.read_text()))
-        if "loop" in step and any(name.startswith("ansible.builtin.include_") for name in step)
+        # A loop over the host's own name is how RabbitMQ's nodes take turns.
+        if step.get("loop") not in (None, ["{{ inventory_hostname }}"])
+        and any(name.startswith("ansible.builtin.include_") for name in step)
     ]
     assert includes
     assert [step["name"] for step in includes if isinstance(step["loop"], str) or "{{" in str(step["loop"])] == []

@@ -9,7 +9,7 @@ runtime_settings: [__celery_monitor_runtime_settings, __celery_monitor_runtime_c
 rules:
   - variable: celery_monitor_user
     that: celery_monitor_user is match('^(?!(default|guest)$)[A-Za-z0-9_.-]+$')
-    allowed: a name of letters, digits, _ . and -; neither default, who may do everything, nor guest, who is removed
+    allowed: a name of letters, digits, _ . and -; neither default, who may do everything, nor guest, RabbitMQ's default user
   - variable: celery_monitor_user
     that: (site_own_redis_users + site_own_rabbitmq_users) | rejectattr('purpose', 'equalto', 'monitoring')
       | selectattr('name', 'equalto', celery_monitor_user) | length == 0

@@ -53,7 +53,7 @@ rules:
       __common_probe.host.units | map(attribute='lacks') | flatten | unique | join(', ') }}
   - variable: celery_producer_user
     that: celery_producer_user is match('^(?!(default|guest)$)[A-Za-z0-9_.-]+$')
-    allowed: a name of letters, digits, _ . and -; neither default, who may do everything, nor guest, who is removed
+    allowed: a name of letters, digits, _ . and -; neither default, who may do everything, nor guest, RabbitMQ's default user
   - variable: celery_producer_user
     that: (site_own_redis_users + site_own_rabbitmq_users) | rejectattr('purpose', 'equalto', 'producer')
       | selectattr('name', 'equalto', celery_producer_user) | length == 0

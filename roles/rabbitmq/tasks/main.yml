@@ -45,6 +45,7 @@
     - name: Configure the running nodes of a cluster one at a time
       # Keeps the inventory's order.
       throttle: 1
+      any_errors_fatal: true
       block:
         - name: Start the node's turn
           ansible.builtin.include_tasks: node.yml

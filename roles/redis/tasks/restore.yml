@@ -12,6 +12,7 @@
     - name: Create the decrypted backup
       ansible.builtin.command:
         argv: "{{ __redis_decrypt + ['--output=' ~ __redis_decrypted.path, __redis_restore_file] }}"
+        expand_argument_vars: false
       delegate_to: localhost
       vars: {ansible_become: false}
       changed_when: true

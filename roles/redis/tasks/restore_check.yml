@@ -25,6 +25,7 @@
     - name: Check that the file can be decrypted
       ansible.builtin.command:
         argv: "{{ __redis_decrypt + ['--output=/dev/null', __redis_restore_file] }}"
+        expand_argument_vars: false
       delegate_to: localhost
       vars: {ansible_become: false}
       changed_when: false

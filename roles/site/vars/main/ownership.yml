@@ -106,7 +106,7 @@ __site_refused_takeovers: "{{ __common_probe.ownership.in_use | dict2items | rej
 __site_takeover_effects:
   redis: Redis keeps its keys and users, but gets this inventory's password, addresses and settings (roles/redis/README.md).
   redis_sentinel: Sentinel stops monitoring its present masters.
-  rabbitmq: RabbitMQ keeps its data, but is restarted with this inventory's listeners and settings (roles/rabbitmq/README.md).
+  rabbitmq: RabbitMQ keeps its data, files and listeners, and is restarted once with additional settings (roles/rabbitmq/README.md).
   nginx: The host's nginx and its sites keep running, and the proxy runs beside them as a second instance.
   prometheus: Prometheus stops scraping its present targets and evaluating its present rules. Its files and metrics are kept.
   alertmanager: Alertmanager stops notifying its present receivers. Its files are kept.
