@@ -1,48 +1,49 @@
 ---
 argument_specs:
   main:
-    short_description: Tells people of alerts
+    short_description: Sends alert notifications
     description:
-      - >-
-        Debian's Alertmanager on 127.0.0.1. It posts alerts of the role prometheus to a webhook, grouped, and leaves out what follows
-        from another alert.
+      - Installs Debian's Alertmanager on 127.0.0.1. It groups the alerts from Prometheus, suppresses alerts that are symptoms of another
+        alert, and posts notifications to a webhook.
     options:
       alertmanager_port:
-        description: "TCP port, on 127.0.0.1 only: people come through monitoring_proxy."
+        description: TCP port of Alertmanager. It listens only on 127.0.0.1; users connect through the monitoring proxy.
         type: int
         default: 9093
       alertmanager_targets:
-        description: What Prometheus collects of Alertmanager; see C(exporters_targets) of the role exporters.
+        description: Prometheus scrape targets for Alertmanager, in the format of C(exporters_targets).
         type: list
         elements: dict
       alertmanager_external_url:
-        description: Where people find it, for links in messages. Behind monitoring_proxy of the host if unset.
+        description: URL of Alertmanager for links in notifications. Defaults to its URL behind the host's monitoring proxy.
         type: str
       alertmanager_webhook:
         description: >-
-          URL that alerts are posted to, in the form that Slack takes: a secret, so from the vault. "" if nobody shall be told of
-          alerts, which are then only shown.
+          URL of a Slack-compatible webhook that receives alerts. Store it in the vault. Set it to "" to disable the webhook; without
+          other receivers, alerts are then only displayed.
         type: str
         required: true
       alertmanager_receivers:
         description: >-
-          Further ways to tell people, as Alertmanager has them in a receiver, lists by kind (email_configs, pagerduty_configs,
-          webhook_configs). Secrets in it are read by Alertmanager alone.
+          Additional notification channels in Alertmanager's receiver syntax, as one list per type (email_configs, pagerduty_configs,
+          webhook_configs). Only Alertmanager can read the secrets in these lists.
         type: dict
         default: {}
       alertmanager_global:
-        description: Settings of Alertmanager that receivers share (smtp_smarthost, smtp_from), by name.
+        description: Global Alertmanager settings that all receivers share, such as smtp_smarthost and smtp_from.
         type: dict
         default: {}
       alertmanager_watchdog_url:
-        description: URL of a dead man's switch, to which is posted every minute, as long as alerts work. A secret. None if empty.
+        description: >-
+          URL of a dead man's switch, which receives a POST request every minute while alerting works. Store it in the vault. An empty
+          value disables these requests.
         type: str
         default: ""
       alertmanager_repeat_page:
-        description: Hours after which an alert that pages and is still there is told again.
+        description: Hours between repeated notifications for a firing alert with severity C(page).
         type: int
         default: 2
       alertmanager_repeat_ticket:
-        description: Hours after which an alert that does not page and is still there is told again.
+        description: Hours between repeated notifications for a firing alert with severity C(ticket).
         type: int
         default: 24

@@ -3,33 +3,34 @@ argument_specs:
   main:
     short_description: Runs Flower
     description:
-      - >-
-        One sandboxed systemd service, C(flower.service), which shows workers and tasks. It listens on a unix socket, which the role
-        monitoring_proxy alone lets people reach.
+      - Runs Flower, a web interface for workers and tasks, as the sandboxed systemd service C(flower.service). Flower listens on a Unix
+        socket that only the monitoring proxy can open.
     options:
       celery_flower_read_only:
-        description: >-
-          Let Flower only show, and refuse what would change something, such as shutting workers down, revoking tasks and sending new ones.
+        description: Whether Flower rejects requests that change state, such as shutting down workers, revoking tasks and sending tasks.
         type: bool
         default: true
       celery_flower_users:
-        description: Who may use it. Those whom the proxy lets in (monitoring_proxy_users), which hands on names and passwords, if unset.
+        description: >-
+          Users who can log in to Flower. Defaults to C(monitoring_proxy_users), because the proxy forwards each user's name and password.
         type: list
         elements: dict
         options:
           name:
-            description: Name of a person.
+            description: User name.
             type: str
             required: true
           password:
-            description: Its password, at least 24 characters.
+            description: The user's password, at least 24 characters.
             type: str
             required: true
       celery_flower_max_tasks:
-        description: Tasks that it remembers, in memory only. After a restart, it knows those that came since.
+        description: Maximum number of tasks that Flower keeps in memory. This history is lost when Flower restarts.
         type: int
         default: 10000
       celery_flower_options:
-        description: Further options of Flower, by name (natural_time, tasks_columns). No secrets, since everyone on the host can read them.
+        description: >-
+          Additional Flower options, such as natural_time and tasks_columns. Do not include secrets, because every user on the host can
+          read these options.
         type: dict
         default: {}

@@ -1,25 +1,27 @@
 ---
 argument_specs:
   main:
-    short_description: Installs what Flower and the exporter for Celery share
+    short_description: Installs the shared environment of Flower and the Celery exporter
     description:
-      - >-
-        The user, the virtual environment, settings, credentials and sandbox that Flower and the exporter for Prometheus share. Nothing
-        of the application is installed.
+      - Sets up the system user, virtual environment, settings, credentials and sandbox that Flower and the Celery exporter share. The
+        application itself is not installed.
     options:
       celery_monitor_user:
-        description: Name of the user in Redis and in RabbitMQ.
+        description: Name of the monitoring user in Redis and RabbitMQ.
         type: str
         default: monitoring
       celery_monitor_redis_password:
-        description: Its password in Redis and Sentinel, at least 24 characters. Needed where Redis carries the tasks.
+        description: Password of the monitoring user in Redis and Sentinel, at least 24 characters. Required if the broker is Redis.
         type: str
       celery_monitor_rabbitmq_password:
-        description: Its password in RabbitMQ, at least 24 characters. Needed where RabbitMQ carries the tasks.
+        description: Password of the monitoring user in RabbitMQ, at least 24 characters. Required if the broker is RabbitMQ.
         type: str
       celery_monitor_broker_url:
-        description: Broker, without password. That of the application (celery_app_broker_url), by celery_monitor_user, if unset.
+        description: >-
+          Broker URL for monitoring, without a password. Defaults to C(celery_app_broker_url) with C(celery_monitor_user) as the user.
         type: str
       celery_monitor_broker_password:
-        description: Password for the broker, of a provider as it was given. One of the two above if unset.
+        description: >-
+          Broker password for monitoring. For a managed broker, use the password that the provider issued. Defaults to
+          C(celery_monitor_redis_password) or C(celery_monitor_rabbitmq_password), depending on the broker.
         type: str

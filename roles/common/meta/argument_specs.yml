@@ -1,12 +1,12 @@
 ---
 argument_specs:
   main:
-    short_description: What several roles do, each once
+    short_description: Provides shared tasks and templates
     description:
-      - Task files and templates that other roles use. An inventory has nothing to set here.
+      - Contains task files and templates that other roles include. It has no variables to set in an inventory.
     options:
       common_roles:
-        description: The roles whose settings are judged and whose packages are installed; given by the role that includes a task file.
+        description: Roles whose settings are validated and whose packages are installed. Set by the including role.
         type: list
         elements: str
         required: true
@@ -18,27 +18,27 @@ argument_specs:
         type: str
         required: true
   pin_bridge:
-    short_description: Give the bridge of a Podman network on the controller a fixed MAC address
+    short_description: Assign a fixed MAC address to the bridge of a Podman network on the controller
     options:
       common_network:
-        description: Name of the network; given by the role that includes the task file.
+        description: Name of the Podman network. Set by the including role.
         type: str
         required: true
   release:
-    short_description: Bring an archive of celery_release to the host and build it
+    short_description: Copy an archive made by celery_release to the host and build the release
     options:
       common_release:
-        description: What is brought, and where it goes; given by the role that includes the task file.
+        description: The release to install and its destination. Set by the including role.
         type: dict
         required: true
         options:
-          path: {description: "Folder of the release, beside which others stand.", type: path, required: true}
-          archive: {description: The archive on the controller., type: path, required: true}
-          group: {description: Group of the folders., type: str, required: true}
-          mode: {description: Mode of the folders., type: str, required: true}
-          note: {description: "What is known of where it comes from, without secrets.", type: str, required: true}
-          environment: {description: Environment variables of pip., type: dict, required: true}
-          python: {description: The Python on the host that it is made of., type: str}
-          uv: {description: The uv on the host that builds it in place of pip., type: str}
-          packages: {description: Debian packages that are there while it is built., type: list, elements: str}
-          link: {description: "Link that leads to the release's virtual environment, if the release is used at once.", type: path}
+          path: {description: Directory of the release. Its parent directory holds the other releases., type: path, required: true}
+          archive: {description: Path of the archive on the controller., type: path, required: true}
+          group: {description: Group that owns the directories., type: str, required: true}
+          mode: {description: File mode of the directories., type: str, required: true}
+          note: {description: Information about the origin of the release. Must not contain secrets., type: str, required: true}
+          environment: {description: Environment variables for pip., type: dict, required: true}
+          python: {description: Python interpreter on the host that creates the virtual environment., type: str}
+          uv: {description: Path of uv on the host to build the release instead of pip., type: str}
+          packages: {description: Debian packages to install for the duration of the build., type: list, elements: str}
+          link: {description: Symlink to point at the virtual environment if the release is activated immediately., type: path}

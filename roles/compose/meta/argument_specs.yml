@@ -1,35 +1,35 @@
 ---
 argument_specs:
   main:
-    short_description: Runs an application and its broker in containers, by Compose
+    short_description: Runs an application and its broker in containers with Compose
     description:
-      - Writes a Compose project for Podman or Docker on the controller, builds its images and starts it. The hosts of the inventory are
-        its services; none is connected to.
+      - Writes a Compose project for Podman or Docker on the controller, builds its images and starts it. Each inventory host becomes a
+        Compose service; Ansible does not connect to these hosts.
     options:
       compose_state:
-        description: Whether the containers shall run. With C(absent), all that they keep is removed, too.
+        description: Desired state of the containers. C(absent) also deletes their data.
         type: str
         choices: [started, absent]
         default: started
       compose_monitoring:
-        description: Start Flower, the exporter and Prometheus, too.
+        description: Whether to also start Flower, the Celery exporter and Prometheus.
         type: bool
         default: false
       compose_directory:
-        description: Folder on this machine for what Compose reads. C(.lab/compose/) and the inventory's name if unset.
+        description: Directory on the controller for the Compose project. Defaults to C(.lab/compose/) followed by the inventory name.
         type: path
       compose_name:
-        description: Name that containers and volumes begin with. The application's if unset.
+        description: Compose project name, which is the prefix of container and volume names. Defaults to the application name.
         type: str
       compose_replicas:
-        description: Containers of each worker.
+        description: Number of containers for each worker.
         type: int
         default: 3
       compose_flower_port:
-        description: Port on 127.0.0.1 for Flower.
+        description: TCP port on 127.0.0.1 at which Flower is published.
         type: int
         default: 5555
       compose_prometheus_port:
-        description: Port on 127.0.0.1 for Prometheus.
+        description: TCP port on 127.0.0.1 at which Prometheus is published.
         type: int
         default: 9090

@@ -1,16 +1,15 @@
 ---
 argument_specs:
   main:
-    short_description: Dashboards of workers, tasks and brokers
+    short_description: Installs dashboards for workers, tasks and brokers
     description:
-      - Three dashboards as Grafana's JSON, and a page that draws them in a browser from Prometheus, without Grafana.
+      - Installs three dashboards in Grafana's JSON format, and a viewer that displays them in a browser without Grafana.
     options:
       dashboards_folder:
         description: >-
-          Folder that the dashboards and the page that draws them are in. If unset, one that Prometheus shows as
-          /prometheus/user/dashboards/.
+          Directory for the dashboards and their viewer. Defaults to the directory that Prometheus serves at /prometheus/user/dashboards/.
         type: path
       dashboards_grafana:
-        description: Also give them, and the Prometheus of this host, to a Grafana that is installed on it.
+        description: Whether to provision the dashboards and a Prometheus data source in a Grafana that is already installed on the host.
         type: bool
         default: false

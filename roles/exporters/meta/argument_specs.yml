@@ -1,76 +1,77 @@
 ---
 argument_specs:
   main:
-    short_description: Measures hosts, Redis, Sentinel, Celery and certificates
+    short_description: Exports metrics for hosts, Redis, Sentinel, Celery and certificates
     description:
-      - >-
-        Debian's exporters for Prometheus on each host for what runs there, and ours for Celery, each a sandboxed service. RabbitMQ
-        brings its own. On the network they speak TLS only, with hosts that have a certificate of the site.
+      - Runs the Celery exporter and Debian's Prometheus exporters as sandboxed services. Each host gets the exporters for its own
+        services; RabbitMQ has built-in metrics. Connections between hosts require mutual TLS.
     options:
       exporters_groups:
-        description: The groups whose hosts are measured, where the site has a host that collects (group monitoring).
+        description: Inventory groups whose hosts get exporters. Applies only if the C(monitoring) group has a host.
         type: list
         elements: str
         default: [redis, redis_sentinel, rabbitmq, celery_worker, celery_beat, celery_producer, celery_flower, monitoring]
       exporters_tls:
         description: >-
-          Encrypt, and let in only hosts with a certificate (role pki). Without, all exporters are on 127.0.0.1. Where more than one
-          host is measured if unset.
+          Whether the exporters require mutual TLS, with certificates from the pki role. Without TLS, they listen only on 127.0.0.1.
+          Enabled by default if more than one host is monitored.
         type: bool
       exporters_address:
         description: >-
-          Address or name by which Prometheus reaches the host; its certificate must hold it. C(ansible_host), or the host's name
-          in the inventory, if unset.
+          Address or DNS name at which Prometheus reaches the host. The host's certificate must include it. Defaults to C(ansible_host),
+          or else the inventory host name.
         type: str
       exporters_bind:
-        description: Address that the exporters listen on. With TLS, exporters_address if unset; without, 127.0.0.1.
+        description: Address that the exporters listen on. Defaults to C(exporters_address) with TLS, and to 127.0.0.1 without TLS.
         type: str
       exporters_node_port:
-        description: TCP port for metrics of the host itself.
+        description: TCP port of the node exporter, which reports host metrics.
         type: int
         default: 9100
       exporters_redis_port:
-        description: TCP port for metrics of Redis.
+        description: TCP port of the Redis exporter.
         type: int
         default: 9121
       exporters_sentinel_port:
-        description: TCP port for metrics of Sentinel.
+        description: TCP port of the Sentinel exporter.
         type: int
         default: 9122
       exporters_redis_cache_port:
-        description: TCP port for metrics of the Redis that is a cache (redis_cache_maxmemory).
+        description: TCP port of the exporter for the Redis cache (see C(redis_cache_maxmemory)).
         type: int
         default: 9123
       exporters_celery_port:
-        description: TCP port for metrics of Celery, on 127.0.0.1 of the hosts that collect.
+        description: TCP port of the Celery exporter, which listens on 127.0.0.1 on the monitoring hosts.
         type: int
         default: 9808
       exporters_blackbox_port:
-        description: TCP port of the exporter that looks at certificates, on 127.0.0.1 of the hosts that collect.
+        description: TCP port of the blackbox exporter, which checks certificates and listens on 127.0.0.1 on the monitoring hosts.
         type: int
         default: 9115
       exporters_certificate_names:
-        description: Names that the hosts' certificates must hold, for the role pki. exporters_address if unset.
+        description: Names that the pki role must include in the host's certificate. Defaults to C(exporters_address).
         type: list
         elements: str
       exporters_targets:
-        description: >-
-          What Prometheus collects of hosts. Without C(tls), it is on 127.0.0.1 of the host that collects.
+        description: Prometheus scrape targets for the exporters. A target without C(tls) is scraped at 127.0.0.1 on the monitoring host.
         type: list
         elements: dict
         options:
-          job: {description: "Its name, in C(job) of each metric.", type: str, required: true}
-          port: {description: TCP port., type: int, required: true}
-          hosts: {description: "Hosts, which are C(instance) of each metric.", type: list, elements: str, required: true}
-          tls: {description: Whether it is encrypted and asks for a certificate., type: bool, default: false}
-          address: {description: "With C(tls), the variable that says where a host is; C(ansible_host) where that is unset.", type: str}
-          path: {description: Path of the URL., type: str, default: /metrics}
-          params: {description: Parameters of the URL., type: dict}
+          job: {description: Job name for the C(job) label of each metric., type: str, required: true}
+          port: {description: TCP port to scrape., type: int, required: true}
+          hosts: {description: Inventory hosts to scrape. The host name becomes the C(instance) label., type: list, elements: str, required: true}
+          tls: {description: Whether the target requires mutual TLS., type: bool, default: false}
+          address: {description: "Name of the variable that holds each host's address, used with C(tls). If that variable is unset, C(ansible_host) is used.", type: str}
+          path: {description: URL path to scrape., type: str, default: /metrics}
+          params: {description: URL query parameters for the scrape request., type: dict}
           applications:
-            description: Applications, each measured at the next port; C(application) of each metric where there are several.
+            description: >-
+              Applications to scrape, on consecutive ports starting at C(port). With several applications, each metric gets an
+              C(application) label.
             type: list
             elements: str
       exporters_flows:
-        description: What the firewall lets in; see C(firewall_flows) of the role firewall. The hosts that collect if unset.
+        description: >-
+          Inbound connections that the firewall allows, in the format of C(firewall_flows). By default, the monitoring hosts can connect.
         type: list
         elements: dict

@@ -1,70 +1,76 @@
 ---
 argument_specs:
   main:
-    short_description: Drops what no service has declared
+    short_description: Blocks incoming traffic that no service has declared
     description:
-      - A table of nftables that drops all incoming packets but those of ssh and of the flows that the services
-        and the site declare. New rules are taken back unless they let a new ssh connection in.
+      - Installs an nftables table that drops all incoming packets except SSH and the flows declared by the roles and the inventory. New
+        rules are rolled back unless a new SSH connection succeeds.
     options:
       firewall_state:
-        description: Whether the host drops what no flow lets in.
+        description: Whether the firewall is installed. If it is, the host drops incoming packets that no flow allows.
         type: str
         choices: [present, absent]
         default: absent
       firewall_ssh_sources:
-        description: Where ssh may come from, as groups, hosts, networks, or C(everywhere). Its port is the one that Ansible comes by.
+        description: >-
+          Allowed sources of SSH connections, as inventory groups, hosts, networks or C(everywhere). The rule applies to the port that
+          Ansible connects to.
         type: list
         elements: str
         default: [everywhere]
       firewall_flows:
-        description: The site's own flows, beside those that the services declare.
+        description: Inbound connections to allow, in addition to the flows that the roles declare.
         type: list
         elements: dict
         default: []
         options:
           name:
-            description: What it is for, up to 60 letters, digits, blanks and C(._:/-); stands beside its counter.
+            description: Label that is shown next to the flow's packet counter. Up to 60 letters, digits, spaces and C(._:/-).
             type: str
             required: true
           port:
-            description: Port on the host, 1 to 65535.
+            description: Destination port, 1 to 65535.
             type: int
             required: true
           protocol:
-            description: Protocol of the port.
+            description: Transport protocol of the flow.
             type: str
             choices: [tcp, udp]
             default: tcp
           from:
-            description: Where it may come from, as groups, hosts, networks, or C(everywhere).
+            description: Allowed sources, as inventory groups, hosts, networks or C(everywhere).
             type: list
             elements: str
             required: true
           to:
-            description: Groups and hosts that let it in. All if unset.
+            description: Inventory groups and hosts that accept the flow. Defaults to all hosts.
             type: list
             elements: str
       firewall_closed_ports:
         description: >-
-          Ports on which services listen that nobody else is to reach. The first run with the firewall refuses to close any others.
+          Listening ports that the firewall is allowed to close. The first run with the firewall fails if it would close any other
+          listening port.
         type: list
         elements: int
         default: []
       firewall_extra_rules:
-        description: Rules in nft's own language, judged before all flows, for new connections only.
+        description: Additional rules in nftables syntax. They are evaluated before the flows and apply only to new connections.
         type: list
         elements: str
         default: []
       firewall_connections:
         description: >-
-          Connections that another host may have to one port at a time. Redis ends none that has not logged in, and takes 10000 in all.
+          Maximum number of concurrent connections from one remote host to one port. The limit protects Redis, which accepts 10000
+          connections in total and never closes unauthenticated connections.
         type: int
         default: 2000
       firewall_addresses:
-        description: Addresses or names that the packets of a host come from, where they are not C(ansible_host). Set per host.
+        description: Source addresses or DNS names of the host's outgoing packets, if they differ from C(ansible_host). Set this per host.
         type: list
         elements: str
       firewall_rollback_seconds:
-        description: Seconds after which new rules are taken back, unless a new ssh connection came through by half of them. 10 to 600.
+        description: >-
+          Seconds until new rules are rolled back, 10 to 600. The rollback is cancelled if a new SSH connection succeeds within half of
+          this time.
         type: int
         default: 60

@@ -1,23 +1,27 @@
 ---
 argument_specs:
   main:
-    short_description: Builds the image of an application on the controller
+    short_description: Builds the application's container image on the controller
     description:
-      - One image for all services of the application, from the release that hosts get as well. The role compose runs it on the same
-        machine; celery_app brings it to hosts where C(celery_app_runtime) is C(container).
+      - Builds one image for all services of the application, from the same release that hosts receive. The compose role runs the image on
+        the controller. The celery_app role copies it to hosts whose C(celery_app_runtime) is C(container).
     options:
       image_engine:
-        description: Program that builds images on the controller. Podman, if it is there, if unset.
+        description: >-
+          Container engine that builds images on the controller. Defaults to Podman when it is installed, and otherwise to Docker.
         type: str
         choices: [podman, docker]
       image_python_base:
-        description: Image that the application's is built on. Where no registry answers, mmdebstrap makes one with Debian's Python.
+        description: >-
+          Base image for the application image. If the registry is unreachable, mmdebstrap builds a replacement with Debian's Python.
         type: str
         default: docker.io/library/python:3.13-slim
       image_debian_base:
-        description: "The same for what is Debian's packages, as on hosts: the brokers of the role compose."
+        description: >-
+          Base image for the brokers of the compose role, which are installed from Debian packages. If the registry is unreachable,
+          mmdebstrap builds a replacement.
         type: str
         default: docker.io/library/debian:trixie-slim
       image_directory:
-        description: Folder on the controller that images are built in. In C(celery_app_build_directory) if unset.
+        description: Directory on the controller in which images are built. Defaults to a subdirectory of C(celery_app_build_directory).
         type: path

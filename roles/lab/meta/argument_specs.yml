@@ -3,32 +3,31 @@ argument_specs:
   main:
     short_description: Starts and stops Debian hosts with systemd in Podman
     description:
-      - The hosts that C(make deploy) and the tests use. The hosts of the inventory's group
-        C(lab) are started on this machine. Never for production.
+      - Starts the hosts of the inventory group C(lab) as containers on the controller, for C(make deploy) and the tests. Do not use a lab
+        in production.
     options:
       lab_state:
         description: >-
-          Whether the lab's hosts shall run. With C(saved), what is on them is kept as it is now, and with C(restored) they have again what
-          was saved last.
+          Desired state of the lab hosts. C(saved) takes a snapshot of the hosts, and C(restored) resets them to the latest snapshot.
         type: str
         choices: [started, absent, saved, restored]
         default: started
       lab_release:
-        description: Debian release of the hosts; the environment's LAB_RELEASE, or trixie.
+        description: Debian release of the lab hosts. Defaults to the LAB_RELEASE environment variable, or else trixie.
         type: str
         choices: [bookworm, trixie]
       lab_host_number:
-        description: Last part of a host's address in the lab's network, 2 to 254. Set per host.
+        description: Last octet of the host's address in the lab network, 2 to 254. Set this per host.
         type: int
       lab_mixed:
-        description: Whether hosts of another release may stand beside new ones, as while a site moves to the next Debian.
+        description: Whether the lab can contain hosts of different Debian releases, for example to rehearse a Debian upgrade.
         type: bool
         default: false
       lab_base_image:
-        description: Image that the hosts' image is built on. Where no registry answers, mmdebstrap makes it.
+        description: Base image for the lab hosts. If the registry is unreachable, mmdebstrap builds a replacement.
         type: str
       lab_preloaded_packages:
-        description: Packages that the host image already holds as files, so that no test fetches them per host.
+        description: Debian packages that are downloaded into the host image, so that tests do not download them for each host.
         type: list
         elements: str
         default:
@@ -36,12 +35,12 @@ argument_specs:
            prometheus-redis-exporter, python3-cryptography, python3-packaging, python3-venv, rabbitmq-server, redis-sentinel, redis-server]
       lab_nested:
         description: >-
-          Whether the hosts can run containers themselves. Unless it is set, they can if one has C(celery_app_runtime: container) when they
-          are created.
+          Whether the lab hosts can run containers. Enabled by default if any host has C(celery_app_runtime) set to C(container) when the
+          hosts are created.
         type: bool
       lab_directory:
-        description: Folder for what a lab keeps on this machine. C(.lab) in the checkout if unset.
+        description: Directory on the controller for the lab's state. Defaults to C(.lab) in the checkout.
         type: path
       lab_inventory:
-        description: Folder of the inventory that the lab serves; its path is what tells one lab from another.
+        description: Directory of the lab's inventory. This path uniquely identifies the lab.
         type: path

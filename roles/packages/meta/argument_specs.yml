@@ -1,25 +1,27 @@
 ---
 argument_specs:
   main:
-    short_description: Where Debian packages come from
+    short_description: Configures the source of Debian packages
     description:
-      - For what this project installs, and for nothing else. The host's own sources stay as they are.
+      - Selects the source of the Debian packages that this project installs. The host's own APT sources are not changed.
     options:
       packages_vendor:
-        description: Whether packages come from this machine, where C(make vendor) has gathered them, for hosts that reach no mirror.
+        description: >-
+          Whether to copy Debian packages from the controller, for hosts that cannot reach a mirror. Run C(make vendor) first to download
+          the packages.
         type: bool
         default: false
       packages_sources:
         description: >-
-          Where packages come from instead of the hosts' own sources, as lines of sources.list(5). With C(packages_vendor), where
-          they are gathered from.
+          APT sources to use instead of the host's own, as lines in sources.list(5) format. With C(packages_vendor), the controller
+          downloads from these sources.
         type: list
         elements: str
         default: []
       packages_proxy:
         description: >-
-          Proxy through which apt reaches them (C(http://proxy.example.org:3128)), unless the host's own configuration names one.
-          May have a login.
+          URL of an HTTP proxy for APT, such as C(http://proxy.example.org:3128). The URL can include credentials. A proxy in the host's
+          own APT configuration takes precedence.
         type: str
         default: ""
       packages_unattended_upgrades:

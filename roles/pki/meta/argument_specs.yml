@@ -1,72 +1,79 @@
 ---
 argument_specs:
   main:
-    short_description: Gives hosts keys and certificates
+    short_description: Issues TLS keys and certificates for hosts
     description:
-      - A key that is made on the host and never leaves it, and a certificate that a private CA on the controller
-        signs and each run renews in time; or a check of the site's own.
+      - Generates a private key on each host and signs its certificate with a private CA on the controller. Keys never leave their host,
+        and each run renews certificates that expire soon. If you supply your own certificates, the role only validates them.
     options:
       pki_directory:
-        description: Folder on the host for the files that the role makes.
+        description: Directory on the host for the generated keys and certificates.
         type: path
         default: /etc/ssl/celery-platform
       pki_ca_file:
-        description: CAs that the host trusts, in PEM format. With C(pki_private_ca=false), a file that is there already.
+        description: >-
+          Path of the PEM file with the CA certificates that the host trusts. With C(pki_private_ca=false), the file must already exist.
         type: path
       pki_certificate_file:
-        description: The host's certificate. With C(pki_private_ca=false), a file that is there already.
+        description: Path of the host's certificate. With C(pki_private_ca=false), the file must already exist.
         type: path
       pki_key_file:
-        description: The host's key. With C(pki_private_ca=false), a file that is there already.
+        description: Path of the host's private key. With C(pki_private_ca=false), the file must already exist.
         type: path
       pki_group:
-        description: Group that may read the key. Services join it with C(SupplementaryGroups=).
+        description: Group that can read the host's private key. Services join it with C(SupplementaryGroups=).
         type: str
         default: ssl-cert
       pki_client_certificate_file:
         description: >-
-          Certificate for programs on the host that are only clients, such as the application's. With C(pki_private_ca=false), a file
-          that is there already, and the host's if unset.
+          Path of the certificate for client programs, such as the application. With C(pki_private_ca=false), the file must already exist,
+          and the default is the host's certificate.
         type: path
       pki_client_key_file:
-        description: Key of that certificate. With C(pki_private_ca=false), a file that is there already, and the host's if unset.
+        description: >-
+          Path of the client certificate's private key. With C(pki_private_ca=false), the file must already exist, and the default is the
+          host's key.
         type: path
       pki_client_group:
-        description: Group that may read this key. C(ssl-client), or with C(pki_private_ca=false) pki_group, if unset.
+        description: Group that can read the client key. Defaults to C(ssl-client), or to C(pki_group) with C(pki_private_ca=false).
         type: str
       pki_private_ca:
-        description: Whether a private CA on the controller signs the certificates. If not, the role only checks the site's own.
+        description: >-
+          Whether a private CA on the controller signs the certificates. If false, the role only validates the certificates that you
+          supply.
         type: bool
         default: true
       pki_ca_directory:
-        description: Folder of the private CA on the controller. All its C(*.crt) are trusted; C(ca.crt) signs.
+        description: >-
+          Directory of the private CA on the controller. Hosts trust every C(*.crt) file in it, and C(ca.crt) issues new certificates.
         type: path
       pki_ca_passphrase:
-        description: What the key of the private CA is encrypted with, at least 24 characters.
+        description: Passphrase that encrypts the private CA's key, at least 24 characters.
         type: str
       pki_certificate_days:
-        description: Days that a new certificate is valid, 1 to 825; never longer than its CA.
+        description: Validity of a new certificate in days, 1 to 825. A certificate never outlives its CA.
         type: int
         default: 397
       pki_renew_days:
-        description: A run renews a certificate that has fewer days left.
+        description: Renewal threshold in days. A run renews any certificate that expires sooner.
         type: int
         default: 30
       pki_names:
-        description: Names in the certificate besides the host's own, such as one that several hosts share.
+        description: Additional DNS names for the host's certificate, such as a name that several hosts share.
         type: list
         elements: str
         default: []
       pki_addresses:
-        description: Addresses in the certificate besides the host's own; IPv6 in its shortest form.
+        description: Additional IP addresses for the host's certificate. Write IPv6 addresses in their shortest form.
         type: list
         elements: str
         default: []
       pki_replace:
-        description: Make a new key and certificate, for the hosts of C(--limit). Set it on the command line.
+        description: Whether to replace the key and certificate of the hosts selected with C(--limit). Set this on the command line.
         type: bool
         default: false
       pki_next_ca:
-        description: Make a second CA, C(next.crt), that hosts trust before it signs. Set it on the command line.
+        description: >-
+          Whether to create a second CA, C(next.crt), so that hosts trust it before it issues certificates. Set this on the command line.
         type: bool
         default: false

@@ -3,181 +3,190 @@ argument_specs:
   main:
     short_description: Installs and hardens Redis
     description:
-      - Debian's Redis with one all-powerful user, least-privileged users for applications and for what Redis hosts do
-        among themselves, an append-only file, no eviction and a systemd sandbox. Several hosts are a master and
-        replicas; who is the master is decided by Sentinel (redis_sentinel), never by a run.
+      - Installs Debian's Redis with an administrator, least-privilege users for applications and replication, an append-only file, no
+        eviction and a systemd sandbox. Several hosts form a master with replicas. Sentinel chooses the master; a playbook run never
+        overrides that choice.
     options:
       redis_implementation:
         description: >-
-          The server that Debian's packages bring: Redis, or Valkey, which Debian has from release 13 on. The same for all hosts. One
-          does not take over the other's data.
+          Server to install from Debian's packages. Valkey requires Debian 13 or later. Use the same value on all hosts. Switching does
+          not migrate existing data.
         type: str
         choices: [redis, valkey]
         default: redis
       redis_address:
         description: >-
-          Address or name of the host that other hosts and the clients use; its certificate must hold it.
-          C(ansible_host), or the host's name in the inventory, if unset.
+          Address or DNS name at which clients and other hosts reach this Redis. The host's certificate must include it. Defaults to
+          C(ansible_host), or else the inventory host name.
         type: str
       redis_bind:
-        description: Addresses that Redis listens on. 127.0.0.1 and, with TLS, redis_address if unset. A leading minus makes one optional.
+        description: >-
+          Addresses that Redis listens on. Defaults to 127.0.0.1 and, with TLS, C(redis_address). Prefix an address with a minus sign to
+          make it optional.
         type: list
         elements: str
       redis_port:
-        description: TCP port, 1 to 65535.
+        description: TCP port of Redis, 1 to 65535.
         type: int
         default: 6379
       redis_requirepass:
-        description: Password of the user C(default), who may do everything. At least 24 characters.
+        description: Password of the Redis administrator, the user C(default). At least 24 characters.
         type: str
         required: true
       redis_tls:
         description: >-
-          Encrypt all connections, and let in only hosts with a certificate (role pki). Where more than one host is
-          involved if unset.
+          Whether all Redis connections require mutual TLS, with certificates from the pki role. Enabled by default if Redis and its
+          clients span more than one host.
         type: bool
       redis_previous_requirepass:
-        description: The password before it, accepted as well while operators change over. None if unset.
+        description: Previous value of C(redis_requirepass), which Redis also accepts during a password change.
         type: str
       redis_replication_password:
-        description: Password of the user C(replication), at least 24 characters. Needed where Redis has several hosts.
+        description: Password of the Redis user C(replication), at least 24 characters. Required if Redis runs on several hosts.
         type: str
       redis_sentinel_password:
-        description: Password of the user C(sentinel), at least 24 characters. Needed where there are Sentinels.
+        description: Password of the Redis user C(sentinel), at least 24 characters. Required if Sentinel is deployed.
         type: str
       redis_exporter_password:
         description: >-
-          Password of the user C(exporter), who sees counters and lengths, at least 24 characters. Needed where the group
-          monitoring has a host.
+          Password of the Redis user C(exporter), which can read counters and lengths. At least 24 characters. Required if the
+          C(monitoring) group has a host.
         type: str
       redis_operator_password:
-        description: Password of the user C(operator), for people who look and change nothing, at least 24 characters.
+        description: Password of the read-only Redis user C(operator), at least 24 characters.
         type: str
       redis_users:
         description: >-
-          Users with least privilege, besides those of the passwords above, celery_app_redis_password and
-          celery_monitor_redis_password; or more about these, by their names.
+          Additional least-privilege Redis users. To customize a user that is created from a password variable, such as
+          C(celery_app_redis_password) or C(celery_monitor_redis_password), add an entry with that user's name.
         type: list
         elements: dict
         default: []
         options:
           name:
-            description: Name of the user, as the application gives it.
+            description: User name that the client logs in with.
             type: str
             required: true
           password:
-            description: Its password, at least 24 characters. For one of those above, its variable.
+            description: >-
+              The user's password, at least 24 characters. For a user that has its own password variable, defaults to that variable.
             type: str
           previous_password:
-            description: The password before it, accepted as well while clients change over.
+            description: The user's previous password, which Redis also accepts during a password change.
             type: str
           purpose:
-            description: What it is for, and so what it may do.
+            description: Purpose of the user, which determines its permissions.
             type: str
             choices: [application, producer, cache, replication, sentinel, exporter, operator, monitoring]
             default: application
           prefix:
             description: >-
-              What the application's keys and channels begin with. If unset, for an application the name and a colon; for a producer
-              that of its application, and for monitoring those of all applications of the site.
+              Prefix of the keys and channels that the user can access. For an application, the default is its name and a colon. A
+              producer defaults to its application's prefix, and a monitoring user to the prefixes of all applications.
             type: str
           databases:
             description: >-
-              For an application, numbers of the databases in which it uses Celery as broker. For producers and monitoring, the one
-              that they look at; the first one of the application if unset.
+              Numbers of the Redis databases that an application uses as a Celery broker. For a producer or monitoring user, the one
+              database to access, which defaults to the application's first database.
             type: list
             elements: int
           application:
-            description: For a producer or monitoring, the application that it is of. If unset, the first one, or all.
+            description: >-
+              Application that a producer or monitoring user belongs to. Defaults to the first application for a producer, and to all
+              applications for a monitoring user.
             type: str
           commands:
-            description: For an application, ACL rules for commands, in place of what Celery needs.
+            description: >-
+              ACL command rules for an application user. They replace the default rules, which allow the commands that Celery needs.
             type: list
             elements: str
       redis_maxmemory:
-        description: Most memory for data, as redis.conf writes sizes. Half of the host's memory if unset.
+        description: Memory limit for data, in redis.conf size syntax such as 4gb. Defaults to half of the host's memory.
         type: str
       redis_cache_maxmemory:
         description: >-
-          Most memory of a second Redis, a cache: when it is full, what was not used for long makes room. There is none if unset. Set it
-          for the host that has it.
+          Memory limit of an optional second Redis instance, a cache that evicts the least recently used keys. Set this only for the host
+          that should run the cache. An empty value disables the cache.
         type: str
         default: ""
       redis_cache_port:
-        description: TCP port of the cache.
+        description: TCP port of the Redis cache.
         type: int
         default: 6380
       redis_disk_reserve_mb:
         description: >-
-          Disk space in MiB that is allocated in advance for the append-only file, at least 8. Redis refuses new tasks when less than
-          this is free besides. 0 switches the disk guard off.
+          Disk space in MiB to preallocate for the append-only file, at least 8. Redis refuses new tasks when the reserve and the free
+          space together fall below twice this size. 0 disables the disk guard.
         type: int
         default: 64
       redis_keep_default_login:
-        description: After a takeover, keep accepting the password that the user C(default) had, so that existing clients keep working.
+        description: Whether the user C(default) keeps its existing password after a takeover, so that existing clients can still log in.
         type: bool
         default: true
       redis_after:
         description: >-
-          Further systemd units that Redis, the cache and Sentinel start after and stop before, such as a VPN that provides
-          redis_address.
+          Additional systemd units that must start before Redis, the cache and Sentinel, and stop after them. An example is a VPN that
+          provides C(redis_address).
         type: list
         elements: str
         default: []
       redis_appendfsync:
-        description: When the append-only file is flushed to disk.
+        description: How often Redis flushes the append-only file to disk.
         type: str
         choices: [always, everysec]
         default: everysec
       redis_min_replicas_to_write:
         description: >-
-          Replicas that must be in touch for the master to take writes. If unset, half of the replicas, rounded down:
-          the loss of one host of three stops nothing, and a host that is cut off takes no writes.
+          Number of replicas that must be connected for the master to accept writes. Defaults to half of the replicas, rounded down. With
+          three hosts, writes then continue after one host fails, and an isolated master refuses writes.
         type: int
       redis_min_replicas_max_lag:
-        description: Seconds without a sign of life after which a replica counts as out of touch.
+        description: Seconds without an acknowledgement before a replica no longer counts towards C(redis_min_replicas_to_write).
         type: int
         default: 5
       redis_backup_recipients:
-        description: "Who can decrypt what C(make backup) saves: public keys of age (C(age1…)) or ssh (C(ssh-ed25519 …))."
+        description: Public keys for which C(make backup) encrypts backups, in age (C(age1…)) or SSH (C(ssh-ed25519 …)) format.
         type: list
         elements: str
         default: []
       redis_backup_directory:
-        description: Folder on the controller for it. C(backups/) and the inventory's name if unset.
+        description: Directory on the controller for backups. Defaults to C(backups/) followed by the inventory name.
         type: path
       redis_backup_keep:
-        description: How many files are kept there.
+        description: Number of backup files to keep.
         type: int
         default: 14
       redis_backup_identity:
-        description: The private key on the controller that C(make restore) decrypts with.
+        description: Path on the controller of the private key that C(make restore) uses to decrypt a backup.
         type: path
         default: ~/.ssh/id_ed25519
       redis_settings:
         description: >-
-          Any other redis.conf setting, as name and value. One that is taken out again goes back to its default at the
-          next restart.
+          Additional redis.conf settings, as a mapping of names to values. If you remove a setting, it returns to its default at the next
+          restart.
         type: dict
         default: {}
       redis_kernel_settings:
-        description: Set what Redis asks of the kernel. Skipped in containers, which share the kernel.
+        description: >-
+          Whether to apply the kernel settings that Redis recommends. They are skipped in containers, which share the host's kernel.
         type: bool
         default: true
       redis_client_groups:
-        description: The groups whose hosts connect to it.
+        description: Inventory groups whose hosts connect to Redis.
         type: list
         elements: str
         default: [redis_sentinel, celery_worker, celery_beat, celery_producer, celery_flower, monitoring]
       redis_endpoints:
-        description: Where it is, as host:port, for other roles. Computed from the inventory.
+        description: Addresses of the Redis servers as host:port, for use by other roles. Computed from the inventory.
         type: list
         elements: str
       redis_certificate_names:
-        description: Names that certificates of hosts with Redis or Sentinel must hold, for the role pki. redis_address if unset.
+        description: Names that the pki role must include in the certificates of Redis and Sentinel hosts. Defaults to C(redis_address).
         type: list
         elements: str
       redis_flows:
-        description: What the firewall lets in; see C(firewall_flows) of the role firewall. Its hosts and those of its clients if unset.
+        description: >-
+          Inbound connections that the firewall allows, in the format of C(firewall_flows). By default, the Redis hosts and their clients
+          can connect.
         type: list
         elements: dict

@@ -1,40 +1,43 @@
 ---
 argument_specs:
   main:
-    short_description: Watches replicated Redis
+    short_description: Provides automatic failover for Redis
     description:
-      - Debian's Sentinel on three or more hosts. When the master is lost, they make a replica the master and tell the clients.
-      - Needs the variables of the role redis, in the same play.
+      - Installs Debian's Sentinel on three or more hosts. When the master fails, the Sentinels promote a replica and direct clients to
+        it.
+      - Requires the variables of the redis role in the same play.
     options:
       redis_sentinel_bind:
-        description: Addresses that Sentinel listens on, those of Redis if unset. A leading minus makes one optional.
+        description: >-
+          Addresses that Sentinel listens on. Defaults to the addresses of Redis. Prefix an address with a minus sign to make it optional.
         type: list
         elements: str
       redis_sentinel_port:
-        description: TCP port, 1 to 65535.
+        description: TCP port of Sentinel, 1 to 65535.
         type: int
         default: 26379
       redis_sentinel_master:
-        description: What clients call the master.
+        description: Name under which Sentinel monitors the master. Clients use this name to look up the master.
         type: str
         default: celery
       redis_sentinel_quorum:
-        description: Sentinels that must agree that the master is gone. More than half of them if unset.
+        description: Number of Sentinels that must agree that the master is down. Defaults to a majority of the Sentinels.
         type: int
       redis_sentinel_down_after:
-        description: Milliseconds without an answer after which the master is taken to be gone, 500 to 15000.
+        description: Milliseconds without a response before Sentinel considers the master down, 500 to 15000.
         type: int
         default: 3000
       redis_sentinel_failover_timeout:
-        description: Milliseconds after which a failover that did not succeed is tried again.
+        description: Milliseconds before an unfinished failover times out and can be retried.
         type: int
         default: 30000
       redis_sentinel_endpoints:
-        description: Where the Sentinels are, as host:port, for other roles. Computed from the inventory.
+        description: Addresses of the Sentinels as host:port, for use by other roles. Computed from the inventory.
         type: list
         elements: str
       redis_sentinel_flows:
         description: >-
-          What the firewall lets in; see C(firewall_flows) of the role firewall. The hosts of Redis and those of its clients if unset.
+          Inbound connections that the firewall allows, in the format of C(firewall_flows). By default, the Redis hosts and their clients
+          can connect.
         type: list
         elements: dict
