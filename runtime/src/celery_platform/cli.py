@@ -37,7 +37,7 @@ from celery_platform.stream import command as stream
 
 @click.group()
 def main() -> None:
-    """Look after a site's Celery services."""
+    """Inspect and manage the Celery services of a deployment."""
 
 
 # --- config ---
@@ -83,10 +83,10 @@ def _source(name: str) -> str:
 
 
 @main.command()
-@click.option("--scheduler", help="Load this scheduler of beat, too; the application's own if empty.")
-@click.option("--waiting", is_flag=True, help="Fail, too, if it lacks a task or a queue that workers have, and that waits or holds tasks.")
+@click.option("--scheduler", help="Also load this beat scheduler. An empty value loads the application's own scheduler.")
+@click.option("--waiting", is_flag=True, help="Also fail if waiting tasks need a task name or queue that this release removes.")
 def check(scheduler: str | None, waiting: bool) -> None:
-    """Load all that a worker loads before it consumes, and tell why it could not start. Its broker need not be there."""
+    """Load the application as a worker does and report any startup error. The broker does not need to be running."""
     from celery_platform import limits
 
     settings = read_settings()
@@ -160,10 +160,12 @@ class Unavailable(click.ClickException):
 
 
 @main.command("round-trip")
-@click.option("--timeout", type=click.FloatRange(min=0, min_open=True), default=30, show_default=True, help="Seconds for all answers.")
-@click.option("--worker", "workers", multiple=True, help="Let this worker answer (name@host), instead of any of each queue. Several times.")
+@click.option(
+    "--timeout", type=click.FloatRange(min=0, min_open=True), default=30, show_default=True, help="Seconds to wait for all replies."
+)
+@click.option("--worker", "workers", multiple=True, help="Test this worker (name@host) instead of each queue. Can be repeated.")
 def round_trip(timeout: float, workers: tuple[str, ...]) -> None:
-    """Send a task of ours to each queue, and print how long each worker's answer takes."""
+    """Send a test task to each queue and print the round-trip time."""
     from celery_platform import round_trip as ours
 
     settings = read_settings()
@@ -192,7 +194,7 @@ def round_trip(timeout: float, workers: tuple[str, ...]) -> None:
 
 @main.command("generate-key")
 def generate_key() -> None:
-    """Print a new key for the credential `encryption_keys`."""
+    """Print a new key for the `encryption_keys` credential."""
     from celery_platform import serialization as ours
 
     click.echo(ours.generate_key())
@@ -202,11 +204,12 @@ def generate_key() -> None:
 
 
 @main.command("move-tasks")
-@click.option("--from", "url", required=True, help="URL of the other broker, without its password.")
+@click.option("--from", "url", required=True, help="URL of the source broker, without its password.")
 def move_tasks(url: str) -> None:
-    """Bring the tasks and dead letters of another broker, whose workers have ended, to the one in use.
+    """Move tasks and dead letters from another broker to the current broker.
 
-    Its password is read from standard input. Can be run again: it goes on where it stopped.
+    Stop the source broker's workers first. The source broker's password is read from standard input. If the command is interrupted,
+    run it again to resume.
     """
     from celery_platform import move
 
@@ -242,14 +245,12 @@ _file = click.Path(exists=True, dir_okay=False, path_type=Path)
 
 
 @main.command(context_settings={"auto_envvar_prefix": "CELERY_EXPORTER"})
-@click.option("--listen", default="127.0.0.1:9808", show_default=True, callback=_address, help="Address and port.")
-@click.option("--tls-cert", type=_file, help="Serve https only, with this certificate.")
-@click.option("--tls-key", type=_file, help="Its key.")
-@click.option("--tls-client-ca", type=_file, help="Serve only who has a certificate of this CA.")
-@click.option("--worker", multiple=True, help="Name of a worker that is to be there (name@host). Can be given several times.")
-@click.option(
-    "--most-tasks", type=click.IntRange(min=1), default=100_000, show_default=True, help="Tasks to remember between their events."
-)
+@click.option("--listen", default="127.0.0.1:9808", show_default=True, callback=_address, help="Address and port to listen on.")
+@click.option("--tls-cert", type=_file, help="Serve only HTTPS, with this certificate.")
+@click.option("--tls-key", type=_file, help="Private key of the certificate.")
+@click.option("--tls-client-ca", type=_file, help="Require a client certificate signed by this CA.")
+@click.option("--worker", multiple=True, help="Expected worker (name@host), reported as down while it is absent. Can be repeated.")
+@click.option("--most-tasks", type=click.IntRange(min=1), default=100_000, show_default=True, help="Maximum number of tasks to track.")
 def exporter(
     listen: tuple[str, int],
     tls_cert: Path | None,
@@ -258,9 +259,10 @@ def exporter(
     worker: tuple[str, ...],
     most_tasks: int,
 ) -> None:
-    """Serve metrics of the broker and of the events to Prometheus.
+    """Serve broker, task and worker metrics to Prometheus.
 
-    Each option can be set in the environment: CELERY_EXPORTER_LISTEN, CELERY_EXPORTER_WORKER (spaces between several).
+    Each option can also be set as an environment variable, such as CELERY_EXPORTER_LISTEN. Separate several workers in
+    CELERY_EXPORTER_WORKER with spaces.
     """
     settings = read_settings()
     if (tls_cert is None) != (tls_key is None) or (tls_client_ca and not tls_cert):

@@ -21,7 +21,7 @@ UNITS = {"s": 1, "m": 60, "h": 3600, "d": 86400}
 
 @click.group("dead-letters")
 def dead_letters() -> None:
-    """Tasks that failed for good."""
+    """Manage tasks that failed permanently."""
 
 
 def _since(_: click.Context, __: click.Parameter, value: str | None) -> float | None:
@@ -35,10 +35,10 @@ def _since(_: click.Context, __: click.Parameter, value: str | None) -> float | 
 
 def _filters(command: Callable[..., None]) -> Callable[..., None]:
     for option in (
-        click.option("--queue", help="Only those of this queue."),
-        click.option("--task", help="Only those of this task; * and ? are allowed."),
-        click.option("--since", callback=_since, help="Only those that failed in this time: 30m, 2h, 7d."),
-        click.option("--reason", type=click.Choice(REASONS), help="Only those that failed for this reason."),
+        click.option("--queue", help="Select tasks from this queue."),
+        click.option("--task", help="Select tasks by name. The wildcards * and ? are allowed."),
+        click.option("--since", callback=_since, help="Select tasks that failed within this period, such as 30m, 2h or 7d."),
+        click.option("--reason", type=click.Choice(REASONS), help="Select tasks that failed for this reason."),
     ):
         command = option(command)
     return command
@@ -57,10 +57,10 @@ def _chosen(letters: Letters, queue: str | None, task: str | None, since: float 
 
 @dead_letters.command("list")
 @_filters
-@click.option("--arguments", is_flag=True, help="Show the arguments of the tasks, too.")
+@click.option("--arguments", is_flag=True, help="Also show the task arguments.")
 @click.option("--json", "as_json", is_flag=True, help="Print JSON.")
 def list_(arguments: bool, as_json: bool, **filters: Any) -> None:
-    """List dead letters, the oldest first."""
+    """List dead letters, oldest first."""
     with open_site() as (app, store):
         told = [_told(letter, app if arguments else None) for letter in _chosen(store.list(), **filters)]
     if as_json:
@@ -73,7 +73,7 @@ def list_(arguments: bool, as_json: bool, **filters: Any) -> None:
 
 @dead_letters.command()
 @click.argument("id")
-@click.option("--arguments", is_flag=True, help="Show the arguments of the task, too.")
+@click.option("--arguments", is_flag=True, help="Also show the task arguments.")
 @click.option("--json", "as_json", is_flag=True, help="Print JSON.")
 def show(id: str, arguments: bool, as_json: bool) -> None:
     """Show one dead letter with its traceback."""
@@ -94,11 +94,11 @@ def show(id: str, arguments: bool, as_json: bool) -> None:
 
 @dead_letters.command()
 @click.argument("ids", nargs=-1, metavar="[ID]...")
-@click.option("--all", "everything", is_flag=True, help="All, or all that the filters let through.")
+@click.option("--all", "everything", is_flag=True, help="Select all tasks that match the filters, if any.")
 @_filters
-@click.option("--yes", is_flag=True, help="Do not ask.")
+@click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
 def replay(ids: tuple[str, ...], everything: bool, yes: bool, **filters: Any) -> None:
-    """Put tasks back on their queues, with their ids, as if they had never run. They are no dead letters any more."""
+    """Requeue dead letters as fresh tasks with their original IDs, and remove them from the dead letter store."""
     with open_site() as (_, store):
         wanted = _wanted(store, ids, everything, filters)
         if wanted and not yes and everything:
@@ -108,11 +108,11 @@ def replay(ids: tuple[str, ...], everything: bool, yes: bool, **filters: Any) ->
 
 @dead_letters.command()
 @click.argument("ids", nargs=-1, metavar="[ID]...")
-@click.option("--all", "everything", is_flag=True, help="All, or all that the filters let through.")
+@click.option("--all", "everything", is_flag=True, help="Select all tasks that match the filters, if any.")
 @_filters
-@click.option("--yes", is_flag=True, help="Do not ask.")
+@click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
 def purge(ids: tuple[str, ...], everything: bool, yes: bool, **filters: Any) -> None:
-    """Forget dead letters for good."""
+    """Delete dead letters permanently."""
     with open_site() as (_, store):
         wanted = _wanted(store, ids, everything, filters)
         if wanted and not yes:

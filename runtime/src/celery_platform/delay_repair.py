@@ -136,12 +136,12 @@ def _as_user(url: str, user: str, password: str) -> str:
 
 
 @click.command("repair-delays")
-@click.option("--user", help="An administrator of the vhost, whose password is read from standard input. Default: the application's user.")
+@click.option("--user", help="Vhost administrator, whose password is read from standard input. Defaults to the application's user.")
 @click.argument("step", type=click.Choice(["start", "finish"]))
 def command(user: str | None, step: str) -> None:
-    """Free the retries that RabbitMQ 3 holds as dead-letter cycles, and the countdowns that they block.
+    """Release retries that RabbitMQ 3 has blocked as dead-letter cycles, and the countdown tasks queued behind them.
 
-    Run `start`, restart each node of RabbitMQ, then run `finish`.
+    Run `start`, restart each RabbitMQ node, then run `finish`.
     """
     settings = read_settings()
     if not settings.uses_rabbitmq:

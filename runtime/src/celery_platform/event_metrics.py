@@ -107,16 +107,16 @@ class Events:
         self.last_start = dict.fromkeys(self.queues, time.time())
         self.last_success = dict(self.last_start)
 
-        self.received = Counter("celery_exporter_events", "Events that were received.", registry=registry)
-        self.states = Counter("celery_tasks", "Events of tasks, by what they tell.", ["task", "queue", "state"], registry=registry)
-        self.dead = Counter("celery_dead_letters", "Tasks that workers gave up for good.", ["queue", "reason"], registry=registry)
+        self.received = Counter("celery_exporter_events", "Number of Celery events received.", registry=registry)
+        self.states = Counter("celery_tasks", "Number of task events by state.", ["task", "queue", "state"], registry=registry)
+        self.dead = Counter("celery_dead_letters", "Number of tasks that failed permanently.", ["queue", "reason"], registry=registry)
         # The first of a counter that is not there yet is no increase to Prometheus.
         for queue in self.queues:
             for reason in dead_letters.REASONS:
                 self.dead.labels(queue, reason)
         options: dict[str, Any] = {"labelnames": ["task"], "buckets": BUCKETS, "registry": registry}
-        self.runtime = Histogram("celery_task_runtime_seconds", "Time that successful tasks ran.", **options)
-        self.wait = Histogram("celery_task_wait_seconds", "Time from when tasks were sent, or due, until they started.", **options)
+        self.runtime = Histogram("celery_task_runtime_seconds", "Run time of successful tasks in seconds.", **options)
+        self.wait = Histogram("celery_task_wait_seconds", "Seconds that tasks waited to start after being sent or due.", **options)
 
     def take(self, event: Any) -> None:
         """Note an event; one of an unexpected form may come from anybody who can send events, and is left out."""

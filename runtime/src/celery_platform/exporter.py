@@ -74,36 +74,39 @@ class Collector:
         """Yield all that is not counted event by event."""
         begun = time.monotonic()
         look = self.look()
-        yield _gauge("celery_broker_up", "Whether the broker answers.", [], [((), look is not None)])
+        yield _gauge("celery_broker_up", "Whether the broker is reachable (1) or not (0).", [], [((), look is not None)])
         if look:
-            yield _gauge("celery_queue_length", "Messages that wait.", ["queue", "priority"], look.lengths.items())
-            yield _gauge("celery_queue_consumers", "Workers that consume it.", ["queue"], _by_name(look.consumers))
-            text = "Messages that workers hold, queue empty: of all (Redis); tasks that run (RabbitMQ)."
+            yield _gauge("celery_queue_length", "Number of messages waiting in the queue.", ["queue", "priority"], look.lengths.items())
+            yield _gauge("celery_queue_consumers", "Number of consumers of the queue.", ["queue"], _by_name(look.consumers))
+            text = "On Redis, unacknowledged messages across all queues (empty queue label). On RabbitMQ, running tasks per queue."
             held = self.events.still_running() if look.unacknowledged is None else {"": look.unacknowledged}
             yield _gauge("celery_unacknowledged", text, ["queue"], _by_name(held))
             ended = time.time() - look.first_lease if look.first_lease else 0
-            text = "For how long the lease of a lost worker has ended, and nobody has given back what it held."
+            text = "Seconds since the oldest lease expired without its tasks being requeued."
             yield _gauge("celery_ended_lease_seconds", text, [], [((), max(0, ended))])
-            yield _gauge("celery_scheduled", "Tasks whose time is to come.", ["queue"], _by_name(look.scheduled))
-            text = "Time of the first of them."
+            yield _gauge("celery_scheduled", "Number of scheduled tasks that are not yet due.", ["queue"], _by_name(look.scheduled))
+            text = "Unix time at which the next scheduled task is due."
             yield _gauge("celery_next_scheduled_timestamp_seconds", text, ["queue"], _by_name(look.next_scheduled))
-            yield _gauge("celery_dead_letters", "Dead letters that are kept.", ["queue"], [(("",), look.dead_letters)])
+            yield _gauge("celery_dead_letters", "Number of stored dead letters.", ["queue"], [(("",), look.dead_letters)])
         events, workers = self.events, self.events.known_workers()
         up = {name: worker.up for name, worker in workers.items()}
         active = {name: worker.active if worker.up else 0 for name, worker in workers.items()}
-        yield _gauge("celery_worker_up", "Whether its heartbeats come.", ["worker"], _by_name(up))
-        yield _gauge("celery_worker_tasks_active", "Tasks that it runs.", ["worker"], _by_name(active))
+        yield _gauge("celery_worker_up", "Whether the worker is sending heartbeats (1) or not (0).", ["worker"], _by_name(up))
+        yield _gauge("celery_worker_tasks_active", "Number of tasks that the worker is running.", ["worker"], _by_name(active))
         for name, text, times in (
-            ("celery_queue_last_start", "When a task of the queue last started", events.last_start),
-            ("celery_queue_last_success", "When a task of the queue last succeeded", events.last_success),
+            ("celery_queue_last_start", "Unix time at which a task from the queue last started", events.last_start),
+            ("celery_queue_last_success", "Unix time at which a task from the queue last succeeded", events.last_success),
         ):
-            yield _gauge(f"{name}_timestamp_seconds", f"{text}; before, when the exporter began.", ["queue"], _by_name(times))
-        text = "When the active beat last looked at its schedule."
+            yield _gauge(f"{name}_timestamp_seconds", f"{text}. Initially the exporter's start time.", ["queue"], _by_name(times))
+        text = "Unix time at which the active beat instance last checked its schedule."
         yield _gauge("celery_beat_last_tick_timestamp_seconds", text, ["beat"], _by_name(events.ticks))
         yield _gauge(
-            "celery_exporter_last_event_timestamp_seconds", "When an event last came, or the exporter started.", [], [((), events.last)]
+            "celery_exporter_last_event_timestamp_seconds",
+            "Unix time of the last event, or of the exporter's start if there was none.",
+            [],
+            [((), events.last)],
         )
-        yield _gauge("celery_exporter_collect_seconds", "Time that this took.", [], [((), time.monotonic() - begun)])
+        yield _gauge("celery_exporter_collect_seconds", "Seconds spent collecting these metrics.", [], [((), time.monotonic() - begun)])
 
 
 def _by_name(values: dict[str, Any]) -> list[tuple[tuple[str], float]]:

@@ -32,7 +32,7 @@ def requeue_unleased(channel: Any) -> int:
 def requeue_legacy() -> None:
     """Requeue the tasks that workers of version 0.1.0 left unacknowledged in Redis.
 
-    A deploy runs this once all workers are upgraded. While a worker of version 0.1.0 still runs, its tasks would run twice.
+    A deploy runs this once all workers are upgraded. If a 0.1.0 worker is still running, its tasks will run twice.
     """
     settings = read_settings()
     count = 0

@@ -117,9 +117,9 @@ def _task_name(payload: bytes) -> str:
 @click.command()
 @click.option("--json", "as_json", is_flag=True, help="Print JSON.")
 def queues(as_json: bool) -> None:
-    """Show how many tasks wait in each queue, and how many workers consume it.
+    """Show the number of waiting tasks and consumers for each queue.
 
-    It ends with 1 if tasks wait in a queue that no worker consumes.
+    Exits with status 1 if tasks are waiting in a queue that has no consumer.
     """
     settings = read_settings()
     with open_site() as (app, _):

@@ -129,14 +129,14 @@ def _of_redis(tasks: ScheduledTasks | None) -> ScheduledTasks:
 
 @click.group()
 def scheduled() -> None:
-    """Tasks whose time is to come."""
+    """Manage tasks whose countdown or ETA is not yet due."""
 
 
 def _filters(command: Callable[..., None]) -> Callable[..., None]:
     for option in (
-        click.option("--queue", help="Only those of this queue."),
-        click.option("--task", help="Only those of this task; * and ? are allowed."),
-        click.option("--within", type=click.IntRange(min=0), metavar="SECONDS", help="Only those whose time comes within so many seconds."),
+        click.option("--queue", help="Select tasks from this queue."),
+        click.option("--task", help="Select tasks by name. The wildcards * and ? are allowed."),
+        click.option("--within", type=click.IntRange(min=0), metavar="SECONDS", help="Select tasks that are due within this many seconds."),
     ):
         command = option(command)
     return command
@@ -161,7 +161,7 @@ def _told(task: ScheduledTask) -> dict[str, Any]:
 @_filters
 @click.option("--json", "as_json", is_flag=True, help="Print JSON.")
 def list_(as_json: bool, **filters: Any) -> None:
-    """List them, the next one first."""
+    """List scheduled tasks, earliest first."""
     with _tasks() as (_, tasks):
         told = [_told(task) for task in _chosen(_of_redis(tasks), **filters)]
     if as_json:
@@ -175,7 +175,7 @@ def list_(as_json: bool, **filters: Any) -> None:
 @click.argument("id")
 @click.option("--json", "as_json", is_flag=True, help="Print JSON.")
 def show(id: str, as_json: bool) -> None:
-    """Show one with its arguments."""
+    """Show a scheduled task with its arguments."""
     with _tasks() as (app, tasks):
         found = [task for task in _of_redis(tasks).list() if task.id == id]
         if not found:
@@ -196,11 +196,11 @@ def _wanted(tasks: ScheduledTasks, ids: tuple[str, ...], everything: bool, filte
 
 @scheduled.command()
 @click.argument("ids", nargs=-1, metavar="[ID]...")
-@click.option("--all", "everything", is_flag=True, help="All, or all that the filters let through.")
+@click.option("--all", "everything", is_flag=True, help="Select all tasks that match the filters, if any.")
 @_filters
-@click.option("--yes", is_flag=True, help="Do not ask.")
+@click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
 def cancel(ids: tuple[str, ...], everything: bool, yes: bool, **filters: Any) -> None:
-    """Remove tasks, so that they never run."""
+    """Delete scheduled tasks so that they never run."""
     with _tasks() as (app, tasks):
         if tasks is None and ids:
             # Workers keep this until its time has come, also when they are restarted (revokes.py).
@@ -217,11 +217,11 @@ def cancel(ids: tuple[str, ...], everything: bool, yes: bool, **filters: Any) ->
 
 @scheduled.command("run-now")
 @click.argument("ids", nargs=-1, metavar="[ID]...")
-@click.option("--all", "everything", is_flag=True, help="All, or all that the filters let through.")
+@click.option("--all", "everything", is_flag=True, help="Select all tasks that match the filters, if any.")
 @_filters
-@click.option("--yes", is_flag=True, help="Do not ask.")
+@click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
 def run_now(ids: tuple[str, ...], everything: bool, yes: bool, **filters: Any) -> None:
-    """Let tasks run as soon as a worker is free."""
+    """Run scheduled tasks as soon as a worker is free."""
     with _tasks() as (_, tasks):
         wanted = _wanted(_of_redis(tasks), ids, everything, filters)
         if wanted and everything and not yes:

@@ -182,174 +182,190 @@ class Settings:
     """
 
     application: str
-    """The Celery application, as `celery -A` takes it."""
+    """The Celery application, in the form that `celery -A` accepts."""
 
     # --- Broker and result backend. Secrets are credentials of the same names, never environment variables. ---
     broker_url: Annotated[Url, _known_broker]
-    """One URL, or several with `;` between them: `redis`, `rediss`, `sentinel`, `amqp`, `amqps`. Without password."""
+    """Broker URL without a password. Separate several URLs with `;`. The schemes are `redis`, `rediss`, `sentinel`, `amqp` and `amqps`."""
     broker_password: SecretStr | None = None
     """Password for the broker."""
     broker_previous_password: SecretStr | None = None
-    """The one before it, while passwords are rotated: RabbitMQ takes one at a time, so it is tried where the new one is refused."""
+    """Previous broker password during a rotation.
+
+    RabbitMQ accepts one password per user, so this password is tried if the new password is refused.
+    """
     result_backend: Url | None = None
-    """URL of the result backend, without password. Without it, results are not kept."""
+    """Result backend URL without a password. If unset, results are not stored."""
     result_backend_password: SecretStr | None = None
     """Password for the result backend."""
     result_backend_is_default: bool = False
-    """Nobody chose that result backend: one that the application has elsewhere (django-db) wins over it."""
+    """Whether `result_backend` is only a fallback. If true, the application's own backend, such as django-db, takes precedence."""
     sentinel_master: str = "celery"
-    """Name that Sentinel gives the master."""
+    """Name under which Sentinel monitors the master."""
     sentinel_user: str | None = None
-    """User of Sentinel itself; its `default` one if unset."""
+    """User name for logging in to Sentinel. If unset, the `default` user is used."""
     sentinel_password: SecretStr | None = None
-    """Password of that user."""
+    """Password for logging in to Sentinel."""
     tls_ca_file: Path | None = None
-    """The CAs that sign the certificates of broker and result backend; the system's if unset."""
+    """CA bundle that verifies the certificates of the broker and the result backend. Defaults to the system CAs."""
     tls_cert_file: Path | None = None
-    """Certificate that the service shows them."""
+    """Client certificate that the service presents to the broker and the result backend."""
     tls_key_file: Path | None = None
-    """Key of that certificate."""
+    """Private key of the client certificate."""
     tls_server_name: str | None = None
-    """Name that the certificates of all RabbitMQ nodes share. Without it, each has its own host's."""
+    """Name to verify in the certificate of every RabbitMQ node. If unset, each node's host name is verified."""
     key_prefix: str = ""
-    """What all keys and channels in Redis begin with."""
+    """Prefix for all Redis keys and channels."""
     pool_limit: Count = 10
-    """Connections to the broker that a process keeps."""
+    """Maximum number of broker connections in each process's connection pool."""
     publish_timeout: Annotated[int, Between(0, unit="seconds")] = 60
-    """How long a task is tried to be published; must outlast a failover of the broker. By producers, 10 if unset."""
+    """Seconds to keep retrying a failed publish. Must be longer than a broker failover. For producers, the default is 10."""
     redis_transport: Literal["atomic", "kombu"] = "atomic"
-    """With Redis as broker, `atomic` loses no message of a killed worker.
+    """Transport for a Redis broker. `atomic` loses no messages when a worker is killed.
 
-    `kombu` is kombu's own transport, for versions that ours is not proven with.
+    `kombu` selects kombu's standard transport, for kombu versions that `atomic` has not been tested with.
     """
     confirm_replicas: Annotated[int, Between(0)] = 0
-    """Replicas of Redis that must have a task before its publish returns, with the transport `atomic`."""
+    """Number of Redis replicas that must confirm a task before the publish returns. Requires the `atomic` transport."""
     confirm_timeout: Annotated[int, Between(1, 8, "seconds")] = 3
-    """How long these have for it before the publish is tried again."""
+    """Seconds to wait for the replicas to confirm a task before the publish is retried."""
 
     # --- Queues ---
     default_queue: str = "default"
-    """Queue of the tasks that have no route."""
+    """Queue for tasks that match no route."""
     queues: list[QueueSetting] = field(default_factory=lambda: [QueueSetting("default")])
-    """All queues, by name, or as `{name, priority}`."""
+    """All queues of the application. Each entry is a name or `{name, priority}`."""
     routes: dict[str, Route] = field(default_factory=dict)
-    """Queue and priority by task name, globs allowed; the first match wins."""
+    """Maps task names or glob patterns to a queue and a priority. The first match wins."""
     declare_queues: bool = True
-    """Declare them. If not, RabbitMQ must have them already, and no user need be permitted to declare any."""
+    """Whether to declare the queues. If false, they must already exist in RabbitMQ, and users need no permission to declare them."""
 
     # --- Tasks ---
     soft_time_limit: Seconds = 600
-    """Time until a task is told to stop. Its result must be stored by then, which takes some 10 s in a failover of Redis."""
+    """Seconds until `SoftTimeLimitExceeded` is raised in a task.
+
+    The limit includes storing the result, which can take about 10 seconds during a Redis failover.
+    """
     time_limit: Seconds = 900
-    """Time until the process of a task is killed."""
+    """Seconds until the process that runs a task is killed."""
     lease: Annotated[int, Between(1, 600, "seconds")] = 15
-    """Time after which Redis hands out again what a worker had taken that is lost. A live one renews it, however long its tasks take."""
+    """Seconds until Redis redelivers a dead worker's unacknowledged tasks.
+
+    A live worker renews its lease, however long its tasks run.
+    """
     visibility_timeout: Seconds = 3600
     """Seconds until Redis redelivers an unacknowledged task with kombu's transport. Must exceed the longest task and countdown.
 
     All workers of a broker must use the same value.
     """
     max_runs: Count = 3
-    """How often a task is run at most if it takes its worker process down each time.
+    """Maximum number of times that a task runs if it kills its worker process every time.
 
-    RabbitMQ counts one that a worker took ahead and gave back as it stopped, too: with 1, leave `prefetch_multiplier` at 1.
+    RabbitMQ also counts a prefetched task that a stopping worker returns. If you set this to 1, leave `prefetch_multiplier` at 1.
     """
     prefetch_multiplier: Count = 1
-    """Tasks that a worker takes ahead, for each of its processes."""
+    """Number of tasks that a worker prefetches for each of its processes."""
     max_tasks_per_child: Count = 1000
-    """Tasks after which a process of a worker is replaced."""
+    """Number of tasks that a pool process runs before it is replaced."""
     child_start_timeout: Seconds = 120
-    """How long a process of a worker may take to start, with what the application does in `worker_process_init`.
+    """Seconds that a pool process has to start, including the application's `worker_process_init` handlers.
 
-    One that takes longer is killed, and another one is started; a worker none of whose processes starts is restarted.
+    A slower process is killed and replaced. If none of its processes start, the worker is restarted.
     """
     max_memory_per_child: Annotated[int, Between(1, unit="MiB")] | None = None
-    """Memory beyond which a process of a worker is replaced once its task is done; no limit if unset."""
+    """Memory limit for a pool process. A process that exceeds it is replaced after its current task. There is no limit by default."""
     timezone: Annotated[str, _time_zone] = "UTC"
-    """Time zone of schedules, and of times that are given without one (`Europe/Berlin`)."""
+    """Time zone for schedules and naive datetimes, such as `Europe/Berlin`."""
 
     # --- Resilience: by task name, globs allowed ---
     retry_tasks: list[str] = field(default_factory=list)
-    """Names of tasks, with globs, whose connection errors are retried.
+    """Names or glob patterns of tasks that are retried automatically after a connection error.
 
-    Those are the errors of Python's network functions, Redis, the broker, requests, urllib3, httpx, psycopg and Django's databases.
-    Tasks with `autoretry_for` are left to themselves.
+    This covers errors from Python's network functions, Redis, the broker, requests, urllib3, httpx, psycopg and Django's database backends.
+    Tasks that set `autoretry_for` are not affected.
     """
     retry_max: Count = 5
-    """Such retries of a task at most, unless it sets `max_retries` itself."""
+    """Maximum number of automatic retries for a task that does not set `max_retries`."""
     retry_backoff: Seconds = 1
-    """Time until the first of these; each next one waits twice as long, less up to half by chance."""
+    """Delay before the first automatic retry. It doubles with each retry; jitter shortens it by up to 50%."""
     retry_backoff_max: Seconds = 300
-    """Time that they wait at most."""
+    """Maximum delay between automatic retries."""
     breakers: dict[str, Breaker] = field(default_factory=dict)
-    """Circuit breakers, as `{glob of task names: {failures: 5, reset: 60}}`; the first match wins, and its tasks share the circuit.
+    """Circuit breakers, as `{task name pattern: {failures: 5, reset: 60}}`. The first match wins, and matching tasks share one circuit.
 
-    After so many failures in a row the tasks are put off, and after so many seconds one of them is tried. Shared by all workers if
-    the broker or the result backend is Redis.
+    After `failures` consecutive failures, matching tasks are deferred. After `reset` seconds, one task runs as a trial. All workers share
+    the circuit if the broker or the result backend is Redis.
     """
     rate_limits: dict[str, Rate] = field(default_factory=dict)
-    """Runs by all workers together, as `{glob of task names: 10/s, 10/m or 10/h}`; the first match wins, and its tasks share the rate.
+    """Rate limits across all workers, as `{task name pattern: rate}`, where a rate is written as `10/s`, `10/m` or `10/h`.
 
-    Tasks beyond that are put off. Of each worker alone if neither the broker nor the result backend is Redis.
+    The first match wins, and matching tasks share one limit. Tasks over the limit are deferred. If neither the broker nor the result
+    backend is Redis, the limit applies to each worker separately.
     """
 
     # --- Remote control ---
     control_commands: list[str] = field(default_factory=lambda: [*CONTROL_COMMANDS])
-    """Celery's commands that change something and that workers take from the application's processes, `celery-exec` among them.
+    """Built-in control commands that workers accept from the application's processes, including `celery-exec`.
 
-    Left out are `election` and `pool_restart`, which run what the command names. Those of the application's own are always taken.
+    The default omits `election` and `pool_restart`, because they run code that the sender names. The application's custom commands are
+    always accepted.
     """
     monitor_commands: list[str] = field(default_factory=list)
-    """Those that workers take from monitoring as well, for the buttons of Flower. What only tells something is always taken."""
+    """Control commands that workers also accept from monitoring, for Flower's buttons. Inspect commands are always accepted."""
     gossip: bool = False
-    """Let workers follow each other's events, as those of Celery do, for an application that asks who is there."""
+    """Whether workers subscribe to each other's events (Celery's gossip). Enable it if the application needs to track other workers."""
 
     # --- Results ---
     result_expires: Seconds = 86400
-    """How long results are kept."""
+    """How long task results are kept."""
     chord_expires: Seconds = 2592000
-    """How long a chord waits for its next part. Then its body fails; with Celery before 5.7, it never runs, without an error.
+    """How long a chord waits for its next header task to finish.
 
-    So it does with results in a database (django-db) once they are older than `result_expires`.
+    After this time the chord's body fails. Before Celery 5.7, the body never runs and no error is reported. With a database backend
+    (django-db), the body also never runs once the header's results are older than `result_expires`.
     """
     result_compression: Literal["none", "gzip", "bzip2"] = "none"
-    """How results are compressed."""
+    """Compression method for task results."""
 
     # --- Encryption of bodies and results ---
     encryption: Literal["off", "migrate", "on"] = "off"
-    """Encrypt the bodies of tasks and their results, with `encryption_keys`. With `migrate`, plain text is still read, and what earlier
-    releases have encrypted without binding it to its task."""
+    """Whether task bodies and results are encrypted with `encryption_keys`.
+
+    `migrate` encrypts new data, but still accepts plain text and the format of earlier releases, which is not bound to its task.
+    """
     encryption_keys: Annotated[SecretStr, _keys] | None = None
-    """One key a line, as `celery-platform generate-key` prints them. The first one writes, all read."""
+    """Keys from `celery-platform generate-key`, one per line. The first key encrypts, and all keys can decrypt."""
 
     # --- Logs ---
     log_level: Literal["DEBUG", "INFO", "WARNING", "ERROR", "CRITICAL"] = "INFO"
-    """What is logged."""
+    """Minimum severity of logged messages."""
     log_format: Literal["text", "json"] = "text"
-    """Lines of text, or one JSON object a line."""
+    """Log format: plain text, or one JSON object per line."""
     log_arguments: bool = False
-    """Show arguments and results of tasks in logs and events."""
+    """Whether logs and events include task arguments and results."""
     secret_variables: list[str] = field(default_factory=list)
-    """Variables of the environment that hold secrets of the application: these are hidden as credentials are."""
+    """Names of environment variables that contain application secrets. Their values are masked in the same way as credentials."""
 
     # --- Dead letters ---
     dead_letters: bool = True
-    """Keep tasks that failed for good, to look at and replay."""
+    """Whether permanently failed tasks are stored for inspection and replay."""
     dead_letters_expire: Seconds = 7776000
-    """How long they are kept: 90 days."""
+    """How long dead letters are kept. The default is 90 days."""
     dead_letters_max: Count = 10000
-    """How many are kept at most: beyond that, the oldest are removed, so that they never fill the broker. With
-    RabbitMQ, this needs a policy, as the role rabbitmq has it: `max-length` for the queue `dead-letters`."""
+    """Maximum number of dead letters. Beyond this limit the oldest are deleted, so that they cannot fill the broker.
+
+    RabbitMQ needs a `max-length` policy on the `dead-letters` queue, which the rabbitmq role sets.
+    """
 
     # --- Alerts ---
     alert_webhook: Annotated[SecretStr, _webhook] | None = None
-    """URL that alerts are posted to, in the form that Slack takes; none are without it."""
+    """URL of a Slack-compatible webhook that receives alerts. If unset, no alerts are sent."""
     alert_interval: Seconds = 30
-    """How long alerts are gathered before one message tells them all."""
+    """How long alerts are collected before they are sent together in one message."""
     alert_timeout: Seconds = 5
-    """How long posting such a message may take."""
+    """Timeout for posting a message to `alert_webhook`."""
     alert_rate: Count = 30
-    """Such messages an hour at most."""
+    """Maximum number of alert messages per hour."""
 
     #: Names of the settings that were set; the others have their defaults.
     given: frozenset[str] = frozenset()

@@ -84,14 +84,14 @@ def stream(app: Celery, queue: str, rate: float, seconds: float, patience: float
 
 
 @click.command("stream")
-@click.option("--queue", help="The queue; the default one if unset.")
-@click.option("--rate", type=click.FloatRange(min=0.1, max=1000), default=20, show_default=True, help="Tasks a second.")
-@click.option("--seconds", type=click.FloatRange(min=1, max=3600), default=60, show_default=True, help="How long to send.")
+@click.option("--queue", help="Queue to send to. Defaults to the application's default queue.")
+@click.option("--rate", type=click.FloatRange(min=0.1, max=1000), default=20, show_default=True, help="Tasks per second.")
+@click.option("--seconds", type=click.FloatRange(min=1, max=3600), default=60, show_default=True, help="Seconds to keep sending.")
 @click.option(
-    "--patience", type=click.FloatRange(min=0, max=3600), default=60, show_default=True, help="Seconds to wait for the last ones."
+    "--patience", type=click.FloatRange(min=0, max=3600), default=60, show_default=True, help="Seconds to wait for the last tasks."
 )
 def command(queue: str | None, rate: float, seconds: float, patience: float) -> None:
-    """Send tasks of ours at a steady rate, and print as JSON when each was sent and ended."""
+    """Send test tasks at a steady rate, and print the send and finish time of each task as JSON."""
     settings = read_settings()
     if queue not in (None, *(one.name for one in settings.queues)):
         raise click.BadParameter(f"allowed: one of {', '.join(one.name for one in settings.queues)}", param_hint="--queue")
