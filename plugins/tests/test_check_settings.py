@@ -822,8 +822,8 @@ def test_alerts_that_go_nowhere_stop_the_run_unless_that_is_meant(judge: Judge) 
     result = judge(MONITORED, without=("alertmanager_webhook",), monitoring_hosts=("one",))
     problem = result.about("alertmanager_webhook")
     assert (problem.what, problem.file) == ("alertmanager_webhook is not set", MAIN)
-    assert "URL that alerts are posted to" in problem.allowed
-    assert '"" if nobody shall be told' in problem.allowed
+    assert "URL of a Slack-compatible webhook" in problem.allowed
+    assert '"" to disable the webhook' in problem.allowed
 
 
 @only_in_test_all
@@ -831,6 +831,6 @@ def test_a_variable_of_the_vault_may_hold_what_the_setting_that_needs_it_may(jud
     result = judge(MONITORED | {"alertmanager_webhook": "{{ vault_alertmanager_webhook }}"}, monitoring_hosts=("one",))
     problem = result.about("vault_alertmanager_webhook")
     assert problem.file == VAULT
-    assert "URL that alerts are posted to" in problem.allowed
+    assert "URL of a Slack-compatible webhook" in problem.allowed
 
     assert judge(MONITORED | {"alertmanager_webhook": ""}, monitoring_hosts=("one",)).code == 0

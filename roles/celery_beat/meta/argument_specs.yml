@@ -3,19 +3,20 @@ argument_specs:
   main:
     short_description: Runs Celery beat
     description:
-      - >-
-        One sandboxed systemd service, C(celery-<application>-beat.service), which sends the periodic tasks.
+      - Runs beat, which sends the periodic tasks, as the sandboxed systemd service C(celery-<application>-beat.service).
     options:
       celery_beat_max_interval:
-        description: Longest time in seconds that beat sleeps before it looks at the schedule again (60; with RedBeat, 5).
+        description: Maximum number of seconds that beat sleeps between checks of the schedule. Defaults to 60, or to 5 with RedBeat.
         type: int
       celery_beat_scheduler:
         description: >-
-          Scheduler class, such as django_celery_beat.schedulers:DatabaseScheduler. Empty for the application's own (beat_scheduler),
-          or else Celery's, with a file; on several hosts redbeat.RedBeatScheduler in any case, which keeps schedule and lock in Redis:
-          one beat is active, another takes over within 35 seconds of its end.
+          Scheduler class, such as django_celery_beat.schedulers:DatabaseScheduler. If empty, beat uses the application's
+          C(beat_scheduler), or else Celery's file-based scheduler. Several beat hosts require redbeat.RedBeatScheduler, which is then the
+          default and stores the schedule and a lock in Redis. One instance is active, and another takes over within 35 seconds if it
+          stops.
         type: str
       celery_beat_watchdog:
-        description: Seconds without a tick after which beat is taken to be stuck, and restarted. A tick may wait for the broker.
+        description: >-
+          Seconds without a scheduler tick before systemd considers beat stuck and restarts it. Allow for ticks that wait for the broker.
         type: int
         default: 600

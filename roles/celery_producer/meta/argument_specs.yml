@@ -1,56 +1,65 @@
 ---
 argument_specs:
   main:
-    short_description: Lets services of a host send an application's tasks
+    short_description: Configures a host's services to send the application's tasks
     description:
-      - >-
-        Web servers, cron jobs and whatever else sends tasks and reads their results, as a user of the brokers who can do no more than
-        that. Settings, secrets and certificate come by a drop-in of the services; Celery loads the settings by itself (CELERY_LOADER).
+      - Lets web servers, cron jobs and other services send tasks and read results, as a broker user with only those permissions. A
+        systemd drop-in supplies the settings, secrets and certificate, and Celery loads the settings through CELERY_LOADER.
     options:
       celery_producer_units:
-        description: The host's own systemd services whose processes send tasks.
+        description: Existing systemd services on the host that send tasks.
         type: list
         elements: str
         default: []
       celery_producer_restart:
-        description: Whether these services, if they run, are restarted when what they read at their start has changed.
+        description: Whether to restart running producer services when the configuration that they read at startup changes.
         type: bool
         default: true
       celery_producer_user:
-        description: Name of the user who sends tasks, in Redis and in RabbitMQ. The application's name and -producer if unset.
+        description: Name of the producer user in Redis and RabbitMQ. Defaults to the application name followed by C(-producer).
         type: str
       celery_producer_redis_password:
-        description: Its password in Redis and Sentinel, at least 24 characters. Needed where Redis carries the tasks or keeps results.
+        description: >-
+          Password of the producer user in Redis and Sentinel, at least 24 characters. Required if Redis is the broker or the result
+          backend.
         type: str
       celery_producer_rabbitmq_password:
-        description: Its password in RabbitMQ, at least 24 characters. Needed where RabbitMQ carries the tasks.
+        description: Password of the producer user in RabbitMQ, at least 24 characters. Required if the broker is RabbitMQ.
         type: str
       celery_producer_broker_url:
-        description: Broker, without password. The application's (celery_app_broker_url), by celery_producer_user, if unset.
+        description: >-
+          Broker URL for producers, without a password. Defaults to C(celery_app_broker_url) with C(celery_producer_user) as the user.
         type: str
       celery_producer_broker_password:
-        description: Password for the broker, of a provider as it was given. One of the two above, or the application's, if unset.
+        description: >-
+          Broker password for producers. For a managed broker, use the password that the provider issued. Defaults to
+          C(celery_producer_redis_password) or C(celery_producer_rabbitmq_password), or to the application's password if producers use the
+          application's broker URL.
         type: str
       celery_producer_result_backend:
-        description: Result backend, without password; empty for none. The application's, by celery_producer_user, if unset.
+        description: >-
+          Result backend URL for producers, without a password. An empty value disables results. Defaults to the application's backend
+          with C(celery_producer_user) as the user.
         type: str
       celery_producer_result_backend_password:
-        description: Password for the result backend, of a provider as it was given. That for Redis, or the application's, if unset.
+        description: >-
+          Result backend password for producers. For a managed backend, use the password that the provider issued. Defaults to
+          C(celery_producer_redis_password), or to the application's password if producers use the application's backend URL.
         type: str
       celery_producer_settings:
         description: >-
-          Settings of the runtime package for producers alone, by name, of the table in runtime/README.md; they win over
-          celery_app_settings.
+          Settings of the runtime package that apply only to producers, as listed in runtime/README.md. They override
+          C(celery_app_settings).
         type: dict
         default: {}
       celery_producer_secret_environment:
         description: >-
-          Secrets that these services read from environment variables, each a text; only they and C(celery-producer-exec) have them. Those
-          of the workers (celery_app_secret_environment) are not among them.
+          Secrets to pass as environment variables, as a mapping of names to strings. Only the producer services and
+          C(celery-producer-exec) receive them. Producers do not inherit C(celery_app_secret_environment).
         type: dict
         default: {}
       celery_producer_python_path:
-        description: Folders that these services look for Python modules in (PYTHONPATH), besides that of the runtime package.
+        description: Directories to add to the PYTHONPATH of the producer services, in addition to the directory of the runtime package.
         type: list
         elements: str
         default: []

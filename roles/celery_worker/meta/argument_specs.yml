@@ -3,77 +3,76 @@ argument_specs:
   main:
     short_description: Runs the Celery workers of a host
     description:
-      - >-
-        One sandboxed systemd service per worker, C(celery-<application>-worker@<name>.service).
+      - Runs each worker as a sandboxed systemd service, C(celery-<application>-worker@<name>.service).
     options:
       celery_worker_list:
-        description: The workers of a host.
+        description: Workers to run on the host.
         type: list
         elements: dict
         default: [{name: default, queues: [default]}]
         options:
           name:
-            description: Name of the worker and of its log file, unique on the host.
+            description: Name of the worker and its log file. Must be unique on the host.
             type: str
             required: true
           queues:
-            description: The queues it consumes.
+            description: Queues that the worker consumes.
             type: list
             elements: str
             required: true
           concurrency:
-            description: Processes or threads, 1 or more.
+            description: Number of pool processes or threads, 1 or more.
             type: int
           concurrency_max:
-            description: Processes that it may have while tasks wait, with C(prefork); C(concurrency) when they do not.
+            description: Maximum number of processes for autoscaling with the C(prefork) pool. An idle worker scales down to C(concurrency).
             type: int
           pool:
-            description: How it runs tasks.
+            description: Celery pool that runs the worker's tasks.
             type: str
             choices: [prefork, threads, solo]
           soft_time_limit:
-            description: Seconds until a task is told to stop, in place of the application's.
+            description: Soft time limit for this worker's tasks in seconds. Overrides C(celery_app_soft_time_limit).
             type: int
           time_limit:
-            description: Seconds until a task is killed, in place of the application's.
+            description: Hard time limit for this worker's tasks in seconds. Overrides C(celery_app_time_limit).
             type: int
           max_memory_per_child:
-            description: Mebibytes after which a process is replaced once its task is done.
+            description: Memory limit for a pool process in MiB. A process that exceeds it is replaced after its current task.
             type: int
           memory_max:
-            description: Most memory of the whole worker as systemd writes it (1G), or a share of the host's (80%).
+            description: Memory limit for the whole worker, as a systemd size (1G) or a percentage of the host's memory (80%).
             type: str
           cpu_quota:
-            description: Most time of processors for the whole worker, in percent of one (150%).
+            description: CPU time limit for the whole worker, as a percentage of one CPU, such as 150%.
             type: str
           cpu_weight:
-            description: Share of the processor when all is busy, from 1 to 10000; a service that sets none has 100.
+            description: Relative CPU share of the worker when the host is busy, 1 to 10000. The systemd default is 100.
             type: int
           environment:
             description: >-
-              Environment variables of its own, which win over those of C(celery_app_environment). Everyone on the host can read them: no
-              secrets.
+              Environment variables for this worker, which override C(celery_app_environment). Do not include secrets, because every user
+              on the host can read these variables.
             type: dict
           arguments:
             description: >-
-              Further options, as C(--name) or C(--name=value): those that the application adds itself, and C(--include),
-              C(--max-tasks-per-child), C(--optimization) and C(--prefetch-multiplier).
+              Additional worker options, as C(--name) or C(--name=value). You can pass C(--include), C(--max-tasks-per-child),
+              C(--optimization), C(--prefetch-multiplier) and any options that the application defines.
             type: list
             elements: str
       celery_worker_concurrency:
-        description: Processes or threads of a worker that does not say.
+        description: Number of pool processes or threads for workers that do not set C(concurrency).
         type: int
         default: 2
       celery_worker_pool:
-        description: How a worker runs tasks that does not say.
+        description: Celery pool for workers that do not set C(pool).
         type: str
         default: prefork
         choices: [prefork, threads, solo]
       celery_worker_stop_margin:
-        description: Seconds that a stopping worker is given beyond its time limit.
+        description: Seconds beyond its time limit that a stopping worker has to finish its tasks.
         type: int
         default: 30
       celery_worker_watchdog:
-        description: Seconds without a sign of life after which a worker is taken to be stuck, and restarted.
+        description: Seconds without a heartbeat before systemd considers a worker stuck and restarts it.
         type: int
         default: 60

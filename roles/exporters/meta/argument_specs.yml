@@ -59,9 +59,15 @@ argument_specs:
         options:
           job: {description: Job name for the C(job) label of each metric., type: str, required: true}
           port: {description: TCP port to scrape., type: int, required: true}
-          hosts: {description: Inventory hosts to scrape. The host name becomes the C(instance) label., type: list, elements: str, required: true}
+          hosts:
+            description: Inventory hosts to scrape. The host name becomes the C(instance) label.
+            type: list
+            elements: str
+            required: true
           tls: {description: Whether the target requires mutual TLS., type: bool, default: false}
-          address: {description: "Name of the variable that holds each host's address, used with C(tls). If that variable is unset, C(ansible_host) is used.", type: str}
+          address:
+            description: With C(tls), the name of the variable that holds each host's address. The fallback is C(ansible_host).
+            type: str
           path: {description: URL path to scrape., type: str, default: /metrics}
           params: {description: URL query parameters for the scrape request., type: dict}
           applications:

@@ -3,185 +3,193 @@ argument_specs:
   main:
     short_description: Installs and hardens a RabbitMQ cluster
     description:
-      - Debian's RabbitMQ on three hosts or more, encrypted between clients and nodes and among nodes, with quorum queues, dead letters,
-        users with least privilege and a systemd sandbox. Vhosts, users, permissions, policies and all that Celery needs are defined
-        by the inventory.
+      - Installs Debian's RabbitMQ on three or more hosts, with TLS for clients and between nodes, quorum queues, dead letters,
+        least-privilege users and a systemd sandbox. Vhosts, users, permissions, policies and the objects that Celery needs are generated
+        from the inventory.
     options:
       rabbitmq_address:
         description: >-
-          Address or name of the host that the clients use; its certificate must hold it. C(ansible_host), or the host's
-          name in the inventory, if unset.
+          Address or DNS name at which clients reach this node. The host's certificate must include it. Defaults to C(ansible_host), or
+          else the inventory host name.
         type: str
       rabbitmq_host:
         description: >-
-          What stands behind the @ in the node's name, and what other nodes call the host. The preflight refuses a change. The first
-          part of the host's name in the inventory if unset.
+          The part of the node name after the @, which other nodes use to reach this host. Preflight refuses to change it on an existing
+          node. Defaults to the first label of the inventory host name.
         type: str
       rabbitmq_node_name:
         description: The part of the node name before the @, the same on all hosts. Change it only to match an existing node.
         type: str
         default: rabbit
       rabbitmq_minimum_nodes:
-        description: "Fewest hosts to accept: a quorum queue survives the loss of one of three. With 1, a single host is allowed, too."
+        description: >-
+          Minimum number of RabbitMQ hosts. A quorum queue needs three nodes to survive the loss of one. Set this to 1 to allow a single
+          host.
         type: int
         default: 3
       rabbitmq_tls:
         description: >-
-          Encrypt all connections, also between nodes, and let in only hosts with a certificate (role pki). Where more
-          than one host is involved if unset.
+          Whether client and inter-node connections require mutual TLS, with certificates from the pki role. Enabled by default if
+          RabbitMQ and its clients span more than one host.
         type: bool
       rabbitmq_tls_name:
-        description: A name that the certificates of all nodes hold besides their own, for clients that verify just one. Empty for none.
+        description: >-
+          Additional name in the certificate of every node, for clients that can verify only one name. An empty value adds no name.
         type: str
         default: rabbitmq.internal
       rabbitmq_bind:
-        description: Addresses that clients connect to. 127.0.0.1 and, with TLS, rabbitmq_address if unset.
+        description: Addresses on which RabbitMQ listens for clients. Defaults to 127.0.0.1 and, with TLS, C(rabbitmq_address).
         type: list
         elements: str
       rabbitmq_port:
-        description: TCP port for clients. 5671 with TLS, 5672 without, if unset.
+        description: TCP port for AMQP clients. Defaults to 5671 with TLS, and to 5672 without TLS.
         type: int
       rabbitmq_management_port:
-        description: TCP port of the management API, on 127.0.0.1 only.
+        description: TCP port of the management API, which listens only on 127.0.0.1.
         type: int
         default: 15672
       rabbitmq_metrics_port:
-        description: TCP port of the metrics for Prometheus, on 127.0.0.1 only.
+        description: TCP port that serves Prometheus metrics on 127.0.0.1.
         type: int
         default: 15692
       rabbitmq_metrics_tls_port:
-        description: TCP port of the metrics for Prometheus on other hosts, over TLS and only with a certificate.
+        description: TCP port that serves Prometheus metrics to other hosts. It requires mutual TLS.
         type: int
         default: 15691
       rabbitmq_cookie:
-        description: What the nodes know each other by (Erlang's cookie). At least 24 characters.
+        description: Erlang cookie, the shared secret with which nodes authenticate each other. At least 24 characters.
         type: str
         required: true
       rabbitmq_applications:
         description: >-
-          Applications. Each has a vhost of its name, and in it its queues and all that Celery needs beside them. If unset, those of
-          celery_app_name with their celery_app_queues, of all hosts.
+          Applications that use RabbitMQ. Each gets a vhost of the same name, with its queues and the other objects that Celery needs.
+          Defaults to the C(celery_app_name) and C(celery_app_queues) of all hosts.
         type: list
         elements: dict
         options:
           name:
-            description: Name of the application and of its vhost.
+            description: Name of the application and its vhost.
             type: str
             required: true
           queues:
-            description: Names of its queues.
+            description: Names of the application's queues.
             type: list
             elements: str
             required: true
       rabbitmq_administrator_password:
-        description: Password of the user C(administrator), who may do everything, at least 24 characters.
+        description: Password of the RabbitMQ user C(administrator), which has all permissions. At least 24 characters.
         type: str
       rabbitmq_users:
         description: >-
-          Users besides administrator and those of celery_app_rabbitmq_password and celery_monitor_rabbitmq_password, or more about
-          these, by their names. Those that an earlier run made and that are no longer named are removed.
+          Additional RabbitMQ users. To customize a user that is created from C(celery_app_rabbitmq_password) or
+          C(celery_monitor_rabbitmq_password), add an entry with that user's name. Users that the role created are deleted when they leave
+          the inventory.
         type: list
         elements: dict
         default: []
         options:
           name:
-            description: Name of the user.
+            description: User name.
             type: str
             required: true
           password:
-            description: Its password, at least 24 characters. For one of those above, its variable.
+            description: >-
+              The user's password, at least 24 characters. For a user that has its own password variable, defaults to that variable.
             type: str
           purpose:
             description: >-
-              What it is for, and so what it may do: all; what workers and beat need; only send tasks; only follow events and
-              ask workers.
+              Purpose of the user, which determines its permissions. An administrator has all permissions, and a worker has those that
+              workers and beat need. A producer can only send tasks. A monitoring user can only receive events and inspect workers.
             type: str
             choices: [administrator, worker, producer, monitoring]
             default: worker
           application:
-            description: The application whose vhost it may use. If unset, the first of rabbitmq_applications; for monitoring, all.
+            description: >-
+              Application whose vhost the user can access. Defaults to the first entry of C(rabbitmq_applications), or to all applications
+              for a monitoring user.
             type: str
       rabbitmq_dead_letters_expire:
         description: >-
-          How long the dead letters of each application are kept, in seconds. If unset, as C(dead_letters_expire) in celery_app_settings
-          says, or 90 days.
+          Seconds to keep each application's dead letters. Defaults to C(dead_letters_expire) in C(celery_app_settings), or else 90 days.
         type: int
       rabbitmq_dead_letters_max:
         description: >-
-          How many of them are kept; beyond that, the oldest are removed. If unset, as C(dead_letters_max) in celery_app_settings says, or
-          10000.
+          Maximum number of dead letters per application. Beyond this limit the oldest are deleted. Defaults to C(dead_letters_max) in
+          C(celery_app_settings), or else 10000.
         type: int
       rabbitmq_vhost_connections:
-        description: The most connections to the vhost of an application, on all nodes; -1 for no limit.
+        description: Maximum number of connections to an application's vhost across all nodes, or -1 for no limit.
         type: int
         default: 10000
       rabbitmq_vhost_queues:
-        description: The most queues in the vhost of an application, those of events, commands and replies included; -1 for no limit.
+        description: Maximum number of queues in an application's vhost, including event, control and reply queues, or -1 for no limit.
         type: int
         default: 5000
       rabbitmq_user_connections:
-        description: The most connections of a user who is no administrator, on all nodes; -1 for no limit.
+        description: Maximum number of connections per user across all nodes, or -1 for no limit. Administrators are exempt.
         type: int
         default: 5000
       rabbitmq_user_channels:
-        description: The most channels in these.
+        description: Maximum number of channels per user across all connections. Administrators are exempt.
         type: int
         default: 50000
       rabbitmq_earlier_clients:
         description: >-
-          Keep the exchanges that workers and producers of earlier releases send to, where RabbitMQ has them, and the rights for that. To
-          be set to false on the command line, once all of them are updated.
+          Whether to keep the existing exchanges and permissions that workers and producers of earlier releases publish with. Set this to
+          false on the command line once all workers and producers are upgraded.
         type: bool
         default: true
       rabbitmq_memory_watermark:
-        description: Share of the memory above which publishers are held up.
+        description: Fraction of the host's memory above which RabbitMQ blocks publishers.
         type: float
         default: 0.4
       rabbitmq_disk_free_limit:
-        description: Free disk space below which publishers are held up, as rabbitmq.conf writes sizes.
+        description: Free disk space below which RabbitMQ blocks publishers, in rabbitmq.conf size syntax such as 1GB.
         type: str
         default: 1GB
       rabbitmq_consumer_timeout:
         description: >-
-          Seconds after which a message that is not acknowledged is handed out again: longer than any task takes and waits in a
-          worker.
+          Seconds until RabbitMQ redelivers an unacknowledged message. Must exceed the longest time that a task waits in a worker and
+          runs.
         type: int
         default: 86400
       rabbitmq_net_ticktime:
-        description: Seconds without a sign of life after which nodes take each other for lost.
+        description: Seconds without a response before a node considers another node down.
         type: int
         default: 15
       rabbitmq_plugins:
-        description: Plugins, all of them.
+        description: Complete list of the plugins to enable.
         type: list
         elements: str
         default: [rabbitmq_management, rabbitmq_prometheus]
       rabbitmq_settings:
-        description: Any other rabbitmq.conf setting, as name and value; wins over those of the role.
+        description: Additional rabbitmq.conf settings, as a mapping of names to values. They override the role's settings.
         type: dict
         default: {}
       rabbitmq_upgrade:
-        description: Upgrade the package, one node at a time. To be set on the command line.
+        description: Whether to upgrade the RabbitMQ package, one node at a time. Set this on the command line.
         type: bool
         default: false
       rabbitmq_client_groups:
-        description: The groups whose hosts connect to it.
+        description: Inventory groups whose hosts connect to RabbitMQ.
         type: list
         elements: str
         default: [celery_worker, celery_beat, celery_producer, celery_flower, monitoring]
       rabbitmq_endpoints:
-        description: Where it is, as host:port, for other roles. Computed from the inventory.
+        description: Addresses of the RabbitMQ nodes as host:port, for use by other roles. Computed from the inventory.
         type: list
         elements: str
       rabbitmq_certificate_names:
-        description: Names that certificates of the nodes must hold, for the role pki. Computed from the inventory.
+        description: Names that the pki role must include in the certificates of the nodes. Computed from the inventory.
         type: list
         elements: str
       rabbitmq_targets:
-        description: What Prometheus collects of RabbitMQ; see C(exporters_targets) of the role exporters.
+        description: Prometheus scrape targets for RabbitMQ, in the format of C(exporters_targets).
         type: list
         elements: dict
       rabbitmq_flows:
-        description: What the firewall lets in; see C(firewall_flows) of the role firewall. The nodes and their clients if unset.
+        description: >-
+          Inbound connections that the firewall allows, in the format of C(firewall_flows). By default, the nodes and their clients can
+          connect.
         type: list
         elements: dict
