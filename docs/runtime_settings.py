@@ -48,7 +48,7 @@ def settings() -> str:
     """Return the table of all settings: first what users choose by name."""
     runtime, told, made_of = check_settings.runtime(), descriptions(), set_by()
     defaults = runtime.Settings(application="", broker_url="memory://")
-    lines = ["| Setting | Default | Allowed | What it is |", "|---|---|---|---|"]
+    lines = ["| Setting | Default | Allowed | Description |", "|---|---|---|---|"]
     for name, kind in sorted(runtime.FIELDS.items(), key=lambda field: field[0] in made_of):
         default = runtime.as_written(getattr(defaults, name))
         default = f"`{default if isinstance(default, str) else json.dumps(default)}`" if default not in (None, "") else ""

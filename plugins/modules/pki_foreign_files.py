@@ -37,7 +37,8 @@ CA_NAME = re.compile(rb"Celery Platform .* \d{4}-\d\d-\d\d \d\d:\d\d:\d\d$")
 #: The curve of the role's keys, secp256r1, as an object identifier in DER (RFC 5480, 2.1.1.1).
 CURVE = bytes.fromhex("06082a8648ce3d030107")
 #: Positions in a certificate, after its optional version (RFC 5280, 4.1).
-ISSUER, SUBJECT = 2, 4
+ISSUER = 2
+SUBJECT = 4
 VERSION_TAG = 0xA0
 
 

@@ -605,6 +605,8 @@ PLAIN = {
     *("…[]", "acl", "ansible_facts[]", "interface", "options", "passwords", "port", "prefix", "protocol", "service", "tls", "type"),
     # Lines of the program's own language, which people write: redis_settings, redis_users[].commands, firewall_extra_rules.
     *("value", "user.commands", "rule"),
+    # rabbitmq/adopted.conf.j2 selects lines of rabbitmq.conf.j2, which are escaped there.
+    "line",
 }
 SAFE_FILTERS = {"int", "length", "hash", "bool", "comment"}
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import shlex
 import signal
 import subprocess
 import sys
@@ -42,10 +43,10 @@ def ansible_vault(*arguments: str | Path, folder: Path) -> str:
 
 def command(inventory: Path, *options: str) -> list[str | Path]:
     """Return what `make secrets` runs; the Makefile itself is read for it."""
-    (recipe,) = [line for line in (REPOSITORY / "Makefile").read_text().splitlines() if "generate_secrets.yml" in line]
-    words = recipe.replace("$(BIN)", str(BIN)).replace("$(CURDIR)/inventories/$(ENV)", str(inventory)).lstrip("\t@").split()
-    assert words[-1] == "$(ARGS)"
-    return [*words[:-1], *options]
+    dry_run = ["make", "--dry-run", "--silent", "--old-file=.venv/controller", "secrets", f"INVENTORY={inventory}", "ARGS="]
+    recipe = subprocess.run(dry_run, cwd=REPOSITORY, check=True, capture_output=True, text=True).stdout
+    program, *words = shlex.split(recipe.replace("\\\n", " "))
+    return [BIN / Path(program).name, *words, *options]
 
 
 def make_secrets(inventory: Path, *options: str, **environment: str) -> tuple[int, str]:
