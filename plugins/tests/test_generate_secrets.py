@@ -45,7 +45,7 @@ def command(inventory: Path, *options: str) -> list[str | Path]:
     """Return what `make secrets` runs; the Makefile itself is read for it."""
     dry_run = ["make", "--dry-run", "--silent", "--old-file=.venv/controller", "secrets", f"INVENTORY={inventory}", "ARGS="]
     recipe = subprocess.run(dry_run, cwd=REPOSITORY, check=True, capture_output=True, text=True).stdout
-    program, *words = shlex.split(recipe.replace("\\\n", " "))
+    program, *words = shlex.split(recipe.replace("\\\n", " ").splitlines()[-1])
     return [BIN / Path(program).name, *words, *options]
 
 
