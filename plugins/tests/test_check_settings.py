@@ -818,12 +818,8 @@ def test_a_proxy_with_tls_needs_a_certificate(judge: Judge) -> None:
     assert "no certificate for one" in result.about("monitoring_proxy_tls").what
 
 
-def test_alerts_that_go_nowhere_stop_the_run_unless_that_is_meant(judge: Judge) -> None:
-    result = judge(MONITORED, without=("alertmanager_webhook",), monitoring_hosts=("one",))
-    problem = result.about("alertmanager_webhook")
-    assert (problem.what, problem.file) == ("alertmanager_webhook is not set", MAIN)
-    assert "URL of a Slack-compatible webhook" in problem.allowed
-    assert '"" to disable the webhook' in problem.allowed
+def test_missing_alert_receiver_is_accepted_as_in_the_first_release(judge: Judge) -> None:
+    assert judge(MONITORED, without=("alertmanager_webhook",), monitoring_hosts=("one",)).code == 0
 
 
 @only_in_test_all

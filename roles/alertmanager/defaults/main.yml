@@ -6,8 +6,8 @@ alertmanager_targets:
   - {job: alertmanager, port: "{{ alertmanager_port }}", hosts: ["{{ inventory_hostname }}"], path: /alertmanager/metrics}
 # Where people find it, for links in messages.
 alertmanager_external_url: "{{ prometheus_external_url | regex_replace('prometheus/$', 'alertmanager/') }}"
-# URL that alerts are posted to, in the form that Slack takes. A secret. No default: "" says that alerts are only shown.
-# alertmanager_webhook:
+# URL that alerts are posted to, in the form that Slack takes. A secret. Without any receiver, preflight warns that alerts are only shown.
+alertmanager_webhook: ""
 # Further ways to tell people, as Alertmanager has them in a receiver (email_configs, pagerduty_configs, webhook_configs, …), and
 # settings that these share (`global`: smtp_smarthost, …). May hold secrets: the file is read by Alertmanager alone.
 # https://prometheus.io/docs/alerting/latest/configuration/#receiver

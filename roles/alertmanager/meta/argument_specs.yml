@@ -19,10 +19,10 @@ argument_specs:
         type: str
       alertmanager_webhook:
         description: >-
-          URL of a Slack-compatible webhook that receives alerts. Store it in the vault. Set it to "" to disable the webhook; without
-          other receivers, alerts are then only displayed.
+          URL of a Slack-compatible webhook that receives alerts. Store it in the vault. Without a webhook or other receivers, alerts
+          are only displayed, and preflight warns.
         type: str
-        required: true
+        default: ""
       alertmanager_receivers:
         description: >-
           Additional notification channels in Alertmanager's receiver syntax, as one list per type (email_configs, pagerduty_configs,
