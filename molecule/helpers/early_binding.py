@@ -99,7 +99,7 @@ print(json.dumps({
 
 
 def observe(site: Site, role: str, *, used: bool, more: str = "") -> dict[str, Any]:
-    """Return the settings in force in a process of a role, with an application that did or did not use its tasks at import."""
+    """Return the effective settings in a process of a role, with an application that did or did not use its tasks at import."""
     site.write(APPLICATION + more)
     # Nothing connects.
     site.set(broker_url="redis://127.0.0.1:1/0", timezone="Europe/Berlin", queues='["default", "mail"]')
@@ -110,7 +110,7 @@ def observe(site: Site, role: str, *, used: bool, more: str = "") -> dict[str, A
 
 
 def assert_same_as_unused(site: Site, role: str) -> dict[str, Any]:
-    """Check that use at import changes nothing; return the settings in force."""
+    """Check that use at import changes nothing; return the effective settings."""
     used, unused = observe(site, role, used=True), observe(site, role, used=False)
     for part, expected in unused.items():
         assert used[part] == expected, f"{part}: {used[part]} instead of {expected}"

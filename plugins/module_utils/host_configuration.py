@@ -25,7 +25,7 @@ UV_INDEX_KEY = re.compile(r"^\s*(\[\[\s*index\s*\]\]|(pip\.)?(index|index-url|ex
 
 
 def is_enabled(value: str) -> bool:
-    """Tell whether pip reads the value of a switch as true."""
+    """Return whether pip reads the value of a switch as true."""
     return value.lower() in ("1", "y", "yes", "t", "true", "on")
 
 

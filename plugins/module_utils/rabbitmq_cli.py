@@ -72,7 +72,7 @@ class Rabbit:
         }
 
     def holds_anything(self) -> bool:
-        """Tell whether the node has users, vhosts or anything in them, apart from the empty vhost that it may have made itself.
+        """Return whether the node has users, vhosts or anything in them, apart from the empty vhost that it may have made itself.
 
         Raises:
             RabbitError: if it does not answer.

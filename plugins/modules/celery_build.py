@@ -96,7 +96,7 @@ RELEASE_NAME = re.compile(r"[0-9a-f]{8,}-py[\w.-]+")
 
 
 def is_release(folder: Path) -> bool:
-    """Tell whether a build made a directory, complete or not. The first version of this project wrote no release.json."""
+    """Return whether a build made a directory, complete or not. The first version of this project wrote no release.json."""
     has_manifest = (folder / "release.json").is_file() or (folder / ".complete").is_file()
     return not folder.is_symlink() and has_manifest and (folder / "runtime").is_dir() and bool(RELEASE_NAME.fullmatch(folder.name))
 

@@ -79,7 +79,7 @@ def read(path: Path) -> str:
 
 
 def is_pair(certificate: Path, key: Path) -> bool:
-    """Tell whether a key belongs to a certificate."""
+    """Return whether a key belongs to a certificate."""
     try:
         ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT).load_cert_chain(certificate, key, password=lambda: "")
     except OSError:

@@ -434,7 +434,7 @@ class CountingConsumer(Consumer):  # type: ignore[misc]
         return handle_any
 
     def _keep_parked(self, message: Any) -> bool:
-        """Try again to keep the dead letter of a parked message; tell whether the message is one."""
+        """Try again to keep the dead letter of a parked message; return whether the message is one."""
         if not isinstance(message.headers, dict) or PARKED_HEADER not in message.headers:
             return False
         acknowledge = partial(message.ack_log_error, logger, self.connection_errors)
@@ -589,7 +589,7 @@ class CountingConsumer(Consumer):  # type: ignore[misc]
             self.event_dispatcher.send("task-dead-lettered", uuid=letter.id, reason=letter.reason, **where)
 
     def _park(self, letter: DeadLetter) -> bool:
-        """Let the message of a dead letter wait in the broker; tell whether the broker took it."""
+        """Let the message of a dead letter wait in the broker; return whether the broker took it."""
         if self.store.least_delay == math.inf:
             return False
         try:

@@ -106,7 +106,7 @@ def clear_caches(app: Celery) -> None:
 
 
 def _is_replaced(value: Any) -> bool:
-    """Tell whether a cached value is a function that the application has put in the place of Celery's."""
+    """Return whether a cached value is a function that the application has put in the place of Celery's."""
     return inspect.isroutine(value) and getattr(value, "__globals__", {}).get("__name__") != AMQP.__module__
 
 

@@ -48,7 +48,7 @@ def publish_parts(document: str, publish: Callable[..., None]) -> None:
 
 
 def is_part(message: Any) -> bool:
-    """Tell whether a message is a part, and not a task that RabbitMQ itself has dead-lettered."""
+    """Return whether a message is a part, and not a task that RabbitMQ itself has dead-lettered."""
     return bool(message.content_type == CONTENT_TYPE and "x-death" not in message.headers)
 
 

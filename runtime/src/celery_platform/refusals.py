@@ -35,14 +35,14 @@ def _causes(error: BaseException | None) -> Iterator[BaseException]:
 
 
 def is_too_large(error: BaseException) -> bool:
-    """Tell whether the broker refused a message for its size."""
+    """Return whether the broker refused a message for its size."""
     return any(
         isinstance(cause, TooLarge) or (isinstance(cause, PreconditionFailed) and "message size" in str(cause)) for cause in _causes(error)
     )
 
 
 def is_permanent(error: BaseException) -> bool:
-    """Tell whether publishing the same message again will fail too: for its size or form, a missing permission or a missing queue."""
+    """Return whether publishing the same message again will fail too: for its size or form, a missing permission or a missing queue."""
     # Errors of TLS, such as an expired certificate, are ValueErrors as well as OSErrors.
     if isinstance(error, (*OF_FORM, SerializationError)) and not isinstance(error, OSError):
         return True
@@ -56,7 +56,7 @@ def is_permanent(error: BaseException) -> bool:
 
 
 def is_protocol_error(reply: Any) -> bool:
-    """Tell whether a reply of Redis is the error that it sends for an oversized argument, before it closes the connection."""
+    """Return whether a reply of Redis is the error that it sends for an oversized argument, before it closes the connection."""
     return isinstance(reply, exceptions.ResponseError) and "Protocol error" in str(reply)
 
 
