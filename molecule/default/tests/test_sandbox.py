@@ -73,6 +73,7 @@ def sandbox(allowed: list[str]) -> str:
     folders = [REPOSITORY / "roles" / role / "templates" for role in ("celery_app", "common")]
     environment = jinja2.Environment(loader=jinja2.FileSystemLoader(folders), trim_blocks=True, undefined=jinja2.ChainableUndefined)
     environment.filters |= {**escape.FilterModule().filters(), "comment": str, "regex_replace": str, "combine": combine, "flatten": flatten}
+    environment.filters["bool"] = bool
     settings = {"celery_app_name": "orders", "celery_app_user": "celery-orders", "celery_app_sandbox_allow": allowed}
     lines = environment.get_template("services.conf.j2").render(settings).splitlines()
     return "\n".join(line for line in lines if not line.startswith(("EnvironmentFile=", "WorkingDirectory="))) + "\n"
