@@ -62,7 +62,9 @@ SECRETS = ("rabbitmq_cookie", "rabbitmq_administrator_password", "celery_app_rab
 
 
 def definitions(controller: Controller) -> set[str]:
-    exported = json.loads(controller.type("ssh", "rabbitmqctl --silent export_definitions -\n"))
+    output = controller.type("ssh", "rabbitmqctl --silent export_definitions -\n")
+    # The login banner comes first.
+    exported = json.loads(output[output.index("{") :])
     kinds = ("vhosts", "users", "permissions", "policies", "queues")
     return {json.dumps([kind, item], sort_keys=True) for kind in kinds for item in exported[kind]}
 
@@ -108,6 +110,6 @@ def test_existing_rabbitmq_is_taken_over_without_loss(tmp_path: Path) -> None:
         add("group_vars/all/main.yml", "rabbitmq_plugins: [rabbitmq_stomp]", "rabbitmq_settings: {stomp.listeners.tcp.1: 4369}")
         with pytest.raises(AssertionError, match="The node runs again"):
             controller.type("deploy")
-        assert controller.type("ssh", CONSUME).split() == ["123", *"012012"]
+        assert controller.type("ssh", CONSUME).split()[-7:] == ["123", *"012012"]
     finally:
         controller.type("destroy")
