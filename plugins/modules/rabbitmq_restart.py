@@ -1,5 +1,5 @@
 #!/usr/bin/python
-"""Ansible module `rabbitmq_restart`: start, restart or upgrade a node such that the cluster goes on."""
+"""Ansible module `rabbitmq_restart`: start, restart or upgrade a node without interrupting the cluster."""
 
 from __future__ import annotations
 

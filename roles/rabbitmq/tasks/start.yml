@@ -14,7 +14,7 @@
   changed_when: false
   when: rabbitmq_upgrade | bool
 
-# Also starts a stopped node. A run that stopped in between goes on where it stopped.
+# Also starts a stopped node. An interrupted run resumes here.
 - name: Restart nodes for what cannot be changed while they run
   rabbitmq_restart:
     service: "{{ __rabbitmq_service }}"
