@@ -113,7 +113,7 @@ def test_a_worker_tells_what_goes_wrong(shop: Site, webhook: Webhook, redis_url:
         seconds = time.monotonic() - start
         wait_for("a new child", lambda: "again[" in shop.log() and "succeeded" in shop.log())
         redis.Redis.from_url(redis_url).client_kill_filter(_type="normal", skipme=True)
-        wait_for("the connection", lambda: "again" in webhook.all())
+        wait_for("the connection", lambda: "Reconnected" in webhook.all())
         # Its process is ended by the limit, the next one by us.
         (child,) = wait_for("a child", lambda: Path(f"/proc/{worker.pid}/task/{worker.pid}/children").read_text().split())
         os.kill(int(child), signal.SIGKILL)
@@ -133,10 +133,10 @@ def test_a_worker_tells_what_goes_wrong(shop: Site, webhook: Webhook, redis_url:
     assert f"[{', '.join(ids[earlier : earlier + 3])}, …]" in failed[largest]
     assert told.count("hang failed with TimeLimitExceeded") == 1
     assert told.count(hung) == 1
-    assert "unknown is unknown here" in told
-    assert told.count("A process of the pool died: signal 9 (SIGKILL) (it ran no task)") == 1
-    assert told.count("The connection to the broker is lost") == told.count("lost: ConnectionError") == 1
-    assert told.endswith("• Stopped in order (warm shutdown on SIGTERM)")
+    assert "Discarded a message for the unregistered task unknown" in told
+    assert told.count("A pool process died: signal 9 (SIGKILL) (it was running no task)") == 1
+    assert told.count("Lost the connection to the broker") == told.count("broker: ConnectionError") == 1
+    assert told.endswith("• Stopped on request (warm shutdown on SIGTERM)")
     assert all(text.startswith("*one@host*\n") for text in webhook.texts)
     for hidden in ("card-4111", "pa55word", "second line", "Retry"):
         assert hidden not in told
@@ -145,10 +145,8 @@ def test_a_worker_tells_what_goes_wrong(shop: Site, webhook: Webhook, redis_url:
 def test_the_task_of_a_lost_process_is_named(shop: Site, webhook: Webhook) -> None:
     with shop.worker():
         task = shop.producer().send_task("die").id
-        wait_for(
-            "its deaths", lambda: webhook.all().count("A process of the pool died") and "die failed with WorkerLostError" in webhook.all()
-        )
-    assert f"A process of the pool died: signal 9 (SIGKILL) (it ran die) [{task}" in webhook.all()
+        wait_for("its deaths", lambda: webhook.all().count("A pool process died") and "die failed with WorkerLostError" in webhook.all())
+    assert f"A pool process died: signal 9 (SIGKILL) (it was running die) [{task}" in webhook.all()
     assert "no task" not in webhook.all()
 
 
@@ -173,7 +171,7 @@ def test_a_hanging_webhook_holds_up_neither_tasks_nor_the_end(shop: Site, webhoo
     assert took < 25
     # To wait for the webhook would take a minute; a busy machine takes over four seconds by itself.
     assert stopped < 10
-    assert shop.log().count("Alerts cannot be posted (TimeoutError)") == (how == "silent")
+    assert shop.log().count("Cannot post alerts to the webhook (TimeoutError)") == (how == "silent")
 
 
 def test_beat_tells_that_it_stops(shop: Site, webhook: Webhook) -> None:
@@ -188,7 +186,7 @@ def test_beat_tells_that_it_stops(shop: Site, webhook: Webhook) -> None:
 
     (text,) = webhook.texts
     assert text.startswith("*beat@")
-    assert text.endswith("• Stopped by itself")
+    assert text.endswith("• Stopped unexpectedly")
 
 
 @pytest.fixture
@@ -218,8 +216,8 @@ def test_an_error_of_the_webhook_is_told_once_and_loses_nothing(
 
     assert [text.splitlines()[1:] for text in webhook.texts] == [["• 3 times a failed"]]
     assert [record.getMessage().partition(";")[0] for record in caplog.records] == [
-        f"Alerts cannot be posted (HTTP {status})",
-        "Alerts are posted again",
+        f"Cannot post alerts to the webhook (HTTP {status})",
+        "The alert webhook is reachable again",
     ]
     assert "hidden" not in caplog.text
 
@@ -238,7 +236,7 @@ def test_more_messages_than_the_rate_become_one(
     told._post()
 
     assert len(webhook.texts) == 3
-    assert webhook.texts[2].endswith("\n• 3 suppressed: more than 2 messages an hour")
+    assert webhook.texts[2].endswith("\n• 3 suppressed: the limit of 2 messages per hour was reached")
 
 
 def test_the_queue_is_bounded(make: Callable[..., alerts.Alerts], webhook: Webhook) -> None:
@@ -251,13 +249,13 @@ def test_the_queue_is_bounded(make: Callable[..., alerts.Alerts], webhook: Webho
     assert "• 500 failed\n" in text
     assert "499 failed" not in text
     assert "\n• 980 times Other alerts\n" in text
-    assert text.endswith("\n• 500 dropped: more than 1000 at once")
+    assert text.endswith("\n• 500 dropped: more than 1000 alerts were waiting to be sent")
 
 
 @pytest.mark.parametrize("url", ["file:///etc/passwd", "ftp://host/hidden", "hidden"])
 def test_only_http(environment: Callable[..., None], url: str) -> None:
     environment(secrets={"alert_webhook": url})
-    with pytest.raises(BadSettings, match=r"CELERY_PLATFORM_ALERT_WEBHOOK is \*+; allowed: a URL, http:// or https://") as error:
+    with pytest.raises(BadSettings, match=r"CELERY_PLATFORM_ALERT_WEBHOOK is \*+; allowed: an http:// or https:// URL") as error:
         load_settings()
     assert url not in str(error.value)
 

@@ -38,11 +38,11 @@ def broken(site: Site) -> Site:
 
 
 def test_an_application_that_loads_is_ok(broken: Site) -> None:
-    assert cli(broken, "check").stdout == "ok: 1 tasks of shop:app\n"
+    assert cli(broken, "check").stdout == "ok: 1 tasks in shop:app\n"
     broken.set(application="shop")
-    assert cli(broken, "check").stdout == "ok: 1 tasks of shop\n"
+    assert cli(broken, "check").stdout == "ok: 1 tasks in shop\n"
     broken.set(application="shop.app")
-    assert cli(broken, "check").stdout == "ok: 1 tasks of shop.app\n"
+    assert cli(broken, "check").stdout == "ok: 1 tasks in shop.app\n"
 
 
 @pytest.mark.parametrize(("role", "main"), [("worker", "shop"), ("producer", "shop"), ("monitor", "monitor")])
@@ -64,7 +64,7 @@ def test_what_an_application_prints_and_logs_is_in_no_answer(broken: Site) -> No
     assert json.loads(told.stdout)
     assert "hello" in told.stderr
     assert "configured" in told.stderr
-    assert cli(broken, "check").stdout == "ok: 1 tasks of shop:app\n"
+    assert cli(broken, "check").stdout == "ok: 1 tasks in shop:app\n"
 
 
 def test_a_redis_cluster_is_told(broken: Site, tmp_path: Path) -> None:
@@ -73,7 +73,7 @@ def test_a_redis_cluster_is_told(broken: Site, tmp_path: Path) -> None:
         broken.set(result_backend=f"redis://127.0.0.1:{cluster}/0")
         assert "Error: The result backend is a Redis Cluster" in cli(broken, "check", status=1).stderr
         broken.set(result_backend=f"redis://127.0.0.1:{servers.redis()}/0")
-        assert cli(broken, "check").stdout == "ok: 1 tasks of shop:app\n"
+        assert cli(broken, "check").stdout == "ok: 1 tasks in shop:app\n"
 
 
 @pytest.mark.parametrize(
@@ -100,7 +100,7 @@ def test_a_task_module_that_fails_is_told(broken: Site, tasks: str, told: str) -
     [
         ("shop:ap", GOOD, r"module shop has no attribute 'ap' \(did you mean app\?\)"),
         ("shop.ap", GOOD, r"module shop has no attribute 'ap' \(did you mean app\?\)"),
-        ("shop:json", "import json\n" + GOOD, r"json of module shop is no Celery application \(did you mean app\?\)"),
+        ("shop:json", "import json\n" + GOOD, r"json in module shop is not a Celery application \(did you mean app\?\)"),
         ("shop", "", "module shop has no Celery application"),
         ("shopp:app", GOOD, "ModuleNotFoundError: No module named 'shopp'.*"),
         ("shop:app", "import os\nos.no_such_thing\n", "AttributeError: module 'os' has no attribute 'no_such_thing', at .*/shop.py:2"),
@@ -128,10 +128,10 @@ def test_an_application_that_is_not_there_is_told(broken: Site, name: str, sourc
         ("redbeat.RedBeatScheduler", ""),
         ("shop_beat:Own", ""),
         # Registered by django-celery-beat, for which this application is none of Django.
-        ("django", "beat's scheduler django cannot be loaded\n  caused by django.core.exceptions.ImproperlyConfigured: "),
-        ("redbeat.Redbeat", "beat's scheduler redbeat.Redbeat cannot be loaded\n  caused by AttributeError: "),
-        ("other.Scheduler", "beat's scheduler other.Scheduler cannot be loaded\n  caused by ModuleNotFoundError: No module named 'other'"),
-        ("shop_beat:app", "beat's scheduler shop_beat:app is no subclass of celery.beat.Scheduler"),
+        ("django", "cannot load the beat scheduler django\n  caused by django.core.exceptions.ImproperlyConfigured: "),
+        ("redbeat.Redbeat", "cannot load the beat scheduler redbeat.Redbeat\n  caused by AttributeError: "),
+        ("other.Scheduler", "cannot load the beat scheduler other.Scheduler\n  caused by ModuleNotFoundError: No module named 'other'"),
+        ("shop_beat:app", "the beat scheduler shop_beat:app is not a subclass of celery.beat.Scheduler"),
     ],
 )
 def test_a_scheduler_that_beat_cannot_have_is_told(broken: Site, scheduler: str, told: str) -> None:
@@ -146,7 +146,7 @@ def test_a_scheduler_that_beat_cannot_have_is_told(broken: Site, scheduler: str,
 def test_the_applications_own_scheduler_is_checked_where_none_is_named(broken: Site) -> None:
     broken.write(GOOD + "app.conf.beat_scheduler = 'other.Scheduler'\n")
     cli(broken, "check")
-    assert "other.Scheduler cannot be loaded" in cli(broken, "check", "--scheduler=", status=1).stderr
+    assert "cannot load the beat scheduler other.Scheduler" in cli(broken, "check", "--scheduler=", status=1).stderr
 
 
 def test_no_traceback_in_the_journal_shows_a_secret(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> None:
@@ -196,7 +196,7 @@ def test_django_without_its_secret_key_is_told(broken: Site, key: str, told: str
     assert re.match(told, run.stderr)
     assert "not found" not in run.stderr
     if not told:
-        assert run.stdout == "ok: 1 tasks of shop:app\n"
+        assert run.stdout == "ok: 1 tasks in shop:app\n"
         (app / "tasks.py").write_text("from shop_app import nothing\n")
         assert "ImportError: cannot import name 'nothing'" in cli(broken, "check", status=1).stderr
 
@@ -223,8 +223,8 @@ def test_each_queue_answers(queues: Site) -> None:
             run = cli(queues, "round-trip", "--timeout=2", status=1)
             assert re.search(r"^default: \d+ ms$", run.stdout, re.MULTILINE)
             assert re.search(r"^critical: \d+ ms$", run.stdout, re.MULTILINE)
-            assert "batch: no answer in 2 s" in run.stdout
-            assert "no answer from batch" in run.stderr
+            assert "batch: no reply within 2 s" in run.stdout
+            assert "No reply from batch" in run.stderr
     time.sleep(1)
     # What came too late does nothing, and is no dead letter.
     with queues.worker("--queues=default,critical,batch"):
@@ -246,7 +246,7 @@ def test_each_worker_of_a_host_answers(queues: Site) -> None:
         assert re.fullmatch(r"celery@one.app1: \d+ ms\n", cli(queues, "round-trip", asked[0]).stdout)
         run = cli(queues, "round-trip", "--timeout=3", *asked, status=1)
         assert re.search(r"^celery@one.app1: \d+ ms$", run.stdout, re.MULTILINE)
-        assert "celery@two.app1: no answer in 3 s" in run.stdout
+        assert "celery@two.app1: no reply within 3 s" in run.stdout
 
 
 def test_a_worker_answers_although_another_is_always_first(site: Site, redis_url: str) -> None:
@@ -285,7 +285,10 @@ def test_a_release_must_have_the_tasks_that_wait(queues: Site) -> None:
         assert "ok: " in cli(queues, "check", "--waiting").stdout
         queues.write(shop)
         count = 1 if queues.environment["CELERY_PLATFORM_BROKER_URL"].startswith("amqp") else 3
-        assert f"shop:app lacks tasks that wait for it: shop.old ({count})." in cli(queues, "check", "--waiting", status=1).stderr
+        assert (
+            f"shop:app does not define these tasks, which are still waiting in the broker: shop.old ({count})."
+            in cli(queues, "check", "--waiting", status=1).stderr
+        )
     # Nobody tells which names are right.
     assert "ok: " in cli(queues, "check", "--waiting").stdout
 
@@ -300,7 +303,7 @@ def test_a_queue_in_which_tasks_wait_must_stay(queues: Site) -> None:
         assert "ok: " in cli(queues, "check", "--waiting").stdout
         before = queues.environment
         queues.environment = before | fewer
-        assert "lacks queues in which tasks wait: batch (1)." in cli(queues, "check", "--waiting", status=1).stderr
+        assert "omits queues that still contain tasks: batch (1)." in cli(queues, "check", "--waiting", status=1).stderr
         queues.environment = before
         queues.run("celery", "-A", "celery_platform.worker:app", "purge", "--force", "-Q", "batch")
         queues.environment = before | fewer
@@ -322,13 +325,13 @@ def test_a_result_backend_that_is_away_is_told(queues: Site) -> None:
     run = cli(queues, "round-trip", "--timeout=2", status=1)
     assert "default: not sent: RuntimeError" in run.stdout
     assert "result store" in run.stdout
-    assert "no answer from default, critical, batch" in run.stderr
+    assert "No reply from default, critical, batch" in run.stderr
 
 
 @pytest.mark.parametrize("queues", ["redis"], indirect=True)
 def test_without_a_result_backend_nothing_is_claimed(queues: Site) -> None:
     del queues.environment["CELERY_PLATFORM_RESULT_BACKEND"]
-    assert cli(queues, "round-trip").stdout.count("sent; there is no result backend") == 3
+    assert cli(queues, "round-trip").stdout.count("sent; the reply cannot be checked without a result backend") == 3
 
 
 def test_a_task_that_no_worker_would_take_is_told(broken: Site) -> None:
@@ -336,7 +339,7 @@ def test_a_task_that_no_worker_would_take_is_told(broken: Site) -> None:
         "from shop import app\n@app.task(name='sell', serializer='pickle')\ndef sell():\n    pass\n"
     )
     told = cli(broken, "check", status=1).stderr
-    assert told.startswith("task sell has serializer='pickle'; allowed: json (pickle is impossible here")
+    assert told.startswith("task sell has serializer='pickle', but only json is allowed (pickle is not supported")
 
 
 FACTORY = """
@@ -366,14 +369,17 @@ def test_a_factory_is_called(broken: Site, name: str) -> None:
     broken.write(FACTORY)
     (broken.folder / "shop_tasks.py").write_text("from celery import shared_task\n@shared_task\ndef sell():\n    pass\n")
     broken.set(application=name)
-    assert cli(broken, "check").stdout == f"ok: 1 tasks of {name}\n"
+    assert cli(broken, "check").stdout == f"ok: 1 tasks in {name}\n"
 
 
 @pytest.mark.parametrize(
     ("name", "told"),
     [
-        ("shop:needs", r"needs of module shop needs arguments \(app\); name a Celery application, or a factory that needs none"),
-        ("shop:none", "none of module shop is no Celery application"),
+        (
+            "shop:needs",
+            r"needs in module shop requires arguments \(app\); specify a Celery application, or a factory that takes no arguments",
+        ),
+        ("shop:none", "none in module shop is not a Celery application"),
     ],
 )
 def test_a_factory_that_cannot_be_called_is_told(broken: Site, name: str, told: str) -> None:
@@ -385,10 +391,10 @@ def test_a_factory_that_cannot_be_called_is_told(broken: Site, name: str, told: 
 def test_a_flask_application_that_does_not_know_its_celery_application(broken: Site) -> None:
     broken.write("from types import SimpleNamespace\nweb = SimpleNamespace(extensions={})\n")
     broken.set(application="shop:web")
-    assert cli(broken, "check", status=1).stderr.strip() == "web of module shop is no Celery application"
+    assert cli(broken, "check", status=1).stderr.strip() == "web in module shop is not a Celery application"
     (broken.folder / "shop_tasks.py").write_text(f"{GOOD}\n@app.task\ndef sell():\n    pass\n")
     broken.write("from types import SimpleNamespace\nimport shop_tasks\nweb = SimpleNamespace(extensions={})\n")
-    assert cli(broken, "check").stdout == "ok: 1 tasks of shop:web\n"
+    assert cli(broken, "check").stdout == "ok: 1 tasks in shop:web\n"
 
 
 @only_in_test_all
@@ -396,7 +402,7 @@ def test_one_that_patches_the_standard_library_for_gevent_is_told(broken: Site) 
     uv = Path(sys.executable).with_name("uv")
     subprocess.run([uv, "pip", "install", "--quiet", f"--python={sys.executable}", f"--target={broken.folder}", "gevent"], check=True)
     broken.write(f"from gevent import monkey\nmonkey.patch_all()\n{GOOD}")
-    assert "module shop patches Python's standard library for gevent" in cli(broken, "check", status=1).stderr
+    assert "module shop monkey-patches the standard library with gevent" in cli(broken, "check", status=1).stderr
 
 
 def test_a_factory_that_is_called_once_more_gives_the_same_application(site: Site, redis_url: str) -> None:

@@ -76,7 +76,7 @@ def test_a_scheduler_of_the_application_that_does_not_run_is_told_once(shop: Sit
     with (tmp_path / "log").open("wb") as log, beat(shop, tmp_path / "beat", "celery.beat.PersistentScheduler", log) as (_, manager):
         wait_for("a tick", lambda: manager.last(ACTIVE))
     text = (tmp_path / "log").read_text()
-    assert text.count("beat_scheduler of the application is overridden") == text.count(f"PersistentScheduler runs, not {own}") == told
+    assert text.count("overrides the application's beat_scheduler") == text.count(f"PersistentScheduler instead of {own}") == told
 
 
 def test_one_of_several_beats_is_active_and_another_takes_over(shop: Site, redis_url: str, tmp_path: Path) -> None:

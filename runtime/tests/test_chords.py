@@ -62,7 +62,7 @@ def test_a_chord_waits_longer_than_results_are_kept_and_tells_when_it_is_dropped
     assert json.loads((site.folder / "late").read_text()) == [1, 4]
     assert json.loads((site.folder / "late and nested").read_text()) == [[2, 3], 4]
     assert not (site.folder / "dropped").exists()
-    assert re.fullmatch(r"chord \S+ is dropped: its parts ended more than 4 s apart, so body never runs\n", told.read_text())
+    assert re.fullmatch(r"chord \S+ expired: its header tasks finished over 4 s apart, so body will not run\n", told.read_text())
     # That they are done is known for five minutes (claim).
     left = redis.Redis.from_url(f"{redis_url}/1")
     wait_for("nothing else that is left", lambda: all(key.endswith(b".c") for key in left.keys("*taskset*")))

@@ -129,7 +129,7 @@ def test_dead_letters_are_listed_shown_replayed_and_forgotten(shop: Site) -> Non
     assert ("0 replayed" in gone.stdout, "There is no dead letter 1." in gone.stderr) == (True, True)
     cli(shop, "dead-letters", "purge", "--all", status=1, input="n\n")
     assert ids() == ["2", "3"]
-    assert "1 forgotten" in cli(shop, "dead-letters", "purge", "--all", "--task", "mails.*", "--yes").stdout
+    assert "1 deleted" in cli(shop, "dead-letters", "purge", "--all", "--task", "mails.*", "--yes").stdout
     assert "1 replayed" in cli(shop, "dead-letters", "replay", "--all", "--yes").stdout
     assert ids() == []
 

@@ -218,9 +218,9 @@ def test_routes_and_queues_of_the_application_hold_where_they_fit(
     ]
     for _ in range(2):
         assert route("shop.mail") == ("main", None)
-    assert caplog.text.count("sends shop.mail to nowhere, which is none of CELERY_PLATFORM_QUEUES") == 1
+    assert caplog.text.count("sends shop.mail to nowhere, which is not declared in CELERY_PLATFORM_QUEUES") == 1
     assert choices["task_default_queue"].source == "application"
-    assert [choice.reason for choice in choices.values() if choice.reason] == ["none of CELERY_PLATFORM_QUEUES: nowhere"]
+    assert [choice.reason for choice in choices.values() if choice.reason] == ["not declared in CELERY_PLATFORM_QUEUES: nowhere"]
     shown = {choice.name: choice.value for choice in configuration.in_force(list(choices.values()), load_settings())}
     assert shown["task_routes"][0] == {"shop.pay": {"queue": "slow"}}
     assert shown["task_routes"][1]["shop.mail"] == "nowhere"
@@ -229,33 +229,33 @@ def test_routes_and_queues_of_the_application_hold_where_they_fit(
 @pytest.mark.parametrize(
     ("own", "name", "told"),
     [
-        ({"task_queues": [Queue("default"), Queue("media")]}, "task_queues", "none of CELERY_PLATFORM_QUEUES: media"),
+        ({"task_queues": [Queue("default"), Queue("media")]}, "task_queues", "not declared in CELERY_PLATFORM_QUEUES: media"),
         ({"task_queues": {"default": {"exchange": "x"}}}, "task_queues", "exchange, routing key or arguments of default"),
         (
             {"task_default_queue": "celery"},
             "task_default_queue",
-            "DEFAULT_QUEUE is celery; allowed: one of CELERY_PLATFORM_QUEUES",
+            "DEFAULT_QUEUE is celery; allowed: a queue in CELERY_PLATFORM_QUEUES",
         ),
-        ({"broker_transport_options": {"priority_steps": [0, 9]}}, "broker_transport_options", "it belongs to the deployment"),
+        ({"broker_transport_options": {"priority_steps": [0, 9]}}, "broker_transport_options", "the deployment manages this setting"),
         ({"broker_url": "redis://:s3cret@localhost"}, "broker_url", "CELERY_PLATFORM_BROKER_URL is set"),
-        ({"result_backend": "redis://localhost"}, "result_backend", "it belongs to the deployment"),
-        ({"result_accept_content": ["pickle"]}, "result_accept_content", "pickle is impossible here"),
-        ({"task_create_missing_queues": True}, "task_create_missing_queues", "it belongs to the deployment"),
-        ({"worker_pool": "gevent"}, "worker_pool", "it belongs to the deployment"),
-        ({"worker_concurrency": 7}, "worker_concurrency", "it belongs to the deployment"),
-        ({"broker_write_url": "redis://:s3cret@localhost"}, "broker_write_url", "it belongs to the deployment"),
-        ({"broker_use_ssl": {"ssl_cert_reqs": 0}}, "broker_use_ssl", "it belongs to the deployment"),
-        ({"broker_connection_retry": False}, "broker_connection_retry", "it belongs to the deployment"),
-        ({"redis_password": "s3cret"}, "redis_password", "it belongs to the deployment"),
+        ({"result_backend": "redis://localhost"}, "result_backend", "the deployment manages this setting"),
+        ({"result_accept_content": ["pickle"]}, "result_accept_content", "pickle is not supported"),
+        ({"task_create_missing_queues": True}, "task_create_missing_queues", "the deployment manages this setting"),
+        ({"worker_pool": "gevent"}, "worker_pool", "the deployment manages this setting"),
+        ({"worker_concurrency": 7}, "worker_concurrency", "the deployment manages this setting"),
+        ({"broker_write_url": "redis://:s3cret@localhost"}, "broker_write_url", "the deployment manages this setting"),
+        ({"broker_use_ssl": {"ssl_cert_reqs": 0}}, "broker_use_ssl", "the deployment manages this setting"),
+        ({"broker_connection_retry": False}, "broker_connection_retry", "the deployment manages this setting"),
+        ({"redis_password": "s3cret"}, "redis_password", "the deployment manages this setting"),
         ({"task_default_delivery_mode": "transient"}, "task_default_delivery_mode", "it is less safe than 2"),
         (
             {"worker_cancel_long_running_tasks_on_connection_loss": True},
             "worker_cancel_long_running_tasks_on_connection_loss",
             "it is less safe than False",
         ),
-        ({"worker_task_log_format": "%(message)s"}, "worker_task_log_format", "it belongs to the deployment"),
-        ({"beat_max_loop_interval": 5}, "beat_max_loop_interval", "it belongs to the deployment"),
-        ({"redbeat_lock_key": "own"}, "redbeat_lock_key", "it belongs to the deployment"),
+        ({"worker_task_log_format": "%(message)s"}, "worker_task_log_format", "the deployment manages this setting"),
+        ({"beat_max_loop_interval": 5}, "beat_max_loop_interval", "the deployment manages this setting"),
+        ({"redbeat_lock_key": "own"}, "redbeat_lock_key", "the deployment manages this setting"),
     ],
 )
 def test_each_overridden_value_is_one_warning(
@@ -268,7 +268,7 @@ def test_each_overridden_value_is_one_warning(
 
     assert choice.overridden == own[name]
     (warning,) = caplog.messages
-    assert warning.startswith(f"{name} of the application is overridden")
+    assert warning.startswith(f"The application's {name} is overridden")
     assert told in warning
     assert "s3cret" not in warning
 
@@ -320,7 +320,7 @@ def test_what_is_less_safe_is_overridden_with_a_warning(
         applied(app)
 
     assert app.conf[name] == instead
-    assert f"{name} of the application is overridden" in caplog.text
+    assert f"The application's {name} is overridden" in caplog.text
 
 
 def test_a_result_backend_that_was_used_too_early_is_made_anew(environment: Environment) -> None:
@@ -352,7 +352,7 @@ def test_bad_settings_end_a_service_before_it_starts(site: Site) -> None:
     ended = site.run("celery", "-A", "celery_platform.worker:app", "worker", check=False)
 
     assert ended.returncode == 78
-    assert "CELERY_PLATFORM_TIME_LIMITT is no setting" in ended.stderr
+    assert "CELERY_PLATFORM_TIME_LIMITT is not a known setting" in ended.stderr
     assert "Traceback" not in ended.stderr
 
 
@@ -418,7 +418,7 @@ def test_what_the_application_sets_holds_and_what_does_not_is_told_once(site: Si
         sent = site.producer().send_task("send", queue="media").get(timeout=10)
         assert site.producer().AsyncResult(sent).get(timeout=10) == "slow"
     for name in ("broker_url", "task_serializer", "task_routes"):
-        assert site.log().count(f"{name} of the application is overridden") == 1
+        assert site.log().count(f"The application's {name} is overridden") == 1
     assert site.log().count("is overridden") == 3
     assert "s3cret" not in site.log()
 
@@ -432,7 +432,7 @@ def test_a_worker_has_the_pool_of_its_command_line(site: Site, redis_url: str, p
 
     assert (stats["pool"]["implementation"], stats["pool"]["max-concurrency"]) == (f"celery.concurrency.{module}:TaskPool", 1)
     for name in ("worker_pool", "worker_concurrency"):
-        assert site.log().count(f"{name} of the application is overridden") == 1
+        assert site.log().count(f"The application's {name} is overridden") == 1
 
 
 ELSEWHERE = """

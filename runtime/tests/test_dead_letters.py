@@ -94,7 +94,8 @@ def test_every_kind_of_failure_is_kept_and_replayed_once(shop: Site) -> None:
         }
         assert [letter.reason for id, letter in letters.items() if len(id) == 64] == ["invalid"]
         logged = re.findall(
-            r"ERROR MainProcess celery_platform.deliveries .*Task (\S+)\[(.*)\] of queue default is a dead letter: (.*)", shop.log()
+            r"ERROR MainProcess celery_platform.deliveries .*Task (\S+)\[(.*)\] from queue default was stored as a dead letter: (.*)",
+            shop.log(),
         )
         assert {id: reason for _, id, reason in logged} == {id: letter.reason for id, letter in letters.items()}
         assert ("fails", "fails", "failed") in logged
@@ -236,7 +237,7 @@ def test_a_task_that_exits_has_failed_and_takes_no_slot(shop: Site, pool: str) -
     shop.set(max_runs="2")
     app = shop.producer()
     exits = {"sys": "SystemExit()", "argparse": "SystemExit(2)", "asyncio": "CancelledError()", "panic": "Panic('of Rust')"}
-    ways = {how: ("TaskExited", f"The task ended by {shown}", 1) for how, shown in exits.items()} | {"memory": ("MemoryError", "", 1)}
+    ways = {how: ("TaskExited", f"The task raised {shown}", 1) for how, shown in exits.items()} | {"memory": ("MemoryError", "", 1)}
     with shop.worker("--queues=default", f"--pool={pool}") as worker:
         for how in (*ways, "before"):
             app.send_task("exits", (how,), task_id=how, link_error=app.signature("answer"))
@@ -316,7 +317,7 @@ def end_leases(shop: Site, app: Celery, count: int) -> None:
     with app.connection_for_read() as connection, connection.default_channel.conn_or_acquire() as client:
         held = dict.fromkeys(client.zrange("unacked_index", 0, -1), 0)
         # Their worker lives, and renews them now and then.
-        told = "was delivered 1 times and may still run"
+        told = "was delivered 1 times and may still be running"
         wait_for("the next delivery", lambda: client.zadd("unacked_index", held, xx=True) or shop.log().count(told) >= count)
 
 
@@ -334,7 +335,7 @@ def test_a_task_that_still_runs_or_has_succeeded_is_not_given_up(shop: Site, poo
         # Who waits for it runs others meanwhile.
         app.send_task("works", task_id="works").get(timeout=4)
         assert ran(shop)["ends"] == 0
-        wait_for("the end", lambda: "was delivered 1 times and has ended" in shop.log() and waiting(app) == 0)
+        wait_for("the end", lambda: "was delivered 1 times and has already finished" in shop.log() and waiting(app) == 0)
         # Also who has waited for it before it was delivered once more.
         time.sleep(1.5)
         assert ran(shop) == {"starts": 1, "ends": 1, "works": 1}
@@ -390,7 +391,9 @@ def test_a_task_that_has_failed_or_is_retried_is_not_given_up(shop: Site) -> Non
             app.send_task(name, task_id=name, link_error=app.signature("answer"))
         end_leases(shop, app, 2)
         (shop.folder / "go-on").touch()
-        wait_for("the end", lambda: shop.log().count("was delivered 1 times and has ended") >= 2 and ran(shop)["long-retries"] == 2)
+        wait_for(
+            "the end", lambda: shop.log().count("was delivered 1 times and has already finished") >= 2 and ran(shop)["long-retries"] == 2
+        )
         wait_for("nothing that waits", lambda: waiting(app) == 0)
     assert [(letter.id, letter.reason, letter.exception) for letter in store_of(app).list()] == [("long-fails", "failed", "ValueError")]
     assert ran(shop) == {"long-fails": 1, "answer-to-long-fails-ValueError": 1, "long-retries": 2}
@@ -472,11 +475,11 @@ def test_a_task_whose_connection_is_lost_is_not_given_up(shop: Site, rabbitmq: t
         app.send_task("long", (45,), task_id="long")
         wait_for("its start", lambda: ran(shop)["starts"])
         rabbitmq[1]("close_all_connections", "as in a failover")
-        wait_for("the second delivery", lambda: "was delivered 1 times and may still run" in shop.log())
+        wait_for("the second delivery", lambda: "was delivered 1 times and may still be running" in shop.log())
         (shop.folder / "go-on").touch()
-        wait_for("the end", lambda: "was delivered 1 times and has ended" in shop.log() and waiting(app) == 0)
+        wait_for("the end", lambda: "was delivered 1 times and has already finished" in shop.log() and waiting(app) == 0)
     assert ran(shop) == {"starts": 1, "ends": 1}
-    assert "is a dead letter" not in shop.log()
+    assert "stored as a dead letter" not in shop.log()
 
 
 @pytest.mark.parametrize("shop", ["redis"], indirect=True)
@@ -505,10 +508,10 @@ def ends():
         app.send_task("ends", task_id="ends")
         assert wait_for("the end of the worker", worker.poll) == -signal.SIGKILL
     with shop.worker(*options):
-        wait_for("the second delivery", lambda: "was delivered 1 times and may still run" in shop.log() or store_of(app).list())
+        wait_for("the second delivery", lambda: "was delivered 1 times and may still be running" in shop.log() or store_of(app).list())
         assert store_of(app).list() == []
         with lasting_redis(port, tmp_path):
-            wait_for("the end", lambda: "was delivered 1 times and has ended" in shop.log() and waiting(app) == 0)
+            wait_for("the end", lambda: "was delivered 1 times and has already finished" in shop.log() and waiting(app) == 0)
     assert store_of(app).list() == []
     assert ran(shop) == {"ends": 1}
 

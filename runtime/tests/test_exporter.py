@@ -183,8 +183,8 @@ def test_redis_may_stand_still_or_restart(site: Site, tmp_path: Path) -> None:
             site.producer().send_task("works", task_id="after")
             metrics.wait_for(1, "celery_tasks_total", "default", "succeeded", "works")
         log = metrics.log.read_text()
-        assert log.count("No events are received") == 1
-        assert log.count("The broker does not answer") == log.count("The broker answers again") == 2
+        assert log.count("Cannot receive events") == 1
+        assert log.count("The broker is unreachable") == log.count("The broker is reachable again") == 2
     finally:
         server.kill()
         server.wait()
@@ -418,9 +418,9 @@ def test_only_who_has_a_certificate_is_answered(site: Site, redis_url: str, cert
 @pytest.mark.parametrize(
     ("options", "told"),
     [
-        (["--listen=9808"], "an address and a port"),
-        ([], "an address and a port"),
-        (["--tls-cert=/dev/null"], "both or neither"),
+        (["--listen=9808"], "is not an address and port"),
+        ([], "is not an address and port"),
+        (["--tls-cert=/dev/null"], "must be used together"),
         (["--listen=127.0.0.1:1"], "Permission denied|cannot|in use"),
         (["--tls-cert=/etc/hostname", "--tls-key=/etc/hostname"], "SSL|PEM"),
     ],

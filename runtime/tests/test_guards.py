@@ -285,7 +285,7 @@ def test_a_task_that_no_queue_takes_is_an_error_for_its_sender(rabbitmq: RabbitM
             app.send_task("runs", producer=producer)
         # What RabbitMQ confirms for that one is not taken for the next one's.
         start = time.monotonic()
-        with pytest.raises(OperationalError, match="its queue is full"):
+        with pytest.raises(OperationalError, match="the queue is full"):
             app.send_task("runs", producer=producer, queue="full")
         assert 2 <= time.monotonic() - start < 8
 
@@ -327,7 +327,7 @@ def test_a_queue_without_a_majority_is_an_error_for_the_sender_in_time(rabbitmq:
     for options in ({}, {"retry_policy": {"max_retries": 1000}}, {"countdown": 0}):
         with without_majority(rabbitmq_node[1], "default", url):
             start = time.monotonic()
-            with pytest.raises(OperationalError, match="did not take the task"):
+            with pytest.raises(OperationalError, match="did not accept the task"):
                 app.send_task("during", **options)
             assert 5 <= time.monotonic() - start < 9
     app.send_task("after")
@@ -344,7 +344,7 @@ def test_nodes_that_refuse_connections_are_tried_again_for_that_time() -> None:
     for seconds in (0, 4):
         publishing.give_up(app, seconds)
         start = time.monotonic()
-        with pytest.raises(OperationalError, match=r"did not take the task: .*refused"):
+        with pytest.raises(OperationalError, match=r"did not accept the task: .*refused"):
             app.send_task("runs")
         assert seconds <= time.monotonic() - start < seconds + 2
 
@@ -406,7 +406,7 @@ def test_queues_whose_delayed_messages_would_mix_are_refused(rabbitmq: RabbitMQ)
         return [conflict.text for conflict in settings(broker_url=url, queues=list(queues), default_queue="orders").conflicts()]
 
     (told,) = conflicts("orders", "eu.orders")
-    assert "QUEUES has orders and eu.orders" in told
+    assert "QUEUES contains orders and eu.orders" in told
     assert conflicts("orders", "orders.eu", "old-orders") == []
 
 

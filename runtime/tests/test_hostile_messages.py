@@ -83,9 +83,9 @@ def test_no_message_ends_a_worker(shop: Site, count: int) -> None:
         wait_for("nothing that is left", lambda: not left(), 60, why=lambda: left()[:5])
         assert peak(worker.pid) - before < MOST_MEMORY
         letters = store.list()
-        ends = {how: shop.log().count(how) for how in ("is a dead letter", "succeeded in", "Connection to broker lost")}
+        ends = {how: shop.log().count(how) for how in ("stored as a dead letter", "succeeded in", "Connection to broker lost")}
         print(f"{sent} messages: {len(letters)} dead letters, {ends}; {before} MiB before, {peak(worker.pid)} after")
-        assert ends["is a dead letter"] >= len(letters) > sent / 3
+        assert ends["stored as a dead letter"] >= len(letters) > sent / 3
         assert not ends["Connection to broker lost"]
         assert "unreadable" not in {letter.reason for letter in letters}
         assert store.replay([letter.id for letter in letters]) == len(letters)
@@ -130,7 +130,7 @@ def test_a_dead_letter_of_rabbitmq_that_cannot_be_read_is_listed_shown_and_remov
     assert (good["id"], good["reason"], bad["reason"]) == ("good", "rejected", "unreadable")
     assert "4" in cli(shop, "dead-letters", "show", bad["id"]).stdout
     assert "0 replayed" in cli(shop, "dead-letters", "replay", bad["id"], status=1).stdout
-    assert "1 forgotten" in cli(shop, "dead-letters", "purge", bad["id"], "--yes").stdout
+    assert "1 deleted" in cli(shop, "dead-letters", "purge", bad["id"], "--yes").stdout
     assert [letter.id for letter in store.list()] == ["good"]
 
 
@@ -147,9 +147,9 @@ def test_a_dead_letter_in_redis_that_cannot_be_read_is_listed_shown_and_removed_
         wait_for("its failure", lambda: len(store.list()) == 5)
     assert {letter.id: letter.reason for letter in store.list()}.pop("good") == "failed"
     assert "RecursionError" in cli(shop, "dead-letters", "show", "deep").stdout
-    assert "1 forgotten" in cli(shop, "dead-letters", "purge", "deep", "--yes").stdout
+    assert "1 deleted" in cli(shop, "dead-letters", "purge", "deep", "--yes").stdout
     assert "1 replayed" in cli(shop, "dead-letters", "replay", "--all", "--yes", status=1).stdout
-    assert "3 forgotten" in cli(shop, "dead-letters", "purge", "--all", "--reason=unreadable", "--yes").stdout
+    assert "3 deleted" in cli(shop, "dead-letters", "purge", "--all", "--reason=unreadable", "--yes").stdout
     assert store.list() == []
 
 
@@ -214,7 +214,7 @@ def test_a_message_is_unpacked_only_where_tasks_are_compressed_and_within_a_boun
         assert small.ready() is is_on
     letter = next(letter for letter in letters if letter.id == "bomb")
     assert (letter.reason, letter.original.body, letter.original.headers["compression"]) == ("undecodable", bomb, "bzip2")
-    assert ("larger than it may be" if is_on else "task_compression") in letter.message
+    assert ("exceeds the size limit" if is_on else "task_compression") in letter.message
 
 
 @pytest.mark.parametrize("kind", sorted(compression.UNPACKERS))
@@ -225,7 +225,7 @@ def test_each_codec_is_bounded(kind: str) -> None:
     most = 2**20
     assert compression.unpack(pack(b"x" * most), kind, most) == b"x" * most
     for packed in (pack(b"x" * (most + 1)), pack(b"x" * 2**24), pack(b"text" * 99)[:-5]):
-        with pytest.raises(ValueError, match="larger than it may be, or cut off"):
+        with pytest.raises(ValueError, match="truncated or exceeds the size limit"):
             compression.unpack(packed, kind, most)
 
 
@@ -234,5 +234,5 @@ def test_results_are_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(kombu_compression, "_decoders", dict(kombu_compression._decoders))
     compression.bound_results()
     assert kombu_compression.decompress(zlib.compress(b"x" * 2**20), "gzip") == b"x" * 2**20
-    with pytest.raises(ValueError, match="larger"):
+    with pytest.raises(ValueError, match="exceeds the size limit"):
         kombu_compression.decompress(zlib.compress(b"x" * (2**20 + 1)), "gzip")

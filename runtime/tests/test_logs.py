@@ -116,10 +116,10 @@ def test_json_in_a_pool_of_processes(shop: Site) -> None:
     exception = of(lines, f"Task fail[{failed}] raised")["exception"]
     assert exception["type"] == "ValueError"
     assert "in fail" in exception["traceback"]
-    assert any("its arguments do not fit" in line["message"] for line in lines)
+    assert any("the log arguments do not match the format string" in line["message"] for line in lines)
 
     for limit, level in (("Soft", "WARNING"), ("Hard", "ERROR")):
-        stack = of(lines, f"{limit} time limit of hang[{hung}]")
+        stack = of(lines, f"{limit} time limit exceeded by hang[{hung}]")
         assert " in hang_here\n" in stack["message"]
         assert "celery/app/trace.py" not in stack["message"]
         assert stack.items() >= {"level": level, "task_id": hung, "queue": "default"}.items()
@@ -193,7 +193,7 @@ def test_a_file_that_cannot_be_set_aside_holds_up_nobody(shop: Site) -> None:
         wait_for("the end", lambda: shop.log().count("succeeded") == 2)
     assert (shop.folder / "file.log").read_text().count("-end\n") == 600
     # Once by each handler of each process.
-    assert 1 <= shop.log().count("setting aside of the log file failed") < 10
+    assert 1 <= shop.log().count("log file rotation failed") < 10
 
 
 def test_the_journal_gets_no_second_time(shop: Site) -> None:
@@ -327,9 +327,9 @@ def test_a_handler_of_the_application_finds_all_of_a_record_and_its_errors_fail_
     # The handlers behind it got the line all the same.
     assert f"Task pay[{paid}] received" in file.read_text()
     assert r"a file of the name \udcff.txt" in file.read_text()
-    assert "the handler failed on a line of celery.app.trace: RuntimeError in " in site.log()
-    assert "the filter failed on a line of celery.worker.consumer.consumer: AttributeError in " in site.log()
-    assert f"[{paid}] of queue" not in file.read_text()
+    assert "the handler failed on a record from logger celery.app.trace: RuntimeError in " in site.log()
+    assert "the filter failed on a record from logger celery.worker.consumer.consumer: AttributeError in " in site.log()
+    assert f"[{paid}] from queue" not in file.read_text()
 
 
 FORMATTED = """
@@ -356,7 +356,7 @@ def test_a_filter_that_the_application_gives_to_handlers_stays(site: Site, redis
     with site.worker():
         pass
     assert re.search("^r-7 .* ready", site.log(), re.MULTILINE)
-    assert "is lost" not in site.log()
+    assert "cannot write a record" not in site.log()
 
 
 def test_a_file_that_cannot_be_opened_again_fails_no_task(site: Site) -> None:
@@ -373,7 +373,7 @@ print("alive", file=sys.__stderr__)
     log = in_process(site, code)
 
     assert "a line with a value\n" in log
-    assert "a line of celery.task is lost: FileNotFoundError\nalive\n" in log
+    assert "cannot write a record from logger celery.task: FileNotFoundError\nalive\n" in log
     assert "Traceback" not in log
 
 

@@ -72,7 +72,7 @@ def test_all_that_a_broker_holds_is_brought_to_another(site: Site, redis_url: st
     assert told.splitlines() == ["dead-letters: 1", "default: 3", f"other: {len(TASKS)}"]
     assert (
         site.run("python", "-m", "celery_platform.cli", "move-tasks", "--from", urls[old], input=f"{passwords[old]}\n").stdout
-        == "nothing to bring\n"
+        == "nothing to move\n"
     )
     site.run("python", "-m", "celery_platform.cli", "dead-letters", "replay", "--all", "--yes")
     with site.worker("--queues=default,other", "--concurrency=2"):
@@ -88,4 +88,4 @@ def test_the_broker_in_use_brings_nothing(site: Site, redis_url: str) -> None:
     for url in (f"{redis_url}/0", "memory://"):
         run = site.run("python", "-m", "celery_platform.cli", "move-tasks", "--from", url, input="\n", check=False)
         assert run.returncode == 1
-        assert "allowed: one of Redis, Sentinel or RabbitMQ, other than the broker in use" in run.stderr
+        assert "must be the URL of a Redis, Sentinel or RabbitMQ broker other than the current broker" in run.stderr

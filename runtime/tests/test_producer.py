@@ -268,7 +268,7 @@ def test_a_broker_that_is_away_is_an_error_in_time(site: Site, broker: str) -> N
     """
     shown = run(site, source)
     seconds, _, told = shown.partition(" ")
-    assert told.startswith("The broker did not take the task: ")
+    assert told.startswith("The broker did not accept the task: ")
     assert 3 <= float(seconds) < 10
 
 
@@ -385,7 +385,7 @@ def test_the_user_of_producers_can_do_all_that_sending_and_reading_results_takes
     # One that is not confirmed is taken back.
     site.set(confirm_replicas="1", confirm_timeout="1", publish_timeout="1")
     told = run(site, "from shop import sell; sell.apply_async((1,), queue='idle')", check=False)
-    assert re.search(r"The broker did not take the task: .* withdrawn: 0 of 1 replicas confirmed it", told)
+    assert re.search(r"The broker did not accept the task: .* removed from queue \S+ because only 0 of 1 replicas confirmed it", told)
     assert refused(server) == set()
     assert server.llen("shop:idle\x06\x163") == 0
 

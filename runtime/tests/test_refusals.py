@@ -109,8 +109,8 @@ def test_large_task_becomes_a_replayable_dead_letter(limited: Site) -> None:
         assert store.replay([kept.id]) == 1
         wait_for("the replay", lambda: runs(limited, "quotes") == 2)
     assert store.list() == []
-    assert "cannot be written" not in limited.log()
-    assert "event was dropped" not in limited.log()
+    assert "Cannot store a dead letter" not in limited.log()
+    assert "Dropped an event" not in limited.log()
 
 
 @only_in_test_all
@@ -221,7 +221,7 @@ def test_refused_dead_letter_frees_its_slot_and_is_kept_later(shop: Site, refuse
     with shop.worker("--queues=default", "--without-mingle"):
         app.send_task("fails", ("s3cret",), task_id="1")
         app.send_task("works").get(timeout=30)
-        wait_for("two tries", lambda: shop.log().count("the task is parked") >= 2)
+        wait_for("two tries", lambda: shop.log().count("Requeued it to retry") >= 2)
         refuse(False)
         (kept,) = wait_for("the dead letter", store_of(app).list)
     assert (kept.id, kept.reason, kept.exception, kept.message) == ("1", "failed", "ValueError", "no stock")
@@ -240,8 +240,8 @@ def test_refused_dead_letter_is_tried_until_it_expires(shop: Site, refuse: Calla
     with shop.worker("--queues=default", "--without-mingle"):
         app.send_task("fails", ("s3cret",), task_id="1")
         app.send_task("works").get(timeout=30)
-        assert "is dropped" not in shop.log()
-        wait_for("the end", lambda: "Task fails[1] is dropped" in shop.log())
+        assert "Dropped task" not in shop.log()
+        wait_for("the end", lambda: "Dropped task fails[1]" in shop.log())
     assert runs(shop, "fails") == 1
 
 
@@ -285,4 +285,4 @@ with app.connection_for_write() as connection:
 def test_large_event_is_not_sent_again(limited: Site) -> None:
     run = limited.run("python", "-c", LARGE_EVENT, timeout=60)
     assert run.stdout == "0\n"
-    assert run.stderr.count("An event was dropped") == 1
+    assert run.stderr.count("Dropped an event") == 1

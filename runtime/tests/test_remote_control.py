@@ -62,7 +62,7 @@ def test_monitoring_may_only_look(sites: tuple[Site, Site]) -> None:
     with shop.worker(f"--hostname={NODE}", "--queues=default") as worker:
         app = monitors(shop)
         for command, arguments in COMMANDS.items():
-            assert "refused: monitoring may only look" in ask(app, command, arguments)["error"], command
+            assert "refused: monitoring is read-only" in ask(app, command, arguments)["error"], command
         assert "default" in json.dumps(ask(app, "active_queues", {}))
         result = app.send_task("works", task_id="precious", stamped_headers=["order"], order="7")
         wait_for("the task", lambda: f"Task works[{result.id}] succeeded" in shop.log())
@@ -88,7 +88,7 @@ def test_no_answer_reaches_a_queue_of_tasks(sites: tuple[Site, Site], monitoring
             question = {"method": "ping", "ticket": "1", "reply_to": reply_to}
             connection.Producer().publish(question, exchange=exchange, declare=[exchange])
         assert ask(app, "ping", {}) == {"ok": "pong"}
-        assert "it wants its answer elsewhere" in shop.log()
+        assert "reply_to must specify the exchange" in shop.log()
     assert monitoring.llen("shop:mail") == 0
 
 
@@ -248,7 +248,7 @@ def test_no_event_and_no_command_ends_a_service(sites: tuple[Site, Site], count:
     # A command may fail, but neither its mailbox nor the connection.
     assert not re.search("Connection to broker lost|Control command error", shop.log()), shop.log()
     log = metrics.log.read_text() + (monitor.folder / "flower.log").read_text()
-    assert not re.search("next try|Failed to capture|Exception in callback", log), log
+    assert not re.search("Retrying (in|every)|Failed to capture|Exception in callback", log), log
 
 
 @pytest.mark.parametrize("sites", ["redis"], indirect=True)

@@ -228,9 +228,9 @@ def test_a_circuit_opens_for_all_workers_and_trials_close_it(shop: Site) -> None
     # With two workers a fourth may run while the third failure is counted. From then on, one trial a second.
     trials = [run["time"] for run in pays][2 if alone else 3 : 5]
     assert all(later - earlier >= 1 for earlier, later in pairwise(trials))
-    assert "The circuit of pay is open" in shop.log()
-    assert "retry: Put off for" in shop.log()
-    assert ("Without Redis, breakers are of each process" in shop.log()) is alone
+    assert "The circuit breaker for pay is open" in shop.log()
+    assert "retry: Deferred for" in shop.log()
+    assert ("Without Redis, circuit breakers apply per process" in shop.log()) is alone
 
 
 @on_redis_first("shop")
@@ -260,7 +260,7 @@ def test_tasks_run_while_redis_is_away(shop: Site) -> None:
         for _ in range(20):
             shop.producer().send_task("limited", ignore_result=True)
         wait_for("all tasks", lambda: len(runs(shop)) == 20)
-    assert shop.log().count("while Redis is away") == 1
+    assert shop.log().count("while Redis is unavailable") == 1
 
 
 def test_a_redis_that_does_not_answer_is_waited_for_once() -> None:

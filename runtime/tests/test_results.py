@@ -83,7 +83,7 @@ def test_a_master_that_misses_its_replicas_fails_no_task(site: Site, redis_url: 
     app = site.producer()
     with lasting_redis(port, tmp_path), site.worker("--queues=default", "--concurrency=1"), redis.Redis(port=port) as master:
         result = chord([app.signature("part", (number,)) for number in (1, 2)], app=app)(app.signature("whole"))
-        for refused in ("Failed operation _store_result. Retrying", "is told in 7 s that a part has ended: NOREPLICAS"):
+        for refused in ("Failed operation _store_result. Retrying", "Retrying in 7 s: NOREPLICAS"):
             wait_for(refused, lambda refused=refused: refused in site.log())
             master.config_set("min-replicas-to-write", 0)
         assert result.get(timeout=30) == ["part 1", "part 2"]

@@ -257,7 +257,7 @@ def test_each_mode_reads_what_the_next_one_writes(redis_url: str, mode: Any, wri
     if reads_plain:
         assert [app.AsyncResult(id).result for id in ("plain", "unbound")] == [7, 7]
     else:
-        for id, why in {"plain": "not encrypted", "unbound": "by an earlier release"}.items():
+        for id, why in {"plain": "not encrypted", "unbound": "in a legacy format"}.items():
             with pytest.raises(DecodeError, match=why):
                 app.AsyncResult(id).get(timeout=1)
 
@@ -270,7 +270,7 @@ def test_a_result_that_arrives_while_another_task_is_sent_is_read() -> None:
         stored = encode({"task_id": "first", "status": "SUCCESS"})
     with belonging_to(TASK, "shop.echo", "second"):
         assert app.backend.result_consumer._decode_result(stored)["task_id"] == "first"
-        with pytest.raises(DecodeError, match="something else"):
+        with pytest.raises(DecodeError, match="a different task or result"):
             app.backend.decode_result(stored)
 
 
@@ -285,7 +285,7 @@ def test_a_serializer_of_the_application_is_overridden(caplog: pytest.LogCapture
         message = connection.SimpleQueue("celery").get(block=False)
     assert message.content_type == CONTENT_TYPE
     assert SECRET not in repr((message.body, message.headers, message.properties))
-    assert len([record for record in caplog.records if "shop.echo asks for the serializer json" in record.message]) == 1
+    assert len([record for record in caplog.records if "shop.echo requests the serializer json" in record.message]) == 1
 
 
 def test_arguments_and_results_cannot_be_read_in_brokers_results_events_and_logs(encrypted_site: Site, redis_url: str) -> None:
@@ -329,7 +329,7 @@ def test_arguments_and_results_cannot_be_read_in_brokers_results_events_and_logs
     log = site.log()
     assert "succeeded in" in log
     assert SECRET not in log
-    assert "shop.echo asks for the serializer json" in log
+    assert "shop.echo requests the serializer json" in log
     assert "shop.again asks" not in log
 
 
@@ -358,8 +358,8 @@ def test_what_is_not_encrypted_by_a_key_of_the_ring_is_not_executed(encrypted_si
     app = producer(site)
     last = note(app, "good")
     reasons = [
-        f"encrypted under key {key_id(NEW)}, which is not in the credential encryption_keys",
-        f"names key {key_id(OLD)}, but is not what was encrypted under it",
+        f"encrypted with key {key_id(NEW)}, which is not in the encryption_keys credential",
+        f"decryption with key {key_id(OLD)} failed",
         *(f"untrusted content of type {name}" for name in ("json", "pickle", "yaml")),
     ]
     # What is refused may be told after what came behind it has run.
@@ -394,7 +394,7 @@ def test_a_body_is_run_only_as_the_task_that_it_was_encrypted_for(encrypted_site
         last = app.send_task("shop.echo", ["last"])
     with site.worker("--without-mingle"):
         last.get(timeout=20)
-        wait_for("the refusals", lambda: site.log().count("is a dead letter: undecodable") == 4, why=site.log)
+        wait_for("the refusals", lambda: site.log().count("stored as a dead letter: undecodable") == 4, why=site.log)
         settle(app)
     assert notes.read_text() == "own\n"
 
@@ -414,10 +414,10 @@ def test_a_result_is_read_only_as_that_of_its_task(redis_url: str) -> None:
     app.backend.client.rename(paid, refused)
     app.backend._cache.clear()
     for read in (app.AsyncResult("refused").get, app.GroupResult("group", [app.AsyncResult("refused")]).get):
-        with pytest.raises(DecodeError, match="encrypted for something else"):
+        with pytest.raises(DecodeError, match="encrypted for a different task or result"):
             read(timeout=1)
     app.backend.client.rename(app.backend.get_key_for_group("group"), app.backend.get_key_for_group("other"))
-    with pytest.raises(DecodeError, match="encrypted for something else"):
+    with pytest.raises(DecodeError, match="encrypted for a different task or result"):
         app.GroupResult.restore("other")
 
 

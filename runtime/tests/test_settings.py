@@ -42,28 +42,32 @@ def test_values_are_read_from_the_environment_and_from_credentials(environment: 
 @pytest.mark.parametrize(
     ("name", "value", "told"),
     [
-        ("time_limitt", "1", "CELERY_PLATFORM_TIME_LIMITT is no setting; allowed: CELERY_PLATFORM_TIME_LIMIT, perhaps"),
+        (
+            "time_limitt",
+            "1",
+            "CELERY_PLATFORM_TIME_LIMITT is not a known setting; allowed: a known setting, such as CELERY_PLATFORM_TIME_LIMIT",
+        ),
         ("time_limit", "soon", "CELERY_PLATFORM_TIME_LIMIT is 'soon'; allowed: a whole number"),
         ("max_runs", "0", "CELERY_PLATFORM_MAX_RUNS is '0'; allowed: 1 or more"),
-        ("timezone", "Europe/Berln", "CELERY_PLATFORM_TIMEZONE is 'Europe/Berln'; allowed: a time zone by its name, such as Europe/Berlin"),
+        ("timezone", "Europe/Berln", "CELERY_PLATFORM_TIMEZONE is 'Europe/Berln'; allowed: a time zone name, such as Europe/Berlin"),
         ("log_format", "xml", "CELERY_PLATFORM_LOG_FORMAT is 'xml'; allowed: one of text, json"),
-        ("soft_time_limit", "900", "CELERY_PLATFORM_SOFT_TIME_LIMIT is 900; allowed: less than CELERY_PLATFORM_TIME_LIMIT, 900"),
+        ("soft_time_limit", "900", "CELERY_PLATFORM_SOFT_TIME_LIMIT is 900; allowed: less than CELERY_PLATFORM_TIME_LIMIT (900)"),
         ("lease", "0", "CELERY_PLATFORM_LEASE is '0'; allowed: 1 to 600 seconds"),
-        ("queues", '["a", "a", "default"]', "CELERY_PLATFORM_QUEUES is ['a', 'a', 'default']; allowed: each name once"),
+        ("queues", '["a", "a", "default"]', "CELERY_PLATFORM_QUEUES is ['a', 'a', 'default']; allowed: unique queue names"),
         ("queues", "critical,default", "CELERY_PLATFORM_QUEUES is 'critical,default'; allowed: a list"),
         ("queues", '["a:b", "default"]', "CELERY_PLATFORM_QUEUES[0][name] is 'a:b'; allowed: letters, digits"),
-        ("default_queue", "nowhere", "CELERY_PLATFORM_DEFAULT_QUEUE is nowhere; allowed: one of CELERY_PLATFORM_QUEUES"),
-        ("routes", '{"x": {"queue": "nowhere"}}', "CELERY_PLATFORM_ROUTES sends x to nowhere; allowed: one of CELERY_PLATFORM_QUEUES"),
-        ("routes", '{"x": {"que": "default"}}', "CELERY_PLATFORM_ROUTES[x][que] is 'default'; allowed: Extra inputs"),
-        ("broker_url", "http://x", "CELERY_PLATFORM_BROKER_URL is 'http://x'; allowed: must begin with redis://"),
-        ("broker_url", "redis://shop@::1:6379/0", "CELERY_PLATFORM_BROKER_URL is 'redis://shop@::1:6379/0'; allowed: must give hosts"),
-        ("result_backend", "sentinel://[::1]:26379/0;sentinel://::1:26379/0", "26379/0'; allowed: must give hosts as name:port"),
-        ("broker_url", "redis://shop@[::1]:6379/x", "allowed: must end with the number of a database"),
+        ("default_queue", "nowhere", "CELERY_PLATFORM_DEFAULT_QUEUE is nowhere; allowed: a queue in CELERY_PLATFORM_QUEUES"),
+        ("routes", '{"x": {"queue": "nowhere"}}', "CELERY_PLATFORM_ROUTES sends x to nowhere; allowed: a queue in CELERY_PLATFORM_QUEUES"),
+        ("routes", '{"x": {"que": "default"}}', "CELERY_PLATFORM_ROUTES[x][que] is 'default'; allowed: only the keys queue, priority"),
+        ("broker_url", "http://x", "CELERY_PLATFORM_BROKER_URL is 'http://x'; allowed: a redis://"),
+        ("broker_url", "redis://shop@::1:6379/0", "CELERY_PLATFORM_BROKER_URL is 'redis://shop@::1:6379/0'; allowed: a URL with hosts"),
+        ("result_backend", "sentinel://[::1]:26379/0;sentinel://::1:26379/0", "26379/0'; allowed: a URL with hosts as name:port"),
+        ("broker_url", "redis://shop@[::1]:6379/x", "allowed: a URL that ends with a Redis database number"),
         ("encryption", "on", "CELERY_PLATFORM_ENCRYPTION is on; allowed: off, unless there is a credential encryption_keys"),
         ("breakers", '{"x": {"failures": 0}}', "CELERY_PLATFORM_BREAKERS[x][failures] is 0; allowed: 1 or more"),
-        ("rate_limits", '{"x": "10/d"}', "CELERY_PLATFORM_RATE_LIMITS[x] is '10/d'; allowed: a number a second"),
-        ("retry_backoff", "301", "CELERY_PLATFORM_RETRY_BACKOFF is 301; allowed: at most CELERY_PLATFORM_RETRY_BACKOFF_MAX, 300"),
-        ("tls_ca_file", "/no/such/file", "CELERY_PLATFORM_TLS_CA_FILE is '/no/such/file'; allowed: must be a file"),
+        ("rate_limits", '{"x": "10/d"}', "CELERY_PLATFORM_RATE_LIMITS[x] is '10/d'; allowed: a rate per second"),
+        ("retry_backoff", "301", "CELERY_PLATFORM_RETRY_BACKOFF is 301; allowed: at most CELERY_PLATFORM_RETRY_BACKOFF_MAX (300)"),
+        ("tls_ca_file", "/no/such/file", "CELERY_PLATFORM_TLS_CA_FILE is '/no/such/file'; allowed: a file"),
         ("tls_cert_file", "/etc/hostname", "TLS_CERT_FILE and CELERY_PLATFORM_TLS_KEY_FILE are not both set; allowed: both or neither"),
     ],
 )
@@ -83,13 +87,11 @@ def test_on_may_be_written_as_yaml_reads_it(environment: Environment) -> None:
 
 def test_retries_come_before_kombus_transport_hands_out_a_task_again(environment: Environment) -> None:
     environment(retry_tasks='["*"]', retry_backoff_max="2700", redis_transport="kombu")
-    with pytest.raises(
-        BadSettings, match=r"RETRY_BACKOFF_MAX is 2700; allowed: less than 2700, the seconds that CELERY_PLATFORM_VISIBILITY"
-    ):
+    with pytest.raises(BadSettings, match=r"RETRY_BACKOFF_MAX is 2700; allowed: less than 2700 \(CELERY_PLATFORM_VISIBILITY"):
         load_settings()
 
     environment(breakers='{"x": {"reset": 1351}}', redis_transport="kombu")
-    with pytest.raises(BadSettings, match=r"BREAKERS\[x\]\[reset\] is 1351; allowed: half of 2700 at most"):
+    with pytest.raises(BadSettings, match=r"BREAKERS\[x\]\[reset\] is 1351; allowed: at most half of 2700"):
         load_settings()
 
     environment(retry_tasks='["*"]', retry_backoff_max="2700", breakers='{"x": {"reset": 1351}}', redis_transport="atomic")
@@ -110,7 +112,7 @@ def test_all_mistakes_are_told_at_once(environment: Environment, monkeypatch: py
 def test_a_secret_in_the_environment_is_refused_and_not_shown(environment: Environment, variable: str) -> None:
     environment(**{variable: "s3cret"})
 
-    with pytest.raises(BadSettings, match=f"is a secret; allowed: the credential {variable}, not the environment") as error:
+    with pytest.raises(BadSettings, match=f"is a secret; allowed: the credential {variable} instead of an environment variable") as error:
         load_settings()
     assert "s3cret" not in str(error.value)
 
@@ -119,7 +121,7 @@ def test_a_secret_in_the_environment_is_refused_and_not_shown(environment: Envir
 def test_a_password_in_a_url_is_refused_and_not_shown(environment: Environment, url: str) -> None:
     environment(broker_url=url)
 
-    with pytest.raises(BadSettings, match="must hold no password") as error:
+    with pytest.raises(BadSettings, match="a URL without a password") as error:
         load_settings()
     assert "s3cret" not in str(error.value)
 
@@ -128,7 +130,7 @@ def test_kombus_transport_hands_out_no_task_that_still_runs(environment: Environ
     environment(visibility_timeout="900")
     load_settings()
     environment(visibility_timeout="900", redis_transport="kombu")
-    with pytest.raises(BadSettings, match="VISIBILITY_TIMEOUT is 900; allowed: more than CELERY_PLATFORM_TIME_LIMIT, 900"):
+    with pytest.raises(BadSettings, match=r"VISIBILITY_TIMEOUT is 900; allowed: more than CELERY_PLATFORM_TIME_LIMIT \(900\)"):
         load_settings()
 
 

@@ -124,7 +124,7 @@ def test_a_worker_works_whose_health_file_cannot_be_written(site: Site, redis_ur
     site.environment["HEALTH_FILE"] = "/nonexistent/health"
     with site.worker("--queues=default"):
         site.producer().send_task("work", (0,)).get(timeout=20)
-    assert site.log().count("Signs of life cannot be given: ") == 1
+    assert site.log().count("Cannot send notifications to systemd: ") == 1
 
 
 SLOW = """
@@ -193,7 +193,7 @@ def test_a_worker_without_broker_is_alive(site: Site, tmp_path: Path) -> None:
         with site.worker("--queues=default"):
             server.kill()
             server.wait()
-            wait_for("a lost broker", lambda: manager.last("STATUS=Looking for the broker"))
+            wait_for("a lost broker", lambda: manager.last("STATUS=Reconnecting to the broker"))
             end = time.monotonic() + 5
             while time.monotonic() < end:
                 assert manager.silent() < 1.5

@@ -143,7 +143,7 @@ def test_a_trace_goes_from_the_producer_through_workers_retries_and_dead_letters
         traceparent = shop.run("python", "-c", REQUEST).stdout
         shop.environment = workers
         cli(shop, "dead-letters", "replay", "--all", "--yes")
-        wait_for("the second failure", lambda: shop.log().count("is a dead letter") == 2)
+        wait_for("the second failure", lambda: shop.log().count("stored as a dead letter") == 2)
 
     assert receiver.led_to("run/sell") == [["web: apply_async/sell", "web: request"]]
     assert receiver.led_to("run/refuse") == [["web: apply_async/refuse", "web: request"]] * 2

@@ -142,8 +142,8 @@ def test_all_that_a_user_does(
 
     assert done == [EXPECTED, EXPECTED]
     print(f"Celery {minor}, {broker}, {pool}: {sum(map(len, done))} of {2 * len(EXPECTED)}")
-    assert "kombu's own Redis transport is used" not in site.log()
-    assert "accept_content of the application is overridden" in site.log()
+    assert "Falling back to kombu's Redis transport" not in site.log()
+    assert "The application's accept_content is overridden" in site.log()
 
 
 @only_in_test_all
@@ -278,7 +278,7 @@ def test_the_transport_for_redis_is_kombus_own_where_ours_is_not_proven(
     redis_transport.install(Celery("shop", set_as_current=False), settings("redis://h/0"))
 
     assert before == redis_transport.transports.TRANSPORT_ALIASES
-    assert f"it is proven with kombu 0.1, and this is {version('kombu')}" in caplog.text
+    assert f"supports kombu 0.1, but {version('kombu')} is installed" in caplog.text
 
     with pytest.raises(BadSettings, match="allowed: kombu"):
         redis_transport.install(Celery("shop", set_as_current=False), settings("redis://h/0", redis_transport="atomic"))

@@ -145,11 +145,11 @@ class Alerts:
             # The groups stay for the next try, and what comes until then joins them.
             if self._reachable:
                 told = f"HTTP {error.code}" if isinstance(error, HTTPError) else type(error).__name__
-                logger.warning("Alerts cannot be posted (%s); they are kept and tried again every %s s", told, self._interval)
+                logger.warning("Cannot post alerts to the webhook (%s). Retrying every %s s", told, self._interval)
             self._reachable = False
             return
         if not self._reachable:
-            logger.warning("Alerts are posted again")
+            logger.warning("The alert webhook is reachable again")
         self._reachable = True
         self._posted.append(time.monotonic())
         self._groups.clear()
@@ -162,9 +162,9 @@ class Alerts:
             ids = f" [{', '.join(group.ids)}{', …' if group.count > len(group.ids) else ''}]" if group.ids else ""
             lines.append(f"• {f'{group.count} times ' if group.count > 1 else ''}{title}{f': {group.detail}' if group.detail else ''}{ids}")
         if self._suppressed:
-            lines.append(f"• {self._suppressed} suppressed: more than {self._rate} messages an hour")
+            lines.append(f"• {self._suppressed} suppressed: the limit of {self._rate} messages per hour was reached")
         if dropped:
-            lines.append(f"• {dropped} dropped: more than {MOST_WAITING} at once")
+            lines.append(f"• {dropped} dropped: more than {MOST_WAITING} alerts were waiting to be sent")
         # Slack's three control characters; with them a text could name a channel, or show a false link.
         return "\n".join(lines).replace("&", "&amp;").replace("<", "&lt;").replace(">", "&gt;")
 
@@ -209,7 +209,7 @@ class Watch:
             told(*arguments)
         except Exception:
             # Raised, it would keep Celery from acknowledging the task.
-            logger.exception("An alert is lost")
+            logger.exception("Failed to create an alert")
 
     def _failed(self, request: Request, failure: BaseException) -> None:
         exception = _unwrapped(failure)
@@ -222,11 +222,11 @@ class Watch:
 
     def unknown_task(self, name: str, id: str, **_: object) -> None:
         """Tell of a task that this worker does not know, and that Celery throws away."""
-        self.alerts.tell(f"{name} is unknown here; its message is thrown away", task_id=id)
+        self.alerts.tell(f"Discarded a message for the unregistered task {name}", task_id=id)
 
     def bad_message(self, **_: object) -> None:
         """Tell of a message that is no task, and that Celery throws away."""
-        self.alerts.tell("A message is no task; it is thrown away")
+        self.alerts.tell("Discarded a message that is not a valid task")
 
     def ready(self, sender: Any, **_: object) -> None:
         """Start to post for a worker."""
@@ -257,12 +257,12 @@ class Watch:
             atexit.register(self._end)
 
     def _end(self) -> None:
-        self.alerts.tell(f"Stopped {self.stopping or 'by itself'}")
+        self.alerts.tell(f"Stopped {self.stopping or 'unexpectedly'}")
         self.alerts.close()
 
     def shutting_down(self, sig: str, how: str, **_: object) -> None:
         """Note why a worker stops; this runs in a signal handler."""
-        self.stopping = f"in order ({how.lower()} shutdown on {sig})"
+        self.stopping = f"on request ({how.lower()} shutdown on {sig})"
 
     def _process_down(self, process: Any) -> None:
         code, pid = process.exitcode, process.pid
@@ -274,7 +274,7 @@ class Watch:
             self.killed.discard(pid)
             return
         running = lost.name if lost else "no task"
-        self.alerts.tell("A process of the pool died", f"{human_status(code)} (it ran {running})", lost.id if lost else "")
+        self.alerts.tell("A pool process died", f"{human_status(code)} (it was running {running})", lost.id if lost else "")
 
     def connection_step(self) -> type[bootsteps.StartStopStep]:
         """Return a step of the worker's consumer that sees it lose its broker, and find it again, and lets its pool be watched."""
@@ -286,14 +286,14 @@ class Watch:
 
             def start(self, parent: Any) -> None:
                 if self.lost:
-                    alerts.tell("Connected to the broker again")
+                    alerts.tell("Reconnected to the broker")
                 self.lost = False
 
             def stop(self, parent: Any) -> None:
                 # A consumer that is closed for good is no longer running by now.
                 if parent.blueprint.state == bootsteps.RUN:
                     self.lost = True
-                    alerts.tell("The connection to the broker is lost", _handled_error())
+                    alerts.tell("Lost the connection to the broker", _handled_error())
 
             def register_with_event_loop(self, parent: Any, hub: Any) -> None:
                 # With each connection, since the pool has just set `on_process_down` anew.

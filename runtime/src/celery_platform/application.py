@@ -34,7 +34,7 @@ EXTRAS = {"cryptography": "encryption", "pybreaker": "breakers", "redbeat": "bea
 #: What the names of Celery's tasks and of ours begin with, which no application has.
 BUILT_IN = ("celery.", "celery_platform.")
 
-NO_PICKLE = "pickle is impossible here: who can write to the broker could run any code"
+NO_PICKLE = "pickle is not supported, because anyone who can write to the broker could run arbitrary code"
 
 
 class BadApplication(Exception):
@@ -72,8 +72,8 @@ def find(name: str) -> Celery:
     # Celery is imported by now, so its timer sleeps without gevent, and all greenlets with it: the worker would never consume.
     if (patched_by := socket.socket.__module__.partition(".")[0]) in ("gevent", "eventlet"):
         raise BadApplication(
-            f"module {module.__name__} patches Python's standard library for {patched_by}, with which no worker here can run; "
-            "name a module that has the application, or its Flask application, and does not"
+            f"module {module.__name__} monkey-patches the standard library with {patched_by}, which is not supported; "
+            "use a module that defines the Celery or Flask application without patching"
         )
     len(app.conf)
     return app
@@ -105,8 +105,8 @@ def _called(found: Any, module: ModuleType, attribute: str) -> Any:
     ]
     if needed:
         raise BadApplication(
-            f"{attribute} of module {module.__name__} needs arguments ({', '.join(needed)}); "
-            "name a Celery application, or a factory that needs none"
+            f"{attribute} in module {module.__name__} requires arguments ({', '.join(needed)}); "
+            "specify a Celery application, or a factory that takes no arguments"
         )
     return found()
 
@@ -157,7 +157,7 @@ def _wrong(module: ModuleType, attribute: str) -> str:
     if not attribute:
         return f"module {module.__name__} has no Celery application"
     if hasattr(module, attribute):
-        return f"{attribute} of module {module.__name__} is no Celery application{hint}"
+        return f"{attribute} in module {module.__name__} is not a Celery application{hint}"
     return f"module {module.__name__} has no attribute '{attribute}'{hint}"
 
 
@@ -181,7 +181,7 @@ def load_tasks(app: Celery) -> list[str]:
     # With encryption, all are sent as JSON, whatever they ask for.
     for name, task in tasks.items() if app.conf.task_serializer == "json" else ():
         if task.serializer not in (None, "json"):
-            raise BadApplication(f"task {name} has serializer={task.serializer!r}; allowed: json ({NO_PICKLE})")
+            raise BadApplication(f"task {name} has serializer={task.serializer!r}, but only json is allowed ({NO_PICKLE})")
     return list(tasks)
 
 
@@ -199,9 +199,9 @@ def check_scheduler(app: Celery, name: str) -> None:
     try:
         found = symbol_by_name(name, aliases=dict(load_extension_class_names("celery.beat_schedulers")))
     except Exception as error:
-        raise BadApplication(f"beat's scheduler {name} cannot be loaded") from error
+        raise BadApplication(f"cannot load the beat scheduler {name}") from error
     if not (inspect.isclass(found) and issubclass(found, Scheduler)):
-        raise BadApplication(f"beat's scheduler {name} is no subclass of celery.beat.Scheduler")
+        raise BadApplication(f"the beat scheduler {name} is not a subclass of celery.beat.Scheduler")
 
 
 @contextmanager

@@ -78,7 +78,7 @@ def tell_other_scheduler(app: Celery, in_use: Any) -> None:
     """
     own = app.conf.beat_scheduler if versions.is_set(app, "beat_scheduler") else in_use
     if own != in_use and _scheduler(own) is not _scheduler(in_use):
-        logger.warning("beat_scheduler of the application is overridden by beat's --scheduler: %s runs, not %s", in_use, own)
+        logger.warning("The --scheduler option overrides the application's beat_scheduler: using %s instead of %s", in_use, own)
 
 
 def _scheduler(name: Any) -> Any:
@@ -99,7 +99,7 @@ def install(app: Celery, settings: Settings) -> None:
                 with app.producer_pool.acquire(block=True) as producer:
                     events.publish("beat-tick", {}, producer, retry=True, retry_policy=RETRY_POLICY)
             except Exception as error:
-                logger.debug("A tick is not told: %s", error)
+                logger.debug("Cannot publish the beat-tick event: %s", error)
             time.sleep(TELL_INTERVAL)
 
     def watch(sender: Any, **_: Any) -> None:

@@ -88,7 +88,7 @@ class RabbitMQ:
             try:
                 return self._look()
             except Exception as error:
-                logger.debug("Connecting again: %s", error)
+                logger.debug("Reconnecting to the broker: %s", error)
                 self._close()
         options = {"read_timeout": ANSWER_TIMEOUT, "write_timeout": ANSWER_TIMEOUT}
         # Nobody would send heartbeats between two looks.
@@ -108,7 +108,7 @@ class RabbitMQ:
                     _, messages, consumers = channel.queue_declare(name, passive=True)
                 except self.connection.channel_errors as error:
                     # py-amqp has opened the channel again.
-                    logger.debug("No queue %s: %s", name, error)
+                    logger.debug("Cannot inspect queue %s: %s", name, error)
                     continue
                 if name == dead_letters.NAME:
                     look.dead_letters = messages

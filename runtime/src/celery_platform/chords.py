@@ -68,7 +68,7 @@ def _surviving(group: str) -> Iterator[None]:
         yield
     except Exception:
         # The part has counted, or all are sent.
-        logger.exception("Chord %s is not looked after", group)
+        logger.exception("Cannot extend the expiry of chord %s", group)
 
 
 def count_part(part_return: Callable[..., Any], backend: Any, request: Any, *arguments: Any, **options: Any) -> Any:
@@ -83,7 +83,7 @@ def count_part(part_return: Callable[..., Any], backend: Any, request: Any, *arg
         except Exception as error:
             if not (backend.always_retry and backend.exception_safe_to_retry(error)):
                 raise
-            logger.warning("Chord %s is told in %d s that a part has ended: %s", request.group, claim + 1, error)
+            logger.warning("Cannot record a finished header task of chord %s. Retrying in %d s: %s", request.group, claim + 1, error)
             time.sleep(claim + 1)
     return part_return(backend, request, *arguments, **options)
 
@@ -136,8 +136,8 @@ def drop(backend: Any, request: Any) -> None:
     body = maybe_signature(request.chord, app=backend.app)
     if body.id and backend.get_state(body.id) in states.READY_STATES:
         return
-    told = f"chord {request.group} is dropped: its parts ended more than {backend.chord_expires} s apart, so {body.task} never runs"
-    logger.error("%s (CELERY_PLATFORM_CHORD_EXPIRES)", told)
+    told = f"chord {request.group} expired: its header tasks finished over {backend.chord_expires} s apart, so {body.task} will not run"
+    logger.error("%s. To allow more time, increase CELERY_PLATFORM_CHORD_EXPIRES", told)
     try:
         # As its name says, it wants one that was raised.
         raise ChordError(told)

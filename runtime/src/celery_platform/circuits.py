@@ -78,7 +78,7 @@ class Changes(pybreaker.CircuitBreakerListener):
     def state_change(self, cb: pybreaker.CircuitBreaker, old_state: Any, new_state: Any) -> None:
         """Log that the circuit opens or closes."""
         level = logging.WARNING if new_state.name == pybreaker.STATE_OPEN else logging.INFO
-        logger.log(level, "The circuit of %s is %s", cb.name, new_state.name)
+        logger.log(level, "The circuit breaker for %s is %s", cb.name, new_state.name)
 
 
 def is_no_failure(error: BaseException) -> bool:
@@ -103,7 +103,7 @@ class CircuitBreaker:
         if circuit.remaining:
             # Not all at the same moment.
             wait = circuit.remaining + random.uniform(0, self._breaker.reset / 4)  # noqa: S311
-            raise PutOff(max(1, math.ceil(wait)), f"the circuit of {self._glob} is open")
+            raise PutOff(max(1, math.ceil(wait)), f"the circuit breaker for {self._glob} is open")
         # One for each run: pybreaker holds a lock while it calls, and threads would wait for each other's tasks.
         breaker = pybreaker.CircuitBreaker(
             fail_max=self._breaker.failures,

@@ -92,13 +92,13 @@ def check(scheduler: str | None, waiting: bool) -> None:
     settings = read_settings()
     if denied := limits.denied_signals():
         raise click.ClickException(
-            f"This process may not send {', '.join(denied)} to its own child, so time limits and revoke(terminate=True) would stop no "
-            "task. A security profile (AppArmor, SELinux or seccomp) denies it. With Podman on a host with AppArmor, use the runtime "
-            "runc instead of crun; otherwise allow signals between the service's processes."
+            f"This process may not send {', '.join(denied)} to its own child, so time limits and revoke(terminate=True) cannot stop "
+            "tasks. A security profile (AppArmor, SELinux or seccomp) blocks the signals. With Podman on an AppArmor host, use "
+            "runc instead of crun. Otherwise, allow signals between the service's processes."
         )
     if clusters := broker.redis_clusters(settings):
         which = " and the ".join(clusters)
-        raise click.ClickException(f"The {which} is a Redis Cluster, which Celery cannot use; allowed: one Redis, or Sentinel")
+        raise click.ClickException(f"The {which} is a Redis Cluster, which Celery cannot use. Use a single Redis server or Sentinel.")
     from celery_platform.worker import app
 
     with application.explained():
@@ -108,15 +108,16 @@ def check(scheduler: str | None, waiting: bool) -> None:
     lacking, left = _lacking(app, settings) if waiting else ({}, {})
     if lacking:
         raise click.ClickException(
-            f"{settings.application} lacks tasks that wait for it: {_counted(lacking)}. Keep them under these names until they have run, "
-            "or remove what waits: celery-platform scheduled cancel --all --task NAME, celery-platform dead-letters purge --all --task NAME"
+            f"{settings.application} does not define these tasks, which are still waiting in the broker: {_counted(lacking)}. "
+            "Keep the task names registered until the tasks have run, or remove the tasks with "
+            "`celery-platform scheduled cancel --all --task NAME` and `celery-platform dead-letters purge --all --task NAME`."
         )
     if left:
         raise click.ClickException(
-            f"{PREFIX}QUEUES lacks queues in which tasks wait: {_counted(left)}. Declare them until these have run, with nothing routed to "
-            "them, or remove what waits: celery purge -Q NAME"
+            f"{PREFIX}QUEUES omits queues that still contain tasks: {_counted(left)}. Keep these queues declared, without routing "
+            "new tasks to them, until they are empty. To discard the tasks instead, run `celery purge -Q NAME`."
         )
-    click.echo(f"ok: {len(tasks)} tasks of {settings.application}")
+    click.echo(f"ok: {len(tasks)} tasks in {settings.application}")
 
 
 def _counted(found: Mapping[str, int]) -> str:
@@ -180,16 +181,16 @@ def round_trip(timeout: float, workers: tuple[str, ...]) -> None:
             if answer.seconds is not None:
                 told = f"{answer.seconds * 1000:.0f} ms"
             elif workers and app.conf.result_backend:
-                told = answer.error or "runs tasks of the application"
+                told = answer.error or "busy with application tasks"
             else:
-                told = answer.error or "sent; there is no result backend, so whether a worker answers is not known"
+                told = answer.error or "sent; the reply cannot be checked without a result backend"
             if answer.error:
                 missing.append(answer.queue)
             click.echo(f"{answer.queue}: {printable(masker(settings)(told))}")
     except (KombuError, RedisError, BackendError, OSError) as error:
         raise Unavailable(f"The broker or the result backend cannot be reached: {masker(settings)(str(error))}") from error
     if missing:
-        raise click.ClickException(f"no answer from {', '.join(missing)}")
+        raise click.ClickException(f"No reply from {', '.join(missing)}")
 
 
 @main.command("generate-key")
@@ -221,7 +222,7 @@ def move_tasks(url: str) -> None:
     for queue, count in sorted(brought.items()):
         click.echo(f"{queue}: {count}")
     if not brought:
-        click.echo("nothing to bring")
+        click.echo("nothing to move")
 
 
 main.add_command(dead_letters)
@@ -237,7 +238,7 @@ main.add_command(requeue_legacy)
 def _address(_: click.Context, __: click.Parameter, value: str) -> tuple[str, int]:
     host, _colon, port = value.rpartition(":")
     if not host or not port.isdecimal():
-        raise click.BadParameter("allowed: an address and a port, as in 127.0.0.1:9808 or [::1]:9808")
+        raise click.BadParameter(f"{value!r} is not an address and port, such as 127.0.0.1:9808 or [::1]:9808")
     return host.strip("[]"), int(port)
 
 
@@ -266,7 +267,7 @@ def exporter(
     """
     settings = read_settings()
     if (tls_cert is None) != (tls_key is None) or (tls_client_ca and not tls_cert):
-        raise click.UsageError("Name --tls-cert and --tls-key, both or neither; --tls-client-ca only with these.")
+        raise click.UsageError("--tls-cert and --tls-key must be used together, and --tls-client-ca requires both.")
     try:
         from celery_platform import exporter as ours
     except ImportError as error:

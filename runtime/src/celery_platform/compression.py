@@ -42,7 +42,7 @@ def install(app: Celery, _: Settings) -> None:
         known = _kombu._aliases.get(kind, kind)
         used = chain([app.conf.task_compression], (getattr(task, "compression", None) for task in app.tasks.values()))
         if not any(known == _kombu._aliases.get(name, name) for name in used):
-            raise ValueError(f"compressed with {kind!r}, as no task of this application is (task_compression)")
+            raise ValueError(f"the message is compressed with {kind!r}, which this application does not use (see task_compression)")
         return unpack(body, known, MOST) if known in UNPACKERS else _kombu.decompress(body, known)
 
     message.decompress = unpack_message  # type: ignore[attr-defined]
@@ -71,7 +71,7 @@ def unpack(data: bytes, kind: str, most: int) -> bytes:
         parts.append(text)
         most -= len(text)
         if most < 0 or not has_ended:
-            raise ValueError("compressed, and larger than it may be, or cut off")
+            raise ValueError("the compressed data is truncated or exceeds the size limit when decompressed")
     return b"".join(parts)
 
 

@@ -225,7 +225,7 @@ def _choice(name: str, value: Any, own: Any, settings: Settings, wrong: dict[str
     source = "environment" if is_set else "default"
     if name == "broker_transport_options" and own:
         own = {key: item for key, item in own.items() if value.get(key) != item} or None
-        return Choice(name, value, source, own, wrong.get("visibility_timeout", "it belongs to the deployment") if own else "")
+        return Choice(name, value, source, own, wrong.get("visibility_timeout", "the deployment manages this setting") if own else "")
     if own is not None and name in DECISIVE and not is_set:
         return Choice(name, value, source, own, wrong[field]) if field in wrong else Choice(name, value, "application")
     if own is None or own == value:
@@ -235,14 +235,14 @@ def _choice(name: str, value: Any, own: Any, settings: Settings, wrong: dict[str
         if AS_SAFE[name](own, settings):
             return Choice(name, value, "application" if name == "task_routes" else source)
         odd = queues.undeclared(own, settings) if name == "task_queues" else list(queues.misdirected(own, settings).values())
-        return Choice(name, value, source, own, f"none of {PREFIX}QUEUES: {', '.join(map(str, odd))}")
+        return Choice(name, value, source, own, f"not declared in {PREFIX}QUEUES: {', '.join(map(str, odd))}")
     if is_set:
         return Choice(name, value, source, own, f"{PREFIX}{field.upper()} is set")
     if name in AS_SAFE and AS_SAFE[name](own, settings):
         return Choice(name, own, "application")
     if "pickle" in str(own):
         return Choice(name, value, source, own, NO_PICKLE)
-    reason = f"it is less safe than {value!r}" if name in AS_SAFE and name != "result_backend" else "it belongs to the deployment"
+    reason = f"it is less safe than {value!r}" if name in AS_SAFE and name != "result_backend" else "the deployment manages this setting"
     return Choice(name, value, source, own, reason)
 
 
@@ -250,7 +250,9 @@ def tell(choices: list[Choice]) -> None:
     """Log which values of the application are not in force. They are not shown: there may be passwords in them."""
     for choice in choices:
         if choice.reason:
-            logger.warning("%s of the application is overridden (`celery-platform config` shows both): %s", choice.name, choice.reason)
+            logger.warning(
+                "The application's %s is overridden (`celery-platform config` shows both values): %s", choice.name, choice.reason
+            )
 
 
 def tell_at_start(choices: list[Choice]) -> None:

@@ -37,7 +37,7 @@ def read_arguments(original: Original, app: Celery) -> tuple[Any, Any]:
         args, kwargs = (body["args"], body["kwargs"]) if isinstance(body, dict) else body[:2]
         json.dumps([args, kwargs])
     except Exception as error:
-        return (f"not readable: {type(error).__name__}",) * 2
+        return (f"cannot be decoded: {type(error).__name__}",) * 2
     return args, kwargs
 
 
@@ -58,7 +58,7 @@ def open_site() -> Iterator[tuple[Celery, Store]]:
 
     store = store_of(app, settings)
     if store is None:
-        raise click.ClickException("This broker keeps no dead letters.")
+        raise click.ClickException("This command requires a Redis or RabbitMQ broker.")
     connection = app.connection_for_write()
     try:
         yield app, store
@@ -100,7 +100,7 @@ def check_choice(ids: tuple[str, ...], everything: bool, filters: dict[str, Any]
         click.UsageError: unless it names ids, or all with or without filters.
     """
     if bool(ids) == everything or (ids and any(value is not None for value in filters.values())):
-        raise click.UsageError("Name either ids, or --all and perhaps filters.")
+        raise click.UsageError("Specify either task IDs or --all. Filters can only be used with --all.")
 
 
 def report(done: str, count: int, wanted: Collection[str], ids: tuple[str, ...], what: str) -> None:

@@ -29,7 +29,7 @@ def _since(_: click.Context, __: click.Parameter, value: str | None) -> float | 
         return None
     found = re.fullmatch(r"([0-9]+)([smhd])", value)
     if not found:
-        raise click.BadParameter("allowed: a number with s, m, h or d, as in 2h")
+        raise click.BadParameter(f"{value!r} is not a duration. Use a number followed by s, m, h or d, such as 2h.")
     return time.time() - int(found[1]) * UNITS[found[2]]
 
 
@@ -116,8 +116,8 @@ def purge(ids: tuple[str, ...], everything: bool, yes: bool, **filters: Any) -> 
     with open_site() as (_, store):
         wanted = _wanted(store, ids, everything, filters)
         if wanted and not yes:
-            click.confirm(f"Forget {len(wanted)} tasks for good?", abort=True)
-        report("forgotten", store.remove(wanted), wanted, ids, "dead letter")
+            click.confirm(f"Permanently delete {len(wanted)} dead letters?", abort=True)
+        report("deleted", store.remove(wanted), wanted, ids, "dead letter")
 
 
 def _wanted(store: Store, ids: tuple[str, ...], everything: bool, filters: dict[str, Any]) -> list[str]:

@@ -303,7 +303,7 @@ class _Documents:
         # Any sender can write this header.
         letter = self.read(original.headers[PARKED_HEADER])
         if letter.reason not in REASONS:
-            raise ValueError("The parked task has an unknown reason")
+            raise ValueError("The postponed dead letter has an unknown failure reason")
         letter = replace(letter, id=storable(letter.id), task=storable(letter.task))
         return replace(letter, original=original.without(PARKED_HEADER), failed=min(letter.failed, time.time()))
 
@@ -328,7 +328,7 @@ class _Documents:
                 fields |= serialization.loads(said, content_type, encoding, accept=accept)
         except Exception as error:
             # Without its key, say. The message itself can still be replayed.
-            fields |= {"message": f"not readable here: {type(error).__name__}", "traceback": None}
+            fields |= {"message": f"cannot be decoded: {type(error).__name__}", "traceback": None}
         check_form(fields, FORM_OF_LETTER)
         check_form(vars(original), FORM_OF_ORIGINAL)
         # As they are shown.
@@ -379,7 +379,7 @@ class RedisStore(_Documents):
         if keys := dict.fromkeys([*old, *(client.zrange(INDEX, 0, excess - 1) if excess > 0 else [])]):
             with client.pipeline() as pipe:
                 pipe.hdel(NAME, *keys).zrem(INDEX, *keys).execute()
-            logger.warning("%d dead letters were removed: older than %d s, or more than %d", len(keys), self.expire, self.most)
+            logger.warning("Removed %d dead letters that exceeded the maximum age (%d s) or count (%d)", len(keys), self.expire, self.most)
 
     def _keys(self, client: Any) -> dict[str, bytes]:
         """Return the keys by what `list` calls them, the oldest first. Somebody else may have written any bytes there."""
@@ -591,7 +591,7 @@ class RabbitStore(_Documents):
                 refusal = error
             else:
                 return True
-        logger.error("Dead letter %r cannot be replayed and is kept: %s: %s", letter.id, type(refusal).__name__, refusal)
+        logger.error("Cannot replay dead letter %r, so it remains stored: %s: %s", letter.id, type(refusal).__name__, refusal)
         return False
 
     def send(self, original: Original, delay: float = 0) -> None:

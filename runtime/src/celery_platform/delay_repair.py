@@ -145,11 +145,11 @@ def command(user: str | None, step: str) -> None:
     """
     settings = read_settings()
     if not settings.uses_rabbitmq:
-        raise click.ClickException("Only RabbitMQ has delay queues.")
+        raise click.ClickException("This command requires a RabbitMQ broker.")
     url = _as_user(settings.broker_url, user, sys.stdin.readline().rstrip("\n")) if user else None
     with open_site() as (app, store), app.connection_for_write(url, transport_options={"declare": True}) as connection:
         connection.ensure_connection(max_retries=3)
         repaired = (start if step == "start" else finish)(connection.default_channel, store)
     click.echo(f"{repaired} tasks repaired")
     if step == "start":
-        click.echo("Now restart each node of RabbitMQ, one at a time. Then run: celery-platform repair-delays finish")
+        click.echo("Now restart each RabbitMQ node, one at a time. Then run: celery-platform repair-delays finish")

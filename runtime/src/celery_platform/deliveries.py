@@ -120,7 +120,7 @@ def _death_by(exception: BaseException, traceback: str | None) -> Death | None:
         return Death(REJECTED, exception, traceback)
     if isinstance(exception, (SystemExit, KeyboardInterrupt)):
         # Whoever read such a result would end, too.
-        exception = WorkerLostError(f"The process ended by {exception!r}")
+        exception = WorkerLostError(f"The process exited with {exception!r}")
     if isinstance(exception, WorkerLostError):
         return Death(WORKER_LOST, exception)
     return Death(TIME_LIMIT if isinstance(exception, TimeLimitExceeded) else FAILED, exception, traceback)
@@ -190,7 +190,7 @@ class TooEarly(InvalidTaskError):  # type: ignore[misc]
     """A task has come so many seconds before its time."""
 
     def __init__(self, delay: float) -> None:
-        super().__init__(f"{delay:.1f} s before its time")
+        super().__init__(f"delivered {delay:.1f} s before its ETA")
         self.delay = delay
 
 
@@ -267,7 +267,9 @@ class CountedRequest(Request):  # type: ignore[misc]
         fate, failure = self.consumer.fate(self.attempt, self.since)
         if fate is Fate.RUNS:
             if not held:
-                logger.warning("Task %s[%s] was delivered %d times and may still run; it is waited for", self._type, self.id, self.runs)
+                logger.warning(
+                    "Task %s[%s] was delivered %d times and may still be running. Waiting for it to finish", self._type, self.id, self.runs
+                )
                 # As for a task with an ETA: it must not keep this worker from others.
                 self.consumer.qos.increment_eventually()
             self.consumer.timer.call_after(RETRY_INTERVAL, self._give_up_if_lost, (True,))
@@ -275,14 +277,14 @@ class CountedRequest(Request):  # type: ignore[misc]
         if held:
             self.consumer.qos.decrement_eventually()
         if fate is Fate.ENDED:
-            logger.info("Task %s[%s] was delivered %d times and has ended", self._type, self.id, self.runs)
+            logger.info("Task %s[%s] was delivered %d times and has already finished", self._type, self.id, self.runs)
             super().acknowledge()
         elif failure:
             # Its worker told it, also to errbacks, and was lost before the message was acknowledged.
             self.death = failure
             self._bury(super().acknowledge)
         else:
-            self._give_up(WorkerLostError(f"The worker was lost in each of {self.runs} runs."))
+            self._give_up(WorkerLostError(f"The worker was lost in all {self.runs} attempts to run the task."))
 
     def note_end(self) -> None:
         """Remember that this has ended, for who has it delivered again."""
@@ -290,7 +292,7 @@ class CountedRequest(Request):  # type: ignore[misc]
 
     def fail(self, error: Exception) -> None:
         """End a task after an error on its way through the worker, which is neither the task's nor its message's."""
-        logger.exception("An error of the worker's with %s[%s]: %s", self._type, self.id, type(error).__name__)
+        logger.exception("Internal worker error while handling task %s[%s]: %s", self._type, self.id, type(error).__name__)
         task_ready(self)
         if self.id in successful_requests:
             self.acknowledge()
@@ -377,7 +379,7 @@ class CountedRequest(Request):  # type: ignore[misc]
                 tell()
             except Exception:
                 # The dead letter tells it, too; an exception from here would end the worker.
-                logger.exception("The failure of %s cannot be told", self.id)
+                logger.exception("Cannot report the failure of task %s", self.id)
 
     def _end(self, settle: Callable[[], Any]) -> None:
         """Settle the message for good."""
@@ -427,7 +429,7 @@ class CountingConsumer(Consumer):  # type: ignore[misc]
                 if request:
                     request.fail(error)
                     return
-                logger.exception("A message that is no task: %s", type(error).__name__)
+                logger.exception("Received an invalid task message: %s", type(error).__name__)
                 if not message.acknowledged:
                     self._bury(message, INVALID, error, partial(message.reject_log_error, logger, self.connection_errors))
 
@@ -466,7 +468,7 @@ class CountingConsumer(Consumer):  # type: ignore[misc]
 
     def on_unknown_message(self, body: Any, message: Any) -> None:
         """Keep a message that names no task."""
-        self._bury(message, INVALID, ValueError("The message names no task."), partial(super().on_unknown_message, body, message))
+        self._bury(message, INVALID, ValueError("The message has no task name."), partial(super().on_unknown_message, body, message))
 
     def on_unknown_task(self, body: Any, message: Any, exc: Exception) -> None:
         """Keep a message for a task that this worker does not have."""
@@ -494,7 +496,7 @@ class CountingConsumer(Consumer):  # type: ignore[misc]
                 if self._is_of_broker(error):
                     raise
                 # Celery looks for an id and a name also where there are none, and in a body that it cannot read.
-                logger.exception("A message that is no task could not be reported")
+                logger.exception("Cannot report an invalid task message")
                 if not message.acknowledged:
                     message.reject_log_error(logger, self.connection_errors)
 
@@ -515,16 +517,16 @@ class CountingConsumer(Consumer):  # type: ignore[misc]
                 failure = Death(FAILED, result["result"], result["traceback"])
         except (NotImplementedError, *UNREADABLE) as error:
             # Results are disabled, or this one says nothing here.
-            logger.debug("There is no result of %s: %s", id, type(error).__name__)
+            logger.debug("No result is available for task %s: %s", id, type(error).__name__)
         except Exception as error:
-            logger.error("The result of %s cannot be looked up: %s: %s", id, type(error).__name__, error)
+            logger.error("Cannot look up the result of task %s: %s: %s", id, type(error).__name__, error)
             return Fate.RUNS, None
         if fates == {Fate.LOST}:
             mailbox = self.app.control.mailbox
             try:
                 answers = self.app.control.broadcast("fate_of_task", arguments=asked, reply=True, timeout=ANSWER_TIMEOUT)
             except Exception as error:
-                logger.error("Workers cannot be asked for %s: %s: %s", id, type(error).__name__, error)
+                logger.error("Cannot ask other workers about task %s: %s: %s", id, type(error).__name__, error)
                 return Fate.RUNS, None
             fates |= {fate for answer in answers or () for fate in answer.values() if fate in tuple(Fate)}
             # This one does not answer either.
@@ -571,19 +573,21 @@ class CountingConsumer(Consumer):  # type: ignore[misc]
             problem = f"{type(error).__name__}: {error}"
             refused = is_permanent(error) or tries >= TRIES_BEFORE_PARKING
             if refused and time.time() - letter.failed > self.store.expire:
-                logger.critical("Task %s[%s] is dropped: its dead letter has expired and could never be written: %s", task, id, problem)
+                logger.critical("Dropped task %s[%s]: its dead letter expired before it could be stored: %s", task, id, problem)
                 settle()
             elif refused and self._park(letter):
-                logger.error("Dead letter of %s[%s] is refused; the task is parked for %d s: %s", task, id, REFUSED_INTERVAL, problem)
+                logger.error(
+                    "The broker rejected the dead letter for %s[%s]. Requeued it to retry in %d s: %s", task, id, REFUSED_INTERVAL, problem
+                )
                 settle()
             else:
                 interval = REFUSED_INTERVAL if is_permanent(error) else RETRY_INTERVAL
-                logger.error("Dead letters cannot be written, next try in %d s: %s", interval, problem)
+                logger.error("Cannot store a dead letter. Retrying in %d s: %s", interval, problem)
                 self._later(interval, self.keep, letter, settle, tries + 1, free_slot=is_permanent(error))
             return
         settle()
         fields = {"task_name": task, "task_id": id, "queue": queue, "reason": letter.reason}
-        logger.error("Task %s[%s] of queue %s is a dead letter: %s", task, id, queue, letter.reason, extra=fields)
+        logger.error("Task %s[%s] from queue %s was stored as a dead letter: %s", task, id, queue, letter.reason, extra=fields)
         if self.event_dispatcher:
             where = {"name": letter.task, "queue": letter.original.queue}
             self.event_dispatcher.send("task-dead-lettered", uuid=letter.id, reason=letter.reason, **where)
@@ -595,7 +599,7 @@ class CountingConsumer(Consumer):  # type: ignore[misc]
         try:
             self.store.send(self.store.parked(letter), REFUSED_INTERVAL)
         except Exception as error:
-            logger.error("Task %s cannot be parked: %s: %s", _one_line(letter.id), type(error).__name__, error)
+            logger.error("Cannot requeue the rejected dead letter for task %s: %s: %s", _one_line(letter.id), type(error).__name__, error)
             return False
         return True
 
@@ -623,7 +627,7 @@ class CountingConsumer(Consumer):  # type: ignore[misc]
             if is_too_large(error) or (is_permanent(error) and tries > 1):
                 on_refusal(error)
                 return
-            logger.error("A task cannot be requeued, next try in %d s: %s: %s", RETRY_INTERVAL, type(error).__name__, error)
+            logger.error("Cannot requeue a task. Retrying in %d s: %s: %s", RETRY_INTERVAL, type(error).__name__, error)
             self.timer.call_after(RETRY_INTERVAL, self.send, (original, delay, settle, on_refusal, tries + 1))
         else:
             settle()

@@ -134,7 +134,7 @@ class Events:
             elif kind == "beat-tick" and ((name := label(event["hostname"])) in self.ticks or len(self.ticks) < MOST_NAMES):
                 self.ticks[name] = self.last
         except OF_FORM as error:
-            logger.debug("An event of an unexpected form: %s", error)
+            logger.debug("Ignored a malformed event: %s", error)
 
     def _queue(self, name: str) -> str:
         return name if name in self.queues or not name else OTHER
@@ -215,7 +215,7 @@ def receive(app: Celery, take: Callable[[Any], None], stop: threading.Event) -> 
                     _drain(connection, stop)
         except Exception as error:
             if not lost:
-                logger.warning("No events are received, next try every %s s: %s: %s", RETRY_INTERVAL, type(error).__name__, error)
+                logger.warning("Cannot receive events. Retrying every %s s: %s: %s", RETRY_INTERVAL, type(error).__name__, error)
             lost = True
             stop.wait(RETRY_INTERVAL)
 

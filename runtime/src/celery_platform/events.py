@@ -52,7 +52,7 @@ def read(message: Any) -> list[dict[str, Any]]:
     try:
         body = message.payload
     except Exception as error:
-        logger.debug("A message among the events that cannot be read: %s", type(error).__name__)
+        logger.debug("Ignored an event message that cannot be decoded: %s", type(error).__name__)
         return []
     found = map(event_of, body[:MOST] if isinstance(body, list) else [body])
     return [event for event in found if event is not None]
@@ -137,7 +137,7 @@ def _follow(gossip: Any, prepare: Any, message: Any) -> None:
 
 
 def _leave_out(message: Any, error: Exception) -> None:
-    logger.debug("A message among the events that cannot be unpacked: %s", type(error).__name__)
+    logger.debug("Ignored an event message that cannot be decompressed: %s", type(error).__name__)
 
 
 def guard_monitor() -> None:

@@ -61,7 +61,7 @@ class Collector:
             look, error = None, f"{type(problem).__name__}: {problem}"
         if self._up != (look is not None):
             self._up = look is not None
-            logger.warning("The broker answers again" if self._up else "The broker does not answer: %s", *([error] if error else []))
+            logger.warning("The broker is reachable again" if self._up else "The broker is unreachable: %s", *([error] if error else []))
         return look
 
     def _look(self, asked: Future[Look]) -> None:
@@ -168,13 +168,13 @@ class Server(ThreadingHTTPServer):
             try:
                 self._load(self.tls)
             except (OSError, ssl.SSLError) as error:
-                logger.warning("The renewed certificate cannot be loaded: %s", error)
+                logger.warning("Cannot load the renewed certificate: %s", error)
             connection = self.context.wrap_socket(connection, server_side=True, do_handshake_on_connect=False)
         return connection, address
 
     def handle_error(self, request: Any, client_address: Any) -> None:
         """Note a client that was refused, or that went away."""
-        logger.info("%s was not answered: %s", client_address[0], sys.exception())
+        logger.info("Request from %s failed: %s", client_address[0], sys.exception())
 
 
 class Handler(BaseHTTPRequestHandler):

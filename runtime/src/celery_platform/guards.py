@@ -71,7 +71,7 @@ def _failing_on_exit(run: Callable[..., Any]) -> Callable[..., Any]:
             # Raised by the signal that ends this process, as for a task that is revoked.
             if _should_have_exited[0] or any(kind.__module__.partition(".")[0] in POOLS for kind in type(error).__mro__):
                 raise
-            raise TaskExited(f"The task ended by {error!r}") from error
+            raise TaskExited(f"The task raised {error!r}") from error
 
     return run_and_fail_on_exit
 
@@ -90,7 +90,7 @@ def fail_on_memory_error() -> None:
         error = error.exc if isinstance(error, ExceptionWithTraceback) else error
         if isinstance(error, MemoryError):
             # The result is stored by then, as what it is.
-            exc_info.exception = TaskExited(f"The task ended by {error!r}")
+            exc_info.exception = TaskExited(f"The task raised {error!r}")
         return on_failure(request, exc_info, *arguments, **options)
 
     Request.on_failure = on_any_failure
@@ -136,7 +136,7 @@ def keep_events() -> None:
         except Exception as error:
             if not is_permanent(error):
                 raise
-            logger.warning("An event was dropped because the broker refuses it: %s: %s", type(error).__name__, error)
+            logger.warning("Dropped an event that the broker rejected: %s: %s", type(error).__name__, error)
 
     @functools.wraps(publish)
     def publish_once(dispatcher: Any, event: Any, producer: Any, routing_key: str, **_: Any) -> None:

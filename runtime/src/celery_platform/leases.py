@@ -122,7 +122,7 @@ class Leases:
                     pipe.hdel(self.channel.unacked_key, *tags).zrem(self.channel.unacked_index_key, *tags).execute(raise_on_error=False)
                 )
         except AWAY as error:
-            logger.debug("%d messages are acknowledged later: %s", len(tags), error)
+            logger.debug("Postponed acknowledging %d messages: %s", len(tags), error)
             self.keep()
             return
         for reply in replies:
@@ -143,7 +143,7 @@ class Leases:
             try:
                 self.channel.qos.restore_by_tag(tag, self.client, started=started)
             except AWAY as error:
-                logger.debug("%d messages are given back later: %s", len(self.returned), error)
+                logger.debug("Postponed requeuing %d messages: %s", len(self.returned), error)
                 self.keep()
                 return
             self.returned.pop(tag, None)
@@ -159,11 +159,11 @@ class Leases:
                 self.look()
             except AWAY as error:
                 # Who consumes tells it.
-                logger.debug("No lease is renewed: %s", error)
+                logger.debug("Cannot renew leases: %s", error)
             except Exception as error:
                 if time.monotonic() - self._told > TELL_INTERVAL:
                     self._told = time.monotonic()
-                    logger.error("Leases are not renewed, and tasks of lost workers not given back: %s: %s", type(error).__name__, error)
+                    logger.error("Cannot renew leases or requeue the tasks of lost workers: %s: %s", type(error).__name__, error)
             time.sleep(min(LOOK_INTERVAL, self.channel.lease / RENEWALS))
 
     def look(self) -> None:

@@ -154,7 +154,7 @@ class Record(logging.LogRecord):
             message = super().getMessage()
         except Exception:
             # logging would show the arguments, unmasked, and lose the line.
-            message = f"{self.msg} (its arguments do not fit)"
+            message = f"{self.msg} (the log arguments do not match the format string)"
         return type(self).mask(message)
 
 
@@ -162,7 +162,7 @@ def _make_record(make: Callable[..., logging.LogRecord], *arguments: Any, **name
     try:
         record = make(*arguments, **named)
     except Exception as error:
-        _tell_failure("factory of records", arguments[0], error)
+        _tell_failure("log record factory", arguments[0], error)
         record = logging.LogRecord(*arguments, **named)
     if not isinstance(record, Record):
         record.__class__ = _with_task(type(record))  # type: ignore[arg-type]
@@ -183,7 +183,7 @@ def _tell_failure(what: str, name: str, error: Exception) -> None:
     frame = traceback.extract_tb(error.__traceback__)[-1]
     with contextlib.suppress(OSError, RuntimeError, ValueError):
         print(
-            f"celery_platform: the {what} failed on a line of {name}: {type(error).__name__} in {frame.filename}:{frame.lineno}",
+            f"celery_platform: the {what} failed on a record from logger {name}: {type(error).__name__} in {frame.filename}:{frame.lineno}",
             file=sys.__stderr__,
         )
 
@@ -322,7 +322,7 @@ class _Handler(logging.Handler):
         error = sys.exception()
         with contextlib.suppress(OSError, RuntimeError, ValueError):
             # sys.stderr leads back into this very log by now.
-            print(f"celery_platform: a line of {record.name} is lost: {type(error).__name__}", file=sys.__stderr__)
+            print(f"celery_platform: cannot write a record from logger {record.name}: {type(error).__name__}", file=sys.__stderr__)
 
 
 class Journal(_Handler, logging.StreamHandler[Any]):
@@ -365,7 +365,7 @@ class File(_Handler, WatchedFileHandler):
                 path.replace(path.with_name(f"{path.stem}.earlier{path.suffix}"))
         except OSError as error:
             self._stays = True
-            _tell_failure("setting aside of the log file", __name__, error)
+            _tell_failure("log file rotation", __name__, error)
         finally:
             fcntl.lockf(file, fcntl.LOCK_UN)
         self.reopenIfNeeded()

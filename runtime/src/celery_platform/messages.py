@@ -101,7 +101,7 @@ def check_task(headers: Mapping[str, Any], body: Any) -> None:
         followers += fields.get(name) or ()
     for signature in followers:
         if not isinstance(signature, dict) or "task" not in signature:
-            raise InvalidTaskError("What follows it is no task")
+            raise InvalidTaskError("A callback, errback, chain or chord entry is not a valid task signature")
         check_form(signature, FORM_OF_SIGNATURE)
 
 
@@ -115,6 +115,6 @@ def check_form(fields: Mapping[str, Any], form: Mapping[str, tuple[type, ...]]) 
         if name in fields:
             value = fields[name]
             if not isinstance(value, types):
-                raise InvalidTaskError(f"{name} is of type {type(value).__name__}")
+                raise InvalidTaskError(f"{name} has the invalid type {type(value).__name__}")
             if isinstance(value, int | float) and not -MOST <= value <= MOST:
-                raise InvalidTaskError(f"{name} is a number that no clock and no counter has")
+                raise InvalidTaskError(f"{name} is out of range")

@@ -39,7 +39,7 @@ def bring(url: str, password: str, app: Celery, store: Store, settings: Settings
         the errors of kombu and its drivers, if a broker does not answer.
         LookupError: if a delayed task is for a queue that is no more; all others have been brought.
     """
-    refused = "The URL to bring tasks from; allowed: one of Redis, Sentinel or RabbitMQ, other than the broker in use"
+    refused = "--from must be the URL of a Redis, Sentinel or RabbitMQ broker other than the current broker."
     try:
         source, found = _other(settings, url, password)
     except BadSettings as error:
@@ -76,7 +76,7 @@ def bring(url: str, password: str, app: Celery, store: Store, settings: Settings
     if letters:
         brought["dead-letters"] += there.remove([letter.id for letter in letters])
     if homeless:
-        raise LookupError(f"There is no queue for delayed tasks of: {', '.join(sorted(homeless))}")
+        raise LookupError(f"Cannot move the scheduled tasks of queues that are no longer declared: {', '.join(sorted(homeless))}")
     return brought
 
 

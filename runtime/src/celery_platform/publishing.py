@@ -52,7 +52,7 @@ def give_up(app: Celery, seconds: float) -> None:
 
         def check(error: Exception, interval: float) -> None:
             if time.monotonic() > end:
-                raise OperationalError(f"The broker did not take the task: {error}") from error
+                raise OperationalError(f"The broker did not accept the task: {error}") from error
 
         policy = app.conf.task_publish_retry_policy | {"errback": check, "max_retries": None} | (retry_policy or {})
         if options.get("connection") or not options.get("retry", app.conf.task_publish_retry):
@@ -106,7 +106,10 @@ def delay_safely(app: Celery, declares: bool = True) -> None:
 def _check_exchange(options: dict[str, Any]) -> None:
     if options.get("exchange") and not options.get("queue"):
         exchange = getattr(options["exchange"], "name", options["exchange"])
-        raise QueueNotFound(f"Exchange {exchange!r}, routing key {options.get('routing_key')!r}: no queue here, so no countdown or ETA")
+        raise QueueNotFound(
+            f"A countdown or ETA requires a declared queue, but exchange {exchange!r} "
+            f"with routing key {options.get('routing_key')!r} does not match one"
+        )
 
 
 class Once:
@@ -143,6 +146,6 @@ def declare_delays(app: Celery) -> None:
                 queue(connection.default_channel).declare()
                 bind_queue_to_native_delayed_delivery_exchange(connection, queue)
         except connection.channel_errors as error:
-            logger.info("What delays messages is not declared from here: %s", error)
+            logger.info("This process cannot declare the delayed delivery exchanges and queues: %s", error)
         except connection.connection_errors as error:
             raise OperationalError(str(error)) from error

@@ -99,7 +99,7 @@ class Router:
         queue = wanted if wanted in self._priorities else addressed(route, self._priorities)
         if wanted and not queue and (name, wanted) not in self._warned:
             self._warned.add((name, wanted))
-            logger.warning("task_routes of the application sends %s to %s, which is none of %sQUEUES", name, wanted, PREFIX)
+            logger.warning("The application's task_routes sends %s to %s, which is not declared in %sQUEUES", name, wanted, PREFIX)
         return queue, route.get("priority")
 
     def shown(self) -> list[Any]:

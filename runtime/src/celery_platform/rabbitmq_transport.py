@@ -55,9 +55,9 @@ def decode_any_properties(buffer: Any, offset: int) -> tuple[dict[str, Any], int
     try:
         properties, end = decode_properties(buffer, offset)
         if not is_plain(properties):
-            raise ValueError(f"A header whose name is no text, or more than {MOST_NESTED} tables in each other")
+            raise ValueError(f"A header name is not a string, or headers are nested more than {MOST_NESTED} levels deep")
     except Exception as error:
-        logger.error("The properties of a message cannot be read: %s: %s", type(error).__name__, error)
+        logger.error("Cannot decode the properties of a message: %s: %s", type(error).__name__, error)
         raw = bytes(buffer[offset:])
         return {"content_type": UNREADABLE, "content_encoding": "binary", "application_headers": {RAW_PROPERTIES: raw}}, len(buffer)
     return properties, end
@@ -127,7 +127,7 @@ class Channel(_Waiting, pyamqp.Channel):
         if self.connection is not None and "exchange" in options:
             options["exchange"] = self.connection.entrances.get(options["exchange"], options["exchange"])
         if self.connection is not None and (size := CONTENT_HEADER + len(message._serialize_properties())) > self.connection.frame_max:
-            raise TooLarge(f"The message's headers take {size} bytes; RabbitMQ's frame_max is {self.connection.frame_max}")
+            raise TooLarge(f"The message headers ({size} bytes) exceed RabbitMQ's frame_max of {self.connection.frame_max} bytes")
         # Without a connection, py-amqp raises what kombu connects again for.
         timeout = confirm_timeout or options.get("timeout") or getattr(self.connection, "confirm_timeout", None)
         returned: list[Exception] = []
@@ -141,7 +141,7 @@ class Channel(_Waiting, pyamqp.Channel):
         except MessageNacked:
             # kombu tries again at once, and each time with a new connection.
             time.sleep(NACK_INTERVAL)
-            raise MessageNacked("RabbitMQ refused the message: its queue is full, or has lost too many of its nodes") from None
+            raise MessageNacked("RabbitMQ refused the message: the queue is full or has lost its quorum") from None
         finally:
             self.events["basic_return"].discard(note)
         if returned:
@@ -226,7 +226,7 @@ class Connection(_Waiting, pyamqp.Connection):
         while not self.blocking_read(timeout):
             timeout = end - time.monotonic()
             if timeout <= 0:
-                raise TimeoutError("RabbitMQ does not answer")
+                raise TimeoutError("Timed out waiting for RabbitMQ")
 
 
 class Transport(pyamqp.Transport):
@@ -288,7 +288,9 @@ def use_transport() -> None:
     """
     for owner, name in OVERRIDDEN:
         if not hasattr(owner, name):
-            raise RuntimeError(f"{owner.__module__}.{owner.__name__} has no {name}: this kombu or py-amqp is not one that {__name__} knows")
+            raise RuntimeError(
+                f"{owner.__module__}.{owner.__name__} has no {name}: the installed kombu or py-amqp version is not supported"
+            )
     serialization.PROPERTY_CLASSES[spec.Basic.CLASS_ID] = decode_any_properties
     for scheme, guarded in {"amqp": Transport, "amqps": SSLTransport}.items():
         transport.TRANSPORT_ALIASES[scheme] = f"{__name__}:{guarded.__name__}"

@@ -37,7 +37,7 @@ class RateLimit:
         if not answer:
             return
         now, *turn = (float(text) for text in answer)
-        reason = f"the rate limit of {self._glob} is {self._rate}"
+        reason = f"the rate limit for {self._glob} is {self._rate}"
         if turn:
             raise PutOff(max(1, math.ceil(turn[0] - now)), reason, turn=turn[0])
         # The line is full.

@@ -93,11 +93,11 @@ def _message(text: bytes, tag: str, queue: str) -> dict[str, Any]:
         properties = message["properties"]
         delivery = properties["delivery_info"]
         if not (isinstance(delivery["exchange"], str) and isinstance(delivery["routing_key"], str)):
-            raise ValueError("It came from nowhere.")
+            raise ValueError("The message has no valid exchange or routing key.")
         if not all(isinstance(message.get(name), str | None) for name in ("body", "content-type", "content-encoding")):
-            raise ValueError("Its body or the kind of its body is no text.")
+            raise ValueError("The message body, content type or content encoding is not a string.")
         if not is_plain(message):
-            raise ValueError(f"More than {MOST_NESTED} lists and mappings in each other")
+            raise ValueError(f"The message is nested more than {MOST_NESTED} levels deep.")
         properties["delivery_tag"] = tag
         # Where it was taken from, whatever its sender says: it may be sent there again.
         delivery["routing_key"] = queue
@@ -332,7 +332,7 @@ class _Channel:
                 raise
             if time.monotonic() - self._refused_at > TELL_INTERVAL:
                 self._refused_at = time.monotonic()
-                logger.error("Redis gives no task from one or more queues: %s", error)
+                logger.error("Cannot fetch tasks from one or more Redis queues: %s", error)
             # kombu would end the worker. This waits on any server, for more replicas than there are.
             self._wait = ["WAIT", 2**31 - 1, round(REFUSED_WAIT * 1000)]
             return False
@@ -351,7 +351,7 @@ class _Channel:
         try:
             return super()._receive_one(client)  # type: ignore[misc]
         except RecursionError as error:
-            logger.warning("A message to all who listen cannot be read: %s", error)
+            logger.warning("Cannot decode a broadcast message: %s", error)
             raise Empty from None
 
     def sweep_bindings(self: Any, *arguments: Any, **options: Any) -> int:
@@ -359,7 +359,7 @@ class _Channel:
         try:
             return int(super().sweep_bindings(*arguments, **options))  # type: ignore[misc]
         except exceptions.ResponseError as error:
-            logger.debug("Not all that is left over may be removed: %s", error)
+            logger.debug("Cannot remove all stale queue bindings: %s", error)
             return 0
 
     # --- Publishing ---
@@ -436,7 +436,7 @@ class _Channel:
                     raise error
             if confirmed and replicas < self.confirm_replicas and self._withdraw(client, queue, tag, key, text):
                 told = f"{replicas} of {self.confirm_replicas} replicas confirmed it within {self.confirm_timeout} s"
-                raise Unconfirmed(f"Message for {queue} withdrawn: {told}")
+                raise Unconfirmed(f"The message was removed from queue {queue} because only {told}")
 
     def _withdraw(self: Any, client: Any, queue: str, tag: str, key: str, text: str) -> bool:
         """Take back a message that no worker has taken; tell whether it was there."""
@@ -564,7 +564,7 @@ class _Transport:
         # Some providers, and users with fewer rights, have no INFO, or not all of it.
         with suppress(exceptions.ResponseError):
             if self._avail_channels[-1].client.info("cluster").get("cluster_enabled"):
-                raise RuntimeError("The broker is a Redis Cluster, which kombu cannot use; allowed: one Redis, or Sentinel")
+                raise RuntimeError("The broker is a Redis Cluster, which kombu cannot use. Use a single Redis server or Sentinel.")
         return connection
 
     def _deliver(self, message: Any, queue: str) -> None:
@@ -631,7 +631,7 @@ class ReleaseDue(bootsteps.StartStopStep):  # type: ignore[misc]
             except exceptions.ResponseError as error:
                 if time.monotonic() - self.told > TELL_INTERVAL:
                     self.told = time.monotonic()
-                    logger.error("Scheduled tasks of %s stay where they are: %s", queue, error)
+                    logger.error("Cannot move due scheduled tasks to queue %s: %s", queue, error)
 
 
 def is_installed() -> bool:
@@ -656,14 +656,14 @@ def install(app: Celery, settings: Settings) -> None:
         app.steps["consumer"].add(ReleaseDue)
         return
     if (found := version("kombu")) not in PROVEN:
-        told = f"it is proven with kombu {', '.join(PROVEN)}, and this is {found}"
+        told = f"the atomic transport supports kombu {', '.join(PROVEN)}, but {found} is installed"
         if "redis_transport" in settings.given:
             raise BadSettings(f"{PREFIX}REDIS_TRANSPORT is atomic; allowed: kombu, since {told}")
         # That one has rules of its own.
         install(app, replace(settings, redis_transport="kombu", confirm_replicas=0))
         logger.warning(
-            "kombu's own Redis transport is used instead of the atomic one: %s. A worker that is killed may lose a message, and no "
-            "publish waits for replicas. (%sREDIS_TRANSPORT=kombu says that this is meant.)",
+            "Falling back to kombu's Redis transport: %s. A killed worker may lose a message, and publishing does not "
+            "wait for replicas. Set %sREDIS_TRANSPORT=kombu to silence this warning.",
             told,
             PREFIX,
         )

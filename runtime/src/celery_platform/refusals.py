@@ -82,4 +82,6 @@ def within_redis_limits(client: Any, size: int, write: Callable[[], Any]) -> Any
                 raise
         with suppress(exceptions.NoPermissionError):
             client.ping()
-    raise TooLarge(f"Redis does not accept {size} bytes: see its proto-max-bulk-len and client-query-buffer-limit") from None
+    raise TooLarge(
+        f"Redis rejected a message of {size} bytes. Check its proto-max-bulk-len and client-query-buffer-limit settings."
+    ) from None

@@ -97,15 +97,15 @@ def command_in(message: Any, mailbox: Any) -> dict[str, Any]:
     """
     body = message.payload
     if not isinstance(body, dict) or not _name(body.get("method")):
-        raise ValueError("it names no command")
+        raise ValueError("the command name is missing or invalid")
     command = {name: body.get(name) for name in ("method", "arguments", "destination", "pattern", "matcher", "ticket", "reply_to")}
     if not isinstance(command["arguments"] or {}, dict) or not isinstance(command["destination"] or [], list):
-        raise ValueError("its arguments are no mapping, or its destination is no list")
+        raise ValueError("arguments must be a mapping and destination must be a list")
     if not all(command[name] is None or _name(command[name]) for name in ("pattern", "matcher", "ticket")):
-        raise ValueError("its pattern, matcher or ticket is no name")
+        raise ValueError("pattern, matcher and ticket must be short strings")
     reply_to, own = command["reply_to"], mailbox.reply_exchange.name
     if reply_to and not (isinstance(reply_to, dict) and reply_to.get("exchange") == own and _name(reply_to.get("routing_key"))):
-        raise ValueError(f"it wants its answer elsewhere than from {own}")
+        raise ValueError(f"reply_to must specify the exchange {own} and a routing key")
     return command
 
 
@@ -148,7 +148,9 @@ def install(app: Celery, settings: Settings) -> None:
                 try:
                     command = command_in(message, mailbox)
                     if by_monitor and command["matcher"] == "pcre":
-                        raise ValueError("a regular expression can keep a worker busy for ever")
+                        raise ValueError(
+                            "monitoring clients may not use the pcre matcher, because a regular expression can block the worker"
+                        )
                 except Exception as error:
                     leave_out(message, error)
                     return
@@ -160,7 +162,7 @@ def install(app: Celery, settings: Settings) -> None:
 
             def leave_out(_: Any, error: Exception) -> None:
                 logger.warning(
-                    "A message to %s is left out: %s: %s", mailbox.exchange.name, type(error).__name__, str(error)[:LONGEST_NAME]
+                    "Ignored a control message on %s: %s: %s", mailbox.exchange.name, type(error).__name__, str(error)[:LONGEST_NAME]
                 )
 
             node = pidbox.Node(self.hostname, mailbox=mailbox)
@@ -170,7 +172,7 @@ def install(app: Celery, settings: Settings) -> None:
             """Obey a command, or answer why not."""
             reason = refused(method, self.by_monitor, settings) or unfit(method, arguments or {}, queues, self.state)
             if reason:
-                logger.warning("The command %s is refused: %s", method, reason)
+                logger.warning("Refused the control command %s: %s", method, reason)
                 return {"error": f"refused: {reason}"}
             return super().handle(method, arguments)
 
@@ -183,9 +185,9 @@ def refused(method: str, by_monitor: bool, settings: Settings) -> str:
     if by_monitor:
         tells = info is not None and info.type == "inspect" and method not in NOT_HARMLESS
         if not tells and method not in HARMLESS and method not in settings.monitor_commands:
-            return f"monitoring may only look, unless {PREFIX}MONITOR_COMMANDS names it; on a worker's host, use celery-exec"
+            return f"monitoring is read-only; add the command to {PREFIX}MONITOR_COMMANDS, or run it with celery-exec on a worker host"
     elif method in OF_CELERY and method not in settings.control_commands:
-        return f"{PREFIX}CONTROL_COMMANDS does not name it"
+        return f"the command is not listed in {PREFIX}CONTROL_COMMANDS"
     return ""
 
 
@@ -193,9 +195,9 @@ def unfit(method: str, arguments: Mapping[str, Any], queues: set[str], state: An
     """Return what is wrong with the arguments of a command, or nothing."""
     for name, fits in FORMS.get(method, {}).items():
         if name in arguments and not fits(arguments[name]):
-            return f"its argument {name} is of a wrong form"
+            return f"the argument {name} is invalid"
     if method in ("add_consumer", "cancel_consumer") and arguments.get("queue") not in queues:
-        return f"its argument queue is none of {PREFIX}QUEUES"
+        return f"the queue is not declared in {PREFIX}QUEUES"
     if method == "pool_shrink" and arguments.get("n", 1) >= state.consumer.pool.num_processes:
-        return "at least one process must stay"
+        return "the pool must keep at least one process"
     return ""

@@ -157,7 +157,7 @@ def protect(task: Task, retries: Retries | None, breaker: CircuitBreaker | None,
             return breaker.call(run, *args, **kwargs) if breaker else run(*args, **kwargs)
         except PutOff as later:
             send_again(task, later.countdown, request.retries, turn=later.turn)
-            raise Retry(f"Put off for {later.countdown} s: {later.reason}", when=later.countdown) from None
+            raise Retry(f"Deferred for {later.countdown} s: {later.reason}", when=later.countdown) from None
         except Exception as error:
             if retries is None or not is_connection_error(error) or (retries.most is not None and request.retries >= retries.most):
                 raise
@@ -177,7 +177,7 @@ def protect_tasks(app: Celery, settings: Settings) -> None:
     """Put around the tasks of an application what the settings name for them."""
     store = store_of(settings)
     if store is None and (settings.breakers or settings.rate_limits):
-        logger.warning("Without Redis, breakers are of each process and rate limits of each worker alone")
+        logger.warning("Without Redis, circuit breakers apply per process and rate limits apply per worker")
     breakers = _breakers(store, settings) if settings.breakers else {}
     horizon = min(HORIZON, settings.longest_wait // 2) if settings.redis_transport == "kombu" else HORIZON
     limits = {glob: RateLimit(store, glob, rate, horizon) for glob, rate in settings.rate_limits.items() if store}

@@ -104,7 +104,7 @@ def ask_others(_: Any, consumer: Any) -> None:
     except consumer.connection_errors:
         raise
     except Exception as error:
-        logger.warning("Other workers cannot be asked for revokes: %s: %s", type(error).__name__, error)
+        logger.warning("Cannot fetch the revoked tasks from other workers: %s: %s", type(error).__name__, error)
         return
     for ids in answers.values():
         if isinstance(ids, list):
@@ -117,7 +117,7 @@ def begin(path: Path) -> None:
     try:
         known = revokes.load()
     except OSError as error:
-        logger.error("Revokes from before are not known, and those tasks run: %s", error)
+        logger.error("Cannot load the saved list of revoked tasks, so they may run: %s", error)
         known = []
     state.revoked.update([entry for entry in known if isinstance(entry, str)])
     for header, stamp in (entry for entry in known if not isinstance(entry, str)):
@@ -127,7 +127,7 @@ def begin(path: Path) -> None:
         try:
             revokes.keep(entries)
         except OSError as error:
-            logger.error("Revokes are forgotten when this worker ends: %s", error)
+            logger.error("Cannot save the list of revoked tasks, so it will be lost when this worker stops: %s", error)
 
     revoke, by_headers = control._revoke, control.Panel.data["revoke_by_stamped_headers"]
 

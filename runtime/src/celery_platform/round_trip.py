@@ -67,7 +67,7 @@ def ping_queues(app: Celery, names: list[str], timeout: float) -> Iterator[Answe
                 del waiting[name]
                 yield Answer(name, took) if result.successful() else Answer(name, None, f"failed: {result.result!r}")
         time.sleep(LOOK_INTERVAL)
-    yield from (Answer(name, None, f"no answer in {timeout:g} s") for name in waiting)
+    yield from (Answer(name, None, f"no reply within {timeout:g} s") for name in waiting)
 
 
 def ping_workers(app: Celery, workers: list[str], timeout: float) -> Iterator[Answer]:
@@ -112,4 +112,4 @@ def ping_workers(app: Celery, workers: list[str], timeout: float) -> Iterator[An
     told = (app.control.inspect(destination=list(queues), timeout=1).stats() or {}) if queues else {}
     for worker in sorted(silent | queues.keys()):
         works = any(told.get(worker, {}).get("total", {}).values())
-        yield Answer(worker, None, "" if works else f"no answer in {timeout:g} s")
+        yield Answer(worker, None, "" if works else f"no reply within {timeout:g} s")

@@ -112,7 +112,7 @@ def _tasks() -> Iterator[tuple[Celery, ScheduledTasks | None]]:
             yield app, None
             return
         if not is_installed():
-            raise click.ClickException("With kombu's own transport, tasks wait in their workers: celery inspect scheduled")
+            raise click.ClickException("With kombu's Redis transport, workers hold the scheduled tasks. Use `celery inspect scheduled`.")
         with app.pool.acquire(block=True) as connection:
             channel = connection.default_channel
             with channel.conn_or_acquire() as client:
@@ -122,7 +122,7 @@ def _tasks() -> Iterator[tuple[Celery, ScheduledTasks | None]]:
 def _of_redis(tasks: ScheduledTasks | None) -> ScheduledTasks:
     if tasks is None:
         raise click.ClickException(
-            "RabbitMQ keeps scheduled tasks where nobody can look at them. By its id, one can be cancelled: scheduled cancel ID"
+            "Scheduled tasks cannot be inspected on RabbitMQ. To cancel a task by its ID, run `celery-platform scheduled cancel ID`."
         )
     return tasks
 
@@ -206,12 +206,12 @@ def cancel(ids: tuple[str, ...], everything: bool, yes: bool, **filters: Any) ->
             # Workers keep this until its time has come, also when they are restarted (revokes.py).
             answers = app.control.revoke(list(ids), reply=True, timeout=REPLY_TIMEOUT)
             if not answers:
-                raise click.ClickException("No worker answers, and it is workers that remember what is cancelled")
-            click.echo(f"{len(ids)} cancelled, as {len(answers)} workers know")
+                raise click.ClickException("No worker replied. On RabbitMQ, cancelling a task requires a running worker.")
+            click.echo(f"{len(ids)} cancelled, confirmed by {len(answers)} workers")
             return
         wanted = _wanted(_of_redis(tasks), ids, everything, filters)
         if wanted and everything and not yes:
-            click.confirm(f"Cancel {len(wanted)} tasks for good?", abort=True)
+            click.confirm(f"Permanently cancel {len(wanted)} tasks?", abort=True)
         report("cancelled", sum(_of_redis(tasks).cancel(task) for task in wanted), {task.id for task in wanted}, ids, "scheduled task")
 
 

@@ -143,14 +143,14 @@ class KeyRing:
         header, nonce, ciphertext = sealed[:size], sealed[size:][:NONCE_SIZE], sealed[size + NONCE_SIZE :]
         key_id, label = header[len(VERSION) :][:KEY_ID_SIZE], header[len(VERSION) + KEY_ID_SIZE :]
         if key_id not in self.ciphers:
-            raise DecodeError(f"encrypted under key {key_id.hex()}, which is not in the credential encryption_keys")
+            raise DecodeError(f"the data is encrypted with key {key_id.hex()}, which is not in the encryption_keys credential")
         try:
             text = self.ciphers[key_id].decrypt(nonce, ciphertext, header)
         # A nonce or a tag that was cut off is a ValueError.
         except (InvalidTag, ValueError) as error:
-            raise DecodeError(f"names key {key_id.hex()}, but is not what was encrypted under it: damaged or forged") from error
+            raise DecodeError(f"decryption with key {key_id.hex()} failed: the data is damaged or forged") from error
         if label and label != (_label.get() or label):
-            raise DecodeError("encrypted for something else: another task, or another task's result")
+            raise DecodeError("the data was encrypted for a different task or result")
         return text
 
 
@@ -181,8 +181,8 @@ def _register(ring: KeyRing, settings: Settings) -> None:
         if text.startswith(VERSION) or (text.startswith(UNBOUND) and reads_plain):
             text = ring.open(text)
         elif not reads_plain:
-            told = "encrypted by an earlier release, for any task" if text.startswith(UNBOUND) else "not encrypted"
-            raise DecodeError(f"{told}, so it is refused: {PREFIX}ENCRYPTION is on")
+            told = "encrypted in a legacy format that is not bound to a task" if text.startswith(UNBOUND) else "not encrypted"
+            raise DecodeError(f"the data is {told}, and was rejected because {PREFIX}ENCRYPTION is on")
         return json.loads(text)
 
     serialization.register(NAME, encode, decode, CONTENT_TYPE, content_encoding="binary")
@@ -217,7 +217,7 @@ def _send_encrypted(app: Celery) -> None:
         asked = options.get("serializer") or NAME
         if asked != NAME and name not in overridden:
             overridden.add(name)
-            logger.warning("%s asks for the serializer %s; it is sent encrypted all the same (%sENCRYPTION)", name, asked, PREFIX)
+            logger.warning("Task %s requests the serializer %s, but is sent as encrypted JSON because of %sENCRYPTION", name, asked, PREFIX)
         task_id = task_id or uuid()
         with belonging_to(TASK, name, task_id):
             options |= {"serializer": NAME, "argsrepr": MASK, "kwargsrepr": MASK}

@@ -21,7 +21,7 @@ PREFIX = "CELERY_PLATFORM_"
 MASK = "********"
 #: Bytes of a key for AES-256.
 KEY_SIZE = 32
-ALLOWED_KEYS = f"one key a line, {KEY_SIZE} bytes in base64url, as `celery-platform generate-key` prints them"
+ALLOWED_KEYS = f"one key per line, each {KEY_SIZE} bytes in base64url, as printed by `celery-platform generate-key`"
 #: What stands for yes and no, in any case.
 BOOLEANS = {"true": True, "yes": True, "on": True, "1": True, "false": False, "no": False, "off": False, "0": False}
 #: All but `election`, whose winner runs a task that the command names, and `pool_restart`, which loads modules that it names.
@@ -88,7 +88,7 @@ class Between:
 
 def _rate(text: str) -> None:
     if not re.fullmatch(r"[1-9][0-9]*/[smh]", text):
-        raise ValueError("a number a second, minute or hour: 10/s, 10/m, 10/h")
+        raise ValueError("a rate per second, minute or hour, such as 10/s, 10/m or 10/h")
 
 
 def _queue_name(name: str) -> None:
@@ -100,7 +100,7 @@ def _no_password(value: str) -> None:
     for url in value.split(";"):
         login, at, _ = url.partition("://")[2].partition("@")
         if at and ":" in login:
-            raise ValueError("must hold no password; that is a credential")
+            raise ValueError("a URL without a password (supply the password as a credential)")
 
 
 def _hosts_and_ports(value: str) -> None:
@@ -109,15 +109,15 @@ def _hosts_and_ports(value: str) -> None:
             parts = urlsplit(url)
             _ = parts.port
         except ValueError:
-            raise ValueError("must give hosts as name:port or address:port, with an IPv6 address in brackets: [::1]:6379") from None
+            raise ValueError("a URL with hosts as name:port or address:port, and IPv6 addresses in brackets, such as [::1]:6379") from None
         if parts.scheme in ("redis", "rediss", "sentinel") and not re.fullmatch(r"/?|/[0-9]+", parts.path):
-            raise ValueError("must end with the number of a database of Redis, as in redis://host:6379/0")
+            raise ValueError("a URL that ends with a Redis database number, such as redis://host:6379/0")
 
 
 def _known_broker(value: str) -> None:
     schemes = {url.partition("://")[0] for url in value.split(";")}
     if len(schemes) != 1 or not schemes <= {"redis", "rediss", "sentinel", "amqp", "amqps", "memory"}:
-        raise ValueError("must begin with redis://, rediss://, sentinel://, amqp:// or amqps://, the same for all hosts")
+        raise ValueError("a redis://, rediss://, sentinel://, amqp:// or amqps:// URL, with the same scheme for all hosts")
 
 
 def _time_zone(name: str) -> None:
@@ -126,13 +126,13 @@ def _time_zone(name: str) -> None:
     except (LookupError, OSError, ValueError):
         # Where there are none at all, the settings are judged for another machine.
         if available_timezones():
-            raise ValueError("a time zone by its name, such as Europe/Berlin") from None
+            raise ValueError("a time zone name, such as Europe/Berlin") from None
 
 
 def _webhook(value: SecretStr) -> None:
     parts = urlsplit(value.get_secret_value())
     if parts.scheme not in ("http", "https") or not parts.hostname:
-        raise ValueError("a URL, http:// or https://")
+        raise ValueError("an http:// or https:// URL")
 
 
 def _keys(value: SecretStr) -> None:
@@ -381,15 +381,15 @@ class Settings:
     def conflicts(self) -> Iterator[Conflict]:
         """Yield what is wrong with values that are right each by itself."""
         names = [queue.name for queue in self.queues]
-        known = f"one of {PREFIX}QUEUES, {', '.join(names)}"
+        known = f"a queue in {PREFIX}QUEUES ({', '.join(names)})"
         if not self.soft_time_limit < self.time_limit:
-            told = f"{PREFIX}SOFT_TIME_LIMIT is {self.soft_time_limit}; allowed: less than {PREFIX}TIME_LIMIT, {self.time_limit}"
+            told = f"{PREFIX}SOFT_TIME_LIMIT is {self.soft_time_limit}; allowed: less than {PREFIX}TIME_LIMIT ({self.time_limit})"
             yield Conflict({"soft_time_limit", "time_limit"}, told)
         if self.retry_backoff > self.retry_backoff_max:
-            told = f"{PREFIX}RETRY_BACKOFF is {self.retry_backoff}; allowed: at most {PREFIX}RETRY_BACKOFF_MAX, {self.retry_backoff_max}"
+            told = f"{PREFIX}RETRY_BACKOFF is {self.retry_backoff}; allowed: at most {PREFIX}RETRY_BACKOFF_MAX ({self.retry_backoff_max})"
             yield Conflict({"retry_backoff", "retry_backoff_max"}, told)
         if len(set(names)) != len(names):
-            yield Conflict({"queues"}, f"{PREFIX}QUEUES is {names}; allowed: each name once")
+            yield Conflict({"queues"}, f"{PREFIX}QUEUES is {names}; allowed: unique queue names")
         if self.default_queue not in names:
             yield Conflict({"default_queue", "queues"}, f"{PREFIX}DEFAULT_QUEUE is {self.default_queue}; allowed: {known}")
         for pattern, route in self.routes.items():
@@ -402,7 +402,7 @@ class Settings:
             told = f"{PREFIX}TLS_CERT_FILE and {PREFIX}TLS_KEY_FILE are not both set; allowed: both or neither"
             yield Conflict({"tls_cert_file", "tls_key_file"}, told)
         if self.confirm_replicas and not (self.uses_redis_broker and self.redis_transport == "atomic"):
-            allowed = f"0, unless {PREFIX}REDIS_TRANSPORT is atomic on Redis"
+            allowed = f"0, unless the broker is Redis and {PREFIX}REDIS_TRANSPORT is atomic"
             told = f"{PREFIX}CONFIRM_REPLICAS is {self.confirm_replicas}; allowed: {allowed}"
             yield Conflict({"broker_url", "confirm_replicas", "redis_transport"}, told)
         if self.uses_redis_broker and self.redis_transport == "kombu":
@@ -412,17 +412,17 @@ class Settings:
 
     def _conflicts_of_kombus_transport(self) -> Iterator[Conflict]:
         inputs = {"broker_url", "redis_transport", "time_limit", "visibility_timeout"}
-        left = f"the seconds that {PREFIX}VISIBILITY_TIMEOUT leaves beyond {PREFIX}TIME_LIMIT"
+        left = f"{PREFIX}VISIBILITY_TIMEOUT minus {PREFIX}TIME_LIMIT"
         if not self.time_limit < self.visibility_timeout:
-            allowed = f"more than {PREFIX}TIME_LIMIT, {self.time_limit}, or Redis hands out tasks that still run"
+            allowed = f"more than {PREFIX}TIME_LIMIT ({self.time_limit}), so that running tasks are not redelivered"
             yield Conflict(inputs, f"{PREFIX}VISIBILITY_TIMEOUT is {self.visibility_timeout}; allowed: {allowed}")
             return
         if self.retry_tasks and self.retry_backoff_max >= self.longest_wait:
-            told = f"{PREFIX}RETRY_BACKOFF_MAX is {self.retry_backoff_max}; allowed: less than {self.longest_wait}, {left}"
+            told = f"{PREFIX}RETRY_BACKOFF_MAX is {self.retry_backoff_max}; allowed: less than {self.longest_wait} ({left})"
             yield Conflict(inputs | {"retry_tasks", "retry_backoff_max"}, told)
         for glob, breaker in self.breakers.items():
             if breaker.reset * 2 > self.longest_wait:
-                told = f"{PREFIX}BREAKERS[{glob}][reset] is {breaker.reset}; allowed: half of {self.longest_wait} at most, {left}"
+                told = f"{PREFIX}BREAKERS[{glob}][reset] is {breaker.reset}; allowed: at most half of {self.longest_wait} ({left})"
                 yield Conflict(inputs | {"breakers"}, told)
 
     @staticmethod
@@ -436,8 +436,10 @@ class Settings:
         for name in names:
             for longer in names:
                 if longer.endswith(f".{name}"):
-                    told = f"{PREFIX}QUEUES has {name} and {longer}, and RabbitMQ would bring countdowns for {longer} to both"
-                    yield Conflict({"broker_url", "queues"}, f"{told}; allowed: no queue named as another's end after a dot")
+                    told = f"{PREFIX}QUEUES contains {name} and {longer}, so RabbitMQ would deliver countdown tasks for {longer} to both"
+                    yield Conflict(
+                        {"broker_url", "queues"}, f"{told}; allowed: queue names that do not end with a dot and another queue's name"
+                    )
 
     @property
     def uses_redis_broker(self) -> bool:
@@ -479,7 +481,7 @@ def keys_in(text: str) -> list[bytes]:
             except ValueError:
                 key = b""
             if len(key) != KEY_SIZE:
-                raise ValueError(f"{ALLOWED_KEYS} (line {number} holds no key)")
+                raise ValueError(f"{ALLOWED_KEYS} (line {number} is not a valid key)")
             keys.append(key)
     if not keys:
         raise ValueError(ALLOWED_KEYS)
@@ -522,9 +524,9 @@ def _read_dataclass(kind: Any, value: Any, path: tuple[Any, ...], wrong: list[Un
         return None
     hints = get_type_hints(kind, include_extras=True)
     missing = [item.name for item in dataclasses.fields(kind) if item.default is dataclasses.MISSING and item.name not in value]
-    wrong += [Unfit((*path, name), value, "Field required") for name in missing]
+    wrong += [Unfit((*path, name), value, "a mapping that includes this required key") for name in missing]
     read = {name: _read(hint, value[name], (*path, name), wrong) for name, hint in hints.items() if name in value}
-    wrong += [Unfit((*path, name), item, "Extra inputs are not permitted") for name, item in value.items() if name not in hints]
+    wrong += [Unfit((*path, name), item, f"only the keys {', '.join(hints)}") for name, item in value.items() if name not in hints]
     return None if missing else kind(**read)
 
 
@@ -630,7 +632,7 @@ def _problems(
         if name in values:
             found = _read(kind, values[name], (name,), wrong)
             if here and name in FILES and not os.access(found, os.R_OK):
-                wrong.append(Unfit((name,), values[name], "must be a file that this service can read"))
+                wrong.append(Unfit((name,), values[name], "a file that this service can read"))
         elif name in REQUIRED and name not in unknown:
             unfit.add(name)
             told.append(f"{PREFIX}{name.upper()} is not set")
@@ -673,9 +675,11 @@ def _unknown_variables(environment: Mapping[str, str]) -> list[str]:
             continue
         if name not in known:
             close = difflib.get_close_matches(name, known, n=1)
-            wrong.append(f"{variable} is no setting" + (f"; allowed: {PREFIX}{close[0]}, perhaps" if close else ""))
+            wrong.append(
+                f"{variable} is not a known setting" + (f"; allowed: a known setting, such as {PREFIX}{close[0]}" if close else "")
+            )
         elif is_secret(name.lower()):
-            wrong.append(f"{variable} is a secret; allowed: the credential {name.lower()}, not the environment")
+            wrong.append(f"{variable} is a secret; allowed: the credential {name.lower()} instead of an environment variable")
     return wrong
 
 

@@ -36,12 +36,14 @@ class Store:
             result = script.run(self._client, [self._prefix + key for key in keys], *map(str, arguments))
         except (redis.exceptions.RedisError, OSError) as error:
             if not self._away_until:
-                logger.warning("No breakers and rate limits while Redis is away: %s: %s", type(error).__name__, error)
+                logger.warning(
+                    "Circuit breakers and rate limits are suspended while Redis is unavailable: %s: %s", type(error).__name__, error
+                )
             self._away_until = time.monotonic() + RECOVERY
             return None
         if self._away_until:
             self._away_until = 0.0
-            logger.info("Breakers and rate limits are back")
+            logger.info("Circuit breakers and rate limits are active again")
         return result
 
 

@@ -81,15 +81,15 @@ def log_stacks(**_: object) -> None:
         try:
             logger.log(
                 logging.WARNING if soft else logging.ERROR,
-                "%s time limit of %s[%s]: it stands at\n%s",
+                "%s time limit exceeded by %s[%s]. Current stack:\n%s",
                 "Soft" if soft else "Hard",
                 self.name,
                 self.id,
-                stacks.of(self.worker_pid) or "(its process does not answer)",
+                stacks.of(self.worker_pid) or "(the process did not respond)",
                 extra=task_fields(self.name, Context(self.request_dict)),
             )
         except Exception:
-            logger.exception("Where %s[%s] stands is unknown", self.name, self.id)
+            logger.exception("Cannot get the stack of task %s[%s]", self.name, self.id)
         return on_timeout(self, soft, timeout)
 
     Request.on_timeout = logged

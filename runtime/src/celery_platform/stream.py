@@ -94,9 +94,9 @@ def command(queue: str | None, rate: float, seconds: float, patience: float) -> 
     """Send test tasks at a steady rate, and print the send and finish time of each task as JSON."""
     settings = read_settings()
     if queue not in (None, *(one.name for one in settings.queues)):
-        raise click.BadParameter(f"allowed: one of {', '.join(one.name for one in settings.queues)}", param_hint="--queue")
+        raise click.BadParameter(f"{queue!r} is not one of {', '.join(one.name for one in settings.queues)}", param_hint="--queue")
     from celery_platform.worker import app
 
     if not app.conf.result_backend:
-        raise click.ClickException("There is no result backend, which tells what became of a task.")
+        raise click.ClickException("This command requires a result backend. Set CELERY_PLATFORM_RESULT_BACKEND.")
     click.echo(json.dumps([asdict(task) for task in stream(app, queue or settings.default_queue, rate, seconds, patience)]))

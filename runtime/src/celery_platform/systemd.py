@@ -63,7 +63,7 @@ def _send(message: str) -> None:
 
 @functools.cache
 def _tell_once(error: str) -> None:
-    logger.error("Signs of life cannot be given: %s", error)
+    logger.error("Cannot send notifications to systemd: %s", error)
 
 
 def watchdog_interval() -> float | None:
@@ -118,9 +118,9 @@ class PoolWatch:
         if started != self.started or waiting <= 0 or running >= slots:
             self.moved, self.started = now, started
         if now - self.had_child > self.patience:
-            return f"no child of it has come up for {now - self.had_child:.0f} s"
+            return f"no pool process has been available for {now - self.had_child:.0f} s"
         if now - self.moved > self.patience:
-            return f"{waiting} tasks wait for {now - self.moved:.0f} s, with {slots - running} of {slots} children or threads free"
+            return f"{waiting} tasks have waited {now - self.moved:.0f} s although {slots - running} of {slots} pool slots are free"
         return ""
 
 
@@ -159,7 +159,7 @@ class SignsOfLife(bootsteps.StartStopStep):  # type: ignore[misc]
             self.timer.cancel()
         # None, or the exit code that a shutdown was asked for with.
         if state.should_stop is None and state.should_terminate is None:
-            notify("STATUS=Looking for the broker")
+            notify("STATUS=Reconnecting to the broker")
 
     def _sign(self) -> None:
         trouble = self.watch.trouble() if self.watch else ""
