@@ -2,19 +2,19 @@
 - name: Check all settings
   import_playbook: playbooks/preflight.yml
 
-- name: Install the packages of all roles
+- name: Install system packages
   import_playbook: playbooks/packages.yml
 
-- name: Create the hosts' certificates
+- name: Create host certificates
   import_playbook: playbooks/pki.yml
 
 - name: Configure the firewall
   import_playbook: playbooks/firewall.yml
 
-- name: Install the application's wanted revision
+- name: Install the new application revision
   import_playbook: playbooks/prepare.yml
 
-- name: Remove applications that hosts no longer have
+- name: Remove retired applications
   import_playbook: playbooks/retire.yml
 
 - name: Configure Redis
@@ -23,10 +23,10 @@
 - name: Configure RabbitMQ
   import_playbook: playbooks/rabbitmq.yml
 
-- name: Start the application's services
+- name: Start the application services
   import_playbook: playbooks/celery.yml
 
-- name: Configure the services that send tasks
+- name: Configure producer services
   import_playbook: playbooks/producers.yml
 
 - name: Configure Flower and the proxy
@@ -35,5 +35,5 @@
 - name: Configure monitoring
   import_playbook: playbooks/monitoring.yml
 
-- name: Stop services of groups that hosts have left
+- name: Stop services removed from the inventory
   import_playbook: playbooks/cleanup.yml

@@ -5,7 +5,7 @@
   gather_facts: false
   any_errors_fatal: true
   tasks:
-    - name: Check that the application starts on hosts that never had one
+    - name: Check that the application starts on new hosts
       ansible.builtin.include_role:
         name: celery_app
         tasks_from: check.yml
@@ -23,7 +23,7 @@
       tags: [celery_app, celery_worker, celery_beat]
 
 # Before another host starts its own, or two would send each periodic task.
-- name: Stop beat where the inventory no longer has it
+- name: Stop beat on hosts outside the celery_beat group
   hosts: all:!celery_beat
   become: true
   gather_facts: false
@@ -35,20 +35,20 @@
       when: celery_app_name is defined
       tags: [celery_beat]
 
-- name: Start the wanted revision, host by host
+- name: Start the new revision, host by host
   hosts: celery_worker:celery_beat
   become: true
   gather_facts: false
   serial: "{{ hostvars[groups['all'] | first].celery_app_deploy_serial | default(1) }}"
   any_errors_fatal: true
   tasks:
-    - name: Check that no host was lost in its turn
+    - name: Check that no earlier host became unreachable
       ansible.builtin.import_role:
         name: common
         tasks_from: turn.yml
       tags: [celery_app, celery_worker, celery_beat]
 
-    - name: Start the wanted revision
+    - name: Start the new revision
       ansible.builtin.import_role:
         name: celery_app
         tasks_from: activate.yml

@@ -1,7 +1,7 @@
 ---
 # Data stay, but those of a RabbitMQ node that its cluster has forgotten. So does a Redis or RabbitMQ that no other has taken the place
 # of: whoever takes it out of its group moves the data first.
-- name: Stop services of groups that a host has left
+- name: Stop services removed from the inventory
   hosts: all:!~^celery_alias$
   become: true
   gather_facts: false
@@ -39,17 +39,17 @@
     # Where the host has a node of RabbitMQ, the file that names those of its cluster.
     __clusters: "{{ __common_probe.host.paths | default([]) | select('match', site_rabbitmq_data) }}"
   tasks:
-    - name: Read the site's variables
+    - name: Read the shared variables
       ansible.builtin.import_role:
         name: site
 
-    - name: Stop services of groups that the host has left
+    - name: Stop services that are no longer assigned to this host
       systemd_units:
         units: "{{ __services | rejectattr('name', 'in', __wanted) | community.general.remove_keys(['groups'])
           | map('combine', {'state': 'absent'}) }}"
 
     # By now, those that send tasks of another application have its settings. One by one, since they are restarted.
-    - name: Remove what web servers no longer send tasks with
+    - name: Remove unused producer configuration
       celery_revision:
         state: absent
         keep_producers: "{{ __senders }}"
@@ -58,7 +58,7 @@
         __common_probe.host.paths | default([]) | select('match', '/opt/celery-producer/') | map('basename') | reject('in', __senders)
         | length > 0
 
-    - name: Stop replicas of Redis that the inventory no longer has
+    - name: Stop Redis replicas that were removed from the inventory
       ansible.builtin.include_role:
         name: redis
         tasks_from: retire.yml
@@ -66,7 +66,7 @@
         - "'redis' not in group_names"
         - redis_address | endpoint(redis_port) in __strangers
 
-    - name: Remove nodes that RabbitMQ's cluster has forgotten
+    - name: Remove RabbitMQ nodes that have left the cluster
       ansible.builtin.include_role:
         name: rabbitmq
         tasks_from: retire.yml
@@ -75,12 +75,12 @@
         - __clusters | length > 0
         - __rabbitmq_present | length > 0
 
-- name: Remove servers that are gone from Sentinels
+- name: Remove retired servers from Sentinel
   hosts: ~^redis_sentinel$
   become: true
   gather_facts: false
   tasks:
-    - name: Remove servers that are gone
+    - name: Remove retired servers from Sentinel
       ansible.builtin.import_role:
         name: redis_sentinel
         tasks_from: forget.yml

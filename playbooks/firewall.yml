@@ -1,17 +1,17 @@
 ---
 # As long as the others let it in: new replicas and workers would not reach it. playbooks/cleanup.yml stops it.
-- name: Replace a master that has left its group
+- name: Replace a Redis master removed from the inventory
   hosts: all:!~^celery_alias$
   become: true
   gather_facts: false
   # Else the next play would shut out the host that is still the master.
   any_errors_fatal: true
   tasks:
-    - name: Read the site's variables
+    - name: Read the shared variables
       ansible.builtin.import_role:
         name: site
 
-    - name: Replace the master
+    - name: Replace the Redis master with a replica
       ansible.builtin.include_role:
         name: redis
         tasks_from: hand_over.yml

@@ -5,7 +5,7 @@
   become: true
   tasks:
     # The services need what it works out: the virtual environment, and what they are restarted for.
-    - name: Configure the services that monitor the broker
+    - name: Configure the broker monitoring services
       ansible.builtin.import_role: {name: celery_monitor, rolespec_validate: false}
       tags: [celery_flower, exporters]
 

@@ -9,25 +9,25 @@
     - name: Check that this machine can run a lab
       ansible.builtin.fail:
         msg: >-
-          The hosts of {{ hostvars[groups['all'] | first]['inventory_dir'] | basename }} are started on this
-          machine, which must run Debian, by root. For hosts of your own: make environment ENV=shop
+          The environment {{ hostvars[groups['all'] | first]['inventory_dir'] | basename }} runs its hosts as local containers,
+          which requires root on a Debian machine. To deploy to your own hosts instead, run: make environment ENV=shop
       when:
         - groups['lab'] | default([]) | length > 0
         - lookup('ansible.builtin.pipe', 'command -v apt-get >/dev/null && id -u || echo none') != '0'
 
 # A mistake in the settings is told before the minute that the hosts take to start. What only a host can tell is judged later,
 # by site.yml.
-- name: Create the secrets that the lab lacks
+- name: Create missing lab secrets
   import_playbook: operations/generate_secrets.yml
   when:
     - groups['lab'] | default([]) | length > 0
     - lab_state | default('started') == 'started'
 
-- name: Create the settings of lab hosts
+- name: Configure the lab host variables
   hosts: lab
   gather_facts: false
   tasks:
-    - name: Read the secrets that were just written
+    - name: Read the generated secrets
       ansible.builtin.include_vars: "{{ __vault }}"
       vars:
         __vault: "{{ inventory_dir }}/group_vars/all/vault.yml"
@@ -37,12 +37,12 @@
         - __vault is file
 
     # In place of the one that Podman will give to the host: nobody's (RFC 5737).
-    - name: Configure an address
+    - name: Configure a placeholder address
       ansible.builtin.set_fact:
         ansible_host: 192.0.2.{{ lab_host_number }}
       when: hostvars[inventory_hostname].ansible_host is not defined
 
-- name: Check the settings that can be judged without the hosts
+- name: Check the settings that do not depend on the hosts
   import_playbook: preflight.yml
   vars:
     check_settings_without_hosts: true
@@ -50,7 +50,7 @@
     - groups['lab'] | default([]) | length > 0
     - lab_state | default('started') == 'started'
 
-- name: Start or stop the lab hosts of this inventory
+- name: Start or stop the lab hosts
   hosts: localhost
   connection: local
   gather_facts: false

@@ -1,5 +1,5 @@
 ---
-- name: Create the hosts' certificates
+- name: Create host certificates
   hosts: pki:!~^celery_alias$
   become: true
   tasks:

@@ -1,6 +1,6 @@
 ---
 # Before anything else of the site changes: what cannot be built, or does not start, leaves all as it was.
-- name: Install the application's wanted revision
+- name: Install the new application revision
   hosts: celery_worker:celery_beat
   become: true
   # Where one host cannot run it, none changes what it runs.
@@ -20,7 +20,7 @@
       when: "'celery_beat' in group_names"
 
     # On a new site only once its brokers are there, which the application may look for when it is loaded.
-    - name: Check that the application starts on hosts that have had one
+    - name: Check that the application starts on previously deployed hosts
       ansible.builtin.import_role:
         name: celery_app
         tasks_from: check.yml

@@ -1,6 +1,6 @@
 ---
 # After the workers: nothing is sent to a queue that nobody consumes.
-- name: Configure the services that send tasks
+- name: Configure producer services
   # The group need not exist.
   hosts: ~^celery_producer$
   become: true
@@ -8,20 +8,20 @@
     - name: Configure producers
       ansible.builtin.import_role: {name: celery_producer, rolespec_validate: false}
 
-- name: Restart services that send tasks, one by one
+- name: Restart producer services, host by host
   hosts: ~^celery_producer$
   become: true
   gather_facts: false
   serial: 1
   any_errors_fatal: true
   tasks:
-    - name: Check that no host was lost in its turn
+    - name: Check that no earlier host became unreachable
       ansible.builtin.import_role:
         name: common
         tasks_from: turn.yml
       tags: [celery_producer]
 
-    - name: Restart services that send tasks
+    - name: Restart producer services
       ansible.builtin.import_role:
         name: celery_producer
         tasks_from: restart.yml

@@ -1,6 +1,6 @@
 ---
 # Before the brokers forget its users: its workers finish their tasks.
-- name: Remove applications that hosts no longer have
+- name: Remove retired applications
   hosts: all:!~^celery_alias$
   become: true
   gather_facts: false

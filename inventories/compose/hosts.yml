@@ -1,6 +1,6 @@
 ---
-# An application and its broker in containers on this machine: `make compose`. Each entry here is a service of that name, and no host
-# that Ansible connects to.
+# `make compose` runs an application and its broker in containers on this machine. Each entry describes a Compose service.
+# Ansible does not connect to these hosts.
 all:
   children:
     redis:

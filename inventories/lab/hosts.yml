@@ -2,8 +2,8 @@
 # Six hosts on this machine: three for data, two for the application, one for operations.
 all:
   children:
-    # Hosts that `make deploy ENV=lab` starts on this machine, in Podman, under a number in the lab's network.
-    # It writes how to reach them into lab.yml beside this file (not kept in git).
+    # `make deploy ENV=lab` starts these hosts as Podman containers. lab_host_number is the last octet of a host's IP address.
+    # The connection settings are written to lab.yml in this directory, which git ignores.
     lab:
       hosts:
         data1:
@@ -37,19 +37,19 @@ all:
       hosts:
         app1:
         app2:
-    # One beat is active, the other stands by.
+    # One beat instance is active and the other is on standby.
     celery_beat:
       hosts:
         app1:
         app2:
-    # Flower, Prometheus, Alertmanager and the proxy that people reach them by.
+    # Flower, Prometheus, Alertmanager and the reverse proxy in front of them.
     celery_flower:
       hosts:
         ops1:
     monitoring:
       hosts:
         ops1:
-    # Hosts that talk to each other: each gets a certificate.
+    # Each host in this group gets a TLS certificate.
     pki:
       children:
         redis:

@@ -1,14 +1,14 @@
 ---
-# Production, as recommended: RabbitMQ carries the tasks and Redis keeps their results, on three hosts of which any one may fail;
-# workers and beat run on two hosts, and what watches the site on another.
-# Replace the addresses by yours (those below are placeholders, which a run refuses). Ansible reaches the hosts as the user below, who may
-# become root with sudo (add -K if sudo asks for a password). A host may be in several groups, and a smaller site leaves groups out:
-# docs/application.md, "Choose the hosts".
+# Production uses the recommended layout. RabbitMQ (the broker) and Redis (the result backend) run on three hosts and tolerate the
+# failure of any one. Workers and beat run on two hosts, and monitoring runs on one.
+# Replace the placeholder addresses below; preflight rejects them. Ansible connects as ansible_user, which needs sudo access
+# (add -K if sudo asks for a password). A host can be in several groups, and a smaller deployment can omit groups.
+# See "Choose the hosts" in docs/application.md.
 all:
   vars:
     ansible_user: admin
   children:
-    # A Redis with two replicas, one of which the Sentinels make the master if it fails.
+    # A Redis master with two replicas. If the master fails, Sentinel promotes a replica.
     redis:
       hosts:
         data1:
@@ -22,7 +22,7 @@ all:
         data1:
         data2:
         data3:
-    # A cluster of three nodes. Without this group, and with celery_broker: redis, Redis carries the tasks, too.
+    # A three-node cluster. To use Redis as the broker, remove this group and set celery_broker to redis.
     rabbitmq:
       hosts:
         data1:
@@ -34,16 +34,16 @@ all:
           ansible_host: 203.0.113.31
         app2:
           ansible_host: 203.0.113.32
-    # One beat is active, the other stands by.
+    # One beat instance is active and the other is on standby.
     celery_beat:
       hosts:
         app1:
         app2:
-    # Your web servers and whatever else sends tasks; what they need: group_vars/all/main.yml, "Producers".
+    # Web servers and other hosts that send tasks. See "Producers" in group_vars/all/main.yml.
     # celery_producer:
     #   hosts:
-    #     web1: # and its address, as above
-    # Flower, Prometheus, Alertmanager, dashboards, and the proxy through which people reach them.
+    #     web1: # add its address, as above
+    # Flower, Prometheus, Alertmanager, dashboards, and the reverse proxy in front of them.
     celery_flower:
       hosts:
         ops1:
@@ -51,7 +51,7 @@ all:
     monitoring:
       hosts:
         ops1:
-    # Hosts that talk to each other: each gets a certificate.
+    # Each host in this group gets a TLS certificate.
     pki:
       children:
         redis:

@@ -1,9 +1,9 @@
 ---
-# One host that does everything.
+# All services on a single host.
 all:
   children:
-    # Hosts that `make deploy` starts on this machine, in Podman, under a number in the lab's network.
-    # It writes how to reach them into lab.yml (not kept in git).
+    # `make deploy` starts these hosts as Podman containers. lab_host_number is the last octet of a host's IP address.
+    # The connection settings are written to lab.yml in this directory, which git ignores.
     lab:
       hosts:
         quickstart:
@@ -17,8 +17,8 @@ all:
     celery_beat:
       hosts:
         quickstart:
-    # Flower, and Prometheus with Alertmanager and dashboards, behind a proxy on 127.0.0.1:8080; what they need:
-    # group_vars/all/main.yml.
+    # Flower, Prometheus, Alertmanager and dashboards, behind a reverse proxy on 127.0.0.1:8080.
+    # See group_vars/all/main.yml for the required settings.
     # celery_flower:
     #   hosts:
     #     quickstart:

@@ -1,7 +1,7 @@
 ---
-# Staging: production's groups and settings, with one host for the application. What else differs: group_vars/all/overrides.yml.
-# Replace the addresses by yours (those below are placeholders, which a run refuses). Ansible reaches the hosts as the user below, who may
-# become root with sudo (add -K if sudo asks for a password).
+# Staging uses the production groups and settings, with one application host. Other differences are in group_vars/all/overrides.yml.
+# Replace the placeholder addresses below; preflight rejects them. Ansible connects as ansible_user, which needs sudo access
+# (add -K if sudo asks for a password).
 all:
   vars:
     ansible_user: admin
@@ -38,7 +38,7 @@ all:
     monitoring:
       hosts:
         ops1:
-    # Hosts that talk to each other: each gets a certificate.
+    # Each host in this group gets a TLS certificate.
     pki:
       children:
         redis:

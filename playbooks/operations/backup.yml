@@ -1,19 +1,19 @@
 ---
 # Saves what Redis holds, encrypted, into a folder on this machine: tasks that wait or are scheduled, dead letters, results. A replica is
 # asked, if there is one. What RabbitMQ holds cannot be read without taking it: its quorum queues keep each message on three hosts.
-- name: Copy what Redis holds to this machine
+- name: Create a Redis backup on the controller
   hosts: redis
   become: true
   gather_facts: false
   tasks:
-    - name: Copy what Redis holds to this machine
+    - name: Create a Redis backup on the controller
       ansible.builtin.import_role:
         name: redis
         tasks_from: backup.yml
         rolespec_validate: false
 
     # A site comes back from these and the backup: the vault, and the CA in pki/.
-    - name: Read which files of the inventory are in no commit
+    - name: Check for uncommitted inventory files
       ansible.builtin.command:
         argv: [git, -C, "{{ inventory_dir }}", ls-files, --others, --modified, --exclude-standard]
         expand_argument_vars: false
@@ -26,8 +26,8 @@
       check_mode: false
       register: __backup_changes
 
-    - name: Show what would be lost with this machine
+    - name: Show uncommitted inventory files
       ansible.builtin.debug:
-        msg: "Commit these, too; the backup does not have them: {{ __backup_changes.stdout_lines | join(', ') }}"
+        msg: "The backup does not include the inventory. Commit these files: {{ __backup_changes.stdout_lines | join(', ') }}"
       run_once: true
       when: __backup_changes.stdout | default('') | length > 0

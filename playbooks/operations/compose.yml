@@ -1,17 +1,17 @@
 ---
 # make compose: writes a Compose project of an inventory whose hosts are its services (inventories/compose), and connects to none.
-- name: Create the secrets that this environment lacks
+- name: Create missing secrets
   import_playbook: generate_secrets.yml
 
-- name: Show the containers
+- name: Configure facts for the containers
   hosts: all
   gather_facts: false
   tasks:
-    - name: Read the secrets that were just written
+    - name: Read the generated secrets
       ansible.builtin.include_vars: "{{ inventory_dir }}/group_vars/all/vault.yml"
       no_log: true
 
-    - name: Show the containers
+    - name: Configure facts for the containers
       ansible.builtin.set_fact:
         cacheable: true
         distribution: Debian

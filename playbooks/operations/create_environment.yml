@@ -15,20 +15,20 @@
         source: "{{ __source }}"
       register: __created
 
-    - name: Show what to fill in, and what to type next
+    - name: Show the next steps
       ansible.builtin.debug:
         msg: |-
-          inventories/{{ __name }} is made. Fill in:
+          Created inventories/{{ __name }}. Fill in these settings:
           {% for place in __created.fill_in %}
             {{ place }}
           {% endfor %}
-          Then type:
+          Then run:
           {% if __source == 'compose' %}
             make compose ENV={{ __name }}
           {% else %}
             make secrets ENV={{ __name }}
           {% if __source == 'production' %}
-            and put where alerts go into inventories/{{ __name }}/group_vars/all/vault.yml: vault_alertmanager_webhook
+            # Set vault_alertmanager_webhook in inventories/{{ __name }}/group_vars/all/vault.yml to the URL that receives alerts.
           {% endif %}
             .venv/bin/ansible-vault encrypt inventories/{{ __name }}/group_vars/all/vault.yml
             make deploy ENV={{ __name }} ARGS=--ask-vault-pass

@@ -10,10 +10,10 @@
     __dead_letters_do: "{{ dead_letters_do | default('list', true) }}"
     __dead_letters_looks: "{{ __dead_letters_do | split | first in ['list', 'show'] }}"
   tasks:
-    - name: Check which hosts answer
+    - name: Check which hosts are reachable
       ansible.builtin.ping:
 
-    - name: Read the site's variables
+    - name: Read the shared variables
       ansible.builtin.import_role:
         name: site
 
@@ -29,7 +29,7 @@
     - name: Check that the application exists
       ansible.builtin.assert:
         that: dead_letters_application is not defined or dead_letters_application in site_applications | map(attribute='name')
-        fail_msg: "APP must be one of: {{ site_applications | map(attribute='name') | join(', ') }}"
+        fail_msg: "Unknown application. Set APP to one of: {{ site_applications | map(attribute='name') | join(', ') }}"
         quiet: true
       run_once: true
 

@@ -4,7 +4,7 @@
   hosts: celery_worker
   gather_facts: false
   tasks:
-    - name: Read the site's variables
+    - name: Read the shared variables
       ansible.builtin.import_role:
         name: site
 
@@ -17,5 +17,5 @@
 
     - name: Show the results
       ansible.builtin.debug:
-        msg: "Tasks through all queues{{ ' of ' ~ celery_app_name if site_applications | length > 1 else '' }}:\n{{ __demo.stdout }}"
+        msg: "Task results from all queues{{ ' of ' ~ celery_app_name if site_applications | length > 1 else '' }}:\n{{ __demo.stdout }}"
       when: inventory_hostname == site_app_first_host

@@ -15,18 +15,18 @@
     __drain_alone: "{{ celery_worker_list | map(attribute='queues') | flatten | unique
       | reject('in', __drain_staying | map(attribute='queues') | flatten) }}"
   tasks:
-    - name: Read the site's variables
+    - name: Read the shared variables
       ansible.builtin.import_role:
         name: site
 
-    - name: Check that a host was chosen
+    - name: Check that a host was specified
       ansible.builtin.assert:
         that: ansible_limit is defined
-        fail_msg: "Say which host (HOST=…): {{ ansible_play_hosts_all | join(', ') }}"
+        fail_msg: "No host was specified. Set HOST to one of: {{ ansible_play_hosts_all | join(', ') }}"
         quiet: true
       run_once: true
 
-    - name: Read which tasks run
+    - name: Read the active tasks
       ansible.builtin.command:
         argv: [celery-exec, --application, "{{ item }}", celery, inspect, active, --json, --timeout=3,
                "--destination={{ [inventory_hostname] | worker_names(groups, hostvars) | join(',') }}"]
@@ -38,14 +38,14 @@
       check_mode: false
       when: __drain
 
-    - name: Show what is waited for, and what will wait
+    - name: Show the active tasks and the queues left without workers
       ansible.builtin.debug:
         msg: |-
           {% set tasks = __drain_tasks.results | map(attribute='stdout') | map('running_tasks', now().timestamp()) | flatten %}
           {% if __drain_tasks.results | rejectattr('rc', 'eq', 0) | length > 0 %}
-          {{ inventory_hostname }} finishes what it runs; not all of its workers said what that is
+          {{ inventory_hostname }} is finishing its active tasks. They cannot be counted because some workers did not reply.
           {%- else %}
-          {{ inventory_hostname }} finishes {{ tasks | length }} {{ 'task' if tasks | length == 1 else 'tasks' }}
+          {{ inventory_hostname }} is finishing {{ tasks | length }} {{ 'task' if tasks | length == 1 else 'tasks' }}
           {%- endif %}
           {%- for task in tasks[:20] %}
 
@@ -53,7 +53,7 @@
           {%- endfor %}
           {%- if __drain_alone %}
 
-          No other host serves {{ __drain_alone | join(', ') }}: what is sent there waits.
+          No other host consumes from {{ __drain_alone | join(', ') }}. Tasks sent there will stay queued.
           {%- endif %}
       when: __drain
 
@@ -63,7 +63,7 @@
         note: since {{ now(utc=true, fmt='%Y-%m-%d %H:%M') }} UTC, by {{ lookup('ansible.builtin.env', 'USER') | default('root', true) }}
       register: __drained
 
-    - name: Show what the host does now
+    - name: Show the drain state
       ansible.builtin.debug:
-        msg: "{{ inventory_hostname }} {{ ('is drained' if __drain else 'takes tasks again') if __drained is changed
-          else ('was drained already' if __drain else 'took tasks already') }}."
+        msg: "{{ inventory_hostname }} {{ ('is drained' if __drain else 'accepts tasks again') if __drained is changed
+          else ('was already drained' if __drain else 'was already accepting tasks') }}."

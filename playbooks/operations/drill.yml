@@ -38,28 +38,28 @@
       | sort(attribute='__drill_role.replicas') | map(attribute='inventory_hostname') | last }}"
     __drill_from: "{{ groups['celery_worker'] | first }}"
   tasks:
-    - name: Read the site's variables
+    - name: Read the shared variables
       ansible.builtin.import_role:
         name: site
 
-    - name: Check that the fault is known
+    - name: Check that the fault name is valid
       ansible.builtin.assert:
         that: __drill_fault in __drill_faults
-        fail_msg: "FAULT is one of {{ __drill_faults | join(', ') }}"
+        fail_msg: "Unknown fault {{ __drill_fault }}. Set FAULT to one of: {{ __drill_faults | join(', ') }}"
         quiet: true
       run_once: true
 
-    - name: Check that this site may be broken
+    - name: Check that the drill was confirmed for this environment
       ansible.builtin.assert:
         that: __drill_in_lab or drill_sure | default('') == __drill_site
-        fail_msg: "{{ __drill_site }} is no lab, and this breaks it. If you mean it: SURE={{ __drill_site }}"
+        fail_msg: "{{ __drill_site }} is not a lab, and the drill causes a real failure. To confirm, add SURE={{ __drill_site }}"
         quiet: true
       run_once: true
 
-    - name: Check that the fault spares this machine
+    - name: Check that the fault does not affect the controller
       ansible.builtin.assert:
         that: not __drill_in_lab or __drill_fault != 'broker_disk_full'
-        fail_msg: The hosts of a lab share the disk of this machine, which would be full; FAULT=broker_disk_full is for others
+        fail_msg: FAULT=broker_disk_full cannot run in a lab, because it would fill this machine's disk. Choose another fault.
         quiet: true
       run_once: true
 
@@ -69,7 +69,7 @@
       when: "'redis' in group_names"
       register: __drill_role
 
-    - name: Run the tasks
+    - name: Start the stream of test tasks
       ansible.builtin.command:
         argv: [celery-exec, --application, "{{ celery_app_name }}", celery-platform, stream, "--seconds={{ drill_seconds | default(60) }}"]
       async: 600
@@ -78,12 +78,12 @@
       when: inventory_hostname == __drill_from
       register: __drill_stream
 
-    - name: Wait while tasks flow
+    - name: Wait before injecting the fault
       ansible.builtin.wait_for:
         timeout: 15
       run_once: true
 
-    - name: Run the fault
+    - name: Run the fault injection
       ansible.builtin.shell: |
         date +%s.%N
         ( {{ __drill_faults[__drill_fault] }} ) >&2
@@ -92,7 +92,7 @@
       when: inventory_hostname == __drill_on
       register: __drill_broken
 
-    - name: Wait until all tasks have ended
+    - name: Wait for all test tasks to finish
       ansible.builtin.async_status:
         jid: "{{ __drill_stream.ansible_job_id }}"
       when: inventory_hostname == __drill_from
@@ -117,7 +117,7 @@
         ansible_python_interpreter: "{{ ansible_playbook_python }}"
       register: __drill_report
 
-    - name: Show what became of the tasks
+    - name: Show the drill results
       ansible.builtin.debug:
         msg: |-
           {{ __drill_fault | replace('_', ' ') | capitalize }} on {{ __drill_on }}:

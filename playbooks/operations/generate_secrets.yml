@@ -2,7 +2,7 @@
 # Fills group_vars/all/vault.yml of an inventory with random values for every name in vault.yml.example that has no value there.
 # What is there already stays, and an encrypted file stays encrypted. `make secrets` names the inventory itself, so that this
 # play, and not Ansible, opens its vault, and can say how.
-- name: Create the secrets that this environment lacks
+- name: Create missing secrets
   hosts: localhost
   connection: local
   gather_facts: false
@@ -10,28 +10,28 @@
     ansible_become: false
     ansible_python_interpreter: "{{ ansible_playbook_python }}"
   tasks:
-    - name: Create random values for what is missing
+    - name: Create random values for missing secrets
       generate_secrets:
         inventory: "{{ secrets_inventory | default(hostvars[groups['all'] | first]['inventory_dir'], true) }}"
       register: __secrets
 
-    - name: Show why nothing was written
+    - name: Show why no secrets were generated
       ansible.builtin.debug:
-        msg: "No secrets were generated: their names are read from {{ __secrets.vault }}.example, which does not exist."
+        msg: "No secrets were generated because {{ __secrets.vault }}.example, which lists their names, does not exist."
       when:
         - secrets_inventory is defined
         - __secrets.no_example is defined
 
-    - name: Show what was written
+    - name: Show the names of the generated secrets
       vars:
         __file: "{{ __secrets.vault | relpath(playbook_dir | dirname | dirname) }}"
       ansible.builtin.debug:
         msg: |-
           Written to {{ __file }}: {{ __secrets.missing | join(', ') }}.
           {% if __secrets.encrypted %}
-          The file is encrypted. To see or change it: .venv/bin/ansible-vault edit {{ __file }}
+          The file is encrypted. To view or edit it, run: .venv/bin/ansible-vault edit {{ __file }}
           {% else %}
-          The file is in plain text. Before git or anybody else gets it: .venv/bin/ansible-vault encrypt {{ __file }}
+          The file is in plain text. Before you commit or share it, run: .venv/bin/ansible-vault encrypt {{ __file }}
           {% endif %}
       when:
         - __secrets is changed

@@ -2,16 +2,16 @@
 # After a change of celery_broker: lets all services use the new broker, then brings over what the old one still holds.
 # Nothing is lost, and a run that stopped goes on where it was. Producers that are not deployed from here may send to the
 # old one until they know the new one: run it again then.
-- name: Configure the inventory's broker in all services
+- name: Configure all services to use the new broker
   import_playbook: ../../site.yml
 
-- name: Move what is left in the other broker
+- name: Move remaining tasks from the previous broker
   hosts: celery_worker
   become: true
   gather_facts: false
   any_errors_fatal: true
   tasks:
-    - name: Move what is left in the other broker
+    - name: Move remaining tasks from the previous broker
       ansible.builtin.import_role:
         name: celery_app
         tasks_from: move.yml

@@ -5,10 +5,10 @@
   become: true
   gather_facts: false
   tasks:
-    - name: Check which hosts answer
+    - name: Check which hosts are reachable
       ansible.builtin.ping:
 
-    - name: Read the site's variables
+    - name: Read the shared variables
       ansible.builtin.import_role:
         name: site
 

@@ -1,34 +1,34 @@
 ---
 # Replaces the private CA without downtime: hosts trust the next one before it signs, and the old one until all have new certificates. A
 # run that was interrupted is finished by the next one.
-- name: Replace the CA where a run was interrupted
+- name: Replace the CA if an earlier run was interrupted
   hosts: all
   gather_facts: false
   any_errors_fatal: true
   tasks:
-    - name: Replace the CA that signs
+    - name: Replace the signing CA
       ansible.builtin.import_role:
         name: pki
         tasks_from: replace_ca.yml
         rolespec_validate: false
       when: (pki_ca_directory ~ '/old.crt') is file
 
-- name: Install the next CA beside the old one
+- name: Install the new CA alongside the old CA
   import_playbook: ../../site.yml
   vars:
     pki_next_ca: "{{ (pki_ca_directory ~ '/old.crt') is not file }}"
 
-- name: Replace the CA that signs
+- name: Replace the signing CA
   hosts: all
   gather_facts: false
   any_errors_fatal: true
   tasks:
-    - name: Check that all hosts trust the next CA
+    - name: Check that all hosts trust the new CA
       ansible.builtin.import_tasks: tasks/every_host.yml
       vars:
-        every_host_lacks: the next CA. The present one signs until then
+        every_host_lacks: the new CA. The current CA remains the signing CA
 
-    - name: Replace the CA that signs
+    - name: Replace the signing CA
       ansible.builtin.import_role:
         name: pki
         tasks_from: replace_ca.yml
@@ -45,7 +45,7 @@
     - name: Check that all hosts have new certificates
       ansible.builtin.import_tasks: tasks/every_host.yml
       vars:
-        every_host_lacks: a new certificate. Hosts trust both CAs until then
+        every_host_lacks: a new certificate. The hosts still trust both CAs
 
     - name: Remove the old CA
       ansible.builtin.import_role:
@@ -53,5 +53,5 @@
         tasks_from: forget_ca.yml
         rolespec_validate: false
 
-- name: Install the new CA alone
+- name: Remove the old CA from the hosts
   import_playbook: ../../site.yml

@@ -2,17 +2,17 @@
 # Brings what `make backup` has saved into a Redis that holds no tasks, as that of a site that was just set up anew. Workers wait
 # meanwhile. A run that was interrupted is finished by the next one.
 #   -e redis_restore_file=<path>   the file; without, the last one of redis_backup_directory
-- name: Check what is to be restored, and where
+- name: Check the backup and the target Redis
   hosts: redis
   become: true
   gather_facts: false
   any_errors_fatal: true
   tasks:
-    - name: Check which hosts answer
+    - name: Check which hosts are reachable
       ansible.builtin.ping:
       any_errors_fatal: false
 
-    - name: Check what is to be restored, and where
+    - name: Check the backup and the target Redis
       ansible.builtin.import_role:
         name: redis
         tasks_from: restore_check.yml
@@ -24,7 +24,7 @@
   gather_facts: false
   any_errors_fatal: true
   tasks:
-    - name: Check which hosts answer
+    - name: Check which hosts are reachable
       ansible.builtin.ping:
       any_errors_fatal: false
 

@@ -10,30 +10,30 @@
   # What one host lacks, or what does not start on one, becomes current on none.
   any_errors_fatal: true
   tasks:
-    - name: Check which hosts answer
+    - name: Check which hosts are reachable
       ansible.builtin.ping:
       any_errors_fatal: false
 
-    - name: Read the site's variables
+    - name: Read the shared variables
       ansible.builtin.import_role:
         name: site
 
-    - name: Check whose release is meant
+    - name: Check that a valid application was specified
       ansible.builtin.assert:
         that: rollback_application | default('') in site_applications | map(attribute='name')
           or site_applications | length == 1 and rollback_application is not defined
-        fail_msg: "Name the application (APP=…): {{ site_applications | map(attribute='name') | join(', ') }}"
+        fail_msg: "Missing or unknown application. Set APP to one of: {{ site_applications | map(attribute='name') | join(', ') }}"
         quiet: true
       run_once: true
 
-    - name: Read which releases the host has
+    - name: Read the installed releases
       celery_releases: &releases
         application: "{{ celery_app_name }}"
         releases: "{{ celery_app_home }}/releases"
       register: __rollback_kept
       when: rollback_application | default(celery_app_name) == celery_app_name
 
-    - name: Read which release is meant
+    - name: Configure the release to roll back to
       celery_releases:
         <<: *releases
         choose: "{{ rollback_to | default(ansible_play_hosts | map('extract', hostvars, ['__rollback_kept', 'releases'])
@@ -41,7 +41,7 @@
       register: __rollback
       when: rollback_application | default(celery_app_name) == celery_app_name
 
-    - name: Check that it starts with the settings of today
+    - name: Check that the release starts with the current settings
       ansible.builtin.import_role:
         name: celery_app
         tasks_from: check.yml
@@ -69,7 +69,7 @@
   serial: "{{ hostvars[groups['all'] | first].celery_app_deploy_serial | default(1) }}"
   any_errors_fatal: true
   tasks:
-    - name: Check that no host was lost in its turn
+    - name: Check that no earlier host became unreachable
       ansible.builtin.import_role:
         name: common
         tasks_from: turn.yml
@@ -82,19 +82,19 @@
         - __rollback is not skipped
         - not ansible_check_mode
 
-- name: Show what runs
+- name: Show the active release
   hosts: celery_worker:celery_beat
   gather_facts: false
   tasks:
-    - name: Read the site's variables
+    - name: Read the shared variables
       ansible.builtin.import_role:
         name: site
 
-    - name: Show what runs
+    - name: Show the active release
       ansible.builtin.debug:
         msg: >-
           {{ celery_app_name }} {{ 'would run' if ansible_check_mode else 'runs' }} {{ __rollback.chosen.name }}, built
-          {{ __rollback.chosen.built }} UTC of {{ __rollback.chosen.source }}. The next `make deploy` deploys celery_app_source again.
+          {{ __rollback.chosen.built }} UTC from {{ __rollback.chosen.source }}. The next `make deploy` deploys celery_app_source again.
       when:
         - __rollback is not skipped
         - inventory_hostname == site_app_first_host

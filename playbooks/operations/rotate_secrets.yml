@@ -10,11 +10,11 @@
   vars:
     ansible_become: false
   tasks:
-    - name: Read the site's variables
+    - name: Read the shared variables
       ansible.builtin.import_role:
         name: site
 
-    - name: Read which secrets the services take
+    - name: Read the secrets that the services use
       ansible.builtin.debug:
         msg:
           passwords: "{{ [redis_requirepass | default('')] + __users | map(attribute='password') }}"
@@ -24,7 +24,7 @@
       no_log: true
       register: __rotate_known
 
-    - name: Create new secrets beside the present ones
+    - name: Create new secrets alongside the current secrets
       generate_secrets:
         inventory: "{{ inventory_dir }}"
         rotation: begun
@@ -34,17 +34,17 @@
       run_once: true
       register: __rotate_begun
 
-    - name: Check that there is something to rotate
+    - name: Check that at least one secret matches
       ansible.builtin.assert:
         that: __rotate_begun.under_way or __rotate_begun.names | length > 0
-        fail_msg: "No secret that the services take is named {{ rotate_names | default('*') }} in group_vars/all/vault.yml."
+        fail_msg: "No rotatable secret in group_vars/all/vault.yml matches {{ rotate_names | default('*') }}. Check the value of SECRETS."
         quiet: true
       run_once: true
 
-    - name: Show what is rotated
+    - name: Show the names of the rotated secrets
       ansible.builtin.debug:
-        msg: "{{ 'Going on with the rotation that was interrupted.' if __rotate_begun.under_way
-          else 'New in the vault: ' ~ __rotate_begun.names | join(', ') }}"
+        msg: "{{ 'Resuming the interrupted rotation.' if __rotate_begun.under_way
+          else 'Generated new values for: ' ~ __rotate_begun.names | join(', ') }}"
       run_once: true
 
     # Ansible has read the vault before.
@@ -54,7 +54,7 @@
       loop: "{{ __rotate_begun.variables | dict2items }}"
       no_log: true
 
-- name: Configure the new secrets beside the old ones
+- name: Configure services to accept old and new secrets
   import_playbook: ../../site.yml
 
 - name: Remove the old secrets
@@ -64,10 +64,10 @@
   vars:
     ansible_become: false
   tasks:
-    - name: Check that all hosts have the new ones
+    - name: Check that all hosts have the new secrets
       ansible.builtin.import_tasks: tasks/every_host.yml
       vars:
-        every_host_lacks: the new secrets. The present ones hold as well until then
+        every_host_lacks: the new secrets. The old secrets remain valid
 
     - name: Remove the previous secrets from the vault
       generate_secrets:
@@ -76,11 +76,11 @@
       run_once: true
       register: __rotate_ended
 
-    - name: Read the new secrets without the old ones
+    - name: Read the updated vault
       ansible.builtin.set_fact:
         "{{ item.key }}": "{{ item.value }}"
       loop: "{{ __rotate_ended.variables | dict2items }}"
       no_log: true
 
-- name: Configure the new secrets alone
+- name: Configure services to accept only the new secrets
   import_playbook: ../../site.yml

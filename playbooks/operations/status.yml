@@ -1,21 +1,21 @@
 ---
 # Shows what runs where, who is master, what waits, and how long certificates last; fails if something is wrong.
 #   -e status_format=json   for machines
-- name: Show what runs where
+- name: Show the deployment status
   hosts: all
   gather_facts: false
   vars:
     __status: "{{ hostvars | site_status(ansible_play_hosts_all, ansible_play_hosts) }}"
     __problems: "{{ __status.problems
-      + (['a rotation of secrets was interrupted: make rotate finishes it'] if site_previous_secrets else []) }}"
+      + (['A secret rotation was interrupted. Run `make rotate` to finish it.'] if site_previous_secrets else []) }}"
     __backups: "{{ __redis_backups | map('basename') if redis_backup_recipients else [] }}"
   tasks:
-    - name: Read the site's variables
+    - name: Read the shared variables
       ansible.builtin.import_role:
         name: site
 
     # Of a machine once, by the name that is no alias.
-    - name: Read the state of our services
+    - name: Read the state of the services
       service_status:
         units:
           ["celery-*", nftables-celery, log-forwarder, "{{ site_redis_server }}*", "{{ site_redis_sentinel }}", rabbitmq-server, flower,
@@ -32,7 +32,7 @@
       when: "'redis' in group_names or 'rabbitmq' in group_names"
       register: __status_brokers
 
-    - name: Read which release runs
+    - name: Read the active release
       celery_releases:
         application: "{{ celery_app_name }}"
         releases: "{{ celery_app_home }}/releases"
@@ -48,7 +48,7 @@
         - "'pki' in group_names"
         - "'celery_alias' not in group_names"
 
-    - name: Read what waits in the queues
+    - name: Read the queue lengths
       ansible.builtin.command: timeout 60 celery-exec --application {{ celery_app_name }} celery-platform queues --json
       become: true
       register: __status_queues
@@ -59,7 +59,7 @@
       when: inventory_hostname == groups['celery_worker'] | default([]) | select('in', site_app_hosts) | select('in', ansible_play_hosts)
         | first | default('')
 
-    - name: Show what runs where
+    - name: Show the deployment status
       ansible.builtin.debug:
         msg: "{{ __json if status_format | default('') == 'json' else __table ~ __last_backup }}"
       vars:
@@ -68,10 +68,10 @@
         __last_backup: "{{ '\n\nLast backup: ' ~ __backups | first | default('none') if redis_backup_recipients else '' }}"
       run_once: true
 
-    - name: Check that nothing is wrong
+    - name: Check that no problems were found
       ansible.builtin.fail:
         msg: |-
-          {{ __problems | length }} {{ 'thing is' if __problems | length == 1 else 'things are' }} wrong:
+          {{ __problems | length }} {{ 'problem' if __problems | length == 1 else 'problems' }} found:
           {% for problem in __problems %}
           - {{ problem }}
           {% endfor %}

@@ -2,7 +2,7 @@
 # Installs what Debian has newer, while the site serves: Redis and RabbitMQ one node after the other, each only while the others can do
 # without it, then all other packages host by host. Hosts of the application finish their tasks before. A run that was interrupted is
 # finished by the next one. Reboots are left to you: the run says which hosts want one.
-- name: Check that nothing is wrong already
+- name: Check the deployment status before upgrading
   import_playbook: status.yml
 
 - name: Upgrade Redis
@@ -10,11 +10,11 @@
   become: true
   gather_facts: false
   tasks:
-    - name: Read the site's variables
+    - name: Read the shared variables
       ansible.builtin.import_role:
         name: site
 
-    - name: Read the lists of packages
+    - name: Reload the apt package lists
       ansible.builtin.apt:
         update_cache: true
         lock_timeout: "{{ site_apt_lock_timeout }}"
@@ -41,24 +41,24 @@
     __upgrade_drains: "{{ 'celery_worker' in group_names or 'celery_beat' in group_names }}"
     __upgrade_is_due: "{{ __upgrade_planned.stdout is search('(?m)^Inst ') }}"
   tasks:
-    - name: Check that no host was lost in its turn
+    - name: Check that no earlier host became unreachable
       ansible.builtin.import_role:
         name: common
         tasks_from: turn.yml
 
-    - name: Read the site's variables
+    - name: Read the shared variables
       ansible.builtin.import_role:
         name: site
 
     # By itself: a check updates no lists.
-    - name: Read the lists of packages
+    - name: Reload the apt package lists
       ansible.builtin.apt:
         update_cache: true
         lock_timeout: "{{ site_apt_lock_timeout }}"
       environment: "{{ site_apt_environment }}"
       changed_when: false
 
-    - name: Read which packages are newer
+    - name: Check for package upgrades
       ansible.builtin.apt: &upgrade
         upgrade: safe
         # aptitude, where there is one, tells what it would do in other words.
@@ -81,7 +81,7 @@
       when: __upgrade_drains
       register: __upgrade_drained
 
-    - name: Install newer packages
+    - name: Install package upgrades
       ansible.builtin.apt: *upgrade
       environment: "{{ site_apt_environment }}"
       when: __upgrade_is_due
@@ -116,6 +116,6 @@
   tasks:
     - name: Show which hosts need a reboot
       ansible.builtin.debug:
-        msg: "These need a reboot, one after the other (docs/runbooks/UpgradePackages.md): {{ __waiting | join(', ') }}"
+        msg: "Reboot these hosts one at a time (see docs/runbooks/UpgradePackages.md): {{ __waiting | join(', ') }}"
       when: __waiting | length > 0
       run_once: true

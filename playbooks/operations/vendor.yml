@@ -7,12 +7,12 @@
     # Whether all has been gathered is no question yet.
     packages_vendor: false
 
-- name: Copy the packages that the hosts lack
+- name: Copy missing packages to the controller
   hosts: all:!celery_alias
   gather_facts: false
   any_errors_fatal: true
   tasks:
-    - name: Copy the packages that the hosts lack to this machine
+    - name: Copy missing packages to the controller
       ansible.builtin.import_role:
         name: packages
         tasks_from: gather.yml

@@ -1,5 +1,5 @@
 ---
-- name: Start the services with the wanted revision
+- name: Start the services with the new revision
   celery_revision:
     application: "{{ celery_app_name }}"
     user: "{{ celery_app_user }}"

@@ -1,19 +1,19 @@
 ---
-- name: Create the folders that the application may write to, where they do not exist
+- name: Create missing writable directories
   ansible.builtin.command:
     argv: [install, --directory, --mode=0750, --owner, "{{ celery_app_user }}", --group, "{{ celery_app_user }}", "{{ item }}"]
     creates: "{{ item }}"
   loop: "{{ celery_app_writable_paths }}"
 
 # Those that systemd creates for other services: here it does not know whose they are.
-- name: Create the folders of services in containers
+- name: Create directories for containerized services
   config_files:
     files: "{{ ([site_app_state, site_app_state ~ '/tmp', site_app_logs] + site_app_state_folders)
       | entries('path', state='directory', owner=celery_app_user, group=celery_app_user, mode='0750') }}"
   when: site_app_in_container
 
 # systemd reads what is secret as root, before a service has its user.
-- name: Configure the wanted revision, log rotation and celery-exec
+- name: Configure the new revision, log rotation and celery-exec
   config_files:
     files:
       # First, because it proves to later runs whose directory this is.

@@ -33,7 +33,7 @@
     - __celery_app_image_found.paths | length == 0
     - not ansible_check_mode
   block:
-    - name: Create the folder for releases
+    - name: Create the releases directory
       config_files:
         files:
           - {path: "{{ celery_app_home }}/releases", state: directory}
@@ -58,13 +58,13 @@
         path: "{{ __celery_app_release_directory }}.tar"
       when: not celery_app_image
 
-    - name: Configure which image the units run
+    - name: Configure the image tag that the units use
       containers.podman.podman_tag:
         image: "{{ celery_app_image or site_image }}"
         target_names: ["{{ site_image }}"]
 
     # The last one says that the others are there.
-    - name: Create the release's record
+    - name: Create the release metadata
       config_files:
         files:
           - {path: "{{ __celery_app_release_directory }}.tar", state: absent}

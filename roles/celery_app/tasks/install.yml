@@ -1,5 +1,5 @@
 ---
-- name: Create the application's account
+- name: Create the application account
   ansible.builtin.include_role:
     name: common
     tasks_from: account.yml

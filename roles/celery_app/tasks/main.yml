@@ -11,7 +11,7 @@
   tags: [celery_app, celery_app_preflight, celery_app_install]
 
 # Not again, where the preflight of this run has.
-- name: Create the application's archive
+- name: Create the application archive
   ansible.builtin.include_tasks:
     file: pack.yml
     apply:
@@ -21,12 +21,12 @@
     - not celery_app_image
   tags: [celery_app, celery_app_release]
 
-- name: Install what the application needs
+- name: Install the application prerequisites
   ansible.builtin.import_tasks: install.yml
   tags: [celery_app, celery_app_install]
 
 # A check on a bare host ends here: what follows needs the packages and the user.
-- name: Install the wanted revision
+- name: Install the new revision
   when: not ansible_check_mode or site_app_deployed
   tags: [celery_app]
   block:

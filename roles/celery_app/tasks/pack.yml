@@ -1,5 +1,5 @@
 ---
-- name: Create the application's archive
+- name: Create the application archive
   celery_release:
     source: "{{ __celery_app_source }}"
     repository: "{{ __celery_app_git_parts[0] | default('') }}"
@@ -35,7 +35,7 @@
       The requirements of {{ celery_app_name }} are not all pinned: {{ site_app_packed.unpinned[:3] | join(', ') }}
       {%- if site_app_packed.unpinned | length > 3 %} and {{ site_app_packed.unpinned | length - 3 }} more{% endif %}.
           File: {{ __celery_app_source_shown }}/{{ celery_app_requirements }}
-          Allowed: name==version on every line, or a file of such constraints (-c). To write all versions into a new file:
+          Allowed: name==version on every line, or a constraints file (-c) that pins each package. To generate a pinned file, run:
           .venv/bin/uv pip compile requirements.txt --output-file pinned.txt
     quiet: true
   when:

@@ -1,5 +1,5 @@
 ---
-- name: Stop and remove applications that the inventory no longer has here
+- name: Stop and remove applications that are no longer assigned to this host
   celery_revision:
     state: absent
     keep: "{{ (groups['celery_worker'] | default([]) + groups['celery_beat'] | default([])) | select('in', site_machine_names)

@@ -1,5 +1,5 @@
 ---
-- name: Configure beat's unit
+- name: Configure the beat unit
   config_files:
     files:
       - {path: "{{ site_app_next }}/units/{{ site_app_units }}-beat.{{ site_app_unit_type }}", template: celery-beat.service.j2}

@@ -1,5 +1,5 @@
 ---
-- name: Configure the services that monitor the broker
+- name: Configure the broker monitoring services
   config_files:
     # Committed once Flower or the exporter for Celery runs.
     transaction: celery_monitor

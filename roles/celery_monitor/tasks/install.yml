@@ -1,5 +1,5 @@
 ---
-- name: Create the monitoring services' account
+- name: Create the monitoring account
   ansible.builtin.include_role:
     name: common
     tasks_from: account.yml

@@ -10,12 +10,12 @@
   when: __common_packages is not defined or 'celery_monitor' not in __common_probe.roles
   tags: [celery_monitor, celery_monitor_preflight, celery_monitor_install]
 
-- name: Install what it needs
+- name: Install the monitoring prerequisites
   ansible.builtin.import_tasks: install.yml
   tags: [celery_monitor, celery_monitor_install]
 
 # A check on a bare host ends here: what follows needs the packages and the user.
-- name: Configure the services that monitor the broker
+- name: Configure the broker monitoring services
   when: not ansible_check_mode or site_monitor_deployed
   tags: [celery_monitor]
   block:
@@ -23,6 +23,6 @@
       ansible.builtin.import_tasks: release.yml
       tags: [celery_monitor_release]
 
-    - name: Configure what Flower and the exporter share
+    - name: Configure the shared settings of Flower and the exporter
       ansible.builtin.import_tasks: configure.yml
       tags: [celery_monitor_configure]

@@ -1,6 +1,6 @@
 ---
 # The runtime package with its pins; its hash names the folder, so that a change of any makes a new one.
-- name: Create the runtime package's archive
+- name: Create the runtime package archive
   celery_release:
     source: "{{ role_path }}/files/environment"
     requirements: "{{ role_path }}/files/environment/requirements.txt"

@@ -11,7 +11,7 @@
   tags: [celery_producer, celery_producer_preflight]
 
 # systemd reads what is secret as root, before a service has its user.
-- name: Configure the services that send tasks
+- name: Configure producer services
   config_files:
     # Without a restart, nothing shows whether the new files work.
     transaction: "{{ __celery_producer_transaction if celery_producer_units and celery_producer_restart else omit }}"

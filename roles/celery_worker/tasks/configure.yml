@@ -1,4 +1,4 @@
 ---
-- name: Configure the workers' units
+- name: Configure the worker units
   config_files:
     files: "{{ __celery_worker_files }}"

@@ -1,6 +1,6 @@
 ---
 # For images that are built on this machine, and reach packages as it does: common_pip_configuration, common_apt_configuration.
-- name: Read pip's and apt's configuration on this machine
+- name: Read the controller's pip and apt configuration
   ansible.builtin.command: "{{ item }}"
   loop:
     - "{{ ansible_playbook_python }} -m pip config list"

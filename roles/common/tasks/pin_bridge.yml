@@ -1,7 +1,7 @@
 ---
 # Debian 12's Podman lets a bridge take the lowest MAC address of its ports (containers/netavark#833). When that container ends, the
 # others send to an address that is gone: for 45 s, they resolve no name and do not reach this machine.
-- name: Read which bridge the containers are on
+- name: Read the name of the network bridge
   containers.podman.podman_network_info:
     name: "{{ common_network }}"
   register: __common_network

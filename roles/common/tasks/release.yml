@@ -11,7 +11,7 @@
     - not ansible_check_mode
   block:
     # Each release is open to its own group.
-    - name: Create the folder for releases
+    - name: Create the releases directory
       config_files:
         files:
           - {path: "{{ common_release.path | dirname }}", state: directory}
@@ -29,7 +29,7 @@
         common_account: celery-build
       when: "'celery-build' not in site_complete_accounts"
 
-    - name: Copy the packed release
+    - name: Copy the release archive
       ansible.builtin.copy:
         src: "{{ common_release.archive }}"
         dest: "{{ common_release.path }}.tar.gz"

@@ -1,9 +1,9 @@
 ---
-- name: Check that Compose would touch only this project
+- name: Check for Compose name conflicts
   ansible.builtin.import_tasks: ownership.yml
   when: compose_state == 'started' or __compose_written_name != ''
 
-- name: Remove the containers and what they keep
+- name: Remove the containers and their data
   ansible.builtin.import_tasks: remove.yml
   when:
     - compose_state == 'absent'
@@ -12,13 +12,13 @@
 - name: Configure the containers
   when: compose_state == 'started'
   block:
-    - name: Create the project's folder
+    - name: Create the project directory
       owned_folder:
         path: "{{ compose_directory }}"
         signatures: "{{ __compose_signatures }}"
         setting: compose_directory
 
-    - name: Create the application's image
+    - name: Create the application image
       ansible.builtin.import_role: {name: image, rolespec_validate: false}
 
     - name: Configure the container runtime

@@ -1,5 +1,5 @@
 ---
-- name: Read what else on this machine has the project's name
+- name: Read existing resources that use the project name
   compose_conflicts:
     engine: "{{ image_engine }}"
     name: "{{ __compose_project }}"
@@ -8,12 +8,12 @@
     established: "{{ __compose_written_name == __compose_target_name }}"
   register: __compose_found
 
-- name: Check that the project's name is not in use
+- name: Check that the project name is not in use
   ansible.builtin.assert:
     that: __compose_found.conflicts | length == 0
     fail_msg: >-
-      Compose would replace or remove what the project in {{ compose_directory }} did not create:
+      Compose would replace or remove resources that the project in {{ compose_directory }} did not create:
       {{ __compose_found.conflicts | join(', ') }}.
-      {{ 'Set another compose_name in the inventory, or remove them.' if compose_state == 'started'
+      {{ 'Set a different compose_name in the inventory, or remove these resources.' if compose_state == 'started'
          else 'Remove the containers and volumes of this project with ' ~ image_engine ~ ' instead.' }}
     quiet: true

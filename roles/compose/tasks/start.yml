@@ -1,5 +1,5 @@
 ---
-- name: Create the images of the brokers
+- name: Create the broker images
   ansible.builtin.command: "{{ compose_directory }}/compose build"
   changed_when: true
 
@@ -17,7 +17,7 @@
   retries: 2
   until: __compose_started.rc == 0
 
-- name: Configure the bridge to outlast any of its containers
+- name: Configure a stable address for the network bridge
   ansible.builtin.include_role:
     name: common
     tasks_from: pin_bridge.yml
@@ -33,13 +33,13 @@
   retries: 3
   until: __compose_demo.rc == 0
 
-- name: Show the results, and what to type next
+- name: Show the results and the next steps
   ansible.builtin.debug:
     msg: |-
-      Tasks through all queues:
+      Task results from all queues:
       {{ __compose_demo.stdout }}
 
-      What to type next:
+      Next steps:
         {{ __compose_shown }} ps
         {{ __compose_shown }} logs {{ celery_worker_list[0].name }}
         {{ __compose_shown }} down

@@ -29,7 +29,7 @@
             when: "{{ __exporters_has_redis or __exporters_has_sentinel }}"
           - {path: "{{ __exporters_web_config }}", template: celery-platform-web.yml.j2, when: "{{ exporters_tls }}"}
 
-    - name: Start the exporters, and no others
+    - name: Start the required exporters and stop unused exporters
       systemd_units:
         transaction: [exporters, celery_monitor]
         units: "{{ __exporters_here | map(attribute='unit') + __exporters_others | map('combine', {'state': 'stopped'})

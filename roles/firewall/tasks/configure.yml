@@ -14,7 +14,7 @@
     - __firewall_tried.changed
     - not ansible_check_mode
 
-- name: Install the rules at boot
+- name: Configure the rules to load at boot
   ansible.builtin.systemd_service:
     name: "{{ __firewall_unit }}"
     state: started

@@ -1,5 +1,5 @@
 ---
-- name: Install the units that keep the rules at boot
+- name: Install the units that load the rules at boot
   config_files:
     files:
       - {path: "{{ __firewall_unit_file }}", source: "system/{{ __firewall_unit }}"}

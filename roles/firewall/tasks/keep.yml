@@ -6,7 +6,7 @@
       ansible.builtin.wait_for_connection:
         timeout: "{{ firewall_rollback_seconds | int // 2 }}"
 
-    - name: Install the rules for good
+    - name: Install the rules permanently
       firewall_table:
         table: "{{ __firewall_table_name }}"
         path: "{{ __firewall_file }}"
@@ -14,13 +14,13 @@
         state: kept
 
   rescue:
-    - name: Wait until the host has its former rules again
+    - name: Wait for the firewall rules to roll back
       ansible.builtin.wait_for_connection:
         timeout: "{{ firewall_rollback_seconds | int + 60 }}"
 
-    - name: Show why the new rules were not kept
+    - name: Show why the new rules were rolled back
       ansible.builtin.fail:
         msg: |-
-          {{ inventory_hostname }} has its former rules again and can be reached; the new ones shut out ssh from this machine,
-          or ended before they could be kept: {{ ansible_failed_result.msg }}
-          Look at firewall_extra_rules and firewall_ssh_sources, then run again.
+          {{ inventory_hostname }} rolled back to its previous firewall rules and is reachable. The new rules either blocked SSH
+          from the controller or expired before they were confirmed: {{ ansible_failed_result.msg }}
+          Check firewall_extra_rules and firewall_ssh_sources, then deploy again.

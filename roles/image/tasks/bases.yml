@@ -7,7 +7,7 @@
   failed_when: false
 
 # Without device nodes, which a container that runs containers itself may not create. Named once it is whole.
-- name: Create a base image from Debian's packages, where no registry answers
+- name: Create a base image from Debian packages if the registry is unreachable
   ansible.builtin.shell: |
     set -o pipefail
     {{ image_engine }} image inspect {{ __image_own_base }} >/dev/null 2>&1 || {
@@ -19,14 +19,14 @@
   when: __image_pulls.results | selectattr('rc') | length > 0
 
 # Podman may ask for limits that cannot be raised here, and for cgroups as crun wants them.
-- name: Check that a container starts here
+- name: Check that a container can start
   ansible.builtin.command: podman run --rm --pull=never {{ site_image_debian_base }} true
   register: __image_trial
   changed_when: false
   failed_when: false
   when: image_engine == 'podman'
 
-- name: Read the limits of this machine, where none does
+- name: Read the resource limits if the container failed to start
   ansible.builtin.command: "{{ item }}"
   loop:
     - bash -c 'ulimit -Hn'

@@ -1,15 +1,15 @@
 ---
-- name: Create the folder for the build
+- name: Create the build directory
   owned_folder:
     path: "{{ image_directory }}"
     # Earlier versions left no marker.
     signatures: {builder/ansible/module_utils/release_builder.py: "from ansible.module_utils."}
     setting: image_directory
 
-- name: Read which images to build on
+- name: Install the base images
   ansible.builtin.import_tasks: bases.yml
 
-- name: Create what the image is built from
+- name: Create the image build context
   ansible.builtin.import_tasks: configure.yml
 
 - name: Create the image

@@ -23,7 +23,7 @@
   ansible.builtin.fail:
     msg: |-
       The host did not boot: {{ item.item.stderr or item.item.stdout or 'timed out' }}
-      The end of its console (podman logs {{ __lab_name }}-{{ item.item.item }}):
+      Last lines of its console output (podman logs {{ __lab_name }}-{{ item.item.item }}):
       {{ (item.stdout ~ item.stderr) | regex_replace(__lab_terminal_codes, '') or '(empty)' }}
       To delete the lab and its data, and start again: make destroy INVENTORY={{ lab_inventory | quote }}
   loop: "{{ __lab_consoles.results }}"

@@ -5,7 +5,7 @@
   changed_when: false
   check_mode: false
 
-- name: Read the limits that this machine cannot raise
+- name: Read the hard resource limits
   ansible.builtin.shell: ulimit -Hn; ulimit -Hu
   args:
     executable: /bin/bash
@@ -13,7 +13,7 @@
   changed_when: false
   check_mode: false
 
-- name: Configure how the hosts run
+- name: Configure the container options
   vars:
     __lab_nofile: "{{ __lab_limits.stdout_lines[0] }}"
     __lab_nproc: "{{ __lab_limits.stdout_lines[1] }}"

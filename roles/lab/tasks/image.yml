@@ -1,11 +1,11 @@
 ---
-- name: Read how pip and apt reach packages on this machine
+- name: Read the controller's package sources
   ansible.builtin.include_role:
     name: common
     tasks_from: package_configuration.yml
     public: true
 
-- name: Create what the image is built from
+- name: Create the image build context
   ansible.builtin.copy:
     content: "{{ item.content }}"
     dest: "{{ lab_directory }}/image/{{ item.name }}"
@@ -27,7 +27,7 @@
     directory_mode: "0755"
     remote_src: true
 
-- name: Read the image's name from its contents and the week, so that its package lists stay fresh
+- name: Configure the image tag from the build context and the current week
   ansible.builtin.set_fact:
     __lab_image: "localhost/celery-lab:{{ lab_release }}-{{ now(fmt='%G-%V') }}-{{ (__lab_contents | join | hash('sha1'))[:8] }}"
   vars:
@@ -47,7 +47,7 @@
       changed_when: __lab_base_pull.rc == 0
       failed_when: false
 
-    - name: Create the base image from Debian's packages, where no registry answers
+    - name: Create the base image from Debian packages if the registry is unreachable
       ansible.builtin.shell: |
         set -o pipefail
         mmdebstrap --quiet --variant=minbase {{ lab_release }} - |

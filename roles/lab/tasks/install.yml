@@ -1,5 +1,5 @@
 ---
-- name: Install Podman and what builds and joins its hosts
+- name: Install Podman and its build and network tools
   ansible.builtin.apt:
     # Docker's containerd.io has its own runc, and conflicts with Debian's.
     name: "{{ ['aardvark-dns', 'iproute2', 'iptables', 'mmdebstrap', 'netavark', 'nftables', 'openssh-client', 'podman', 'uidmap']
@@ -9,7 +9,7 @@
     update_cache: true
     cache_valid_time: 86400
 
-- name: Create the folder for what the lab keeps on this machine
+- name: Create the lab state directories
   ansible.builtin.file:
     path: "{{ item }}"
     state: directory

@@ -1,5 +1,5 @@
 ---
-- name: Configure how the hosts are reached, for Ansible and for you
+- name: Configure SSH access and the inventory addresses
   ansible.builtin.copy:
     dest: "{{ item.dest }}"
     content: "{{ item.content }}"

@@ -1,12 +1,12 @@
 ---
-- name: Read the lab's hosts and the names of its parts
+- name: Read the lab's host and resource names
   ansible.builtin.set_fact:
     __lab_hosts: "{{ ['lab'] | machines(groups) }}"
     __lab_name: "celery-lab-{{ lab_inventory | lab_id }}"
     __lab_snapshot: "localhost/celery-lab-snapshot:{{ lab_inventory | lab_id }}"
     __lab_files: "{{ lab_directory }}/{{ lab_inventory | relpath(role_path | dirname | dirname) | replace('/', '-') }}"
 
-- name: Check that the inventory has no lab.yml of its own
+- name: Check that the inventory has no custom lab.yml
   ansible.builtin.assert:
     that: __lab_connections is not exists or __lab_connections_generated
     fail_msg: "`make deploy` writes the addresses of the lab's hosts to {{ __lab_connections }}, but did not create this file. Rename it."
@@ -32,13 +32,13 @@
     - lab_state != 'absent'
     - __lab_hosts | length > 0
   block:
-    - name: Install what runs the hosts
+    - name: Install the lab prerequisites
       ansible.builtin.include_tasks: install.yml
-    - name: Read what this machine allows
+    - name: Read this machine's container capabilities
       ansible.builtin.include_tasks: detect.yml
     - name: Create the host image
       ansible.builtin.include_tasks: image.yml
     - name: Start the hosts
       ansible.builtin.include_tasks: start.yml
-    - name: Configure how the hosts are reached
+    - name: Configure access to the hosts
       ansible.builtin.include_tasks: inventory.yml

@@ -1,5 +1,5 @@
 ---
-- name: Read which containers this machine has
+- name: Read the existing containers
   containers.podman.podman_container_info:
   register: __lab_all
 
@@ -9,6 +9,6 @@
     __lab_unwanted: "{{ __lab_all.containers | stale_lab_containers(lab_inventory) }}"
     __lab_reason: never booted, or the inventory no longer exists
 
-- name: Read which containers are left
+- name: Read the remaining containers
   containers.podman.podman_container_info:
   register: __lab_all

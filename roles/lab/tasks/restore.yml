@@ -7,7 +7,7 @@
 - name: Check that there is a snapshot
   ansible.builtin.assert:
     that: __lab_saved.images | length == __lab_hosts | length
-    fail_msg: "Nothing was saved of the lab of {{ lab_inventory }}. Save it first: make lab-snapshot ENV={{ lab_inventory | basename }}"
+    fail_msg: "The lab {{ lab_inventory }} has no snapshot. Create one first: make lab-snapshot ENV={{ lab_inventory | basename }}"
     quiet: true
 
 - name: Read the hosts
@@ -16,7 +16,7 @@
   register: __lab_found
 
 # Their data is about to be replaced, so they need no clean shutdown.
-- name: Remove the hosts as they are
+- name: Remove the current hosts
   ansible.builtin.import_tasks: remove_hosts.yml
   vars:
     __lab_unwanted: "{{ __lab_found.containers | lab_containers(lab_inventory) }}"

@@ -4,10 +4,10 @@
     name: "{{ __lab_hosts | map('regex_replace', '^', __lab_name ~ '-') }}"
   register: __lab_found
 
-- name: Check that there are hosts to copy
+- name: Check that all lab hosts exist
   ansible.builtin.assert:
     that: __lab_found.containers | lab_containers(lab_inventory) | length == __lab_hosts | length
-    fail_msg: "The lab of {{ lab_inventory }} does not run on this machine. Start it first: make deploy ENV={{ lab_inventory | basename }}"
+    fail_msg: "The lab {{ lab_inventory }} is not running on this machine. Start it first: make deploy ENV={{ lab_inventory | basename }}"
     quiet: true
 
 # As a host that is shut down leaves it: services have ended by themselves, and nothing is half written.

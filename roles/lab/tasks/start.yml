@@ -3,7 +3,7 @@
   ansible.builtin.include_tasks: remove_stale.yml
 
 # Its comment proves that the folder belongs to this lab.
-- name: Create the key that opens the hosts
+- name: Create the SSH key
   ansible.builtin.command:
     argv: [ssh-keygen, -q, -t, ed25519, -N, "", -C, "{{ __lab_name }}", -f, "{{ __lab_files }}/id_ed25519"]
     creates: "{{ __lab_files }}/id_ed25519"
@@ -18,7 +18,7 @@
     name: "{{ __lab_name }}"
   register: __lab_network
 
-- name: Read which hosts run
+- name: Read the existing hosts
   ansible.builtin.set_fact:
     __lab_address_prefix: "{{ __lab_network.networks[0].subnets[0].subnet | regex_replace('\\.\\d+/\\d+$', '') }}"
     __lab_standing: "{{ __lab_all.containers | lab_containers(lab_inventory) }}"
@@ -30,26 +30,26 @@
 - name: Check that no other container has the name of a missing host
   ansible.builtin.assert:
     that: __lab_taken | length == 0
-    fail_msg: "The lab needs the name of a container that it did not create: {{ __lab_taken | join(', ') }}. Rename or remove it."
+    fail_msg: "An unrelated container uses a name that the lab needs: {{ __lab_taken | join(', ') }}. Rename or remove that container."
     quiet: true
   vars:
     __lab_taken: "{{ __lab_missing | map('regex_replace', '^', __lab_name ~ '-')
       | select('in', __lab_all.containers | map(attribute='Name')) }}"
 
-- name: Check that the hosts run the wanted release
+- name: Check that the hosts run the requested Debian release
   ansible.builtin.assert:
     that: lab_mixed or __lab_standing
       | rejectattr('ImageName', 'match', 'localhost/celery-lab(:' ~ lab_release ~ '|-snapshot:)') | length == 0
     fail_msg: >-
-      The lab of {{ lab_inventory }} already runs with another release than lab_release={{ lab_release }}.
+      The lab {{ lab_inventory }} already runs a Debian release other than lab_release={{ lab_release }}.
       Remove it first: make destroy ENV={{ lab_inventory | basename }}
     quiet: true
 
-- name: Show hosts of an earlier version, whose ssh gives no terminal
+- name: Show a warning for outdated lab hosts
   ansible.builtin.debug:
     msg: >-
-      The hosts of this lab were created by an earlier version: `make ssh` does not work on them. To create them anew, with all
-      that is on them: make destroy ENV={{ lab_inventory | basename }} && make deploy ENV={{ lab_inventory | basename }}
+      `make ssh` does not work on these lab hosts because an earlier version created them. To recreate them, which deletes
+      their data, run: make destroy ENV={{ lab_inventory | basename }} && make deploy ENV={{ lab_inventory | basename }}
   when: __lab_standing | rejectattr('EffectiveCaps', 'contains', 'CAP_AUDIT_WRITE') | length > 0
 
 - name: Start the hosts that were stopped
@@ -57,14 +57,14 @@
   changed_when: true
   when: __lab_standing | rejectattr('State.Running') | length > 0
 
-- name: Create the folders for the images of the hosts' own containers
+- name: Create storage directories for nested containers
   ansible.builtin.file:
     path: "{{ __lab_files }}/containers-{{ item }}"
     state: directory
     mode: "0700"
   loop: "{{ __lab_missing if lab_nested else [] }}"
 
-- name: Create the hosts that are missing
+- name: Create missing hosts
   containers.podman.podman_container:
     name: "{{ __lab_name }}-{{ item }}"
     image: "{{ __lab_snapshot ~ '-' ~ item if lab_state == 'restored' else __lab_image }}"
@@ -96,7 +96,7 @@
     state: started
   loop: "{{ __lab_missing }}"
 
-- name: Remove the host keys of earlier hosts
+- name: Remove stale SSH host keys
   ansible.builtin.file:
     path: "{{ __lab_files }}/known_hosts"
     state: absent
@@ -105,7 +105,7 @@
 - name: Wait for the hosts
   ansible.builtin.import_tasks: boot.yml
 
-- name: Configure the bridge to outlast any of its containers
+- name: Configure a stable address for the network bridge
   ansible.builtin.include_role:
     name: common
     tasks_from: pin_bridge.yml

@@ -11,7 +11,7 @@
     - name: Remove stale hosts
       ansible.builtin.include_tasks: remove_stale.yml
 
-    - name: Read which snapshots there are
+    - name: Read the existing snapshots
       ansible.builtin.command: >-
         podman images --format {{ '{{.Repository}}:{{.Tag}}' | quote }} --filter {{ ('label=celery-lab=' ~ lab_inventory) | quote }}
       register: __lab_saved

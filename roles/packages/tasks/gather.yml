@@ -1,20 +1,20 @@
 ---
 # On a machine that reaches a mirror, for hosts that do not: what each of them lacks, as its own apt would choose it.
-- name: Read what the host has installed
+- name: Read the list of installed packages
   ansible.builtin.fetch:
     src: /var/lib/dpkg/status
     dest: "{{ __packages_cache }}/status/{{ inventory_hostname }}"
     flat: true
   changed_when: false
 
-- name: Read where the host's own apt gets packages from
+- name: Read the host's apt sources
   ansible.builtin.command:
     argv: [apt-get, indextargets, --no-release-info, --format, "deb $(REPO_URI) $(RELEASE) $(COMPONENT)", "Created-By: Packages"]
   register: __packages_own
   changed_when: false
   when: packages_sources | length == 0
 
-- name: Copy the packages that the host lacks
+- name: Copy the host's missing packages to the controller
   gather_packages:
     names: "{{ __packages_missing }}"
     status: "{{ __packages_cache }}/status/{{ inventory_hostname }}"

@@ -16,7 +16,7 @@
     files: "{{ __packages_upgrade_files | selectattr('when') + __packages_stale_files }}"
   when: __packages_upgrade_files | selectattr('when') | length > 0 or __packages_stale_files | length > 0
 
-- name: Copy the packages that were gathered for this host
+- name: Copy the vendored packages to the host
   ansible.builtin.unarchive:
     src: "{{ __packages_gathered }}.tar"
     dest: "{{ __packages_repository }}"
@@ -28,7 +28,7 @@
     - not ansible_check_mode
 
 # Without these records, the run after an interrupted one could not tell a newly installed service from the host's own.
-- name: Create the records of services that this run installs or takes over
+- name: Create ownership records for installed and adopted services
   config_files:
     files: "{{ __common_probe.ownership.records | entries('path', content='') }}"
   when: __common_probe.ownership.records | default([]) | length > 0
@@ -54,7 +54,7 @@
     - not ansible_check_mode or site_apt_environment | length == 0
   register: __common_packages
 
-- name: Remove the packages' files
+- name: Remove the vendored package files
   config_files:
     files:
       - {path: "{{ __packages_repository }}", state: absent}

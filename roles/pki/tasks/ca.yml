@@ -8,7 +8,7 @@
     ansible_become: false
     ansible_python_interpreter: "{{ ansible_playbook_python }}"
   block:
-    - name: Create the CA's folder
+    - name: Create the CA directory
       ansible.builtin.file:
         path: "{{ pki_ca_directory }}"
         state: directory

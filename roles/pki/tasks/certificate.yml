@@ -7,7 +7,7 @@
       - {path: "{{ pki_ca_file }}", content: "{{ __pki_ca_bundle }}"}
   notify: Reload certificates
 
-- name: Check the certificates that are there
+- name: Check the existing certificates
   certificate_check:
     certificate: "{{ pki_certificate_file }}"
     key: "{{ pki_key_file }}"
@@ -20,7 +20,7 @@
 - name: Create or renew the certificates
   when: __pki_are_due
   block:
-    - name: Create a certificate for services, and one for clients
+    - name: Create the server and client certificates
       ansible.builtin.include_tasks: issue.yml
       # By names that all hosts share: Ansible includes tasks once for hosts that loop over the same, and else for one after the other.
       loop: [__pki_host, __pki_client]

@@ -1,10 +1,10 @@
 ---
-- name: Create the group that may read the key
+- name: Create the group that can read the private key
   ansible.builtin.group:
     name: "{{ __pki_one.group }}"
     system: true
 
-- name: Create the key, which never leaves the host
+- name: Create the private key on the host
   community.crypto.openssl_privatekey:
     path: "{{ __pki_one.key }}"
     type: ECC
@@ -39,12 +39,13 @@
       - __asked | certificate_differences(__pki_one.profile) | length == 0
       - __asked.extensions_by_oid | length == (4 if __pki_one.profile.subject_alt_name else 3)
     fail_msg: >-
-      {{ inventory_hostname }} asks for a certificate of {{ __asked.subject }}, {{ __asked.subject_alt_name }},
-      {{ __asked.basic_constraints }}; it was told to ask for {{ __pki_one.profile }}.
+      {{ inventory_hostname }} returned an unexpected certificate signing request, which was not signed. Requested:
+      {{ __asked.subject }}, {{ __asked.subject_alt_name }}, {{ __asked.basic_constraints }}. Expected: {{ __pki_one.profile }}.
+      Check whether the host has been compromised.
     quiet: true
 
 # With a certificate that is younger than the CAs that the host trusts, a service that shows it has loaded both.
-- name: Create the certificate, if it is new, due, or not as it should be
+- name: Create the certificate if it is missing, expiring or invalid
   community.crypto.x509_certificate_pipe:
     provider: ownca
     content: "{{ __pki_one.present.content or omit }}"

@@ -10,7 +10,7 @@
   when: __common_packages is not defined or 'pki' not in __common_probe.roles
   tags: [pki, pki_preflight, pki_install]
 
-- name: Create certificates of the private CA
+- name: Create certificates signed by the private CA
   when: pki_private_ca | bool
   tags: [pki]
   block:

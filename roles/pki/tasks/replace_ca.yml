@@ -1,6 +1,6 @@
 ---
 # On the controller, once. Each step is left out when it is done, so that an interrupted run can be finished.
-- name: Replace the CA that signs
+- name: Replace the signing CA
   delegate_to: localhost
   become: false
   run_once: true
@@ -8,14 +8,14 @@
     ansible_become: false
     ansible_python_interpreter: "{{ ansible_playbook_python }}"
   block:
-    - name: Copy the old CA for hosts to trust
+    - name: Copy the old CA certificate so that hosts keep trusting it
       ansible.builtin.copy:
         src: "{{ pki_ca_directory }}/ca.crt"
         dest: "{{ pki_ca_directory }}/old.crt"
         force: false
         mode: "0644"
 
-    - name: Install the next CA as the one that signs
+    - name: Install the new CA as the signing CA
       ansible.builtin.command:
         cmd: mv next.{{ item }} ca.{{ item }}
         chdir: "{{ pki_ca_directory }}"

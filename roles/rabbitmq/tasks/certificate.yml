@@ -1,5 +1,5 @@
 ---
-- name: Check which certificate RabbitMQ shows
+- name: Check which certificate RabbitMQ serves
   certificate_check:
     certificate: "{{ pki_certificate_file }}"
     key: "{{ pki_key_file }}"

@@ -6,7 +6,7 @@
   register: __rabbitmq_started
   when: not __rabbitmq_complete
 
-- name: Configure the node's cluster
+- name: Configure cluster membership
   rabbitmq_join:
     node: "{{ __rabbitmq_node }}"
     nodes: "{{ __rabbitmq_nodes }}"

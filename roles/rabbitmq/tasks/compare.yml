@@ -11,7 +11,7 @@
   diff: false
   register: __rabbitmq_compared
 
-- name: Check that RabbitMQ can follow the definitions
+- name: Check that the definitions can be applied
   check_settings:
     roles: [rabbitmq]
     rules:
@@ -19,12 +19,12 @@
         that: __rabbitmq_compared.conflicts | length == 0
         found: __rabbitmq_compared.conflicts
         allowed: >-
-          queues as they are: RabbitMQ cannot change the type or the arguments of one that exists. Use another name, or
-          empty it and delete it (rabbitmqctl delete_queue), and run this again
+          the queue's current type and arguments, because RabbitMQ cannot change them on an existing queue. Use a different
+          queue name, or empty the queue, delete it (rabbitmqctl delete_queue) and deploy again
       - variable: site_takeover
         that: __rabbitmq_compared.clashes | length == 0
         found: __rabbitmq_compared.clashes
         allowed: >-
-          names that RabbitMQ does not already use for something else. For a vhost, choose another celery_app_name; for a queue,
-          another name in celery_app_queues. For a user, choose another name, or let the site replace its password and permissions:
+          names that are not already in use in RabbitMQ. For a vhost, change celery_app_name. For a queue, change its name in
+          celery_app_queues. For a user, choose a different name, or allow the deployment to replace its password and permissions:
           rabbitmqctl set_user_tags <user> {{ __rabbitmq_mark }}

@@ -8,7 +8,7 @@
     append: true
   when: rabbitmq_tls
 
-- name: Configure an existing RabbitMQ beside its own files
+- name: Configure an existing RabbitMQ with drop-in files
   config_files:
     transaction: rabbitmq
     files:

@@ -47,7 +47,7 @@
       throttle: 1
       any_errors_fatal: true
       block:
-        - name: Start the node's turn
+        - name: Start updating this node
           ansible.builtin.include_tasks: node.yml
           loop: ["{{ inventory_hostname }}"]
           when: __rabbitmq_takes_turn

@@ -1,13 +1,13 @@
 ---
 # By itself, such a node cannot start again: it would be restarted for ever, from the next boot on.
 # One that is only stopped may have the last copy of a queue.
-- name: Read which nodes the cluster has
+- name: Read the cluster members
   rabbitmq_info:
     node: "{{ __rabbitmq_nodes[groups['rabbitmq'].index(__rabbitmq_present | first)] }}"
   delegate_to: "{{ __rabbitmq_present | first }}"
   register: __rabbitmq_left_by
 
-- name: Remove a node that its cluster has forgotten
+- name: Remove a node that is no longer a cluster member
   rabbitmq_retire:
     cluster: "{{ __rabbitmq_left_by.nodes }}"
     cookie: "{{ hostvars[__rabbitmq_present | first].rabbitmq_cookie | default(rabbitmq_cookie) }}"

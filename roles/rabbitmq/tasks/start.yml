@@ -1,13 +1,13 @@
 ---
 # The node tells it its port again within a minute.
-- name: Start the port mapper where it is to listen
+- name: Start the Erlang port mapper (epmd)
   systemd_units:
     units:
       - name: epmd.socket
         files: ["{{ __rabbitmq_epmd_sandbox }}"]
   when: not __rabbitmq_checked.shared_epmd
 
-- name: Read the lists of packages
+- name: Reload the apt package lists
   ansible.builtin.apt:
     update_cache: true
   environment: "{{ site_apt_environment }}"
@@ -15,7 +15,7 @@
   when: rabbitmq_upgrade | bool
 
 # Also starts a stopped node. An interrupted run resumes here.
-- name: Restart nodes for what cannot be changed while they run
+- name: Restart nodes whose changes require a restart
   rabbitmq_restart:
     service: "{{ __rabbitmq_service }}"
     node: "{{ __rabbitmq_node }}"

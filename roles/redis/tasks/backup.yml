@@ -5,7 +5,7 @@
     fail_msg: |-
       redis_backup_recipients is empty.
           File: {{ inventory_dir }}/group_vars/all/main.yml
-          Allowed: public keys of age (age1…) or ssh (ssh-ed25519 …), whose private keys are kept elsewhere
+          Allowed: age (age1…) or SSH (ssh-ed25519 …) public keys to encrypt the backup with. Store the private keys separately
     quiet: true
   run_once: true
 
@@ -21,11 +21,11 @@
     server: "{{ __redis_server }}"
   register: __redis_dump
 
-- name: Copy what Redis holds to this machine
+- name: Create a Redis backup on the controller
   when: inventory_hostname == ansible_play_hosts | map('extract', hostvars) | sort(attribute='__redis_dump.rank')
     | map(attribute='inventory_hostname') | first
   block:
-    - name: Copy what Redis holds, encrypted
+    - name: Create an encrypted Redis backup
       redis_dump:
         server: "{{ __redis_server }}"
         dest: "{{ __redis_backup }}"
@@ -33,7 +33,7 @@
       register: __redis_saved
 
     # As itself: what root reads would come by way of memory.
-    - name: Copy the file to this machine
+    - name: Copy the backup to the controller
       ansible.builtin.fetch:
         src: "{{ __redis_backup }}"
         dest: "{{ redis_backup_directory }}/.partial"
@@ -42,7 +42,7 @@
       when: not ansible_check_mode
 
     # A run that was interrupted leaves no file that looks like a backup.
-    - name: Create the backup from the complete file
+    - name: Create the final backup file from the completed download
       ansible.builtin.command:
         argv: [mv, "{{ __redis_folder }}/.partial", "{{ __redis_folder }}/redis-{{ now(utc=true, fmt='%Y-%m-%dT%H%M%SZ') }}.rdb.age"]
       delegate_to: localhost
@@ -52,12 +52,12 @@
       changed_when: true
       register: __redis_named
 
-    - name: Remove it from the host
+    - name: Remove the backup file from the host
       ansible.builtin.file:
         path: "{{ __redis_backup }}"
         state: absent
 
-    - name: Remove the oldest files
+    - name: Remove old backups
       ansible.builtin.file:
         path: "{{ item }}"
         state: absent
@@ -65,7 +65,7 @@
       delegate_to: localhost
       vars: {ansible_become: false}
 
-    - name: Show what was saved
+    - name: Show the backup's size and path
       ansible.builtin.debug:
-        msg: "Saved {{ __redis_saved.bytes | human_readable }} of Redis on {{ inventory_hostname }}: {{ __redis_named.cmd | last }}"
+        msg: "Saved {{ __redis_saved.bytes | human_readable }} from Redis on {{ inventory_hostname }} to {{ __redis_named.cmd | last }}"
       when: not ansible_check_mode

@@ -1,5 +1,5 @@
 ---
-- name: Replace the master
+- name: Replace the Redis master with a replica
   redis_restart:
     server: "{{ __redis_server }}"
     sentinels: "{{ redis_sentinel_endpoints }}"

@@ -12,12 +12,12 @@
 
 - name: Show kernel settings that containers cannot change
   ansible.builtin.debug:
-    msg: "A container shares its kernel: set vm.overcommit_memory=1 on the machine that runs {{ inventory_hostname }}."
+    msg: "{{ inventory_hostname }} is a container and cannot change kernel settings. Set vm.overcommit_memory=1 on the container's host."
   when:
     - redis_kernel_settings
     - __redis_in_container
 
-- name: Check the new configuration of Redis, and write its users
+- name: Check the new Redis configuration and write the ACL file
   redis_prepare:
     server: "{{ __redis_server }}"
     settings: "{{ query('ansible.builtin.template', 'celery-platform.conf.j2', 'celery-platform-secrets.conf.j2') | select | join('\n') }}"
@@ -30,7 +30,7 @@
     keep_default_login: "{{ redis_keep_default_login }}"
   register: __redis_prepared
 
-- name: Check the new configuration of the cache, and write its users
+- name: Check the new cache configuration and write the ACL file
   redis_prepare:
     server: "{{ __redis_server | combine({'port': redis_cache_port, 'service': __redis_cache_service}) }}"
     settings: "{{ lookup('ansible.builtin.template', 'celery-platform-cache.conf.j2') }}"

@@ -17,7 +17,7 @@
       vars: {ansible_become: false}
       changed_when: true
 
-    - name: Create a folder for the backup on the host
+    - name: Create a directory for the backup on the host
       config_files:
         files:
           - {path: "{{ __redis_restored | dirname }}", state: directory, mode: "0700"}
@@ -38,13 +38,13 @@
         backup: "{{ __redis_restore_file | basename }}"
       register: __redis_loaded
 
-    - name: Show what was restored
+    - name: Show the restore result
       ansible.builtin.debug:
         msg: >-
-          {{ 'Brought ' ~ __redis_loaded['keys'] ~ ' keys into Redis on ' ~ inventory_hostname ~ ', of ' ~ __redis_restore_file
-          if __redis_loaded is changed else 'A run that was interrupted had brought this into Redis: ' ~ __redis_restore_file }}
+          {{ 'Restored ' ~ __redis_loaded['keys'] ~ ' keys into Redis on ' ~ inventory_hostname ~ ' from ' ~ __redis_restore_file
+          if __redis_loaded is changed else 'An interrupted run has already restored this backup: ' ~ __redis_restore_file }}
   always:
-    - name: Remove what was decrypted, also by a run that was killed
+    - name: Remove decrypted backups, including leftovers from interrupted runs
       ansible.builtin.file:
         path: "{{ item }}"
         state: absent
@@ -53,7 +53,7 @@
       vars: {ansible_become: false}
       when: __redis_decrypted.path is defined
 
-    - name: Remove it from the host
+    - name: Remove the backup file from the host
       config_files:
         files:
           - {path: "{{ __redis_restored | dirname }}", state: absent}

@@ -5,7 +5,7 @@
     server: "{{ __redis_server }}"
   register: __redis_dump
 
-- name: Check the master and the file
+- name: Check the master and the backup file
   when: __redis_dump.rank == 1
   block:
     - name: Check that Redis holds no tasks
@@ -16,13 +16,13 @@
       check_mode: true
       changed_when: false
 
-    - name: Check that there is something to restore
+    - name: Check that a backup exists
       ansible.builtin.assert:
         that: __redis_restore_file | length > 0
-        fail_msg: "There is no backup in {{ redis_backup_directory }}. Name one: FILE=…"
+        fail_msg: "There is no backup in {{ redis_backup_directory }}. Specify a backup with FILE=<path>."
         quiet: true
 
-    - name: Check that the file can be decrypted
+    - name: Check that the backup can be decrypted
       ansible.builtin.command:
         argv: "{{ __redis_decrypt + ['--output=/dev/null', __redis_restore_file] }}"
         expand_argument_vars: false

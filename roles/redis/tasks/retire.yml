@@ -1,5 +1,5 @@
 ---
-- name: Stop a Redis that the inventory no longer has, once another is the master
+- name: Stop a retired Redis server, failing over first if it is the master
   redis_restart:
     server: "{{ __redis_server }}"
     sentinels: "{{ redis_sentinel_endpoints }}"
@@ -7,7 +7,7 @@
     stay: "{{ redis_endpoints }}"
     state: stopped
 
-- name: Read which files of Redis the role wrote
+- name: Read the list of Redis files that this role manages
   redis_inspect:
     server: "{{ __redis_server }}"
     base: "{{ __redis_base }}"
@@ -21,7 +21,7 @@
     units:
       - {name: "{{ __redis_guard_service }}", state: absent, remove: ["{{ __redis_guard_settings }}"]}
 
-- name: Remove the replication state, and passwords
+- name: Remove the replication state and passwords
   config_files:
     files: "{{ ([__redis_state, __redis_secrets] + __redis_retired.removable) | map('community.general.dict_kv', 'path')
       | map('combine', {'state': 'absent'}) }}"

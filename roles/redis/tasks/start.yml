@@ -23,7 +23,7 @@
 
 # One at a time: first all replicas, then the master, which hands over to one of them. If one does not come back, the module leaves
 # the others as they are: any_errors_fatal ends a run only after a task was tried on all hosts.
-- name: Restart replicas for what cannot be changed while they run
+- name: Restart replicas whose changes require a restart
   redis_restart: &restart
     transaction: redis
     server: "{{ __redis_server }}"
@@ -37,7 +37,7 @@
     - __redis_live.restart | length > 0
     - __redis_live.role == 'slave'
 
-- name: Restart the master for what cannot be changed while it runs
+- name: Restart the master if its changes require a restart
   redis_restart: *restart
   throttle: 1
   any_errors_fatal: true

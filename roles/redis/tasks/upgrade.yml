@@ -5,7 +5,7 @@
   register: __redis_dump
 
 # As for a restart: first all replicas, then the master, which hands over to one of them.
-- name: Upgrade replicas of Redis, one after the other
+- name: Upgrade the Redis replicas one at a time
   redis_restart: &upgrade
     server: "{{ __redis_server }}"
     sentinels: "{{ redis_sentinel_endpoints }}"

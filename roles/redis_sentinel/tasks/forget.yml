@@ -1,5 +1,5 @@
 ---
-- name: Remove servers that are gone, one Sentinel after the other
+- name: Remove retired servers from each Sentinel, one at a time
   redis_forget:
     server: "{{ __redis_sentinel_server }}"
     master_name: "{{ redis_sentinel_master }}"
@@ -8,10 +8,10 @@
   throttle: 1
   when: __redis_sentinel_live.strangers | default([]) | length > 0
 
-- name: Show servers that still run, though the inventory no longer has them
+- name: Show retired servers that are still running
   ansible.builtin.debug:
     msg: >-
-      {{ __redis_sentinel_forgotten.left | join(', ') }}: no longer in the inventory, but running and known to the Sentinels. Stop it
-      there, and run this again.
+      These servers were removed from the inventory but are still running and known to Sentinel:
+      {{ __redis_sentinel_forgotten.left | join(', ') }}. Stop them, then deploy again.
   when: __redis_sentinel_forgotten.left | default([]) | length > 0
   run_once: true

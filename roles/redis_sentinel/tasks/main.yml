@@ -15,7 +15,7 @@
   when: not ansible_check_mode or site_redis_sentinel not in __common_probe.host.missing_packages
   tags: [redis_sentinel]
   block:
-    - name: Check the new configuration of Sentinel, and write its users
+    - name: Check the new Sentinel configuration and write the ACL file
       redis_prepare:
         server: "{{ __redis_sentinel_server }}"
         settings: "{{ lookup('ansible.builtin.template', 'celery-platform-sentinel.conf.j2') }}"

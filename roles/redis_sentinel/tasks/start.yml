@@ -24,7 +24,7 @@
       known: "{{ redis_endpoints + redis_sentinel_endpoints }}"
   register: __redis_sentinel_live
 
-- name: Restart Sentinels for what cannot be changed while they run
+- name: Restart Sentinels whose changes require a restart
   redis_restart:
     transaction: redis-sentinel
     server: "{{ __redis_sentinel_server }}"

@@ -1,13 +1,13 @@
 ---
-# Which broker carries the tasks: redis or rabbitmq. Only this one is started, and Redis for results.
+# The broker: redis or rabbitmq. RabbitMQ starts only if it is selected. Redis always starts, because it stores the results.
 celery_broker: redis
 
 redis_requirepass: "{{ vault_redis_requirepass }}"
 rabbitmq_administrator_password: "{{ vault_rabbitmq_administrator_password }}"
-# What a cluster's nodes know each other by. This one has none but itself.
+# The Erlang cookie, with which cluster nodes authenticate each other. It is required even for a single node.
 rabbitmq_cookie: "{{ vault_rabbitmq_cookie }}"
 rabbitmq_minimum_nodes: 1
-# Between containers of one machine, nobody else listens.
+# TLS is off because traffic between the containers never leaves this machine.
 redis_tls: false
 rabbitmq_tls: false
 redis_bind: ["*"]
@@ -26,7 +26,7 @@ celery_app_routes:
   orders.tasks.send_email: {queue: critical, priority: 3}
   orders.tasks.batch_*: {queue: batch}
 
-# Each is a service, of which compose_replicas run.
+# Each worker is a Compose service. compose_replicas sets the number of containers.
 celery_worker_list:
   - name: worker
     queues: [critical, default, batch]
@@ -34,7 +34,7 @@ celery_worker_list:
     memory_max: 512M
     cpu_quota: 100%
 
-# Flower and Prometheus: `make compose ARGS="-e compose_monitoring=true"`.
+# To add Flower and Prometheus, run `make compose ARGS="-e compose_monitoring=true"`.
 celery_monitor_redis_password: "{{ vault_celery_monitor_redis_password }}"
 celery_monitor_rabbitmq_password: "{{ vault_celery_monitor_rabbitmq_password }}"
 monitoring_proxy_users:

@@ -1,5 +1,5 @@
 ---
-# Certificates: the CA in pki/ (not kept in git).
+# Certificates are signed by the private CA in pki/, which git ignores.
 pki_ca_passphrase: "{{ vault_pki_ca_passphrase }}"
 
 # Redis: a master, two replicas and three Sentinels on the same hosts.
@@ -9,33 +9,33 @@ redis_sentinel_password: "{{ vault_redis_sentinel_password }}"
 redis_exporter_password: "{{ vault_redis_exporter_password }}"
 redis_operator_password: "{{ vault_redis_operator_password }}"
 
-# RabbitMQ: a cluster of three nodes, beside Redis.
+# RabbitMQ: a cluster of three nodes, on the same hosts as Redis.
 rabbitmq_cookie: "{{ vault_rabbitmq_cookie }}"
 rabbitmq_administrator_password: "{{ vault_rabbitmq_administrator_password }}"
 
-# Drop all incoming packets that are neither ssh nor declared by a service.
+# Drop all incoming traffic except SSH and the connections that the services declare.
 firewall_state: present
 
-# Flower and the exporter for Celery look at the broker as a user that can do no more than that. People reach Flower,
-# Prometheus and Alertmanager at https://ops1/, and the lab's network is this machine's own.
+# Flower and the Celery exporter connect to the broker as a restricted monitoring user. Flower, Prometheus and Alertmanager
+# are served at https://ops1/. All sources are allowed because the lab network is private to this machine.
 celery_monitor_redis_password: "{{ vault_celery_monitor_redis_password }}"
 celery_monitor_rabbitmq_password: "{{ vault_celery_monitor_rabbitmq_password }}"
 monitoring_proxy_users:
   - name: operator
     password: "{{ vault_monitoring_proxy_password }}"
 monitoring_proxy_sources: [everywhere]
-# Alerts of a lab are shown, and nobody is told.
+# Alerts appear in Alertmanager, but no notifications are sent.
 alertmanager_webhook: ""
 
 # The application: the example that comes with this project.
 celery_app_name: orders
 celery_app_source: examples/orders
 celery_app_application: orders.app:app
-# Which of the two carries the tasks: redis or rabbitmq.
+# The broker: redis or rabbitmq.
 celery_broker: redis
 celery_app_rabbitmq_password: "{{ vault_celery_app_rabbitmq_password }}"
 celery_app_redis_password: "{{ vault_celery_app_redis_password }}"
-# Encrypt what tasks carry, and their results: only the application's processes can read them.
+# Encrypt task arguments and results, so that only the application's processes can read them.
 celery_app_settings:
   encryption: "on"
 celery_app_encryption_keys: "{{ vault_celery_app_encryption_keys }}"
@@ -45,7 +45,7 @@ celery_app_routes:
   orders.tasks.send_email: {queue: critical, priority: 3}
   orders.tasks.batch_*: {queue: batch}
 
-# One worker per queue, so that no queue waits for another.
+# One worker per queue, so that a busy queue cannot delay the others.
 celery_worker_list:
   - name: critical
     queues: [critical]

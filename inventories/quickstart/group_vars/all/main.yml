@@ -2,7 +2,7 @@
 # Redis: reachable from this host only.
 redis_requirepass: "{{ vault_redis_requirepass }}"
 
-# Drop all incoming packets that are neither ssh nor declared by a service: on hosts that are not alone in their network.
+# On a shared network, drop all incoming traffic except SSH and the connections that the services declare.
 # firewall_state: present
 
 # The application: the example that comes with this project.
@@ -16,7 +16,7 @@ celery_app_routes:
   orders.tasks.send_email: {queue: critical, priority: 3}
   orders.tasks.batch_*: {queue: batch}
 
-# One worker per queue, so that no queue waits for another.
+# One worker per queue, so that a busy queue cannot delay the others.
 celery_worker_list:
   - name: critical
     queues: [critical]
@@ -28,9 +28,10 @@ celery_worker_list:
     queues: [batch]
     concurrency: 1
 
-# Flower and monitoring, if their groups in hosts.yml have the host. Add the names of these three secrets to vault.yml.example, and:
+# To enable Flower and monitoring, uncomment their groups in hosts.yml and the lines below.
+# Also add the three vault_ names to vault.yml.example.
 # celery_monitor_redis_password: "{{ vault_celery_monitor_redis_password }}"
 # redis_exporter_password: "{{ vault_redis_exporter_password }}"
 # monitoring_proxy_users:
 #   - {name: operator, password: "{{ vault_monitoring_proxy_password }}"}
-# alertmanager_webhook: ""   # a URL, or "" if nobody shall be told of alerts
+# alertmanager_webhook: ""   # a webhook URL, or "" to disable notifications

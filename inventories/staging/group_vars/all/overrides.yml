@@ -1,5 +1,5 @@
 ---
-# What differs from production, whose settings main.yml is (a link).
+# Settings that differ from production. main.yml is a symlink to the production settings.
 celery_app_source: git+https://git.example.org/shop.git@main
 celery_app_settings:
   log_level: DEBUG

@@ -105,11 +105,11 @@ __site_claims:
 __site_refused_takeovers: "{{ __common_probe.ownership.in_use | dict2items | rejectattr('key', 'in', site_takeover) }}"
 __site_takeover_effects:
   redis: Redis keeps its keys and users, but gets this inventory's password, addresses and settings (roles/redis/README.md).
-  redis_sentinel: Sentinel stops monitoring its present masters.
+  redis_sentinel: Sentinel stops monitoring its current masters.
   rabbitmq: RabbitMQ keeps its data, files and listeners, and is restarted once with additional settings (roles/rabbitmq/README.md).
-  nginx: The host's nginx and its sites keep running, and the proxy runs beside them as a second instance.
-  prometheus: Prometheus stops scraping its present targets and evaluating its present rules. Its files and metrics are kept.
-  alertmanager: Alertmanager stops notifying its present receivers. Its files are kept.
+  nginx: The host's nginx and its sites keep running, and the proxy runs alongside them as a second instance.
+  prometheus: Prometheus stops scraping its current targets and evaluating its current rules. Its files and metrics are kept.
+  alertmanager: Alertmanager stops notifying its current receivers. Its files are kept.
   exporters: The exporters get this inventory's addresses and TLS settings, so another Prometheus may no longer reach them.
 # Flower's units and directories have this name, unless the host has its own Flower.
 site_flower_name: "{{ 'celery-platform-flower' if 'flower' in __common_probe.ownership.avoided | default([])

@@ -13,11 +13,11 @@ site_releases:
     untested: true
     redis: "6.0"
     too_old:
-      redis: &redis Redis 6.0 has no rules for channels, nor for reading a key alone (7.0)
+      redis: &redis Redis 6.0 has no ACL rules for channels or read-only keys (7.0 is required)
       redis_sentinel: *redis
-      rabbitmq: RabbitMQ 3.9 may lose dead letters (3.10)
-      celery_monitor: Python 3.10 is too old for the runtime package (3.11)
-      exporters: the node exporter 1.3 has another option for TLS (1.5)
+      rabbitmq: RabbitMQ 3.9 may lose dead letters (3.10 is required)
+      celery_monitor: Python 3.10 is too old for the runtime package (3.11 is required)
+      exporters: node exporter 1.3 uses a different TLS option (1.5 is required)
 # That of this host.
 site_release_name: "{{ ansible_facts['distribution'] }} {{ ansible_facts['distribution_version']
   if ansible_facts['distribution'] == 'Ubuntu' else ansible_facts['distribution_major_version'] }}"
