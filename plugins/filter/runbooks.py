@@ -43,12 +43,12 @@ def rendered(source: Path, sources: set[str]) -> dict[str, Any]:
     text = source.read_text(encoding="utf-8")
     beginning = BEGINNING.match(text)
     if not beginning:
-        raise RunbookError(f"{source} does not begin with a title (# …)")
+        raise RunbookError(f"{source} does not begin with a title. Add a first line such as '# {source.stem}'.")
     tokens = MARKDOWN.parse(text[beginning.end() :])
     for token in tokens_of(tokens):
         if token.type == "link_open" and (link := SOURCE_LINK.fullmatch(str(token.attrGet("href")))):
             if link["name"] + ".md" not in sources:
-                raise RunbookError(f"{source} links to {link['name']}.md, which does not exist")
+                raise RunbookError(f"{source} links to {link['name']}.md, which does not exist. Correct the link or add that runbook.")
             token.attrSet("href", page_name(link["name"] + ".md") + (link["heading"] or ""))
     body = MARKDOWN.renderer.render(tokens, MARKDOWN.options, {})
     summary = MARKDOWN.renderInline(beginning["summary"] or "")
@@ -73,7 +73,7 @@ def runbook_pages(folder: str, template: str, site: str) -> dict[str, str]:
     """
     sources = {source.name: source for source in sorted(Path(folder).glob("*.md"))}
     if INDEX_SOURCE not in sources:
-        raise RunbookError(f"{folder} has no {INDEX_SOURCE}")
+        raise RunbookError(f"{folder} has no {INDEX_SOURCE}. Add this file: it becomes the index page of the runbooks.")
     found = {name: rendered(source, set(sources)) for name, source in sources.items()}
     page = jinja2.Environment(autoescape=True, undefined=jinja2.StrictUndefined, trim_blocks=True).from_string(template)
     others = [runbook for name, runbook in found.items() if name != INDEX_SOURCE]

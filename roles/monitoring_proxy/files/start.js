@@ -10,7 +10,7 @@ const state = document.getElementById("state");
 
 async function ask(path, options = {}) {
   const answer = await fetch(path, { signal: AbortSignal.timeout(10000), ...options });
-  if (!answer.ok) throw new Error(`${path.split("?")[0]} answers ${answer.status}`);
+  if (!answer.ok) throw new Error(`${path.split("?")[0]} returned HTTP ${answer.status}`);
   return answer.headers.get("Content-Type")?.includes("json") ? answer.json() : null;
 }
 
@@ -31,7 +31,7 @@ function silence({ labels }) {
       startsAt: new Date(now).toISOString(),
       endsAt: new Date(now + SILENCE_HOURS * 3600 * 1000).toISOString(),
       createdBy: "start page",
-      comment: `for ${SILENCE_HOURS} hours`,
+      comment: `Silenced for ${SILENCE_HOURS} hours from the start page`,
     }),
   });
 }
@@ -45,7 +45,7 @@ function item(alert) {
   const link = element("a", labels.alertname);
   // It comes from a rule; a link to a script must not become one here.
   if (/^https?:\/\//.test(annotations.runbook_url)) link.href = annotations.runbook_url;
-  const button = element("button", silenced ? "End the silence" : `Silence for ${SILENCE_HOURS} hours`, "copy");
+  const button = element("button", silenced ? "Expire silence" : `Silence for ${SILENCE_HOURS} hours`, "copy");
   button.type = "button";
   button.setAttribute("aria-label", `${button.textContent}: ${labels.alertname}`);
   button.onclick = () => (silenced ? unsilence(alert) : silence(alert)).then(show).catch(fail);
@@ -63,19 +63,19 @@ async function show() {
     number("count(celery_worker_up)"),
   ]);
   // It always fires: without it, Prometheus tells nothing, and no other alert would come.
-  if (!alerts.some(({ labels }) => labels.alertname === "Watchdog")) throw new Error("Prometheus does not report to Alertmanager");
+  if (!alerts.some(({ labels }) => labels.alertname === "Watchdog")) throw new Error("Alertmanager is not receiving alerts from Prometheus.");
   const known = alerts.filter(({ labels }) => SEVERITIES.includes(labels.severity))
     .sort((one, other) => SEVERITIES.indexOf(one.labels.severity) - SEVERITIES.indexOf(other.labels.severity) || one.labels.alertname.localeCompare(other.labels.alertname));
   const [firing, silenced] = [false, true].map((wanted) => known.filter(({ status }) => status.silencedBy.length > 0 === wanted));
   state.className = `state ${firing[0]?.labels.severity ?? "good"}`;
-  state.querySelector("h2").textContent = firing.length ? `${count(firing.length, "alert")} firing` : "No alert is firing";
+  state.querySelector("h2").textContent = firing.length ? `${count(firing.length, "alert")} firing` : "No alerts are firing";
   state.querySelector("p").textContent = `${up} of ${count(workers, "worker")} up, as of ${new Date().toLocaleTimeString([], { hour12: false })}`;
   state.querySelector("ul").replaceChildren(...firing.concat(silenced).map(item));
 }
 
 function fail(error) {
   state.className = "state page";
-  state.querySelector("h2").textContent = "The state is not known";
+  state.querySelector("h2").textContent = "Status unavailable";
   state.querySelector("p").textContent = error.message;
   state.querySelector("ul").replaceChildren();
 }

@@ -14,8 +14,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: page}
             exp_annotations:
-              summary: The broker does not answer
-              description: The exporter has had no connection to the broker for a minute. Tasks can be neither sent nor run.
+              summary: The broker is unreachable
+              description: The Celery exporter has been unable to reach the broker for one minute. Tasks cannot be published or consumed.
               runbook_url: https://ops1/prometheus/user/runbooks/CeleryBrokerDown.html
       - {eval_time: 12m, alertname: CeleryBrokerDown, exp_alerts: []}
 
@@ -33,8 +33,8 @@ tests:
         exp_alerts:
           - exp_labels: {instance: app2, severity: ticket, worker: "celery@batch.app2"}
             exp_annotations:
-              summary: "Worker celery@batch.app2 is down"
-              description: "No sign of life from celery@batch.app2 for five minutes."
+              summary: Worker celery@batch.app2 is down
+              description: celery@batch.app2 has sent no heartbeat for five minutes.
               runbook_url: https://ops1/prometheus/user/runbooks/CeleryWorkerDown.html
 
   - name: a queue grows without end, one drains, one is long but steady, one grows and is short
@@ -54,7 +54,7 @@ tests:
           - exp_labels: {queue: critical, severity: ticket, topic: queue}
             exp_annotations:
               summary: Queue critical keeps growing
-              description: "Tasks that wait in critical: 4.4k. More come in than are done."
+              description: "Tasks are arriving in queue critical faster than the workers complete them. Queue length: 4.4k."
               runbook_url: https://ops1/prometheus/user/runbooks/CeleryQueueGrowing.html
 
   # default: its last success was in minute 3. critical works. batch holds a task that runs long.
@@ -83,13 +83,13 @@ tests:
         exp_alerts:
           - exp_labels: {queue: batch, severity: page, topic: queue}
             exp_annotations:
-              summary: Queue batch stands still
-              description: "Tasks that wait in batch: 7. None has succeeded for ten minutes."
+              summary: Queue batch is stalled
+              description: "No task from queue batch has succeeded for ten minutes. Queue length: 7."
               runbook_url: https://ops1/prometheus/user/runbooks/CeleryQueueStalled.html
           - exp_labels: {queue: default, severity: page, topic: queue}
             exp_annotations:
-              summary: Queue default stands still
-              description: "Tasks that wait in default: 7. None has succeeded for ten minutes."
+              summary: Queue default is stalled
+              description: "No task from queue default has succeeded for ten minutes. Queue length: 7."
               runbook_url: https://ops1/prometheus/user/runbooks/CeleryQueueStalled.html
 
   # Tasks of batch may take 25 minutes, those of default 15.
@@ -108,8 +108,8 @@ tests:
         exp_alerts:
           - exp_labels: {queue: default, severity: page, topic: queue}
             exp_annotations:
-              summary: Queue default stands still
-              description: "Tasks that wait in default: 7. None has succeeded for ten minutes."
+              summary: Queue default is stalled
+              description: "No task from queue default has succeeded for ten minutes. Queue length: 7."
               runbook_url: https://ops1/prometheus/user/runbooks/CeleryQueueStalled.html
 
   - name: one kind of task fails in one of ten, another in one of a hundred, a rare one each time
@@ -127,8 +127,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket, task: orders.pay, topic: failures}
             exp_annotations:
-              summary: Tasks orders.pay fail
-              description: "10% of the tasks orders.pay failed in the last ten minutes."
+              summary: Task orders.pay is failing
+              description: 10% of the orders.pay tasks failed in the last ten minutes.
               runbook_url: https://ops1/prometheus/user/runbooks/CeleryTasksFailing.html
       - {eval_time: 40m, alertname: CeleryMostTasksFail, exp_alerts: []}
 
@@ -144,7 +144,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: page, topic: failures}
             exp_annotations:
-              summary: Most tasks fail
+              summary: Most tasks are failing
               description: "90% of all tasks failed in the last five minutes."
               runbook_url: https://ops1/prometheus/user/runbooks/CeleryMostTasksFail.html
 
@@ -160,8 +160,8 @@ tests:
         exp_alerts:
           - exp_labels: {queue: critical, severity: ticket}
             exp_annotations:
-              summary: Dead letters of queue critical
-              description: "Tasks that were given up, and wait for a replay or a purge: 3."
+              summary: Dead letters from queue critical
+              description: "Tasks have failed permanently and need to be replayed or purged. Number of dead letters: 3."
               runbook_url: https://ops1/prometheus/user/runbooks/CeleryDeadLetters.html
       - {eval_time: 17m, alertname: CeleryDeadLetters, exp_alerts: []}
 
@@ -176,7 +176,7 @@ tests:
           - exp_labels: {severity: ticket}
             exp_annotations:
               summary: Dead letters
-              description: "Tasks that were given up, and wait for a replay or a purge: 1."
+              description: "Tasks have failed permanently and need to be replayed or purged. Number of dead letters: 1."
               runbook_url: https://ops1/prometheus/user/runbooks/CeleryDeadLetters.html
 
   - name: a lost worker, whose tasks nobody gives back
@@ -190,8 +190,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket}
             exp_annotations:
-              summary: Tasks of a lost worker are not handed out again
-              description: Its lease ended 5m 30s ago, and no worker has given back what it held.
+              summary: A dead worker's tasks have not been requeued
+              description: The worker's lease on its tasks expired 5m 30s ago, but no other worker has requeued them.
               runbook_url: https://ops1/prometheus/user/runbooks/CeleryLostTasksWait.html
 
   # The standby takes over within 35 seconds, so one of two that ticks is enough.
@@ -208,8 +208,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: page}
             exp_annotations:
-              summary: Beat does not tick
-              description: No beat of this site has sent a sign of life for minutes. Periodic tasks are not sent.
+              summary: Celery beat has stopped scheduling tasks
+              description: No beat instance has checked its schedule for several minutes. Periodic tasks are not being sent.
               runbook_url: https://ops1/prometheus/user/runbooks/CeleryBeatStale.html
 
   - name: no beat has ticked since the exporter started
@@ -223,8 +223,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: page}
             exp_annotations:
-              summary: Beat does not tick
-              description: No beat of this site has sent a sign of life for minutes. Periodic tasks are not sent.
+              summary: Celery beat has stopped scheduling tasks
+              description: No beat instance has checked its schedule for several minutes. Periodic tasks are not being sent.
               runbook_url: https://ops1/prometheus/user/runbooks/CeleryBeatStale.html
 
   - name: the exporter hears nothing although workers are there
@@ -241,8 +241,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket}
             exp_annotations:
-              summary: The exporter for Celery hears nothing
-              description: "The exporter is connected, but has had no event for 15m 0s. What it says of tasks is old."
+              summary: The Celery exporter is not receiving events
+              description: The exporter is connected to the broker but has received no events for 15m 0s. Task and worker metrics are stale.
               runbook_url: https://ops1/prometheus/user/runbooks/CeleryEventsMissing.html
 
   - name: the exporter hears nothing, since all workers are stopped
@@ -279,32 +279,32 @@ tests:
         exp_alerts:
           - exp_labels: {severity: page, topic: queue, application: library, queue: default}
             exp_annotations:
-              summary: Queue default of library stands still
-              description: "Tasks that wait in default: 3. None has succeeded for ten minutes."
+              summary: Queue default is stalled (application library)
+              description: "No task from queue default has succeeded for ten minutes. Queue length: 3."
               runbook_url: https://ops1/prometheus/user/runbooks/CeleryQueueStalled.html
       - eval_time: 20m
         alertname: CeleryWorkerDown
         exp_alerts:
           - exp_labels: {severity: ticket, application: library, worker: celery@default.app1, instance: app1}
             exp_annotations:
-              summary: Worker celery@default.app1 of library is down
-              description: No sign of life from celery@default.app1 for five minutes.
+              summary: Worker celery@default.app1 is down (application library)
+              description: celery@default.app1 has sent no heartbeat for five minutes.
               runbook_url: https://ops1/prometheus/user/runbooks/CeleryWorkerDown.html
       - eval_time: 20m
         alertname: CeleryBeatStale
         exp_alerts:
           - exp_labels: {severity: page, application: orders}
             exp_annotations:
-              summary: Beat of orders does not tick
-              description: No beat of this site has sent a sign of life for minutes. Periodic tasks are not sent.
+              summary: Celery beat has stopped scheduling tasks (application orders)
+              description: No beat instance has checked its schedule for several minutes. Periodic tasks are not being sent.
               runbook_url: https://ops1/prometheus/user/runbooks/CeleryBeatStale.html
       - eval_time: 20m
         alertname: CeleryEventsMissing
         exp_alerts:
           - exp_labels: {severity: ticket, application: library}
             exp_annotations:
-              summary: The exporter for Celery of library hears nothing
-              description: "The exporter is connected, but has had no event for 20m 0s. What it says of tasks is old."
+              summary: The Celery exporter is not receiving events (application library)
+              description: The exporter is connected to the broker but has received no events for 20m 0s. Task and worker metrics are stale.
               runbook_url: https://ops1/prometheus/user/runbooks/CeleryEventsMissing.html
       # Its workers are stopped now; those of the other one run.
       - {eval_time: 30m, alertname: CeleryEventsMissing, exp_alerts: []}

@@ -20,7 +20,7 @@ tests:
           - exp_labels: {instance: data3, job: node, severity: page}
             exp_annotations:
               summary: data3 is down
-              description: Nothing on data3 has answered for two minutes.
+              description: None of the exporters on data3 has responded for two minutes.
               runbook_url: https://ops1/prometheus/user/runbooks/HostDown.html
 
   - name: a disk fills slowly, one is full, one is half empty and steady
@@ -39,8 +39,8 @@ tests:
         exp_alerts:
           - exp_labels: {instance: data1, mountpoint: /, severity: ticket, topic: disk}
             exp_annotations:
-              summary: Disk / of data1 is filling
-              description: "/ of data1 has 25.2% free."
+              summary: Filesystem / on data1 is filling up
+              description: Filesystem / on data1 has 25.2% free space.
               runbook_url: https://ops1/prometheus/user/runbooks/HostDiskFilling.html
       - {eval_time: 3h20m, alertname: HostDiskFull, exp_alerts: []}
       - eval_time: 3h40m
@@ -48,8 +48,8 @@ tests:
         exp_alerts:
           - exp_labels: {instance: data2, mountpoint: /var, severity: page, topic: disk}
             exp_annotations:
-              summary: Disk /var of data2 is nearly full
-              description: "/var of data2 has 4% free."
+              summary: Filesystem /var on data2 is nearly full
+              description: Filesystem /var on data2 has 4% free space.
               runbook_url: https://ops1/prometheus/user/runbooks/HostDiskFull.html
 
   - name: a host is short of memory
@@ -66,7 +66,7 @@ tests:
         exp_alerts:
           - exp_labels: {instance: app1, severity: ticket}
             exp_annotations:
-              summary: app1 is short of memory
+              summary: app1 is low on memory
               description: "app1 has 9% of its memory available."
               runbook_url: https://ops1/prometheus/user/runbooks/HostMemoryLow.html
 
@@ -86,13 +86,13 @@ tests:
         exp_alerts:
           - exp_labels: {instance: app1, name: celery-orders-beat.service, severity: ticket, state: failed, type: notify}
             exp_annotations:
-              summary: celery-orders-beat.service on app1 does not stay up
-              description: "celery-orders-beat.service on app1 has failed, or was restarted again and again."
+              summary: celery-orders-beat.service on app1 is failing
+              description: celery-orders-beat.service on app1 has failed, or has restarted more than three times in 15 minutes.
               runbook_url: https://ops1/prometheus/user/runbooks/HostServiceFailing.html
           - exp_labels: {instance: app1, name: "celery-orders-worker@critical.service", severity: ticket}
             exp_annotations:
-              summary: "celery-orders-worker@critical.service on app1 does not stay up"
-              description: "celery-orders-worker@critical.service on app1 has failed, or was restarted again and again."
+              summary: celery-orders-worker@critical.service on app1 is failing
+              description: celery-orders-worker@critical.service on app1 has failed, or has restarted more than three times in 15 minutes.
               runbook_url: https://ops1/prometheus/user/runbooks/HostServiceFailing.html
 
   # Time begins at 0 here: in seconds, 13 days, 1 day and 30 days. The last one has expired.
@@ -110,18 +110,18 @@ tests:
         exp_alerts:
           - exp_labels: {instance: data1, service: redis, severity: ticket, topic: certificate}
             exp_annotations:
-              summary: The certificate of redis on data1 expires
-              description: "What is left of the certificate that redis on data1 shows: 12d 22h 40m 0s."
+              summary: The TLS certificate of redis on data1 expires within 14 days
+              description: "Time until the certificate of redis on data1 expires: 12d 22h 40m 0s."
               runbook_url: https://ops1/prometheus/user/runbooks/CertificateExpiring.html
           - exp_labels: {instance: data3, service: redis, severity: ticket, topic: certificate}
             exp_annotations:
-              summary: The certificate of redis on data3 expires
-              description: "What is left of the certificate that redis on data3 shows: -1h 10m 0s."
+              summary: The TLS certificate of redis on data3 expires within 14 days
+              description: "Time until the certificate of redis on data3 expires: -1h 10m 0s."
               runbook_url: https://ops1/prometheus/user/runbooks/CertificateExpiring.html
           - exp_labels: {instance: ops1, service: proxy, severity: ticket, topic: certificate}
             exp_annotations:
-              summary: The certificate of proxy on ops1 expires
-              description: "What is left of the certificate that proxy on ops1 shows: 22h 40m 0s."
+              summary: The TLS certificate of proxy on ops1 expires within 14 days
+              description: "Time until the certificate of proxy on ops1 expires: 22h 40m 0s."
               runbook_url: https://ops1/prometheus/user/runbooks/CertificateExpiring.html
       - {eval_time: 1m, alertname: CertificateAboutToExpire, exp_alerts: []}
       - eval_time: 20m
@@ -129,11 +129,11 @@ tests:
         exp_alerts:
           - exp_labels: {instance: data3, service: redis, severity: page, topic: certificate}
             exp_annotations:
-              summary: The certificate of redis on data3 is about to expire
-              description: "What is left of the certificate that redis on data3 shows: -10m 0s."
+              summary: The TLS certificate of redis on data3 expires within two days or has expired
+              description: "Time until the certificate of redis on data3 expires: -10m 0s."
               runbook_url: https://ops1/prometheus/user/runbooks/CertificateAboutToExpire.html
           - exp_labels: {instance: ops1, service: proxy, severity: page, topic: certificate}
             exp_annotations:
-              summary: The certificate of proxy on ops1 is about to expire
-              description: "What is left of the certificate that proxy on ops1 shows: 23h 40m 0s."
+              summary: The TLS certificate of proxy on ops1 expires within two days or has expired
+              description: "Time until the certificate of proxy on ops1 expires: 23h 40m 0s."
               runbook_url: https://ops1/prometheus/user/runbooks/CertificateAboutToExpire.html

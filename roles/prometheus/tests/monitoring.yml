@@ -15,8 +15,8 @@ tests:
         exp_alerts:
           - exp_labels: {instance: ops1, job: celery, severity: ticket}
             exp_annotations:
-              summary: No metrics of celery from ops1
-              description: Prometheus has not reached celery on ops1 for five minutes. Alerts about it are blind.
+              summary: Prometheus cannot scrape job celery on ops1
+              description: Scrapes of job celery on ops1 have failed for five minutes. Alerts that depend on its metrics cannot fire.
               runbook_url: https://ops1/prometheus/user/runbooks/TargetMissing.html
 
   - name: a rule fails once, another one always
@@ -33,8 +33,8 @@ tests:
         exp_alerts:
           - exp_labels: {instance: ops1, rule_group: /r/celery.yml;celery, severity: ticket}
             exp_annotations:
-              summary: Prometheus cannot judge its rules
-              description: "Failures of rules of /r/celery.yml;celery in five minutes: 20. Their alerts are blind."
+              summary: Prometheus is failing to evaluate rules
+              description: "Alerts in rule group /r/celery.yml;celery may not fire. Failed evaluations in the last five minutes: 20."
               runbook_url: https://ops1/prometheus/user/runbooks/PrometheusRuleFailures.html
 
   - name: settings that cannot be read
@@ -49,8 +49,8 @@ tests:
         exp_alerts:
           - exp_labels: {instance: ops1, job: prometheus, severity: ticket}
             exp_annotations:
-              summary: prometheus works with old settings
-              description: prometheus on ops1 could not read its new settings and keeps the old ones.
+              summary: prometheus failed to reload its configuration
+              description: prometheus on ops1 could not load its new configuration and is still using the previous one.
               runbook_url: https://ops1/prometheus/user/runbooks/PrometheusReloadFailed.html
 
   - name: the webhook refuses, and Alertmanager is not reached
@@ -69,13 +69,13 @@ tests:
         exp_alerts:
           - exp_labels: {instance: ops1, integration: slack, severity: ticket}
             exp_annotations:
-              summary: Alerts do not get through
-              description: "Messages that lately did not reach slack: 30."
+              summary: Alert notifications are not being delivered
+              description: "Recent failed deliveries to slack: 30."
               runbook_url: https://ops1/prometheus/user/runbooks/AlertmanagerNotificationsFailing.html
           - exp_labels: {instance: ops1, severity: ticket}
             exp_annotations:
-              summary: Alerts do not get through
-              description: "Messages that lately did not reach Alertmanager: 5."
+              summary: Alert notifications are not being delivered
+              description: "Recent failed deliveries to Alertmanager: 5."
               runbook_url: https://ops1/prometheus/user/runbooks/AlertmanagerNotificationsFailing.html
 
   # Alertmanager tries again every five minutes, and needs a while to fail.
@@ -93,8 +93,8 @@ tests:
         exp_alerts:
           - exp_labels: {instance: ops1, integration: slack, severity: ticket}
             exp_annotations:
-              summary: Alerts do not get through
-              description: "Messages that lately did not reach slack: 3."
+              summary: Alert notifications are not being delivered
+              description: "Recent failed deliveries to slack: 3."
               runbook_url: https://ops1/prometheus/user/runbooks/AlertmanagerNotificationsFailing.html
 
   - name: the watchdog barks until there are no samples any more
@@ -108,6 +108,6 @@ tests:
         exp_alerts:
           - exp_labels: {severity: none}
             exp_annotations:
-              summary: Alerts work
-              description: "This alert always fires. It goes to a dead man's switch, never to people."
+              summary: Alerting is working
+              description: This alert always fires. It is sent only to the dead man's switch, which notifies you if it stops arriving.
               runbook_url: https://ops1/prometheus/user/runbooks/Watchdog.html

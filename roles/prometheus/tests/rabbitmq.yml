@@ -16,7 +16,7 @@ tests:
           - exp_labels: {instance: data2, job: rabbitmq, severity: ticket}
             exp_annotations:
               summary: RabbitMQ on data2 is down
-              description: The node on data2 has given no metrics for three minutes.
+              description: Prometheus has been unable to scrape the RabbitMQ node on data2 for three minutes.
               runbook_url: https://ops1/prometheus/user/runbooks/RabbitmqNodeDown.html
       - {eval_time: 21m, alertname: RabbitmqMajorityDown, exp_alerts: []}
       - eval_time: 24m
@@ -24,8 +24,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: page}
             exp_annotations:
-              summary: RabbitMQ has no majority
-              description: "Nodes of RabbitMQ that are up: 1. Queues take no tasks and give none."
+              summary: At least half of the RabbitMQ nodes are down
+              description: "Without a majority of the nodes, queues cannot accept or deliver tasks. Nodes up: 1."
               runbook_url: https://ops1/prometheus/user/runbooks/RabbitmqMajorityDown.html
 
   - name: two alarms on one node
@@ -42,12 +42,12 @@ tests:
           - exp_labels: {alarm: disk, instance: data1, job: rabbitmq, severity: page}
             exp_annotations:
               summary: "RabbitMQ on data1 raised an alarm: disk"
-              description: "As long as it lasts, no node of the cluster takes tasks."
+              description: During a memory or disk alarm, RabbitMQ blocks publishers on all nodes of the cluster.
               runbook_url: https://ops1/prometheus/user/runbooks/RabbitmqAlarm.html
           - exp_labels: {alarm: memory, instance: data1, job: rabbitmq, severity: page}
             exp_annotations:
               summary: "RabbitMQ on data1 raised an alarm: memory"
-              description: "As long as it lasts, no node of the cluster takes tasks."
+              description: During a memory or disk alarm, RabbitMQ blocks publishers on all nodes of the cluster.
               runbook_url: https://ops1/prometheus/user/runbooks/RabbitmqAlarm.html
       - {eval_time: 9m, alertname: RabbitmqAlarm, exp_alerts: []}
 
@@ -67,8 +67,8 @@ tests:
         exp_alerts:
           - exp_labels: {instance: data1, job: rabbitmq, severity: ticket}
             exp_annotations:
-              summary: Memory of RabbitMQ on data1 is filling
-              description: "RabbitMQ on data1 uses 85% of the memory above which it holds up publishers."
+              summary: RabbitMQ memory usage is high on data1
+              description: RabbitMQ on data1 is at 85% of its memory high watermark. At 100%, it blocks publishers.
               runbook_url: https://ops1/prometheus/user/runbooks/RabbitmqMemoryHigh.html
 
   - name: tasks for a queue that does not exist; events for nobody do not count
@@ -85,8 +85,10 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket}
             exp_annotations:
-              summary: Tasks are sent to queues that do not exist
-              description: "Tasks that RabbitMQ gave back in the last ten minutes, since no queue takes them: 4."
+              summary: RabbitMQ cannot route some tasks to a queue
+              description: >-
+                Tasks were published to a queue that does not exist or has no binding.
+                Tasks returned in the last ten minutes: 4.
               runbook_url: https://ops1/prometheus/user/runbooks/RabbitmqUnroutable.html
       - {eval_time: 25m, alertname: RabbitmqUnroutable, exp_alerts: []}
 
@@ -111,8 +113,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket, vhost: orders}
             exp_annotations:
-              summary: Queues of orders lack members
-              description: "Queues of orders with fewer members than they should have: 1. They bear fewer failures than promised."
+              summary: Quorum queues in vhost orders are missing members
+              description: "Queues in vhost orders have too few members and may not survive a node failure. Affected queues: 1."
               runbook_url: https://ops1/prometheus/user/runbooks/RabbitmqQuorumMemberMissing.html
 
   - name: a single node has a single member of each queue

@@ -16,18 +16,18 @@ tests:
         exp_alerts:
           - exp_labels: {instance: data1, job: redis, severity: ticket}
             exp_annotations:
-              summary: Redis on data1 does not answer
-              description: "The exporter on data1 runs, but what it asks does not answer."
+              summary: Redis on data1 is not responding
+              description: The exporter on data1 is running, but the server that it monitors has not responded for two minutes.
               runbook_url: https://ops1/prometheus/user/runbooks/RedisDown.html
           - exp_labels: {instance: data1, job: redis_cache, severity: ticket}
             exp_annotations:
-              summary: The cache on data1 does not answer
-              description: "The exporter on data1 runs, but what it asks does not answer."
+              summary: The Redis cache on data1 is not responding
+              description: The exporter on data1 is running, but the server that it monitors has not responded for two minutes.
               runbook_url: https://ops1/prometheus/user/runbooks/RedisDown.html
           - exp_labels: {instance: data1, job: sentinel, severity: ticket}
             exp_annotations:
-              summary: Sentinel on data1 does not answer
-              description: "The exporter on data1 runs, but what it asks does not answer."
+              summary: Sentinel on data1 is not responding
+              description: The exporter on data1 is running, but the server that it monitors has not responded for two minutes.
               runbook_url: https://ops1/prometheus/user/runbooks/RedisDown.html
 
   - name: a failover of half a minute, then no master
@@ -47,7 +47,7 @@ tests:
           - exp_labels: {severity: page}
             exp_annotations:
               summary: Redis has no master
-              description: No Redis host says that it is the master. Nothing can be written.
+              description: No Redis instance reports the master role, so all writes fail.
               runbook_url: https://ops1/prometheus/user/runbooks/RedisWithoutMaster.html
 
   - name: the master's exporter is silent, and a replica has a link to it
@@ -65,7 +65,7 @@ tests:
           - exp_labels: {severity: page}
             exp_annotations:
               summary: Redis has no master
-              description: No Redis host says that it is the master. Nothing can be written.
+              description: No Redis instance reports the master role, so all writes fail.
               runbook_url: https://ops1/prometheus/user/runbooks/RedisWithoutMaster.html
 
   - name: the only exporter is silent
@@ -96,7 +96,7 @@ tests:
           - exp_labels: {severity: page}
             exp_annotations:
               summary: Redis has more than one master
-              description: "Redis hosts that say they are the master: 2. What is written to the wrong one will be lost."
+              description: 2 Redis instances report the master role. Data written to a stale master will be lost.
               runbook_url: https://ops1/prometheus/user/runbooks/RedisTwoMasters.html
 
   - name: a replica has lost its master, and the master its replica
@@ -118,13 +118,13 @@ tests:
         exp_alerts:
           - exp_labels: {instance: data1, job: redis, severity: ticket}
             exp_annotations:
-              summary: Replication of Redis is broken on data1
-              description: "data1 is a replica without a link to its master, or a master without all its replicas."
+              summary: Redis replication is broken on data1
+              description: data1 is either a replica that is disconnected from the master, or a master that is missing a replica.
               runbook_url: https://ops1/prometheus/user/runbooks/RedisReplicationBroken.html
           - exp_labels: {instance: data2, job: redis, master_host: data1, master_port: "6379", severity: ticket}
             exp_annotations:
-              summary: Replication of Redis is broken on data2
-              description: "data2 is a replica without a link to its master, or a master without all its replicas."
+              summary: Redis replication is broken on data2
+              description: data2 is either a replica that is disconnected from the master, or a master that is missing a replica.
               runbook_url: https://ops1/prometheus/user/runbooks/RedisReplicationBroken.html
 
   # RedisDown tells of it.
@@ -151,8 +151,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: page}
             exp_annotations:
-              summary: Redis takes no writes
-              description: "Replicas that the master is in touch with: 0. Without 1, it takes no writes."
+              summary: The Redis master is rejecting writes
+              description: The master has too few replicas to accept writes (0 connected, 1 required).
               runbook_url: https://ops1/prometheus/user/runbooks/RedisRefusesWrites.html
 
   # It drops what is old, and calls itself a master.
@@ -195,8 +195,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: page}
             exp_annotations:
-              summary: Sentinels cannot agree on a failover
-              description: "Too few Sentinels see each other. If the master fails now, no replica takes over."
+              summary: Redis Sentinel has lost its quorum
+              description: Too few Sentinels can reach each other. If the master fails now, no replica will be promoted.
               runbook_url: https://ops1/prometheus/user/runbooks/RedisSentinelQuorumLost.html
 
   - name: all Sentinels stop
@@ -213,8 +213,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: page}
             exp_annotations:
-              summary: Sentinels cannot agree on a failover
-              description: "Too few Sentinels see each other. If the master fails now, no replica takes over."
+              summary: Redis Sentinel has lost its quorum
+              description: Too few Sentinels can reach each other. If the master fails now, no replica will be promoted.
               runbook_url: https://ops1/prometheus/user/runbooks/RedisSentinelQuorumLost.html
 
   # data3 has no limit.
@@ -234,8 +234,8 @@ tests:
         exp_alerts:
           - exp_labels: {instance: data1, job: redis, severity: ticket, topic: redis-memory}
             exp_annotations:
-              summary: Memory of Redis on data1 is filling
-              description: "Redis on data1 uses 85% of redis_maxmemory."
+              summary: Redis memory usage is high on data1
+              description: Redis on data1 is using 85% of its memory limit (redis_maxmemory).
               runbook_url: https://ops1/prometheus/user/runbooks/RedisMemoryHigh.html
       - {eval_time: 26m, alertname: RedisMemoryFull, exp_alerts: []}
       - eval_time: 28m
@@ -243,8 +243,8 @@ tests:
         exp_alerts:
           - exp_labels: {instance: data1, job: redis, severity: page, topic: redis-memory}
             exp_annotations:
-              summary: Memory of Redis on data1 is nearly full
-              description: "Redis on data1 uses 96% of redis_maxmemory, and refuses tasks when that is full."
+              summary: Redis on data1 is nearly out of memory
+              description: Redis on data1 is using 96% of its memory limit (redis_maxmemory). At 100%, it rejects new tasks.
               runbook_url: https://ops1/prometheus/user/runbooks/RedisMemoryFull.html
 
   - name: the disk guard pauses a server
@@ -259,8 +259,8 @@ tests:
         exp_alerts:
           - exp_labels: {instance: data1, job: redis, severity: page}
             exp_annotations:
-              summary: The disk of Redis on data1 is nearly full
-              description: Redis on data1 refuses new tasks and results, and cannot take over as master, until disk space is freed.
+              summary: The Redis disk on data1 is nearly full
+              description: Until disk space is freed, Redis on data1 rejects new tasks and results and cannot be promoted to master.
               runbook_url: https://ops1/prometheus/user/runbooks/RedisDiskFull.html
       - {eval_time: 20m, alertname: RedisMemoryHigh, exp_alerts: []}
       - {eval_time: 20m, alertname: RedisMemoryFull, exp_alerts: []}
