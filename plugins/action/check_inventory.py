@@ -106,11 +106,11 @@ class ActionModule(ActionBase):
             missing |= {name for text in texts_in(own) if "{{" in text for name in REFERENCE.findall(text)} - known
         # Alone, they are for check_settings to report, with all else that is wrong with the settings.
         if problems and missing:
-            text = f"not set: {', '.join(sorted(missing))}; `make secrets` writes them"
+            text = f"These secrets are not set: {', '.join(sorted(missing))}. Run `make secrets` to generate them."
             problems.add((Place(shown(inventory / "group_vars/all/vault.yml"), 0), text))
         if not problems:
             return result
-        message = [f"{shown(inventory)} is not ready; nothing was changed, and no host was contacted."]
+        message = [f"{shown(inventory)} is not ready. Nothing was changed, and no host was contacted."]
         file = ""
         for place, text in sorted(problems):
             if place.file != file:
@@ -123,7 +123,7 @@ class ActionModule(ActionBase):
     def _problems(host: str, values: Mapping[str, Any]) -> Iterator[tuple[Place, str]]:
         file = Place(shown(Path(values.get("inventory_file") or "")), 0)
         if "ansible_host" not in values and EXAMPLE.search(host):
-            yield file, f"the host {host} is an example; allowed: one of yours"
+            yield file, f"The host {host} is a placeholder. Replace it with your own host."
         used = {name for text in texts_in(values) for name in re.findall(r"\bvault_\w+", text)}
         for name, value in values.items():
             unused = name.startswith("vault_") and name not in used
@@ -132,6 +132,9 @@ class ActionModule(ActionBase):
                 # Only the example is shown: the rest may be a secret.
                 if place and not unused and (found := EXAMPLE.search(text)):
                     of = f" of {host}" if name == "ansible_host" else ""
-                    yield place, f"{name}{of} is an example ({found[0]}); allowed: one of yours"
+                    yield place, f"{name}{of} is a placeholder ({found[0]}). Replace it with your own value."
                 if place and text and name.startswith("vault_") and plain_text_in_git(Path(place.file).resolve()):
-                    yield Place(place.file, 0), f"in plain text, and in git; allowed: .venv/bin/ansible-vault encrypt {place.file}"
+                    yield (
+                        Place(place.file, 0),
+                        f"This file has unencrypted secrets and is in Git. Run: .venv/bin/ansible-vault encrypt {place.file}",
+                    )

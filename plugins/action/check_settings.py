@@ -79,7 +79,7 @@ MAY_HOLD_CONTROL = OF_APPLICATION | {
 #: Variables of version 0.1.0 that are still accepted, each with the advice of its warning.
 DEPRECATED = {
     "celery_app_allow_jit": "Replace it with celery_app_sandbox_allow: [jit].",
-    "prometheus_unacknowledged_after": "Remove it: the alert CeleryLostTasksWait now follows the tasks' leases.",
+    "prometheus_unacknowledged_after": "Remove it. The CeleryLostTasksWait alert now uses task leases.",
 }
 #: Version 0.1.0 had variables for the names of groups. Its playbooks only worked with these defaults.
 GROUP_VARIABLES = {f"{name}_group": name for name in ("redis", "redis_sentinel", "rabbitmq", "celery_worker", "celery_beat", "lab")}
@@ -152,13 +152,13 @@ def names_in(value: Any) -> set[str]:
 
 #: What a value is not, by the type that Ansible's argument specs could not convert it to.
 NOT_OF_TYPE = {
-    "int": "no whole number",
-    "float": "no number",
-    "bool": "neither true nor false",
-    "list": "no list",
-    "dict": "no mapping",
-    "str": "no text",
-    "path": "no path",
+    "int": "not an integer",
+    "float": "not a number",
+    "bool": "not true or false",
+    "list": "not a list",
+    "dict": "not a mapping",
+    "str": "not a string",
+    "path": "not a path",
 }
 
 
@@ -166,7 +166,7 @@ def in_words(message: str) -> tuple[str, str]:
     """Return what an error message of Ansible's argument specs says of the variable that it is about, and what is allowed or ''."""
     deep = " found in" in message
     if wrong := re.search(r"(?:argument|option) '(\w+)'.* is of type .* unable to convert to (\w+)", message):
-        kind = NOT_OF_TYPE.get(wrong[2], f"no {wrong[2]}")
+        kind = NOT_OF_TYPE.get(wrong[2], f"not a valid {wrong[2]}")
         return (f"has {wrong[1]}, which is {kind}" if deep else f"is {kind}"), ""
     if wrong := re.match(r"value of (\w+) must be one (?:or more )?of: (.*?)[,.] [gG]ot(?: no match for)?: (.*?)( found in|$)", message):
         return (f"has {wrong[1]} {wrong[3]}" if deep else f"is {wrong[3]}"), f"one of {wrong[2]}"
@@ -174,7 +174,7 @@ def in_words(message: str) -> tuple[str, str]:
         return f"has an entry without {wrong[1]}", ""
     if wrong := re.match(r"([\w.]+?)\.([\w, .]+)\. Supported parameters include: (.*?)\.?$", message):
         return f"has {wrong[2].replace(f'{wrong[1]}.', '')}, which is unknown", f"{wrong[3]}"
-    return f"does not fit: {message}", ""
+    return f"is invalid: {message}", ""
 
 
 def unknown_names(names: set[str]) -> Iterator[tuple[str, str]]:
@@ -194,17 +194,17 @@ def secret_problem(value: Any, ours: bool = True) -> str:
     if value is None or value == "":
         return "is empty"
     if not isinstance(value, str):
-        return "is no text (put it in quotes)"
+        return "is not a string (put it in quotes)"
     if "$ANSIBLE_VAULT" in value:
         return "is still encrypted"
     if CONTROL.search(value):
-        return "holds a line break or another control character"
+        return "contains a line break or another control character"
     if not ours:
         return ""
     if len(value) < MIN_SECRET_LENGTH:
-        return f"has {len(value)} characters"
+        return f"has only {len(value)} characters"
     if any(word in value.lower() for word in EXAMPLE_WORDS) or len(set(value)) < 8:
-        return "looks like an example"
+        return "looks like a placeholder"
     return ""
 
 
@@ -275,15 +275,15 @@ def text_for_collection(option: Mapping[str, Any], value: Any) -> str:
     """
     for entry in value if isinstance(value, list) and "options" in option else ():
         if isinstance(entry, str):
-            return "has an entry that is text, not a mapping"
+            return "has an entry that is a string, not a mapping"
         for key, known in option["options"].items() if isinstance(entry, Mapping) else ():
             if not entry.get(key):
                 continue
             if known.get("type") in ("list", "dict") and isinstance(entry[key], str | int | float):
                 kind, example = NEVER_TEXT[known["type"]]
-                return f"has {key}, which is {'text' if isinstance(entry[key], str) else 'a number'}, not {kind} such as {example}"
+                return f"has {key}, which is {'a string' if isinstance(entry[key], str) else 'a number'}, not {kind} such as {example}"
             if known.get("elements") == "str" and any(isinstance(item, NEVER_CONVERTED["str"]) for item in entry[key]):
-                return f"has {key} with an entry that is no text"
+                return f"has {key} with an entry that is not a string"
     return ""
 
 
@@ -332,6 +332,7 @@ class ActionModule(ActionBase):
     - `allowed`: what is allowed, in words.
     - `found` (optional): an expression for what is wrong. Numbers, words and yes or no are shown without it; lists
       and dicts never are, since they may hold secrets.
+    - `problem` (optional): instead of `found`, a template that completes the sentence after the variable's name.
     - `file` (optional): the file to edit, if it is not the one that sets the variable; or "none, ", and what it is.
 
     `warnings` have a condition, `that`, and a `text` for the operator if it does not hold.
@@ -360,7 +361,7 @@ class ActionModule(ActionBase):
         self._names: dict[str, set[str]] = {}
         roles = self._task.args["roles"]
         if unknown := [role for role in roles if not (ROLES / role / "meta" / "rules.yml").exists()]:
-            raise AnsibleError(f"check_settings: {', '.join(unknown)} have no meta/rules.yml in {ROLES}")
+            raise AnsibleError(f"check_settings: these roles have no meta/rules.yml in {ROLES}: {', '.join(unknown)}")
 
         # Variables that are reported as missing or of the wrong type: what depends on them cannot be judged.
         self._unfit: set[str] = set()
@@ -371,7 +372,7 @@ class ActionModule(ActionBase):
         found = self._misfits(roles), self._problems_of_host(), *map(self._problems, roles)
         problems = list(dict.fromkeys(itertools.chain(*found)))
         if not problems:
-            problems = [self._problem(name, f"cannot be judged: {error}", "") for name, error in self._probe.get("unmade", {}).items()]
+            problems = [self._problem(name, f"cannot be validated: {error}", "") for name, error in self._probe.get("unmade", {}).items()]
         if self._warnings:
             result["warnings"] = self._warnings
         if not self._vars.get("check_settings_collect", False):
@@ -392,7 +393,7 @@ class ActionModule(ActionBase):
                 continue
             if value is None:
                 self._unfit.add(name)
-                default = "" if all_options()[name].get("required") else "; without the line, the default holds"
+                default = "" if all_options()[name].get("required") else ". Remove the line to use the default"
                 yield self._problem(name, "has no value", self._allowed(name).rstrip(".") + default)
             else:
                 yield from self._misfit(name, value)
@@ -402,8 +403,8 @@ class ActionModule(ActionBase):
         option = all_options()[name]
         if isinstance(value, str) and option["type"] in NEVER_TEXT and name not in SWITCHES:
             kind, example = NEVER_TEXT[option["type"]]
-            allowed = f"{self._allowed(name).rstrip('.')}; in an INI file as Python writes it ({example}), with -e as JSON"
-            problems = [(f"is text, not {kind}", allowed)]
+            allowed = f"{self._allowed(name).rstrip('.')}. In an INI inventory, use Python syntax ({example}). With -e, use JSON"
+            problems = [(f"is a string, not {kind}", allowed)]
         elif value in (math.inf, -math.inf):
             problems = [("is infinite", "")]
         elif isinstance(value, NEVER_CONVERTED.get(option["type"], ())):
@@ -411,13 +412,13 @@ class ActionModule(ActionBase):
         elif nested := text_for_collection(option, value):
             problems = [(nested, "")]
         elif number := switch_for_number(name, option, value):
-            problems = [("is no number" if number == name else f"has {number}, which is no number", "")]
+            problems = [("is not a number" if number == name else f"has {number}, which is not a number", "")]
         elif option.get("elements") == "str" and any(isinstance(item, NEVER_CONVERTED["str"]) for item in value or ()):
-            problems = [("has an entry that is no text", "")]
+            problems = [("has an entry that is not a string", "")]
         else:
             problems = [in_words(message) for message in ArgumentSpecValidator({name: option}).validate({name: value}).error_messages]
             if not problems and name not in MAY_HOLD_CONTROL and holds_control(name, value):
-                problems = [("holds a line break or another control character", "text of one line")]
+                problems = [("contains a line break or another control character", "a single line of text")]
         for what, allowed in problems:
             self._unfit.add(name)
             yield self._problem(name, what, allowed or self._allowed(name))
@@ -477,7 +478,12 @@ class ActionModule(ActionBase):
                 of_template = first_option(raw)
                 chosen_in, dot, _ = variables.get(name, "").partition(".")
                 if dot and layer not in all_options():
-                    yield self._problem(variables[name], f"is set by {of_template or 'the roles'}", self._allowed(chosen_in), chosen_in)
+                    yield self._problem(
+                        variables[name],
+                        f"cannot be set here, because it is set by {of_template or 'the roles'}",
+                        self._allowed(chosen_in),
+                        chosen_in,
+                    )
                 variables[name] = f"{layer}.{name}" if layer in all_options() else of_template or variables.get(name, "")
                 value = yield from self._evaluated(templar, variables[name] or layer, raw)
                 texts.pop(name, None)
@@ -527,13 +533,15 @@ class ActionModule(ActionBase):
     def _problems_of_host(self) -> Iterator[str]:
         """Yield what is wrong whatever the role: the host itself, and names that no role knows."""
         if not HOST_NAME.fullmatch(name := self._vars["inventory_hostname"]):
-            yield self._problem(name, "is a host's name", "names of letters, digits, . _ and -", file="hosts.yml")
+            yield self._problem(name, "is not a valid host name", "names of letters, digits, . _ and -", file="hosts.yml")
 
         for disk in self._probe.get("host", {}).get("disks", []):
             if not disk["writable"] or disk["free_mb"] < disk["needed_mb"]:
                 what = f"has {disk['free_mb']} MB free" if disk["writable"] else "is on a read-only disk"
-                allowed = f"a folder on a writable disk with at least {disk['needed_mb']} MB free"
-                yield self._problem(disk["path"], what, allowed, file=f"none, it is {disk['mount']} of {self._vars['inventory_hostname']}")
+                allowed = f"a directory on a writable disk with at least {disk['needed_mb']} MB free"
+                yield self._problem(
+                    disk["path"], what, allowed, file=f"none, this is the file system {disk['mount']} on {self._vars['inventory_hostname']}"
+                )
 
         self._rules = self._loader.load_from_file(str(ROLES / "site" / "meta" / "rules.yml"), trusted_as_template=True)
         yield from self._broken_rules({})
@@ -541,13 +549,13 @@ class ActionModule(ActionBase):
         ignored = self._vars.get("check_settings_ignore", [])
         for name, meant in unknown_names(self._inventory_names() - {"check_settings_ignore"}):
             if name in DEPRECATED or (name in GROUP_VARIABLES and self._raw(name) == GROUP_VARIABLES[name]):
-                self._warnings.append(f"{name} is deprecated. {DEPRECATED.get(name, 'Remove it: the names of groups are fixed.')}")
+                self._warnings.append(f"{name} is deprecated. {DEPRECATED.get(name, 'Remove it. Group names cannot be changed.')}")
             elif not any(fnmatch.fnmatch(name, pattern) for pattern in ignored):
-                perhaps = f"{meant}, perhaps; " if meant else ""
-                allowed = f"{perhaps}see the roles' READMEs, or name a variable of your own in check_settings_ignore"
+                perhaps = f"Did you mean {meant}? " if meant else ""
+                allowed = f"the variables in docs/settings.md. {perhaps}If this is your own variable, add it to check_settings_ignore"
                 if name.endswith("_group"):
-                    allowed = "nothing: the names of groups are fixed (inventories/*/hosts.yml)"
-                yield self._problem(name, "is not a variable of this project", allowed)
+                    allowed = "no value. Remove the variable, because group names cannot be changed (see inventories/*/hosts.yml)"
+                yield self._problem(name, "is not a Celery Platform variable", allowed)
 
     def _broken_rules(self, values: dict[str, Any]) -> Iterator[str]:
         # Rules see values as the argument specs convert them: "2" as a number.
@@ -575,19 +583,20 @@ class ActionModule(ActionBase):
                 name = text(rule, "variable")
                 if templar.evaluate_conditional(rule["that"]):
                     continue
-                found = templar.template(trust_as_template("{{ " + rule.get("found", name) + " }}"))
+                problem = text(rule, "problem") if "problem" in rule else ""
+                found = None if problem else templar.template(trust_as_template("{{ " + rule.get("found", name) + " }}"))
             except AnsibleError as error:
                 # Not before the host has been looked at, which its other problems, or its absence, may be the reason for.
                 if not self._unprobed() or self._depends_on_none({"__common_probe", "ansible_facts"}, *used):
                     allowed, file = text_after_error(rule, "allowed"), text_after_error(rule, "file")
-                    yield self._missing(error) or self._problem(name, f"cannot be judged: {error}", allowed, file=file)
+                    yield self._missing(error) or self._problem(name, f"cannot be validated: {error}", allowed, file=file)
                 continue
-            what = f"has {json.dumps(found)}"
-            if "found" not in rule:
+            what = problem or f"has {json.dumps(found)}"
+            if not problem and "found" not in rule:
                 shown_plainly = isinstance(found, bool | int | float | str) and not SECRET_NAME.search(name)
                 if shown_plainly:
                     self._wrong.add(name)
-                what = "is empty" if found in ("", [], {}) else f"is {json.dumps(found)}" if shown_plainly else "is wrong"
+                what = "is empty" if found in ("", [], {}) else f"is {json.dumps(found)}" if shown_plainly else "is invalid"
             yield self._problem(name, what, text(rule, "allowed"), file=text(rule, "file"))
 
     def _rules_of_environments(self) -> Iterator[dict[str, str]]:
@@ -668,13 +677,13 @@ class ActionModule(ActionBase):
     def _allowed(name: str) -> str:
         """Return what a variable may hold: of a secret the rules above, of others what the argument specs say."""
         if SECRET_NAME.search(name) and name not in OF_OTHERS:
-            return f"at least {MIN_SECRET_LENGTH} characters, on one line, and no example; `make secrets` writes good ones"
+            return f"a random value of at least {MIN_SECRET_LENGTH} characters on one line. Run `make secrets` to generate missing secrets"
         option = next((role_options(role.name)[name] for role in ROLES.iterdir() if name in role_options(role.name)), {})
         if name.startswith("vault_"):
-            return "a secret; `make secrets` writes random ones"
+            return "a secret value. Run `make secrets` to generate missing secrets"
         if "choices" in option:
             return "one of " + ", ".join(str(choice) for choice in option["choices"])
-        return str(option.get("description", "see the roles' READMEs"))
+        return str(option.get("description", "see docs/settings.md"))
 
     def _problem(self, name: str, what: str, allowed: str, set_by: str = "", file: str = "") -> str:
         """Return one problem as the operator reads it."""

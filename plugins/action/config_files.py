@@ -67,7 +67,10 @@ class ActionModule(ActionBase):
         entries = [self._checked(entry) for entry in self._task.args.get("files") or []]
         unknown = set(self._task.args) - {"files", "transaction"}
         if unknown or not entries:
-            raise AnsibleActionFail(f"config_files takes files, at least one, and not {', '.join(sorted(unknown)) or 'none'}")
+            raise AnsibleActionFail(
+                "config_files requires a non-empty `files` list, with an optional `transaction`. Unknown options: "
+                f"{', '.join(sorted(unknown)) or 'none'}"
+            )
         wanted = [one for entry in entries if entry["when"] for one in self._expanded(entry)]
         paths = [one["path"] for one in wanted]
         if twice := sorted({path for path in paths if paths.count(path) > 1}):
@@ -89,9 +92,9 @@ class ActionModule(ActionBase):
         """
         path = given.get("path") if isinstance(given, dict) else None
         if not isinstance(path, str) or not path.startswith("/"):
-            raise AnsibleActionFail("config_files: each of the files needs an absolute path")
+            raise AnsibleActionFail("config_files: each entry requires an absolute path")
         if unknown := set(given) - set(OPTIONS):
-            raise AnsibleActionFail(f"config_files: {path} has {', '.join(sorted(unknown))}, which is unknown")
+            raise AnsibleActionFail(f"config_files: {path} has unknown options: {', '.join(sorted(unknown))}")
         entry = OPTIONS | given
         if wrong := [name for name in ("only", "secret", "when", "rollback") if not isinstance(entry[name], bool)]:
             raise AnsibleActionFail(f"config_files: {', '.join(wrong)} of {path} must be true or false")
@@ -101,7 +104,9 @@ class ActionModule(ActionBase):
             entry["state"] = "directory" if filled else "link" if entry["target"] else "file"
         allowed = {"directory": ("contents", "source"), "link": ("target",), "absent": (), "file": ("template", "source", "content")}
         if entry["state"] not in allowed or len(sources) > 1 or set(sources) - set(allowed[entry["state"]]):
-            raise AnsibleActionFail(f"config_files: {path} needs one of {', '.join(SOURCES)}, or a state that goes with it")
+            raise AnsibleActionFail(
+                f"config_files: {path} needs exactly one of {', '.join(SOURCES)}, and a state that is compatible with it"
+            )
         if entry["state"] in ("file", "link") and not sources:
             raise AnsibleActionFail(f"config_files: {path} has no content")
         for name in ("mode", "directory_mode"):
@@ -157,6 +162,6 @@ class ActionModule(ActionBase):
         try:
             rendered = templar.template(text, escape_backslashes=False, overrides=overrides)
         except Exception as error:
-            raise AnsibleActionFail(f"{entry['template']}, for {entry['path']}: {error}") from error
+            raise AnsibleActionFail(f"Cannot render {entry['template']} for {entry['path']}: {error}") from error
         # Ansible has none for no text at all.
         return "" if rendered is None else str(rendered)

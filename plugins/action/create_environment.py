@@ -22,21 +22,21 @@ INVENTORIES = Path(__file__).resolve().parents[2] / "inventories"
 NAME = re.compile(r"[a-z][a-z0-9_-]{0,30}")
 #: What can be copied, and what it is.
 SOURCES = {
-    "production": "the recommended site",
-    "quickstart": "one host that does everything",
+    "production": "the recommended multi-host layout",
+    "quickstart": "all services on one host",
     "compose": "containers on this machine",
 }
 #: What nobody but its owner knows, and must be looked at before the first run.
 FILL_IN = {
-    "ansible_user": "who Ansible logs in as",
+    "ansible_user": "the SSH user",
     "ansible_host": "the host's address",
-    "celery_app_name": "your application",
-    "celery_app_source": "where it is",
-    "celery_app_application": "what you give to `celery -A`",
+    "celery_app_name": "your application's name",
+    "celery_app_source": "the location of its source",
+    "celery_app_application": "the argument of `celery -A`",
     "celery_app_queues": "its queues",
-    "celery_app_routes": "which task goes where",
+    "celery_app_routes": "its task routes",
     "celery_worker_list": "its workers",
-    "monitoring_proxy_sources": "where people may look at it from",
+    "monitoring_proxy_sources": "the networks that may open the monitoring pages",
 }
 #: What addresses begin with that are nobody's.
 PLACEHOLDER = "203.0.113."
@@ -79,13 +79,13 @@ class ActionModule(ActionBase):
         name, source = self._task.args["name"], self._task.args["source"]
         if not NAME.fullmatch(name):
             allowed = "up to 31 lower-case letters, digits, _ and -, beginning with a letter"
-            raise AnsibleActionFail(f"ENV is {json.dumps(name)}; allowed: {allowed}")
+            raise AnsibleActionFail(f"ENV is {json.dumps(name)}. Use {allowed}.")
         if source not in SOURCES:
             allowed = ", ".join(f"{known} ({what})" for known, what in SOURCES.items())
-            raise AnsibleActionFail(f"FROM is {json.dumps(source)}; allowed: {allowed}")
+            raise AnsibleActionFail(f"FROM is {json.dumps(source)}. Use one of: {allowed}.")
         new, old = INVENTORIES / name, INVENTORIES / source
         if new.exists():
-            raise AnsibleActionFail(f"There is an inventories/{name} already; it is left as it is. Choose another ENV")
+            raise AnsibleActionFail(f"inventories/{name} already exists and was not changed. Choose a different ENV.")
 
         texts = {path: (old / path).read_text() for path in ("group_vars/all/main.yml", "group_vars/all/vault.yml.example")}
         # Hosts of one's own are not alone in their network, as a lab is.

@@ -48,9 +48,9 @@ def read(text: str) -> dict[str, Any]:
     except yaml.YAMLError as error:
         # The error's own text may quote a secret.
         line = error.problem_mark.line + 1 if isinstance(error, yaml.MarkedYAMLError) and error.problem_mark else "?"
-        raise ValueError(f"is not YAML (line {line})") from None
+        raise ValueError(f"is not valid YAML (line {line})") from None
     if not isinstance(found, dict):
-        raise ValueError("is not a list of variables")
+        raise ValueError("is not a mapping of variables")
     return found
 
 
@@ -94,11 +94,13 @@ def rewritten(text: str, values: Mapping[str, Any], gone: Iterable[str] = ()) ->
             text = text[: key.start_mark.index] + text[end:].partition("\n")[2]
         elif key.value in values:
             if value.tag == "!vault":
-                raise ValueError(f"encrypts {key.value} by itself; encrypt the whole file instead, or change that value yourself")
+                raise ValueError(f"encrypts {key.value} inline. Encrypt the whole file instead, or change that value manually")
             text = f"{text[: key.start_mark.index]}{as_yaml(key.value, values[key.value])}{text[end:]}"
     text = filled(text, {name: value for name, value in values.items() if name not in before})
     if read(text) != wanted:
-        raise ValueError(f"is not written as lines `name: value`; change these yourself: {', '.join([*values, *gone])}")
+        raise ValueError(
+            f"does not use one `name: value` line per variable. Change these variables manually: {', '.join([*values, *gone])}"
+        )
     return text
 
 
@@ -122,7 +124,7 @@ def filled(text: str, values: Mapping[str, Any]) -> str:
     except ValueError:
         after = {}
     if after != before | values:
-        raise ValueError(f"is not written as lines `name: value`; add these yourself: {', '.join(values)}")
+        raise ValueError(f"does not use one `name: value` line per variable. Add these variables manually: {', '.join(values)}")
     return text
 
 
@@ -236,7 +238,7 @@ class ActionModule(ActionBase):
 
     def _rotate(self, vault: Path) -> dict[str, Any]:
         if not vault.is_file():
-            raise AnsibleActionFail(f"There is no {vault}, which would hold the secrets.")
+            raise AnsibleActionFail(f"The vault file {vault} does not exist. Run `make secrets` to create it.")
         library = VaultLib(self._loader._vault.secrets)
         content, encrypt = vault.read_bytes(), None
         if is_encrypted(content):
@@ -271,13 +273,13 @@ class ActionModule(ActionBase):
         label = parse_vaulttext_envelope(content)[3]
         label = None if label == constants.DEFAULT_VAULT_IDENTITY else label
         named = f"--vault-id {label}@" if label else "--vault-password-file "
-        how = f'give its password with ARGS=--ask-vault-pass or ARGS="{named}FILE"'
+        how = f'Pass its password with ARGS=--ask-vault-pass or ARGS="{named}FILE"'
         if not library.secrets:
-            raise AnsibleActionFail(f"{path} is encrypted{f' with the vault ID {label}' if label else ''}: {how}. Nothing was changed.")
+            raise AnsibleActionFail(f"{path} is encrypted{f' with the vault ID {label}' if label else ''}. {how}. Nothing was changed.")
         try:
             plain, _, secret = library.decrypt_and_get_vault_id(content)
         except AnsibleError:
-            raise AnsibleActionFail(f"No vault password that was given opens {path}: {how}. Nothing was changed.") from None
+            raise AnsibleActionFail(f"None of the given vault passwords decrypts {path}. {how}. Nothing was changed.") from None
         return bytes(plain), {"secret": secret, "vault_id": label}
 
     @staticmethod
@@ -287,7 +289,9 @@ class ActionModule(ActionBase):
         chosen = [(label, secret) for label, secret in given if identity in (None, label)]
         if len(chosen) != 1:
             labels = ", ".join(label for label, _ in given)
-            raise AnsibleActionFail(f"Name the vault ID that encrypts a new file, of {labels}, in ANSIBLE_VAULT_ENCRYPT_IDENTITY.")
+            raise AnsibleActionFail(
+                f"Set ANSIBLE_VAULT_ENCRYPT_IDENTITY to the vault ID that should encrypt the new file. The available IDs are {labels}."
+            )
         label, secret = chosen[0]
         return {"secret": secret, "vault_id": None if label == constants.DEFAULT_VAULT_IDENTITY else label}
 

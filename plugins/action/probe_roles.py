@@ -44,7 +44,7 @@ class ActionModule(ActionBase):
             if answer.get("failed"):
                 # The first task of a run that needs root.
                 if "you must have a tty" in answer.get("module_stderr", ""):
-                    answer["msg"] = "sudo wants a terminal here (requiretty), and gets one where ansible_pipelining is false: set that"
+                    answer["msg"] = "sudo requires a terminal on this host (requiretty). Set ansible_pipelining: false for the host."
                 return result | dict(answer)
             result[name] = {key: value for key, value in answer.items() if key != "invocation"} if isinstance(answer, Mapping) else answer
         return result | {"changed": False, "unmade": unmade, "roles": list(self._task.args["roles"])}

@@ -8,11 +8,11 @@ from __future__ import annotations
 DOCUMENTATION = r"""
 name: one_run
 type: aggregate
-short_description: Let one run at a time change a site
+short_description: Prevent concurrent runs against the same environment
 description:
-  - Locks the folder of the inventory for as long as a playbook runs. Another one that would change the same site says who holds the
-    lock and since when, and ends.
-  - With C(--check), and of playbooks that change nothing, any number may run.
+  - Locks the inventory directory while a playbook runs. A second playbook that would change the same environment reports which process
+    holds the lock, and exits.
+  - Read-only playbooks and runs with C(--check) can run concurrently.
 """
 
 import fcntl
@@ -53,7 +53,7 @@ def holder(path: str) -> str:
         ticks = int((process / "stat").read_text().rpartition(")")[2].split()[19])
         boot = int(re.findall(r"^btime (\d+)", Path("/proc/stat").read_text(), re.MULTILINE)[0])
         since = datetime.fromtimestamp(boot + ticks / os.sysconf("SC_CLK_TCK"), UTC)
-        return f"process {process.name} of {pwd.getpwuid(process.stat().st_uid).pw_name}, since {since:%Y-%m-%d %H:%M} UTC"
+        return f"process {process.name} of user {pwd.getpwuid(process.stat().st_uid).pw_name}, running since {since:%Y-%m-%d %H:%M} UTC"
     except (OSError, LookupError):
         return "another process"
 
@@ -90,7 +90,9 @@ class CallbackModule(CallbackBase):
             lock = os.open(path, os.O_RDONLY)
             fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:
-            self._display.error(f"Another run changes this site: {holder(path)}. This one has changed nothing.")
+            self._display.error(
+                f"Another run is changing this environment: {holder(path)}. Nothing was changed. Try again when it has finished."
+            )
             raise SystemExit(1) from None
         except OSError as error:
             # Ansible would turn this exception into a warning, and continue without the lock.

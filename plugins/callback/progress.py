@@ -8,14 +8,14 @@ from __future__ import annotations
 DOCUMENTATION = r"""
 name: progress
 type: stdout
-short_description: A line for each play, with its time and changes; failures and warnings in full
+short_description: Print one line per play, and failures and warnings in full
 description:
-  - On a terminal the running task is shown in place. What Ansible would print goes to the log (C(ANSIBLE_LOG_PATH)).
-  - With C(-v), C(--check) or C(--diff) it prints what the default callback prints, to the screen too.
+  - On a terminal, the current task is shown in place. The default Ansible output goes to the log file (C(ANSIBLE_LOG_PATH)).
+  - With C(-v), C(--check) or C(--diff), the default output is also printed to the screen.
 extends_documentation_fragment: [default_callback, result_format_callback]
 options:
   parts:
-    description: Whether to print a line for each play. Without, only what plays show, and failures.
+    description: Whether to print a line for each play. If false, only failures and the output of the plays are printed.
     type: bool
     default: true
     env: [{name: CELERY_PLATFORM_PARTS}]
@@ -166,7 +166,7 @@ class CallbackModule(Default):
         self._end_part()
         super().v2_playbook_on_stats(stats)
         if self._failed and not self._plain and C.DEFAULT_LOG_PATH:
-            self._say(f"\nAll that Ansible said: {os.path.relpath(C.DEFAULT_LOG_PATH)}")
+            self._say(f"\nFull Ansible log: {os.path.relpath(C.DEFAULT_LOG_PATH)}")
 
     # --- Tasks ---
 
@@ -208,7 +208,7 @@ class CallbackModule(Default):
         with self._only_logged():
             super().v2_runner_on_unreachable(result)
         if not result.task.ignore_unreachable:
-            self._report(result, "no answer", text)
+            self._report(result, "unreachable", text)
 
     def _report(self, result: Any, what: str, text: str) -> None:
         self._failed = self._part_failed = self._did_something = True

@@ -32,7 +32,7 @@ def _checked(value: Any, syntax: str, refused: re.Pattern[str] = CONTROL) -> str
     """
     text = str(value)
     if found := refused.search(text):
-        raise AnsibleFilterError(f"{syntax} cannot hold the character {found[0]!r}")
+        raise AnsibleFilterError(f"{syntax} cannot contain the character {found[0]!r}")
     return text
 
 
@@ -57,7 +57,7 @@ def redis_acl_word(value: Any) -> str:
         AnsibleFilterError: for nothing, for blanks, and for what is special in patterns and selectors.
     """
     if not str(value):
-        raise AnsibleFilterError("an ACL file cannot hold an empty word")
+        raise AnsibleFilterError("an ACL file cannot contain an empty argument")
     return _checked(value, "an ACL file", ACL_SPECIAL)
 
 
@@ -93,7 +93,7 @@ def systemd_value(value: Any) -> str:
     Raises:
         AnsibleFilterError: for control characters, blanks at either end, and a `\` at the end.
     """
-    return _checked(value, "a setting of a unit", re.compile(CONTROL.pattern + r"|^\s|\s$|\\$")).replace("%", "%%")
+    return _checked(value, "a systemd unit setting", re.compile(CONTROL.pattern + r"|^\s|\s$|\\$")).replace("%", "%%")
 
 
 def systemd_exec_arg(value: Any) -> str:
@@ -106,7 +106,7 @@ def systemd_exec_arg(value: Any) -> str:
         AnsibleFilterError: for control characters, and for nothing.
     """
     if not str(value):
-        raise AnsibleFilterError("a part of ExecStart= cannot be empty")
+        raise AnsibleFilterError("an ExecStart= argument cannot be empty")
     doubled = re.sub(r"[%$]", r"\g<0>\g<0>", _checked(value, "ExecStart="))
     return re.sub(r"[\s\"'\\;]", lambda found: "".join(f"\\x{byte:02x}" for byte in found[0].encode()), doubled)
 
@@ -122,7 +122,7 @@ def environment_file(value: Any) -> str:
         AnsibleFilterError: for what is no text, for NUL, and for what is no character, such as half of a pair.
     """
     if not isinstance(value, str):
-        raise AnsibleFilterError("an environment file holds texts")
+        raise AnsibleFilterError("values in an environment file must be strings")
     text = _checked(value, "an environment file", NOT_IN_ENVIRONMENT)
     return '"' + re.sub(r'(["\\`$])', r"\\\1", text) + '"'
 

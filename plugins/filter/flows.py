@@ -37,7 +37,7 @@ def addresses(name: str) -> tuple[Network, ...]:
     try:
         found = {str(info[4][0]) for info in socket.getaddrinfo(name, None, type=socket.SOCK_STREAM)}
     except OSError as error:
-        raise AddressError(f"the name {name} cannot be resolved on this machine: {error.strerror}") from error
+        raise AddressError(f"the name {name} cannot be resolved on the controller: {error.strerror}") from error
     return tuple(ipaddress.ip_network(address.partition("%")[0]) for address in sorted(found))
 
 
@@ -65,7 +65,7 @@ class Inventory:
             return [name]
         if name in known:
             return []
-        raise FlowError(f"{name} is no group and no host of the inventory")
+        raise FlowError(f"unknown inventory host or group: {name}")
 
     def networks(self, host: str) -> Iterator[Network]:
         """Yield the addresses that packets of a host come from, and go to.
@@ -90,18 +90,18 @@ class Inventory:
                         continue
                     for found in self.networks(host):
                         if found.is_loopback:
-                            what = f"the address {found.network_address}, which other hosts do not see"
-                            raise FlowError(f"{host} has {what}; set its firewall_addresses")
+                            what = f"the loopback address {found.network_address}, which other hosts cannot reach"
+                            raise FlowError(f"{host} has {what}. Set firewall_addresses for this host")
                         yield found
 
 
 def judged(flow: Any) -> dict[str, Any]:
     """Return a flow with all its keys; raise FlowError if it has others or bad values."""
     if not isinstance(flow, Mapping) or not {"name", "port", "from"} <= flow.keys() <= KEYS:
-        raise FlowError(f"must have name, port and from, and may have protocol and to: {flow!r}")
+        raise FlowError(f"a flow requires the keys name, port and from, and may also have protocol and to: {flow!r}")
     name, port = flow["name"], flow["port"]
     if not NAME.fullmatch(str(name)):
-        raise FlowError(f"the name {name!r} must have 1 to 60 letters, digits, blanks and ._:/-")
+        raise FlowError(f"the name {name!r} must consist of 1 to 60 letters, digits, spaces and ._:/-")
     if not str(port).isdecimal() or not 1 <= int(port) <= 65535:
         raise FlowError(f"{name}: the port {port!r} must be a number from 1 to 65535")
     if (flow.get("protocol") or "tcp") not in PROTOCOLS:

@@ -24,7 +24,7 @@ def queues_of(result: Mapping[str, Any], application: str = "") -> tuple[list[di
     try:
         told = json.loads(result.get("stdout") or "")
     except ValueError:
-        lines = str(result.get("stderr") or result.get("msg") or "no answer").strip().splitlines()
+        lines = str(result.get("stderr") or result.get("msg") or "no response").strip().splitlines()
         return [], [f"{prefix}the queues cannot be read: {''.join(c for c in lines[-1] if c.isprintable())}"]
     chosen = f" --application {application}" if application else ""
     hint = f"celery-exec{chosen} celery-platform dead-letters list" if told["dead_letters"] else ""
@@ -86,7 +86,7 @@ def services_of(host: str, told: Mapping[str, Any]) -> list[dict[str, Any]]:
                 service |= {"state": "refusing writes", "wrong": True}
     for release in (told.get("__status_releases") or {}).get("releases", []):
         if release["state"] == "current":
-            what = f"{release['name']} of {plain(release['source'])}, built {release['built']} UTC"
+            what = f"{release['name']} from {plain(release['source'])}, built {release['built']} UTC"
             services.append({"name": f"release of {told.get('celery_app_name', '')}", "state": "current", "what": what, "wrong": False})
     # The one of its services, and that of programs that are only clients.
     certificate = told.get("__pki_certificate") or {}
@@ -114,8 +114,8 @@ def site_status(hostvars: Mapping[str, Mapping[str, Any]], hosts: Sequence[str],
     releases: dict[str, dict[str, list[str]]] = {}
     for host in hosts:
         if host not in answering:
-            services.append({"host": host, "name": "", "state": "no answer", "what": "", "wrong": True})
-            problems.append(f"{host} does not answer")
+            services.append({"host": host, "name": "", "state": "unreachable", "what": "", "wrong": True})
+            problems.append(f"{host} is unreachable")
             continue
         told = hostvars[host]
         found = services_of(host, told)
@@ -131,7 +131,7 @@ def site_status(hostvars: Mapping[str, Mapping[str, Any]], hosts: Sequence[str],
     for name, runs in releases.items():
         if len(runs) > 1:
             told = "; ".join(f"{release} on {', '.join(on)}" for release, on in runs.items())
-            problems.append(f"hosts differ in the release of {name}: {told}")
+            problems.append(f"hosts run different releases of {name}: {told}")
     return {"services": services, "queues": queues, "problems": problems}
 
 
@@ -143,7 +143,7 @@ def status_table(status: Mapping[str, Any], coloured: bool = False) -> str:
         return RED.format(text) if wrong and coloured else text
 
     width = max([14, *(len(service["host"]) for service in status["services"])])
-    rows = [row(ROW, False, "HOST", "SERVICE", "STATE", "WHAT", width=width)]
+    rows = [row(ROW, False, "HOST", "SERVICE", "STATE", "DETAILS", width=width)]
     for service in status["services"]:
         state = service["state"].upper() if service["wrong"] else service["state"]
         rows.append(row(ROW, service["wrong"], service["host"], service["name"], state, service["what"], width=width))

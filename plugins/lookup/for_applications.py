@@ -12,10 +12,10 @@ from ansible.plugins.lookup import LookupBase
 DOCUMENTATION = r"""
 name: for_applications
 author: Celery Platform
-short_description: What a variable of this host is for each application of the site
+short_description: Evaluate a variable once for each application
 description:
-  - A host that monitors looks at all applications, each with a broker, queues and limits of its own. This renders a variable once for
-    each, as if the host were set up for that application alone.
+  - A monitoring host covers all applications, and each has its own broker, queues and limits. This lookup renders a variable once per
+    application, as if the host were configured for that application only.
 options:
   _terms:
     description: Names of variables.

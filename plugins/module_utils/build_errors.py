@@ -44,9 +44,9 @@ def index_failure(log: str, ignored: tuple[str, ...] = ("403", "404")) -> str:
         if reason.startswith(ignored):
             continue
         if reason.startswith(("401", "403")):
-            problem = f"refused the login (HTTP {reason[:3]}). Check the user and token"
+            problem = f"rejected the credentials (HTTP {reason[:3]}). Check the user and token"
         elif reason[:3].isdigit():
-            problem = f"answered with HTTP {reason[:3]}. Try again later, or check its address"
+            problem = f"returned HTTP {reason[:3]}. Try again later, or check its URL"
         else:
             # The rest repeats the address and names Python objects.
             detail = re.sub(r"<[^>]*>[:,]? ?", "", reason.rpartition("Caused by ")[2]).removesuffix(")")[:300]

@@ -49,7 +49,7 @@ def apt(*arguments: str) -> str:
         # apt waits for dpkg's lock, but not for those of its lists and downloads.
         if "Could not get lock" not in completed.stderr or time.monotonic() > deadline:
             tail = "\n".join(without_logins(completed.stdout + completed.stderr).strip().splitlines()[-MAX_LINES:])
-            raise BuildError(f"what its build needs cannot be installed or removed (celery_app_build_packages): {tail}")
+            raise BuildError(f"cannot install or remove the build dependencies (celery_app_build_packages): {tail}")
         time.sleep(2)
 
 

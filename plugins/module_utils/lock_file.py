@@ -119,7 +119,7 @@ def _run(tool: Tool, arguments: tuple[str, ...], path: Path) -> subprocess.Compl
 
     if program := shutil.which(tool.program, path=places):
         return run(program, *arguments)
-    missing = f"{path.name}: {tool.program}, which exports it, is not on the machine that Ansible runs on"
+    missing = f"{path.name}: exporting this file requires {tool.program}, which is not installed on the controller"
     uv = shutil.which("uv", path=places)
     if not (uv and tool.packages):
         raise BadRequirements(missing)

@@ -89,7 +89,7 @@ class Rabbit:
         Raises:
             RabbitError: if it does not in START_TIME.
         """
-        wait_for(lambda: self.status() is not None, START_TIME, f"{self.node} does not serve")
+        wait_for(lambda: self.status() is not None, START_TIME, f"{self.node} did not become ready")
         self("await_startup", seconds=START_TIME)
 
     def await_dispensable(self, seconds: int) -> None:

@@ -68,7 +68,7 @@ def check_listener(port: int, user: str) -> None:
         for line in Path(table).read_text().splitlines()[1:] if os.path.exists(table) else ():
             columns = line.split()
             if columns[3] == "0A" and int(columns[1].rpartition(":")[2], 16) == port and int(columns[7]) not in allowed:
-                raise PermissionError(f"port {port} is held by the user with the id {columns[7]}, not by {user}")
+                raise PermissionError(f"port {port} is in use by a process with UID {columns[7]}, not by the user {user}")
 
 
 class Client:
@@ -134,7 +134,7 @@ class Client:
             return content if self.raw else content.decode(errors="replace")
         if kind == b"*":
             return None if rest == b"-1" else [self._reply() for _ in range(int(rest))]
-        raise ConnectionError("this is no Redis, or it wants TLS")
+        raise ConnectionError("the server is not Redis, or it requires TLS")
 
     def pairs(self, *words: str | int) -> dict[str, str]:
         """Return a reply of names and values as a dict."""
@@ -205,7 +205,7 @@ def connect(server: dict[str, Any], seconds: float = 0, timeout: float = 3) -> C
             if time.monotonic() >= end or "WRONGPASS" in str(error) or isinstance(error, ssl.SSLCertVerificationError):
                 raise
         if time.monotonic() >= end:
-            raise TimeoutError("it still loads its data")
+            raise TimeoutError("the server is still loading its data")
         time.sleep(0.2)
 
 
@@ -219,7 +219,7 @@ def wait_for(what: str, condition: Callable[[], Any], seconds: float) -> Any:
         except (OSError, RedisError):
             pass
         time.sleep(0.2)
-    raise TimeoutError(f"not within {seconds:.0f} s: {what}")
+    raise TimeoutError(f"timed out after {seconds:.0f} s waiting for {what}")
 
 
 def endpoint(text: str) -> tuple[str, int]:

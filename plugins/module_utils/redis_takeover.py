@@ -62,7 +62,7 @@ class Existing:
         logins += [(name, "-") for name, rules in self.users().items() if "nopass" in rules]
         binds = [address.removeprefix("-") for address in self.settings.get("bind", "*").split()]
         addresses = [*(WILDCARDS.get(address, address) for address in binds), *filter(None, [self.settings.get("unixsocket")])]
-        failure: Exception = ConnectionError("it listens on no address")
+        failure: Exception = ConnectionError("the server does not listen on any address")
         for address in addresses:
             for name, password in logins:
                 target = server | {"address": address, "port": self.port(), "login": name, "passwords": [password], "tls": {}}

@@ -146,7 +146,10 @@ class Release:
             except HostError:
                 raise
             except BuildError as error:
-                told = "the application's folder says how it is built, and cannot be installed (celery_app_install: false leaves it so)"
+                told = (
+                    "the application declares a build system, but installing it failed (set celery_app_install: false to deploy it "
+                    "without installing)"
+                )
                 raise BuildError(f"{told}: {error}") from error
         shutil.rmtree(self.path / SOURCE)
         shutil.rmtree(self.vendor, ignore_errors=True)
@@ -163,7 +166,7 @@ class Release:
             IndexOnlyOfUv: instead, if pip builds in place of uv.
         """
         if sources := host_configuration.indexes_only_of_uv(self.environment, (self.path / "requirements.txt").read_text()):
-            problem = f"pip does not read the package index in {', '.join(sources)}, and uses the public one"
+            problem = f"pip ignores the package index configured in {', '.join(sources)}, and uses the public index"
             fix = "Set PIP_INDEX_URL in celery_app_build_environment, or index-url in /etc/pip.conf"
             if replaces_uv:
                 raise IndexOnlyOfUv(f"{problem}. {fix}")
@@ -179,7 +182,9 @@ class Release:
         extra = self.environment.get("PIP_EXTRA_INDEX_URL") or "--extra-index-url" in options
         pages = "http" in self.environment.get("PIP_FIND_LINKS", "") or re.search(r"(-f|--find-links)[ =]*http", options)
         if not self.uv and (extra or pages) and (failure := index_failure(self.look_up("celery", retries=3))):
-            raise HostError(f"{failure}. Without it, pip would take packages of the same names from another index")
+            raise HostError(
+                f"{failure}. The build was stopped, because pip could otherwise install packages with the same names from another index"
+            )
 
     def look_up(self, project: str, retries: int = 0) -> str:
         """Return pip's debug output of asking all indexes for a project. Only there does it say why it skipped one."""
@@ -203,8 +208,8 @@ class Release:
             self.environment["NETRC"] = str(self.path / "netrc")
         if netrc.twice:
             self.warnings.append(
-                f"There is more than one login for packages of {', '.join(sorted(netrc.twice))}: while a package is built from source, all "
-                "users of this host can read the second"
+                f"There is more than one login for {', '.join(sorted(netrc.twice))}. All users of this host can read the second login "
+                "while a package is built from source."
             )
 
     def install(self) -> None:
@@ -232,8 +237,8 @@ class Release:
         # What the application pins wins over what we would choose.
         if others := give_way(constraints.read_text(), install, Conflict):
             self.warnings.append(
-                "What the application pins does not go together with versions that the runtime package is tested with "
-                f"(runtime/constraints*.txt), so pip chose others than {', '.join(others)}"
+                "The application's pinned versions conflict with the versions that the runtime package is tested with "
+                f"(runtime/constraints*.txt). pip installed other versions instead of {', '.join(others)}"
             )
 
     def compare(self) -> None:
@@ -247,7 +252,7 @@ class Release:
         except HostError:
             raise
         except BuildError as error:
-            raise BuildError(f"what is installed does not fit together (pip check): {error}") from error
+            raise BuildError(f"the installed packages are incompatible (pip check): {error}") from error
         python, versions = self.installed()
         found = {project_name(name): version for name, version in versions.items()}
         wrong = []
@@ -260,9 +265,9 @@ class Release:
                 continue
             version = found.get(project_name(wanted.name))
             if version and not wanted.specifier.contains(version, prereleases=True):
-                wrong.append(f"{wanted.name}{wanted.specifier} ({origin}), installed is {version}")
+                wrong.append(f"{wanted.name}{wanted.specifier} is required ({origin}), but {version} is installed")
         if wrong:
-            raise BuildError(f"another version is installed than the application asks for: {'; '.join(wrong)}")
+            raise BuildError(f"installed versions do not match the application's requirements: {'; '.join(wrong)}")
 
     def installed(self) -> tuple[str, dict[str, str]]:
         """Return the version of Python and those of all that is installed, by name."""
@@ -314,7 +319,7 @@ class Release:
         # Named where the sandbox does not look, such as in a constraints file of the host.
         if self.sandbox and (hidden := [path for path in IGNORED_LOCATION.findall(output) if os.path.exists(path)]):
             raise HostError(
-                f"the build cannot read {hidden[0]}. Name it in /etc/pip.conf, or make it readable outside /home, /root and /tmp"
+                f"the build cannot read {hidden[0]}. Configure it in /etc/pip.conf, or make it readable outside /home, /root and /tmp"
             )
         if not completed.returncode:
             return completed.stdout
@@ -322,7 +327,7 @@ class Release:
         if cause := host_cause(output):
             raise HostError(f"{cause}:\n{tail}")
         if command[0] != "venv/bin/pip" or not output.strip():
-            raise BuildError(f"{command[0]} fails:\n{tail}")
+            raise BuildError(f"{command[0]} failed:\n{tail}")
         if "ResolutionImpossible" in output or "conflicting dependencies" in output:
             # pip also reports a conflict where a constrained project is on no index that answers.
             if failure := index_failure(self.look_up("celery")):
@@ -350,12 +355,12 @@ class Release:
         if any(requirement.specifier.contains(version, prereleases=True) for version in versions):
             return
         if self.vendor.exists():
-            problem = "is not among the gathered wheels. Run `make vendor` again"
+            problem = "is not among the vendored wheels. Run `make vendor` again"
         elif versions:
             problem = f"matches no published version. The newest are {', '.join(map(str, versions[-5:]))}"
         else:
-            problem = "is on no package index that this host uses. Check its name, and the index's address"
-        raise BuildError(f"{wanted}{self.origin(wanted)} {problem}. pip says:\n{tail}")
+            problem = "was not found on any package index that this host uses. Check the package name and the index URL"
+        raise BuildError(f"{wanted}{self.origin(wanted)} {problem}. pip output:\n{tail}")
 
     def origin(self, wanted: str) -> str:
         """Return file and line of a requirement in parentheses, with a space before; nothing if it is none of the application's."""
@@ -375,7 +380,7 @@ class Release:
         for line in (block[1] if block else output).splitlines()[: TOLD if block else None]:
             asked = re.search(r"The user requested (?:\(constraint\) )?(.+)", line)
             told.append(f"{line.strip()}{self.origin(asked[1]) if asked else ''}")
-        return "the requirements do not go together: " + "; ".join(told[-TOLD:])
+        return "the requirements conflict: " + "; ".join(told[-TOLD:])
 
     def explained(self, output: str) -> str:
         """Return why pip failed, and what to do where a package has nothing for this host's Python."""
@@ -394,19 +399,19 @@ class Release:
             wanted = (missing or other)[1]  # type: ignore[index]
             return (
                 f"no release of {wanted}{self.origin(wanted)} can be installed with this host's {python}. Choose a version that has a "
-                f"wheel for it, or another version for this Python alone: {NAME.match(wanted)[0]}==…; python_version == "  # type: ignore[index]
-                f"'{version.rpartition('.')[0]}'. pip says:\n{tail}"
+                f"wheel for it, or pin a different version for this Python only: {NAME.match(wanted)[0]}==…; python_version == "  # type: ignore[index]
+                f"'{version.rpartition('.')[0]}'. pip output:\n{tail}"
             )
         if failed or ("subprocess-exited-with-error" in output and stopped):
             # The one that pip began with last, where it does not say which.
             wanted = failed[1] if failed else (BEGUN.findall(output) or [""])[-1]
             if f"./{wanted}" == SOURCE:
-                return f"its build fails:\n{tail}"
+                return f"the application's build failed:\n{tail}"
             return (
                 f"a package has no wheel for this host's {python}, and cannot be built from source: {wanted}{self.origin(wanted)}. Choose "
-                f"a version that has a wheel for it, or name what its build needs in celery_app_build_packages. pip says:\n{tail}"
+                f"a version that has a wheel, or add its build dependencies to celery_app_build_packages. pip output:\n{tail}"
             )
-        return f"pip fails:\n{tail}"
+        return f"pip failed:\n{tail}"
 
 
 def build(path: Path, archive: Path, *, packages: Sequence[str] = (), warn: Callable[[str], None] = print, **options: Any) -> list[str]:
@@ -447,11 +452,11 @@ def _build_by_uv_or_pip(path: Path, archive: Path, *, uv: str = "", **options: A
         try:
             return _build(path, archive, uv=uv, **options)
         except (BuildError, OSError) as error:
-            problem = f"could not: {error}"
+            problem = f"failed: {error}"
     try:
-        return [*_build(path, archive, replaces_uv=True, **options), f"pip has built the release, since uv {problem}"]
+        return [*_build(path, archive, replaces_uv=True, **options), f"The release was built with pip, because uv {problem}"]
     except IndexOnlyOfUv as error:
-        raise HostError(f"uv {problem}\npip cannot take its place: {error}") from error
+        raise HostError(f"uv {problem}\nCannot fall back to pip: {error}") from error
 
 
 def _build(

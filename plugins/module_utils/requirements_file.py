@@ -205,9 +205,9 @@ def _parsed(text: str, shown: str, path: Path, top: Path, is_constraint: bool, w
             name, as_constraint = include
             included = Path(os.path.normpath(path.parent / name))
             if not included.is_file():
-                raise BadRequirements(f"{origin}: there is no file {included}")
+                raise BadRequirements(f"{origin}: the file {included} does not exist")
             if not included.resolve().is_relative_to(repository := _repository(top)):
-                raise BadRequirements(f"{origin}: {included} is outside of {repository}, where the application's source is")
+                raise BadRequirements(f"{origin}: {included} is outside the application's source tree, {repository}")
             yield from _read(included, top, as_constraint, (*within, path))
 
 
@@ -224,7 +224,7 @@ def _line(line: str, origin: str, top: Path, is_constraint: bool) -> tuple[Line 
     """Return what a line says, or the file that it includes and whether that holds constraints."""
     for name in VARIABLE.findall(line):
         if not os.environ.get(name):
-            raise ValueError(f"the variable {name} is not set where Ansible runs")
+            raise ValueError(f"the environment variable {name} is not set on the controller")
     line = VARIABLE.sub(lambda match: os.environ[match[1]], line)
     words = line.split(" ")
     cut = next((index for index, word in enumerate(words) if word.startswith("-")), len(words))
@@ -232,11 +232,11 @@ def _line(line: str, origin: str, top: Path, is_constraint: bool) -> tuple[Line 
     found, surplus = OPTIONS.parse_args(shlex.split(rest))
     options = {name: value for name, value in vars(found).items() if value}
     if surplus:
-        raise ValueError(f"not understood: {' '.join(surplus)}")
+        raise ValueError(f"unrecognized arguments: {' '.join(surplus)}")
     if wanted or "editable" in options:
         names = options.keys() - OF_A_REQUIREMENT - (set() if wanted else {"editable"})
         if names:
-            raise ValueError(f"an option that belongs on a line of its own: {line}")
+            raise ValueError(f"this option must be on its own line: {line}")
         if len(options.get("editable", [])) > 1:
             raise ValueError("more than one -e on a line")
         if is_constraint and "editable" in options:
@@ -249,13 +249,13 @@ def _line(line: str, origin: str, top: Path, is_constraint: bool) -> tuple[Line 
         if len(include) > 1 or len(options) > 1:
             raise ValueError("more than one file on a line")
         if re.match(r"\w+://", include[0]):
-            raise ValueError(f"an address, which is not fetched ({include[0]}); allowed: a file in the source")
+            raise ValueError(f"including a URL is not supported ({include[0]}). Use a file in the application's source")
         return None, (include[0].removeprefix("file:"), "constraint" in options)
     for place in options.get("find_links", []):
         if not re.match(r"(https?|file)://|/", place):
             text = f"--find-links {_in_release(place, top)}"
             if len(options) > 1 or len(options["find_links"]) > 1:
-                raise ValueError("a path that belongs on a line of its own")
+                raise ValueError("a --find-links path must be on its own line")
             return Line(text, origin, is_constraint, options=("find_links",)), None
     return Line(line, origin, is_constraint, options=tuple(options)), None
 
@@ -265,7 +265,9 @@ def _required(wanted: str, rest: str, origin: str, top: Path, is_constraint: boo
         return Line(f"{text} {rest}".strip(), origin, is_constraint, None, **more)
 
     if found := SHOWN_LOGIN.search(wanted):
-        raise ValueError(f"a login that {found[1]} would show to all users of the host ({wanted}); allowed: git, or a wheel")
+        raise ValueError(
+            f"{found[1]} would expose the credentials in this URL to all users of the host ({wanted}). Use Git or a wheel instead"
+        )
     path, extras, marker = re.fullmatch(r"(.*?)(\[[\w\s,.-]*\])?(\s+;.*|;.*)?", wanted).groups(default="")  # type: ignore[union-attr]
     if re.match(r"(\w+\+)?\w+://", wanted) and not wanted.startswith("file:"):
         return line(wanted, address=wanted.partition(" ;")[0])
@@ -277,7 +279,7 @@ def _required(wanted: str, rest: str, origin: str, top: Path, is_constraint: boo
     try:
         requirement = Requirement(wanted)
     except InvalidRequirement as error:
-        raise ValueError(f"no requirement: {wanted} ({str(error).splitlines()[0]})") from error
+        raise ValueError(f"invalid requirement: {wanted} ({str(error).splitlines()[0]})") from error
     if requirement.url and requirement.url.startswith("file:"):
         inside = _in_release(requirement.url, top)
         extra = f"[{','.join(sorted(requirement.extras))}]" if requirement.extras else ""
@@ -291,9 +293,9 @@ def _in_release(place: str, top: Path) -> str:
     """Return where a release has a folder or file of the application's source."""
     path = Path(os.path.normpath(top / re.sub(r"^file:(//(localhost)?(?=/))?", "", place)))
     if not top.is_dir() or not path.is_relative_to(top):
-        raise ValueError(f"{place} is outside of the application's source, and is not deployed")
+        raise ValueError(f"{place} is outside the application's source, so it would not be deployed")
     if not path.exists():
-        raise ValueError(f"there is no {path}")
+        raise ValueError(f"{path} does not exist")
     inside = path.relative_to(top)
     return f"{SOURCE}/{inside}" if inside.parts else SOURCE
 
@@ -319,8 +321,8 @@ def check_hashes(lines: list[Line]) -> None:
         # One with a marker may be for no host.
         if (line.requirement or line.address) and not line.is_constraint and ";" not in line.text and not HASH.search(line.text):
             raise BadRequirements(
-                f"{line.origin}: {without_logins(line.text)} has no hash, but {asks.origin} asks for hashes, and then pip wants one for "
-                "each package, in the requirements: those of constraints (-c) do not count"
+                f"{line.origin}: {without_logins(line.text)} has no hash, but {asks.origin} requires hashes. Add a hash for every package "
+                "in the requirements file. Hashes in constraints files (-c) do not count"
             )
 
 
@@ -332,7 +334,7 @@ def conflicts(lines: list[Line], dependencies: list[str]) -> list[str]:
             if line.name != project_name(wanted.name) or not line.requirement or line.requirement.marker:
                 continue
             if line.version and not wanted.specifier.contains(line.version, prereleases=True):
-                found.append(f"{line.requirement.name}=={line.version} ({line.origin}), but it takes {wanted.name}{wanted.specifier}")
+                found.append(f"{line.requirement.name}=={line.version} ({line.origin}), but {wanted.name}{wanted.specifier} is required")
     return found
 
 

@@ -98,7 +98,7 @@ def what_is_wrong(ready: dict[str, Any]) -> str:
                 return ""
             there.sendall(f"GET {ready['path']} HTTP/1.0\r\nHost: localhost\r\n\r\n".encode())
             status = there.makefile("rb").readline(256).decode("latin-1").strip()
-            return "" if status.split()[1:2] == ["200"] else f"{ready['path']} answers {status or 'nothing'}"
+            return "" if status.split()[1:2] == ["200"] else f"{ready['path']} returned {status or 'no response'}"
     except OSError as error:
         return str(error)
 
@@ -383,9 +383,11 @@ class Systemd:
         while wrong := what_is_wrong(ready):
             state = self.show(unit)
             if state.get("ActiveState") == "failed" or int(state.get("NRestarts") or 0) > restarts + 1:
-                raise UnitError(f"{unit} exits before it is ready.\nThe end of its journal:\n{self.journal(unit)}")
+                raise UnitError(f"{unit} exited before it was ready.\nLast lines of its journal:\n{self.journal(unit)}")
             if time.monotonic() > end:
-                raise UnitError(f"{unit} is not ready after {ready['timeout']} s: {wrong}\nThe end of its journal:\n{self.journal(unit)}")
+                raise UnitError(
+                    f"{unit} is not ready after {ready['timeout']} s: {wrong}\nLast lines of its journal:\n{self.journal(unit)}"
+                )
             time.sleep(0.2)
 
     def restart(self, unit: str) -> None:
@@ -408,8 +410,8 @@ class Systemd:
         time.sleep(SETTLED)
         state = self.show(unit)
         if state["ActiveState"] != "active" or state["NRestarts"] != "0":
-            told = f"{unit} does not stay up after its restart (journalctl -u {unit})."
-            raise UnitError(f"{told}\nThe end of its journal:\n{self.journal(unit)}")
+            told = f"{unit} did not stay running after its restart (see journalctl -u {unit})."
+            raise UnitError(f"{told}\nLast lines of its journal:\n{self.journal(unit)}")
 
     def journal(self, unit: str) -> str:
         """Return the end of a unit's journal."""
@@ -422,7 +424,7 @@ class Systemd:
     def _do(self, verb: str, unit: str) -> None:
         code, out = self(verb, unit)
         if code:
-            raise UnitError(f"systemctl {verb} {unit}: {out.strip()}\nThe end of its journal:\n{self.journal(unit)}")
+            raise UnitError(f"systemctl {verb} {unit}: {out.strip()}\nLast lines of its journal:\n{self.journal(unit)}")
 
 
 def result_of(module: AnsibleModule, work: Callable[[], dict[str, Any]], removed: Sequence[str] = ()) -> None:

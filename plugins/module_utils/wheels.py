@@ -45,7 +45,7 @@ def gather(
     """
     if sources := [line for line in lines if line.address.startswith(SOURCE) or REPOSITORY.search(line.text)]:
         told = without_logins(sources[0].text)
-        raise BadRequirements(f"{sources[0].origin}: {told} is built from source, and so no wheel (celery_app_vendor)")
+        raise BadRequirements(f"{sources[0].origin}: {told} must be built from source, but celery_app_vendor requires wheels")
     texts = {
         "wanted.txt": "".join(f"{text}\n" for text in (*(line.text for line in lines if _is_wanted(line)), *more)),
         "own.txt": "".join(f"{line.text}\n" for line in lines if line.is_constraint),
@@ -81,12 +81,12 @@ def _gather(work: Path, python: str, machine: str, environment: Mapping[str, str
             **{name: value for name, (value, _) in host_configuration.pip_options(environment, "download").items()},
         }
     except HostError as error:
-        raise BadRequirements(f"wheels cannot be gathered (celery_app_vendor): {error}") from error
+        raise BadRequirements(f"cannot download the wheels (celery_app_vendor): {error}") from error
     indexes = (work / "indexes.txt").read_text()
     if sources := host_configuration.indexes_only_of_uv(environment, indexes):
         raise BadRequirements(
-            f"wheels cannot be gathered (celery_app_vendor): pip does not read the package index in {', '.join(sources)}, and would "
-            "download from the public one. Set PIP_INDEX_URL in celery_app_build_environment"
+            f"cannot download the wheels (celery_app_vendor): pip ignores the package index configured in {', '.join(sources)}, and would "
+            "use the public index. Set PIP_INDEX_URL in celery_app_build_environment"
         )
     certificates = {"SSL_CERT_FILE": environment.get("PIP_CERT"), "SSL_CLIENT_CERT": environment.get("PIP_CLIENT_CERT")}
     environment = {
@@ -96,7 +96,7 @@ def _gather(work: Path, python: str, machine: str, environment: Mapping[str, str
     }
     uv = shutil.which("uv", path=f"{Path(sys.executable).parent}{os.pathsep}{environment.get('PATH', os.defpath)}")
     if not uv:
-        raise BadRequirements("uv, which finds out what belongs to them, is not on the machine that Ansible runs on (celery_app_vendor)")
+        raise BadRequirements("celery_app_vendor requires uv to resolve dependencies, but uv is not installed on the controller")
     # pip would judge markers by the Python that it runs in.
     resolve = [uv, "pip", "compile", "--quiet", "--no-header", "--no-annotate", "--only-binary=:all:", f"--python-version={python}"]
     resolve += [f"--python-platform={machine}-unknown-linux-gnu", "--output-file=pins.txt", "wanted.txt", "--constraint=own.txt"]
@@ -128,4 +128,4 @@ def _run(command: Sequence[str], work: Path, environment: Mapping[str, str]) -> 
     )
     if completed.returncode:
         told = [line for line in without_logins(completed.stderr).splitlines() if line.strip() and not re.match(r"\s*WARNING", line)]
-        raise BadRequirements("wheels cannot be gathered (celery_app_vendor): " + "\n".join(told[-TOLD:]))
+        raise BadRequirements("cannot download the wheels (celery_app_vendor): " + "\n".join(told[-TOLD:]))

@@ -5,8 +5,8 @@ from __future__ import annotations
 
 DOCUMENTATION = r"""
 module: broker_status
-short_description: Say in a line each what the Redis and the RabbitMQ of a host do
-description: Changes nothing. A server that does not answer has an empty line.
+short_description: Summarize the state of a host's Redis and RabbitMQ in one line each
+description: Changes nothing. If a server does not respond, its line says so or is empty.
 options:
   redis: {description: "The Redis server: address, port, service, user, passwords, tls (ca, certificate, key).", type: dict}
   rabbitmq: {description: Name of the node of RabbitMQ., type: str}
@@ -15,7 +15,7 @@ author: Celery Platform
 
 RETURN = r"""
 redis:
-  description: Its version, whose master or replica it is, its memory, and the last repair of its append-only file.
+  description: The version, replication role, memory usage, and the last repair of the append-only file.
   returned: always
   type: str
 redis_refuses:
@@ -23,7 +23,7 @@ redis_refuses:
   returned: always
   type: bool
 rabbitmq:
-  description: Its version, how many nodes of its cluster run, and how many queues it leads.
+  description: The version, the number of running cluster nodes, and the number of queues that this node leads.
   returned: always
   type: str
 """
@@ -50,7 +50,7 @@ def last_repair(directory: str) -> str:
     folder = os.path.join(directory, DAMAGED)
     names = os.listdir(folder) if os.path.isdir(folder) else []
     times = [found.groups() for name in names if (found := re.match(r"(\d{4})(\d\d)(\d\d)T(\d\d)(\d\d)", name))]
-    return ", damaged end of the append-only file cut on {}-{}-{} {}:{} UTC (copy in {})".format(*max(times), folder) if times else ""
+    return ", damaged end of the append-only file truncated on {}-{}-{} {}:{} UTC (copy in {})".format(*max(times), folder) if times else ""
 
 
 def redis_line(server: dict[str, Any]) -> tuple[str, bool]:
@@ -66,11 +66,11 @@ def redis_line(server: dict[str, Any]) -> tuple[str, bool]:
         count = int(state["connected_slaves"])
         role = f"master of {count} {'replica' if count == 1 else 'replicas'}" if count else "master"
     else:
-        role = f"replica of {state['master_host']}, {'in touch' if state['master_link_status'] == 'up' else 'NOT IN TOUCH'}"
+        role = f"replica of {state['master_host']}, {'connected' if state['master_link_status'] == 'up' else 'DISCONNECTED'}"
     version = about.get("valkey_version") or about["redis_version"]
     most = f" of {megabytes(memory['maxmemory'])}" if memory["maxmemory"] != "0" else ""
     paused = memory["maxmemory"] == PAUSED_MAXMEMORY
-    note = (", its disk is nearly full" if paused else most) + last_repair(client.pairs("CONFIG", "GET", "dir")["dir"])
+    note = (", disk nearly full" if paused else most) + last_repair(client.pairs("CONFIG", "GET", "dir")["dir"])
     return f"{version}, {role}, {megabytes(memory['used_memory'])}{note}", paused
 
 
@@ -85,7 +85,7 @@ def rabbitmq_line(module: AnsibleModule, node: str) -> str:
     if not status:
         return ""
     led, queues = re.findall(r"\d+", rabbit("eval", LED))
-    nodes = f"{len(status['running_nodes'])} of {len(status['nodes'])} nodes run"
+    nodes = f"{len(status['running_nodes'])} of {len(status['nodes'])} nodes running"
     return f"{status['version']}, {nodes}, leads {led} of {queues} queues"
 
 
@@ -98,11 +98,11 @@ def main() -> None:
     try:
         told["redis"], told["redis_refuses"] = redis_line(module.params["redis"]) if module.params["redis"] else ("", False)
     except (OSError, RedisError) as error:
-        told["redis"] = f"does not answer: {error}"
+        told["redis"] = f"not responding: {error}"
     try:
         told["rabbitmq"] = rabbitmq_line(module, module.params["rabbitmq"]) if module.params["rabbitmq"] else ""
     except RabbitError as error:
-        told["rabbitmq"] = f"does not answer: {error}"
+        told["rabbitmq"] = f"not responding: {error}"
     module.exit_json(changed=False, **told)
 
 

@@ -5,70 +5,69 @@ from __future__ import annotations
 
 DOCUMENTATION = r"""
 module: celery_build
-short_description: Build a release that celery_release packed, with its virtual environment
+short_description: Build the virtual environment of a release that celery_release packaged
 description:
-  - Unpacks the archive, and installs what the application requires and the runtime package in one resolution of pip, in which
-    the application's pins are law. Where these have hashes, they are installed first by their own file, and nothing of it is
-    replaced by what comes after.
-  - Packages run code of their own when they are built. On a host with systemd and the user C(celery-build), that runs as this user, in
-    a sandbox, with nothing of the host to write but the release.
-  - Root's configuration of pip, uv and git applies to the build, also where that user cannot read it or the files that it names.
-  - Where wheels were packed with it (C(vendor/)), it needs no package index, and asks none.
-  - Then asks C(pip check), and compares what is installed with the pins. Whatever does not fit is an error, and leaves no
-    folder. What is complete has a file C(.complete).
+  - Unpacks the archive, and installs the application's requirements and the runtime package in one pip resolution. The application's pins
+    take precedence. Requirements with hashes are installed first, and are never replaced.
+  - Building a package runs its code. On a host with systemd and the user C(celery-build), the build runs as that user, in a sandbox that
+    can write only to the release.
+  - Root's pip, uv and Git configuration applies to the build, even if the build user cannot read it or the files that it refers to.
+  - If the archive includes wheels (C(vendor/)), no package index is contacted.
+  - Finally runs C(pip check), and compares the installed versions with the pins. On a mismatch, the module fails and removes the directory.
+    A finished release contains the file C(.complete).
 options:
   path:
-    description: Folder of the release. A virtual environment cannot be moved, so it is built where it stays.
+    description: The release directory. A virtual environment cannot be moved, so it is built in place.
     type: path
     required: true
   archive:
-    description: The archive, on this host. It is removed.
+    description: The path of the archive on this host. The module deletes it.
     type: path
     required: true
   group:
-    description: Group of the folder.
+    description: Group of the directory.
     type: str
     default: root
   mode:
-    description: Mode of the folder.
+    description: Mode of the directory.
     type: str
     default: "0750"
   python:
-    description: The Python that the virtual environment is made of, on this host.
+    description: The Python interpreter on this host from which to create the virtual environment.
     type: str
     default: python3
   uv:
     description:
-      - A C(uv) on this host, which builds it in a third of the time. What it cannot build, pip does, or says why; and so where indexes or
-        further settings are in pip's own configuration or variables, which uv does not read.
+      - The path of C(uv) on this host, which builds in about a third of the time. The module falls back to pip if uv fails, or if pip's
+        configuration or environment variables contain indexes or other settings that uv does not read.
     type: str
     default: ""
   packages:
     description:
-      - Debian packages that are there while it is built. Those that the host did not have, and what came with them, are removed then;
-        if this is killed, by the next build beside it. Configuration files are not purged, and no package of the host is removed.
+      - Debian packages to install for the duration of the build. Newly installed packages and their dependencies are removed afterwards, or
+        by the next build if this one is killed. Configuration files are not purged, and packages that were already installed are kept.
     type: list
     elements: str
     default: []
   environment:
-    description: Environment variables of pip and of what it starts. Their values are in no result.
+    description: Environment variables for pip and its subprocesses. Their values never appear in the result.
     type: dict
     default: {}
   note:
-    description: What is written into C(.complete).
+    description: The text to write to C(.complete).
     type: str
     default: ""
   link:
     description:
-      - Link that is to lead to the release's virtual environment. Releases beside it are removed then, but the latest of them, which
-        services run until they are restarted. Without it, another module chooses what runs.
+      - A symbolic link to point at the release's virtual environment. Other releases are then removed, except the latest one, which
+        services use until they restart. Without this option, another module activates the release.
     type: path
 author: Celery Platform
 """
 
 RETURN = r"""
 path:
-  description: The folder.
+  description: The directory.
   returned: always
   type: str
 """
@@ -159,7 +158,7 @@ def main() -> None:
         if link:
             changed |= choose(path, Path(link), module.check_mode, module.warn)
     except (BuildError, OSError, tarfile.TarError) as error:
-        module.fail_json(msg=f"cannot build the release, and nothing was switched: {error}")
+        module.fail_json(msg=f"Cannot build the release. The running services were not changed. Cause: {error}")
     module.exit_json(changed=changed, path=str(path))
 
 

@@ -5,17 +5,17 @@ from __future__ import annotations
 
 DOCUMENTATION = r"""
 module: celery_drain
-short_description: Drain a host of Celery tasks, or let it take tasks again
+short_description: Drain a host of Celery tasks, or return it to service
 description:
-  - Stops the workers and beat of all applications of a host, all at once. Workers finish the tasks that they run; what they had only
-    reserved goes back to the broker. They stay stopped, also after a reboot and a deployment, until I(state) is C(active).
+  - Stops the workers and beat of all applications on the host at once. Workers finish their running tasks, and return prefetched tasks to
+    the broker. The services stay stopped across reboots and deployments until I(state) is C(active).
 options:
   state:
-    description: Whether the host takes tasks.
+    description: Whether the host consumes tasks.
     type: str
     choices: [active, drained]
     required: true
-  note: {description: "For C(drained), who drains it and since when, for those who ask.", type: str, default: ""}
+  note: {description: "For C(drained), a note that records who drained the host and when.", type: str, default: ""}
 author: Celery Platform
 """
 
@@ -25,7 +25,7 @@ units:
   returned: always
   type: list
 note:
-  description: What the drained host was marked with; of one that is active, before this run.
+  description: The note on the drained host. For C(active), the note from before this run.
   returned: always
   type: str
 """

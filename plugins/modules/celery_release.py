@@ -5,20 +5,18 @@ from __future__ import annotations
 
 DOCUMENTATION = r"""
 module: celery_release
-short_description: Pack a Celery application and the runtime package into one release archive
+short_description: Package a Celery application and the runtime package as one release archive
 description:
-  - Runs on the controller, with git. The same input gives the same archive, byte for byte, so that its
-    hash can name the release.
-  - Of folders, it packs what git would keep, whether they are in a repository or not. What a .gitignore names, and git does not
-    track, stays here.
-  - Of requirements files, all of pip's syntax is packed as it is meant, or refused with file and line.
+  - Runs on the controller, and requires Git. The archive is reproducible, so its hash identifies the release.
+  - Untracked files that match a .gitignore are excluded, whether or not the directory is a Git repository.
+  - Requirements files may use pip's syntax. Unsupported lines are rejected with their file name and line number.
 options:
   source:
-    description: Folder or wheel of the application.
+    description: Directory or wheel of the application.
     type: path
     required: true
   repository:
-    description: Address of a git repository that I(source) is a checkout of, made and brought up to date by this module. May hold a login.
+    description: The URL of a Git repository, which may include credentials. The module clones or updates it in I(source).
     type: str
     default: ""
   version:
@@ -28,70 +26,71 @@ options:
   requirements:
     description:
       - Requirements file. Files that it includes (C(-r), C(-c)) are packed with it.
-      - Or a lock file, C(uv.lock) or C(poetry.lock), which uv or Poetry on the controller exports as one.
+      - Alternatively, a lock file (C(uv.lock) or C(poetry.lock)), which uv or Poetry exports on the controller.
     type: path
     required: true
   runtime:
-    description: Folder of the runtime package.
+    description: Directory of the runtime package.
     type: path
     required: true
   dest:
-    description: Folder that the archive is written to.
+    description: Directory that the archive is written to.
     type: path
     required: true
   exclude:
-    description: Names, with globs, of files and folders of I(source) that are left out.
+    description: Glob patterns of files and directories in I(source) to exclude.
     type: list
     elements: str
     default: []
   include:
-    description: Names, with globs, of files of I(source) that are packed though a .gitignore, or this module, leaves them out.
+    description: Glob patterns of files in I(source) to include even if a .gitignore or this module would exclude them.
     type: list
     elements: str
     default: []
   python_path:
-    description: Folders of I(source) that modules are imported from, besides itself.
+    description: Additional directories in I(source) to add to the import path.
     type: list
     elements: str
     default: []
   extras:
-    description: Extras of the project that its lock file is asked for.
+    description: The project's extras to export from the lock file.
     type: list
     elements: str
     default: []
   groups:
-    description: Groups of dependencies that a lock file is asked for, besides those of the project itself.
+    description: Additional dependency groups to export from the lock file.
     type: list
     elements: str
     default: []
   state_paths:
     description:
-      - Folders and files of I(source) that the application writes to. In the release each is a link to one of the same name below
-        I(state), and what the source has of it is not packed.
+      - Directories and files in I(source) that the application writes to. In the release, each becomes a symbolic link to the same name
+        under I(state). Their contents are not packaged.
     type: list
     elements: str
     default: []
   state:
-    description: Folder on the host that these links lead to.
+    description: The directory on the host that the links of I(state_paths) point into.
     type: str
     default: ""
   group:
-    description: Group that may read the release on the host. For another one there is another release, so that services of both can run.
+    description: >-
+      The group that may read the release on the host. Changing it creates a new release, so that old and new services can both run.
     type: str
     default: ""
   vendor:
     description:
-      - Versions of Python and machines of hosts that reach no package index (C(3.11.2-x86_64)). The wheels of all that is required are
-        gathered here, and packed beside the release; they are no part of its name.
+      - The Python versions and architectures of hosts without access to a package index (C(3.11.2-x86_64)). All required wheels are
+        downloaded on the controller and added to the archive. They do not affect the release's name.
     type: list
     elements: str
     default: []
   environment:
-    description: Environment variables of pip, which gathers wheels. Their values are in no result.
+    description: Environment variables for pip when it downloads wheels. Their values never appear in the result.
     type: dict
     default: {}
   install:
-    description: Whether the host installs I(source) into the virtual environment. Not if it is no project that can be built.
+    description: Whether the host installs I(source) into the virtual environment. Ignored if the source is not a buildable project.
     type: bool
     default: true
 author: Celery Platform
@@ -99,7 +98,7 @@ author: Celery Platform
 
 RETURN = r"""
 id:
-  description: First 12 hexadecimal digits of the SHA-256 of what is packed.
+  description: The first 12 hexadecimal digits of the SHA-256 of the packaged content.
   returned: always
   type: str
 archive:
@@ -111,7 +110,7 @@ unpinned:
   returned: always
   type: list
 left_out:
-  description: Files that an application may read, and that are not packed, for they usually hold secrets.
+  description: Files that were excluded because they usually contain secrets, although the application may read them.
   returned: always
   type: list
 """
@@ -215,7 +214,7 @@ def fetch(repository: str, version: str, folder: Path) -> None:
             commit = git(folder, "rev-parse", "--verify", "--quiet", f"{name}^{{commit}}")[0].strip()
             break
     else:
-        raise OSError(f"there is no branch, tag or commit {version} in {plain}")
+        raise OSError(f"{plain} has no branch, tag or commit named {version}")
     git(folder, "checkout", "--quiet", "--force", "--detach", commit, variables=variables)
     git(folder, "submodule", "--quiet", "sync", "--recursive")
     git(folder, "submodule", "--quiet", "update", "--init", "--recursive", "--force", variables=variables)
@@ -260,7 +259,7 @@ def files_of(folder: Path, exclude: tuple[str, ...]) -> Iterator[Path]:
         OSError: if git cannot tell what is in it.
     """
     if not folder.is_dir():
-        raise FileNotFoundError(f"there is no folder {folder}")
+        raise FileNotFoundError(f"the directory {folder} does not exist")
     for name in sorted(names_of(folder), key=lambda name: name.split("/")):
         path, parts = folder / name, Path(name).parts
         if any(fnmatch.fnmatch(part, pattern) for part in parts for pattern in exclude):
@@ -274,7 +273,7 @@ def files_of(folder: Path, exclude: tuple[str, ...]) -> Iterator[Path]:
         elif (path / ".git").exists():
             yield from files_of(path, exclude)
         elif path.exists():
-            raise OSError(f"the submodule {path} is not checked out: git -C {folder} submodule update --init --recursive")
+            raise OSError(f"the submodule {path} is not checked out. Run: git -C {folder} submodule update --init --recursive")
 
 
 def included(folder: Path, include: tuple[str, ...], exclude: tuple[str, ...]) -> Iterator[Path]:
@@ -314,18 +313,20 @@ def required(
         OSError: if it cannot be read.
     """
     if not path.exists() and (others := [name for name in (*lock_file.TOOLS, "pdm.lock") if (path.parent / name).exists()]):
-        raise BadRequirements(f"there is no {path}, but {others[0]} (celery_app_requirements)")
+        raise BadRequirements(f"{path} does not exist, but {others[0]} does. Set celery_app_requirements to the file to use")
     if path.name in lock_file.TOOLS:
         return lock_file.requirements(path, source, list(extras), list(groups), warn)
     if path.suffix == ".lock":
-        raise BadRequirements(f"{path.name}: allowed are {' and '.join(lock_file.TOOLS)}; export any other as requirements.txt")
+        raise BadRequirements(
+            f"{path.name}: only {' and '.join(lock_file.TOOLS)} are supported. Export other lock files as requirements.txt"
+        )
     lines = read(path, source)
     check_hashes(lines)
     extra = next((line for line in lines if "extra_index_url" in line.options), None)
     if extra and not any(" --hash" in line.text for line in lines):
         warn(
-            f"{extra.origin} names an extra index, and there are no hashes: whoever can publish in one of the indexes can replace any "
-            "package. Add hashes (pip-compile --generate-hashes), or name one index that has all (--index-url)"
+            f"{extra.origin} adds an extra index without requiring hashes, so anyone who can publish to either index can replace any "
+            "package. Add hashes (pip-compile --generate-hashes), or use a single index that serves all packages (--index-url)."
         )
     return lines
 
@@ -467,7 +468,7 @@ def work(module: AnsibleModule, dest: Path) -> None:
     source, requirements, runtime = (Path(os.path.abspath(module.params[name])) for name in ("source", "requirements", "runtime"))
     exclude, include, python_path, extras, groups, targets, state_paths = (tuple(module.params[name]) for name in LISTS)
     if not repository and not source.exists():
-        module.fail_json(msg=f"cannot pack the application: there is no {source}")
+        module.fail_json(msg=f"Cannot package the application: {source} does not exist. Check celery_app_source.")
     try:
         if repository:
             fetch(repository, module.params["version"], source)
@@ -477,11 +478,13 @@ def work(module: AnsibleModule, dest: Path) -> None:
         places += [(line.address.removeprefix(SOURCE).strip("/"), line.origin) for line in lines if line.address.startswith(SOURCE)]
         for folder, origin in places:
             if not any(path.is_relative_to(source / folder) for path in files):
-                module.fail_json(msg=f"cannot pack the application: {origin}: nothing of {source / folder} would be deployed")
+                module.fail_json(msg=f"Cannot package the application: {origin}: no file in {source / folder} would be deployed")
         needs = needs_of(runtime)
         if found := conflicts(lines, needs):
             told = "; ".join(found)
-            module.fail_json(msg=f"the runtime package does not work with what the application pins: {told} (runtime/pyproject.toml)")
+            module.fail_json(
+                msg=f"The application pins versions that the runtime package does not support: {told} (runtime/pyproject.toml)"
+            )
         vendor: list[tuple[str, Path]] = []
         if targets:
             built_by = [*(builders(runtime) or []), *((builders(source) or []) if source.is_dir() and module.params["install"] else [])]
@@ -495,7 +498,7 @@ def work(module: AnsibleModule, dest: Path) -> None:
         plain = [replace(line, text=without_logins(line.text)) for line in lines]
         release = hashlib.sha256(pack(contents(source, plain, runtime, files, **options))).hexdigest()[:12]
     except (BadRequirements, OSError, tomllib.TOMLDecodeError) as error:
-        module.fail_json(msg=f"cannot pack the application: {error}")
+        module.fail_json(msg=f"Cannot package the application: {error}")
 
     archive = dest / (f"{release}-{folder.name}.tar.gz" if vendor else f"{release}.tar.gz")
     # A cache on the controller, so written in check mode too: the check can then look at the release.
@@ -509,14 +512,15 @@ def work(module: AnsibleModule, dest: Path) -> None:
     if may_install and builders(source) is None and "project" in pyproject(source) and not is_no_package(source):
         # pip would take setuptools, which refuses a folder with several packages; uv leaves it, too.
         module.warn(
-            f"{source} is not installed, so nothing finds its version and its entry points: its pyproject.toml has a [project], but no "
-            "[build-system]. Add one, or, if nothing looks for them, say so by celery_app_install: false"
+            f"{source} is not installed as a package, because its pyproject.toml has [project] but no [build-system]. Its version "
+            "metadata and entry points are unavailable. Add a [build-system] table, or set celery_app_install: false if you do not need "
+            "them."
         )
     left_out = environment_files(source, files) if source.is_dir() else []
     if left_out:
         module.warn(
-            f"Not deployed, since such files usually hold secrets: {', '.join(left_out)}, of {source}. What the application reads there "
-            "belongs into celery_app_environment and celery_app_credentials; celery_app_include deploys a file as it is"
+            f"These files in {source} were not deployed, because they usually contain secrets: {', '.join(left_out)}. Move their values "
+            "to celery_app_environment or celery_app_credentials, or list the files in celery_app_include to deploy them."
         )
     module.exit_json(changed=False, id=release, archive=str(archive), unpinned=unpinned(lines), left_out=left_out)
 

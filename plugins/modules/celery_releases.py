@@ -5,23 +5,24 @@ from __future__ import annotations
 
 DOCUMENTATION = r"""
 module: celery_releases
-short_description: Show the releases of a Celery application on a host, and choose one to go back to
+short_description: List the releases of a Celery application on a host, and select one to roll back to
 description:
-  - With I(choose), the wanted revision becomes the current one with another release of the code. It runs when the module
-    C(celery_revision) has checked and activated it. Settings and secrets stay.
+  - With I(choose), prepares a copy of the current revision that uses a different release. It takes effect when C(celery_revision) has
+    checked and activated it. Settings and secrets are unchanged.
 options:
   application: {description: Name of the application., type: str, required: true}
-  path: {description: "Folder that holds a folder for each application, as the module C(celery_revision) has it.", type: path,
+  path: {description: "The directory with one subdirectory per application, as in C(celery_revision).", type: path,
     default: /etc/celery}
-  releases: {description: Folder of the application's releases., type: path, required: true}
+  releases: {description: Directory of the application's releases., type: path, required: true}
   choose: {description: "Name or id of the release to run, or C(previous) for the one that ran before the current one.", type: str}
 author: Celery Platform
 """
 
 RETURN = r"""
 releases:
-  description: The releases, the newest first. Each has its C(name), the same without the Python that it is for (C(id)), when it was
-    C(built) (UTC), its C(source), and whether it is the C(current) or the C(previous) one (C(state)).
+  description: >-
+    The releases, newest first. Each has a C(name), an C(id) (the name without the Python version), the UTC time when it was C(built), its
+    C(source), and a C(state) that marks the C(current) and C(previous) releases.
   returned: always
   type: list
 chosen:
@@ -84,8 +85,8 @@ def choice(releases: list[dict[str, str]], name: str) -> dict[str, str]:
     """
     wanted = [release for release in releases if name in (release["name"], release["id"], release["state"] if name == PREVIOUS else None)]
     if not wanted:
-        what = "No release ran before the current one" if name == PREVIOUS else f"There is no release {name}"
-        raise UnitError(f"{what}. This host has: {', '.join(release['name'] for release in releases) or 'none'}.")
+        what = "There is no previous release" if name == PREVIOUS else f"There is no release {name}"
+        raise UnitError(f"{what}. Releases on this host: {', '.join(release['name'] for release in releases) or 'none'}.")
     return wanted[0]
 
 
@@ -98,7 +99,10 @@ def prepare(module: AnsibleModule, top: str, release: str) -> None:
     """
     before, after = (text_of(os.path.join(path, "image")) for path in (os.path.join(top, "current", RELEASE), release))
     if bool(before) != bool(after):
-        raise UnitError("One release runs as a service and the other as a container: set celery_app_runtime, and deploy its source.")
+        raise UnitError(
+            "Cannot switch between a service release and a container release. Set celery_app_runtime and deploy that version's source "
+            "instead."
+        )
     # It may be from a time when the services had another user.
     os.chown(release, -1, os.stat(os.path.join(top, "current", RELEASE)).st_gid)
     wanted = os.path.join(top, "next")

@@ -7,40 +7,38 @@ DOCUMENTATION = r"""
 module: celery_revision
 short_description: Check and activate a revision of a Celery application on a host
 description:
-  - A revision is all that the services of an application run with, which is the release of its code, settings, credentials,
-    sandbox and units. Roles write the wanted one into the folder C(next); the one that runs is the link C(current).
-  - To activate a revision, it is copied to C(revisions/<digest>), C(current) is pointed to it in one step, and services that
-    were started with anything else are restarted one after the other. If one does not come up, C(current) is pointed back, and
-    the services run as before.
+  - A revision consists of a release of the code, settings, credentials, the sandbox and the units. Roles write the desired revision to the
+    directory C(next). The link C(current) points to the active revision.
+  - Activation copies the revision to C(revisions/<digest>), switches C(current) atomically, and restarts outdated services one at a time.
+    If a service fails to start, the module rolls back to the previous revision.
   - A host that version 0.1.0 deployed is migrated when its first revision is activated. Its services finish their tasks; beat's
     schedule, the logs and the state are moved.
 options:
   application:
-    description: Name of the application, which its units and its folder carry. Needed unless I(state) is C(absent).
+    description: The application's name, as used in its units and directory. Required unless I(state) is C(absent).
     type: str
   path:
-    description: Folder that holds a folder for each application, in which are C(next), C(revisions) and C(current).
+    description: The directory with one subdirectory per application, each of which contains C(next), C(revisions) and C(current).
     type: path
     default: /etc/celery
   keep:
-    description: For C(absent), names of the applications that stay; without it, all do.
+    description: For C(absent), the names of the applications to keep. By default, all are kept.
     type: list
     elements: str
   keep_producers:
-    description: For C(absent), names of the applications whose tasks services of this host still send; without it, all are.
+    description: For C(absent), the names of the applications whose producer configuration to keep. By default, all are kept.
     type: list
     elements: str
   contents:
-    description: For C(checked), names in C(next), with globs, that belong to the revision. What an earlier run left besides is removed.
+    description: For C(checked), glob patterns of the entries in C(next) that belong to the revision. Other entries are removed.
     type: list
     elements: str
     default: ["*"]
   state:
     description: >-
-      C(checked) runs I(check_command) if the wanted revision is another than the current one; C(active) makes it the current
-      one; C(absent) stops the services of all applications but those of I(keep), and removes their units and all revisions, and
-      what services of this host were given to send tasks of others than I(keep_producers). These services are restarted, also where
-      C(celery_producer_restart) is false.
+      C(checked) runs I(check_command) if the desired revision differs from the current one. C(active) activates it. C(absent) stops all
+      applications except those in I(keep), and removes their units and revisions. It also removes the producer configuration of
+      applications that are not in I(keep_producers), and restarts the affected services even if C(celery_producer_restart) is false.
     type: str
     choices: [checked, active, absent]
     default: active
@@ -51,20 +49,20 @@ options:
     default: []
   try_command:
     description: >-
-      For C(active), command that shows that the services do their work, once they run with another revision than before. If it ends
-      with 1, this one does not run. A drained host has nothing to show.
+      For C(active), a command that tests the services after the revision has changed. Exit status 1 means that the revision has failed. It
+      is skipped on a drained host.
     type: list
     elements: str
     default: []
   releases:
-    description: For C(active), the folder of all releases.
+    description: For C(active), the directory of all releases.
     type: path
   keep_releases:
-    description: How many releases are kept besides those of kept revisions, the newest ones, to go back to.
+    description: The number of recent releases to keep for rollbacks, in addition to those that retained revisions use.
     type: int
     default: 3
   writable_paths:
-    description: For C(active), folders that the services may write to. What is in them of the user of the earlier layout gets the new one.
+    description: For C(active), directories that the services may write to. Files that the legacy layout's user owns are given to I(user).
     type: list
     elements: path
     default: []
@@ -72,17 +70,17 @@ options:
     description: For C(active), the user that the services run as.
     type: str
   links:
-    description: Links to what is in the current revision.
+    description: Symbolic links to paths in the current revision.
     type: list
     elements: dict
     default: []
     suboptions:
       path:
-        description: Where the link is.
+        description: The path of the link.
         type: path
         required: true
       to:
-        description: What it points to, a path in the current revision.
+        description: The link's target, a path in the current revision.
         type: str
         required: true
 author: Celery Platform
@@ -90,20 +88,21 @@ author: Celery Platform
 
 RETURN = r"""
 revision:
-  description: Digest of the wanted revision.
+  description: The digest of the desired revision.
   returned: when state is not absent
   type: str
 new_release:
-  description: Whether it has another release of the code than the current revision.
+  description: Whether its release differs from that of the current revision.
   returned: when state is not absent
   type: bool
 removed:
-  description: What an earlier run had written for the wanted revision, and this one does not want. If C(absent), the applications,
-    with a note behind those whose tasks services of this host sent.
+  description: >-
+    Obsolete entries that were removed from the desired revision. For C(absent), the removed applications, with a note on those that had
+    producers on this host.
   returned: when state is checked or absent
   type: list
 done:
-  description: What was done with units, by name.
+  description: The action taken for each unit, by unit name.
   returned: when state is active
   type: dict
 """
@@ -139,8 +138,8 @@ LOCK = "/run/celery-revision.lock"
 CHECK_LINES = 20
 #: What is said to who deploys an application that writes where it may not.
 WRITABLE = (
-    "Name what it writes to: in its source by celery_app_state_folders and celery_app_state_files, folders elsewhere by "
-    "celery_app_writable_paths."
+    "Declare the paths that the application writes to. Use celery_app_state_folders and celery_app_state_files for paths in its source "
+    "tree, and celery_app_writable_paths for other directories."
 )
 #: Where an application's source says which Python it was written for.
 PYTHONS = {".python-version": r"^(3\.\d+)", "Dockerfile": r"^FROM \S*\bpython:(3\.\d+)"}
@@ -266,7 +265,7 @@ def other_python(release: str) -> list[str]:
     """Return a line for each file of an application's source that names another Python than the one its release runs on."""
     used = "".join(matches_of(os.path.join(release, "venv", "pyvenv.cfg"), r"^version = (3\.\d+)")[:1])
     return [
-        f"Its {name} asks for Python {wanted}, and this host runs it on {used}. celery_app_python chooses another one."
+        f"The application's {name} requires Python {wanted}, but this host uses {used}. Set celery_app_python to a matching interpreter."
         for name, pattern in PYTHONS.items()
         for wanted in matches_of(os.path.join(release, "app", name), pattern)[:1]
         if used and wanted != used
@@ -331,7 +330,9 @@ class Site:
             lines = (out + error).strip().splitlines()[-CHECK_LINES:]
             lines += [WRITABLE] if any("Read-only file system" in line for line in lines) else []
             lines += other_python(os.path.join(self._next, RELEASE))
-            raise UnitError("The application does not start with its settings; nothing was changed in what runs.\n" + "\n".join(lines))
+            raise UnitError(
+                "The application failed to start with the new settings. The running services were not changed.\n" + "\n".join(lines)
+            )
 
     def _try(self) -> None:
         """Let the services show that they do their work.
@@ -343,7 +344,9 @@ class Site:
         if command and not os.path.exists(DRAINED):
             code, out, error = self._module.run_command(["timeout", str(CHECK_TIME), *command])
             if code == 1:
-                raise UnitError("Its services run no tasks.\n" + "\n".join((out + error).strip().splitlines()[-CHECK_LINES:]))
+                raise UnitError(
+                    "The services started, but did not run a test task.\n" + "\n".join((out + error).strip().splitlines()[-CHECK_LINES:])
+                )
 
     def link(self) -> None:
         """Point the names by which all is known outside to the current revision."""
@@ -407,9 +410,9 @@ class Site:
                 self.switch(before, previous)
             except UnitError as second:
                 raise UnitError(
-                    f"The new revision does not run, nor does the earlier one, which is the current one again.\n{second}"
+                    f"The new revision failed to start. Rolled back to the previous revision, which also failed to start.\n{second}"
                 ) from error
-            raise UnitError(f"The new revision does not run; the earlier one runs again.\n{error}") from error
+            raise UnitError(f"The new revision failed to start. Rolled back to the previous revision.\n{error}") from error
         if self.wanted != before:
             self._prune({self.wanted, before})
         return done

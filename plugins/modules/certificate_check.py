@@ -5,13 +5,13 @@ from __future__ import annotations
 
 DOCUMENTATION = r"""
 module: certificate_check
-short_description: Try a certificate, its key and its CA in a TLS handshake
+short_description: Test a certificate, its key and its CA in a TLS handshake
 description:
-  - Plays server and client in memory, each verifying the other, with the TLS library and the default rules of the
-    host's Python. Needs nothing but Python; changes nothing. The key stays in the module.
+  - Performs a mutual TLS handshake in memory, with the TLS library and default settings of the host's Python. Requires only Python, changes
+    nothing, and never returns the key.
 options:
   certificate:
-    description: File of the certificate, followed by intermediate ones if there are any.
+    description: The certificate file, including any intermediate certificates.
     type: path
     required: true
   key:
@@ -23,7 +23,7 @@ options:
     type: path
     required: true
   names:
-    description: Names and addresses that the certificate must hold.
+    description: Names and addresses that the certificate must be valid for.
     type: list
     elements: str
     default: []
@@ -31,12 +31,12 @@ options:
     description: Group that must be able to read the key. Not checked if unset.
     type: str
   service:
-    description: Address and port of a service, as C(127.0.0.1:6379) or C([::1]:6379), that is asked which certificate it shows.
+    description: The address and port of a service whose certificate to compare, such as C(127.0.0.1:6379) or C([::1]:6379).
     type: str
   client:
     description: >-
-      Another certificate with its key, which only clients show: tried as a client's alone, without names. Its C(group) is the one that
-      must be able to read that key.
+      A second certificate and key, which are tested for client authentication only, without checking names. Its C(group) must be able to
+      read that key.
     type: dict
     suboptions:
       certificate: {description: File of the certificate., type: path, required: true}
@@ -47,11 +47,11 @@ author: Celery Platform
 
 RETURN = r"""
 problems:
-  description: What is wrong, in words, under C(ca), C(certificate) and C(key); empty if nothing is.
+  description: Error messages under the keys C(ca), C(certificate) and C(key). Empty if there are no problems.
   returned: always
   type: dict
 days_left:
-  description: Whole days until the certificate expires. Unset if it cannot be told, and if it has expired.
+  description: Whole days until the certificate expires. Unset if it is unknown or the certificate has expired.
   returned: always
   type: int
 older_than_ca:
@@ -63,7 +63,7 @@ key_file:
   returned: always
   type: dict
 shown:
-  description: Whether the service shows this very certificate. Unset if it does not answer, or I(service) is unset.
+  description: Whether the service presents this certificate. Unset if the service does not respond or I(service) is unset.
   returned: always
   type: bool
 content:
@@ -71,7 +71,7 @@ content:
   returned: always
   type: str
 client:
-  description: The same of I(client), but C(shown). Unset if that is.
+  description: The same results for I(client), except C(shown). Unset if I(client) is unset.
   returned: always
   type: dict
 """
@@ -114,7 +114,7 @@ def handshake(server: ssl.SSLContext, client: ssl.SSLContext, name: str | None) 
                 continue
         if not waiting:
             return dict(ends[1].getpeercert() or {})
-    raise ssl.SSLError("the handshake does not end")
+    raise ssl.SSLError("the TLS handshake did not complete")
 
 
 def reason(error: ssl.SSLError) -> str:
@@ -152,12 +152,12 @@ def describe(key: Path) -> dict[str, str] | None:
 def check_key(key: Path, group: str | None) -> str:
     """Say what is wrong with who can read the key; '' if nothing is."""
     if key.stat().st_mode & 0o007:
-        return f"{key} is open to everyone on the host"
+        return f"{key} is accessible to all users of the host"
     if group:
         try:
             grp.getgrnam(group)
         except KeyError:
-            return f"cannot be given to the group {group}, which the host does not have"
+            return f"the group {group} does not exist on the host"
         if not readable_by(group, key):
             return f"{key} cannot be read by the group {group}"
     return ""
@@ -178,7 +178,7 @@ def check(
         client = ssl.create_default_context(ssl.Purpose.SERVER_AUTH, cafile=ca)
         server = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH, cafile=ca)
     except ssl.SSLError:
-        return {"ca": f"{ca} holds no certificate in PEM format"}, None
+        return {"ca": f"{ca} contains no certificate in PEM format"}, None
     # Any name is right until it is asked for one.
     client.check_hostname = False
     if for_client:
@@ -189,13 +189,13 @@ def check(
             context.load_cert_chain(certificate, key, password=lambda: "")
     except ssl.SSLError as error:
         if error.reason == "KEY_VALUES_MISMATCH":
-            return {"key": f"{key} is not the key of {certificate}"}, None
+            return {"key": f"{key} does not match the certificate {certificate}"}, None
         return {"certificate": f"{certificate} and {key} cannot be loaded ({reason(error)})"}, None
 
     try:
         days_left = days_until(handshake(server, client, None)["notAfter"])
     except ssl.SSLError as error:
-        return {"certificate": f"{certificate} is refused: {reason(error)}"}, None
+        return {"certificate": f"{certificate} failed verification: {reason(error)}"}, None
 
     client.check_hostname = True
     missing = []
@@ -204,7 +204,7 @@ def check(
             handshake(server, client, name)
         except ssl.SSLError:
             missing.append(name)
-    problems = {"certificate": f"{certificate} lacks {', '.join(missing)}"} if missing else {}
+    problems = {"certificate": f"{certificate} is not valid for {', '.join(missing)}"} if missing else {}
     if problem := check_key(key, group):
         problems["key"] = problem
     return problems, days_left

@@ -8,14 +8,14 @@ module: compose_conflicts
 short_description: Find foreign containers, volumes and networks that share a Compose project's name
 description:
   - Compose selects by project name alone, so C(up --remove-orphans) and C(down --volumes) remove another project of the same name.
-  - A container belongs to the project if Compose labelled it with the project's folder. Volumes and networks have no such label. They
+  - A container belongs to the project if Compose labelled it with the project's directory. Volumes and networks have no such label. They
     belong to the project if it declares them and was set up under this name before, which the caller does only without conflicts.
 options:
   engine: {description: The container engine., type: str, choices: [podman, docker], required: true}
   name: {description: The project's name., type: str, required: true}
-  directory: {description: The folder of the project's Compose file., type: path, required: true}
+  directory: {description: The directory of the project's Compose file., type: path, required: true}
   volumes: {description: The volumes that the project declares., type: list, elements: str, required: true}
-  established: {description: Whether the folder already holds a project of this name., type: bool, required: true}
+  established: {description: Whether the directory already holds a project of this name., type: bool, required: true}
 author: Celery Platform
 """
 

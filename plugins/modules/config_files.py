@@ -5,15 +5,14 @@ from __future__ import annotations
 
 DOCUMENTATION = r"""
 module: config_files
-short_description: Write files, folders and links of a role in one run
+short_description: Write a role's files, directories and links in one task
 description:
-  - Renders templates on the controller, sends all of them in one module run, and replaces on the host what differs. Takes the
-    place of loops of M(ansible.builtin.template), M(ansible.builtin.copy) and M(ansible.builtin.file), of which each costs a
-    run for each file.
-  - New contents are written beside the old ones, with owner and permissions, and validated; only if all of them are right, each
-    takes the place of the old file in one step. An interrupted run leaves files that are old or new, never half.
-  - Folders above a path are created if they do not exist, as root's, with 0755.
-  - Contents are in no argument of a process, in no log and, where a file is C(secret), in no diff.
+  - Renders templates on the controller, transfers them in one module run, and replaces the files that differ. It replaces loops over
+    M(ansible.builtin.template), M(ansible.builtin.copy) and M(ansible.builtin.file), which need one run per file.
+  - New files are staged next to the old ones, with their owner and mode, and validated. If all are valid, each replaces its old file
+    atomically, so an interrupted run leaves no partially written file.
+  - Missing parent directories are created with owner root and mode 0755.
+  - File contents never appear in process arguments or logs. The contents of a C(secret) file are also hidden from diffs.
   - Removed paths are named in a warning.
 options:
   transaction:
@@ -22,24 +21,24 @@ options:
       service runs, and restores them if it does not.
     type: str
   files:
-    description: What is to be there, in this order.
+    description: The entries to apply, in order.
     type: list
     elements: dict
     required: true
     suboptions:
       path:
         description: >-
-          Absolute path. With O(files[].state=absent) it may have globs (C(*), C(?)); what the same run writes stays.
+          An absolute path. With O(files[].state=absent), it may contain globs (C(*), C(?)); files that the same task writes are kept.
         type: path
         required: true
-      template: {description: "A template of the role, which the file is rendered from.", type: str}
-      source: {description: "A file of the role, or a folder of files, as it is.", type: str}
+      template: {description: A template in the role from which to render the file., type: str}
+      source: {description: A file or directory in the role to copy unchanged., type: str}
       content: {description: The file's text., type: str}
-      contents: {description: "Texts by name, of the files in a folder.", type: dict}
-      only: {description: "Remove other files of the folder; folders in it stay.", type: bool, default: false}
-      target: {description: What a link points to., type: str}
+      contents: {description: "A mapping of file names to contents, for the files in a directory.", type: dict}
+      only: {description: Remove all other files in the directory. Subdirectories are kept., type: bool, default: false}
+      target: {description: The target of a symbolic link., type: str}
       state:
-        description: What it is; found by the other options if it is not given. What is C(absent) is removed, with all that is in it.
+        description: The type of the entry. By default, it is inferred from the other options. C(absent) removes the path recursively.
         type: str
         choices: [file, directory, link, absent]
       containing:
@@ -48,25 +47,24 @@ options:
       owner: {description: The owner's name., type: str, default: root}
       group: {description: The group's name., type: str, default: root}
       mode:
-        description: Permissions in octal, in quotes. Unless given, C(0644) for files, C(0755) for folders.
+        description: Permissions in octal, in quotes. Unless given, C(0644) for files, C(0755) for directories.
         type: str
-      directory_mode: {description: Permissions of the folder that C(contents) or C(source) fill., type: str, default: "0755"}
+      directory_mode: {description: Permissions of the directory that C(contents) or C(source) fill., type: str, default: "0755"}
       secret: {description: Whether the content is kept out of diffs., type: bool, default: false}
-      validate: {description: "Command that judges the new file, C(%s), before it takes its place.", type: str}
-      vars: {description: Further variables of the template., type: dict}
+      validate: {description: "A command that validates the new file, C(%s), before it is installed.", type: str}
+      vars: {description: Additional template variables., type: dict}
       application:
-        description: >-
-          Name of an application of the site, for which the template is rendered as the lookup C(for_applications) renders variables.
+        description: The name of the application for which to render the template, as in the C(for_applications) lookup.
         type: str
       delimiters:
         description: >-
-          What a template marks expressions, statements and comments with: C(curly) is {{ }}, {% %}, {# #}; C(angle) is << >>, <% %>,
-          <# #>, for files in which curly brackets mean something themselves.
+          The template's delimiters for expressions, statements and comments. C(curly) is {{ }}, {% %} and {# #}. C(angle) is << >>, <% %>
+          and <# #>, for file formats that use curly braces themselves.
         type: str
         choices: [curly, angle]
         default: curly
       rollback: {description: Whether O(transaction) includes the file., type: bool, default: true}
-      when: {description: Whether the entry counts., type: bool, default: true}
+      when: {description: Whether to apply the entry., type: bool, default: true}
 author: Celery Platform
 """
 
@@ -83,7 +81,7 @@ EXAMPLES = r"""
 
 RETURN = r"""
 paths:
-  description: What was done, or would be, by path; created, changed, permissions or removed.
+  description: The action for each path, which is created, changed, permissions or removed.
   returned: always
   type: dict
 """
@@ -148,7 +146,7 @@ class Changes:
         path, state = entry["path"], entry["state"]
         present = os.path.lexists(path)
         if state != "absent" and present and os.path.isdir(path) and not os.path.islink(path) and state != "directory":
-            raise Refused(f"{path} is a folder")
+            raise Refused(f"{path} is a directory")
         if state == "absent":
             if present and (not entry.get("containing") or contains(path, entry["containing"])):
                 self.paths[path] = "removed"
@@ -159,7 +157,7 @@ class Changes:
                 self._tell(entry, before or "", entry["target"])
         elif state == "directory":
             if present and not os.path.isdir(path):
-                raise Refused(f"{path} is no folder")
+                raise Refused(f"{path} is not a directory")
             if not present:
                 self.paths[path] = "created"
                 if not self._check:
@@ -207,7 +205,7 @@ class Changes:
             command = [partial if word == "%s" else word for word in shlex.split(entry["validate"])]
             code, out, error = self._module.run_command(command)
             if code:
-                raise Refused(f"{path} would not be valid, so no file was changed.\n{(out + error).strip().replace(partial, path)}")
+                raise Refused(f"The new {path} failed validation, so no file was changed.\n{(out + error).strip().replace(partial, path)}")
 
     def apply(self, entry: dict[str, Any]) -> None:
         """Do for an entry what `prepare` has found, and set its owner and permissions.

@@ -5,20 +5,20 @@ from __future__ import annotations
 
 DOCUMENTATION = r"""
 module: drill_report
-short_description: Write what became of a stream of tasks while something broke, as a page with plots
-description: What was lost, refused, run twice and late, in a table, and a plot over time.
+short_description: Write an HTML report on a stream of tasks during a failure drill
+description: Reports lost, refused, duplicated and delayed tasks in a table, and plots throughput and latency over time.
 options:
-  tasks: {description: "What C(celery-platform stream) printed.", type: list, elements: dict, required: true}
-  title: {description: What was done., type: str, required: true}
-  begun: {description: "When it broke, in seconds since the epoch.", type: float, required: true}
-  ended: {description: When what broke it was over., type: float, required: true}
-  dest: {description: "Folder for C(index.html), C(plot.svg) and C(plot.png).", type: path, required: true}
+  tasks: {description: The output of C(celery-platform stream)., type: list, elements: dict, required: true}
+  title: {description: The title of the report., type: str, required: true}
+  begun: {description: "The start of the fault, in seconds since the epoch.", type: float, required: true}
+  ended: {description: "The end of the fault, in seconds since the epoch.", type: float, required: true}
+  dest: {description: "Directory for C(index.html), C(plot.svg) and C(plot.png).", type: path, required: true}
 author: Celery Platform
 """
 
 RETURN = r"""
 summary:
-  description: The page's figures, by what they are called there.
+  description: The figures of the report, by label.
   returned: always
   type: dict
 path:
@@ -47,7 +47,7 @@ img {{ width: 100%; background: white; border-radius: 4px }}
 </style>
 <h1>{title}</h1>
 <table>{rows}</table>
-<p><img src="plot.svg" alt="Tasks that ended each second, and how long each took, before and after the fault">
+<p><img src="plot.svg" alt="Tasks completed per second and task latency, before and after the fault">
 """
 
 
@@ -63,11 +63,11 @@ def figures(tasks: list[dict[str, Any]], begun: float) -> dict[str, str]:
         "refused by the broker": str(len(tasks) - len(taken)),
         "lost": str(len(taken) - len(done)),
         "run more than once": str(sum(task["again"] for task in taken)),
-        "longest time without the end of a task": f"{longest:.1f} s",
-        "tasks flowed again after": f"{over - begun:.1f} s" if longest >= PAUSE else "no pause",
+        "longest gap between completed tasks": f"{longest:.1f} s",
+        "tasks resumed after": f"{over - begun:.1f} s" if longest >= PAUSE else "no pause",
         "longest publish": f"{max((task['took'] for task in tasks), default=0):.1f} s",
-        "time from due to done: median": f"{late[len(late) // 2]:.2f} s" if late else "-",
-        "time from due to done: longest": f"{late[-1]:.1f} s" if late else "-",
+        "median latency (due to completed)": f"{late[len(late) // 2]:.2f} s" if late else "-",
+        "maximum latency (due to completed)": f"{late[-1]:.1f} s" if late else "-",
     }
 
 
@@ -83,11 +83,11 @@ def plot(tasks: list[dict[str, Any]], begun: float, ended: float, dest: str) -> 
     seconds = int(max(end for _, end in done)) + 1 if done else 1
     figure, (flow, delay) = pyplot.subplots(2, 1, sharex=True, figsize=(10, 6), layout="constrained")
     flow.hist([end for _, end in done], bins=range(seconds + 1), color="#3b7dd8")
-    flow.set_ylabel("tasks ended per second")
+    flow.set_ylabel("tasks completed per second")
     delay.scatter([due for due, _ in done], [end - due for due, end in done], s=6, color="#3b7dd8")
     refused = [task["due"] - start for task in tasks if task["error"]]
     delay.scatter(refused, [0] * len(refused), s=20, marker="x", color="#c0392b", label="refused")
-    delay.set_ylabel("seconds from due to done")
+    delay.set_ylabel("latency in seconds (due to completed)")
     delay.set_xlabel("seconds since the first task")
     for axes in (flow, delay):
         axes.axvspan(begun - start, max(ended - start, begun - start + 0.2), color="#c0392b", alpha=0.25, label="fault")
@@ -116,7 +116,7 @@ def main() -> None:
     try:
         plot(tasks, begun, ended, dest)
     except ImportError as error:
-        module.fail_json(msg=f"{error}: `make drill` installs it (requirements-drill.txt)")
+        module.fail_json(msg=f"{error}. Run `make drill`, which installs requirements-drill.txt.")
     rows = "".join(f"<tr><td>{html.escape(name)}<td>{html.escape(value)}" for name, value in summary.items())
     with open(os.path.join(dest, "index.html"), "w", encoding="utf-8") as page:
         page.write(PAGE.format(title=html.escape(title), rows=rows))

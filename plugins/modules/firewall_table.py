@@ -5,13 +5,12 @@ from __future__ import annotations
 
 DOCUMENTATION = r"""
 module: firewall_table
-short_description: Replace one table of nftables, with a way back
+short_description: Replace one nftables table, with automatic rollback
 description:
-  - C(tried) replaces the table in the kernel, if it is not as it should be, and first sets a timer of systemd that
-    brings the former one back. C(kept) stops that timer and writes the file that is loaded at boot. Between the two
-    the caller shows that he still reaches the host; if he cannot, or dies, or the host reboots, the former rules
-    are back.
-  - Each replacement is one transaction of the kernel; other tables are not touched.
+  - C(tried) starts a systemd timer that restores the previous table, then loads the new table if it differs. C(kept) stops the timer and
+    writes the file that is loaded at boot. Between the two, the caller verifies that the host is still reachable. If it is not, or the
+    caller is interrupted, or the host reboots, the previous rules are restored.
+  - Each replacement is atomic. Other tables are not changed.
   - New rules are refused unless they load as they will at boot, without a network, and affect no other table.
 options:
   table:
@@ -23,15 +22,15 @@ options:
     type: path
     required: true
   content:
-    description: Its content, which deletes the table and makes it anew. Required unless I(state=absent).
+    description: The file's content, which deletes and recreates the table. Required unless I(state=absent).
     type: str
   state:
-    description: What to do.
+    description: Whether to try, confirm or remove the rules.
     type: str
     choices: [tried, kept, absent]
     required: true
   rollback_seconds:
-    description: Seconds after which tried rules are taken back.
+    description: Seconds until unconfirmed rules are rolled back.
     type: int
     default: 60
 author: Celery Platform
@@ -103,11 +102,13 @@ def validate(table: str, content: str) -> None:
         tables = run(*command, "sh", "-c", f"nft add table {OTHER_TABLE} && nft -f - && nft list tables", text=content)
     except FirewallError as error:
         raise FirewallError(
-            "The rules would not load at boot, so the former ones hold. In firewall_extra_rules, use addresses instead of host names, "
-            f"and include no file of a home directory.\n{error}"
+            "The new rules would fail to load at boot, so the previous rules stay active. In firewall_extra_rules, use IP addresses "
+            f"instead of host names, and do not include files from a home directory.\n{error}"
         ) from error
     if set(tables.splitlines()) != {f"table {OTHER_TABLE}", f"table {table}"}:
-        raise FirewallError(f"The rules would change other tables than {table}, so the former ones hold. Correct firewall_extra_rules.")
+        raise FirewallError(
+            f"The new rules would change tables other than {table}, so the previous rules stay active. Correct firewall_extra_rules."
+        )
 
 
 def stop_timer() -> bool:
@@ -145,7 +146,7 @@ def keep_rules(table: str, content: str, path: Path) -> None:
     """Stop the timer and write the file for the next boot; raise FirewallError if the rules are gone already."""
     stop_timer()
     if live(table) != listed(table, content):
-        raise FirewallError("The new rules were taken back before they could be kept: the former ones hold.")
+        raise FirewallError("The new rules were rolled back before they could be confirmed. The previous rules are active.")
     path.parent.mkdir(mode=0o755, exist_ok=True)
     with tempfile.NamedTemporaryFile("w", dir=path.parent, delete=False) as file:
         file.write(content)

@@ -5,17 +5,18 @@ from __future__ import annotations
 
 DOCUMENTATION = r"""
 module: gather_packages
-short_description: Get the Debian packages that a host lacks, with all that they need in turn
+short_description: Download the Debian packages that a host is missing, with their dependencies
 description:
-  - Asks this machine's apt what the host's own would install, of the same packages and sources, and downloads it. Apt checks the
-    signatures of the sources by the keys that this machine trusts, and the files by what is signed.
-  - Writes an archive with the packages and their index, a repository for the host's apt, and beside it the names of the files.
+  - Uses the controller's apt to resolve and download the packages that the host would install from the same sources. apt verifies the
+    sources against the controller's trusted keys, and the packages against the signed indexes.
+  - Writes an archive that the host's apt can use as a repository, and a list of the files in it.
 options:
-  names: {description: The packages. Where there is none, what was gathered before is kept., type: list, elements: str, required: true}
+  names: {description: "The packages. If the list is empty, the previous download is kept.",
+    what was gathered before is kept., type: list, elements: str, required: true}
   status: {description: "A copy of the host's list of packages (/var/lib/dpkg/status).", type: path, required: true}
-  sources: {description: "Where they come from, as lines of sources.list(5).", type: list, elements: str, required: true}
-  cache: {description: Folder for apt's lists and files., type: path, required: true}
-  dest: {description: "What is written, without its suffix: C(.tar) and C(.txt).", type: path, required: true}
+  sources: {description: "The package sources, in sources.list(5) format.", type: list, elements: str, required: true}
+  cache: {description: Directory for apt's lists and files., type: path, required: true}
+  dest: {description: "The output path, without the suffixes C(.tar) and C(.txt).", type: path, required: true}
 author: Celery Platform
 """
 
@@ -88,11 +89,15 @@ def download(names: Sequence[str], status: Path, sources: Sequence[str], cache: 
     """
     architecture = ARCHITECTURE.search(status.read_text(errors="replace"))
     if odd := [name for name in names if not NAME.fullmatch(name)]:
-        raise GatherError(f"no names of packages: {odd}")
+        raise GatherError(f"invalid package names: {odd}")
     if not sources or not architecture:
-        raise GatherError("the host names no source that is a mirror, so packages_sources has to" if architecture else "no Debian host")
+        raise GatherError(
+            "the host's apt sources include no mirror. Set packages_sources" if architecture else "the host does not run Debian"
+        )
     if not shutil.which("apt-get"):
-        raise GatherError("this machine has no apt; do it on one with Debian or Ubuntu, and copy the folder vendor/ of the inventory here")
+        raise GatherError(
+            "the controller has no apt. Run `make vendor` on a Debian or Ubuntu machine, and copy the inventory's vendor/ directory here"
+        )
     # From a folder (a DVD), apt would take them as they lie there.
     text = "".join(f"{source.replace(' file:', ' copy:', 1)}\n" for source in sources)
     root = cache / hashlib.sha256(f"{architecture[1]}\n{text}".encode()).hexdigest()[:12]
@@ -180,7 +185,7 @@ def main() -> None:
     try:
         changed = gather(module.params["names"], status, module.params["sources"], cache, dest)
     except (GatherError, OSError) as error:
-        module.fail_json(msg=f"packages cannot be gathered: {error}")
+        module.fail_json(msg=f"Cannot download the packages: {error}")
     module.exit_json(changed=changed)
 
 

@@ -5,18 +5,19 @@ from __future__ import annotations
 
 DOCUMENTATION = r"""
 module: owned_folder
-short_description: Claim a folder for generated files, or remove them
+short_description: Claim a directory for generated files, or remove them
 description:
-  - With C(present), creates the folder with mode 0700 and a marker file. Fails if it already has files and no proof of ownership.
-  - With C(absent), removes the listed files from an owned folder, and the folder too if nothing else is left. Leaves other folders alone.
+  - With C(present), creates the directory with mode 0700 and a marker file. Fails if it already has files and no proof of ownership.
+  - With C(absent), removes the listed files from an owned directory, and the directory too if nothing else is left.
+    Leaves other directories alone.
 options:
-  path: {description: The folder., type: path, required: true}
+  path: {description: The directory., type: path, required: true}
   state: {description: Whether to claim or to remove., type: str, choices: [present, absent], default: present}
   signatures:
-    description: Proof of ownership for a folder without the marker. Maps a relative path to a text that this file contains.
+    description: Proof of ownership for a directory without the marker. Maps a relative path to a text that this file contains.
     type: dict
     default: {}
-  files: {description: "For C(absent), globs of the generated files and folders in I(path).", type: list, elements: str, default: []}
+  files: {description: "For C(absent), globs of the generated files and directories in I(path).", type: list, elements: str, default: []}
   setting: {description: "The variable that sets I(path), for the error message.", type: str, default: the path}
 author: Celery Platform
 """
@@ -47,7 +48,7 @@ def claim(module: AnsibleModule, folder: Path) -> None:
     """Mark a folder that is missing, empty or owned, and exit."""
     if folder.exists() and any(folder.iterdir()) and not is_owned(folder, module.params["signatures"]):
         module.fail_json(
-            msg=f"{folder} contains files that Celery Platform did not create. Set {module.params['setting']} to a new or empty folder."
+            msg=f"{folder} contains files that Celery Platform did not create. Set {module.params['setting']} to a new or empty directory."
         )
     changed = not (folder / MARKER).exists()
     if changed and not module.check_mode:

@@ -5,28 +5,28 @@ from __future__ import annotations
 
 DOCUMENTATION = r"""
 module: probe_host
-short_description: Look at disks, packages, paths, ports, and at what names stand for on this host
+short_description: Inspect disks, packages, paths, ports and name resolution on a host
 description: Changes nothing.
 options:
   disks:
-    description: Folders, which need not exist yet, and how much free space each needs.
+    description: Directories, which need not exist yet, and how much free space each needs.
     type: list
     elements: dict
     default: []
     suboptions:
-      path: {description: The folder., type: path, required: true}
+      path: {description: The directory., type: path, required: true}
       needed_mb: {description: Free space in MiB., type: int, required: true}
       preallocated: {description: Glob of files whose space allocated in advance counts as free., type: path}
-  binds: {description: Addresses and names that services shall listen on., type: list, elements: str, default: []}
-  names: {description: "Names that must stand for an address that other hosts reach; addresses may be among them.", type: list,
+  binds: {description: Addresses and names that services will listen on., type: list, elements: str, default: []}
+  names: {description: Names or addresses that must resolve to an address that other hosts can reach., type: list,
     elements: str, default: []}
   packages: {description: Debian packages that are needed., type: list, elements: str, default: []}
   paths: {description: "Paths that may exist, with globs (C(*)).", type: list, elements: path, default: []}
-  ports: {description: Files of settings of Redis, which may exist., type: list, elements: path, default: []}
+  ports: {description: "Redis configuration files, which need not exist.", which may exist., type: list, elements: path, default: []}
   units: {description: systemd services that may exist., type: list, elements: str, default: []}
-  python_modules: {description: "Python modules that those services need, beginning with the one that shows that a Python is theirs.",
+  python_modules: {description: Python modules that the services need. The first one identifies their interpreter.,
     type: list, elements: str, default: []}
-  python_path: {description: "Folders in which those services will look for them, too, besides those of their units.", type: list,
+  python_path: {description: "Directories to search for the modules, in addition to those in the units.", type: list,
     elements: path, default: []}
 author: Celery Platform
 """
@@ -40,25 +40,25 @@ EXAMPLES = r"""
 
 RETURN = r"""
 disks:
-  description: Of each folder also its mount, whether it can be written to, and free_mb.
+  description: For each directory, also its mount point, whether it is writable, and free_mb.
   returned: always
   type: list
 foreign_binds:
-  description: Those of I(binds) that this host does not have, so that nothing can listen on them.
+  description: The entries of I(binds) that are not addresses of this host.
   returned: always
   type: list
 listening:
   description: >-
-    Ports on which services listen for other hosts, too, by protocol (C(tcp), C(udp)). Of UDP those of WireGuard, and of programs those
-    below the ports that clients get (net.ipv4.ip_local_port_range).
+    Ports that accept connections from other hosts, by protocol (C(tcp), C(udp)). For UDP, only WireGuard ports and ports below the
+    ephemeral range (net.ipv4.ip_local_port_range) are listed.
   returned: always
   type: dict
 wrong_names:
-  description: What is wrong with names, by name.
+  description: The resolution problem of each invalid name.
   returned: always
   type: dict
 without_ipv4:
-  description: Those names that stand for IPv6 addresses only.
+  description: The names that resolve to IPv6 addresses only.
   returned: always
   type: list
 missing_packages:
@@ -75,8 +75,8 @@ ports:
   type: dict
 units:
   description: >-
-    Those services that exist, each with its name, the user that systemd starts it as, '' if its unit names none, the folders in
-    PYTHONPATH of its unit, and those of I(python_modules) that its Python lacks.
+    The services that exist. Each has its name, its user ('' if the unit sets none), the directories in the unit's PYTHONPATH, and the
+    I(python_modules) that its interpreter is missing.
   returned: always
   type: list
 """
@@ -113,9 +113,9 @@ def wrong_name(name: str) -> str:
     try:
         found = {str(entry[4][0]) for entry in socket.getaddrinfo(name, None)}
     except socket.gaierror:
-        return f"{name} is unknown"
+        return f"{name} cannot be resolved"
     loopback = sorted(address for address in found if ipaddress.ip_address(address.split("%")[0]).is_loopback)
-    return f"{name} is {', '.join(loopback)}" if loopback else ""
+    return f"{name} resolves to {', '.join(loopback)}" if loopback else ""
 
 
 def has_ipv4(name: str) -> bool:

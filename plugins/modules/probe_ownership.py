@@ -20,7 +20,7 @@ options:
       - C(parent), a directory that the account C(user) must be able to enter; without it, every account.
       - C(port), on which only a unit that matches a glob of C(holders) may listen, at the addresses C(binds). C(variable) sets it.
       - C(account), a name to look up.
-      - A conflict with a C(unit) or C(path) that has C(avoid) is no error. The role uses another name.
+      - A conflict with a C(unit) or C(path) that has C(avoid) is not an error. The role uses another name.
     type: list
     elements: dict
     required: true
@@ -219,7 +219,7 @@ def held_ports(claims: list[Claim], untouched: list[str]) -> Iterator[dict[str, 
     for claim in (claim for claim in claims if str(claim["port"]).isdecimal()):
         for holder in sorted(listeners.holders(int(claim["port"]), [str(bind) for bind in claim["binds"] or ()])):
             if holder in untouched or not any(fnmatch.fnmatch(holder, pattern) for pattern in claim["holders"]):
-                yield {"variable": claim["variable"], "description": f"port {claim['port']}, on which {holder} listens"}
+                yield {"variable": claim["variable"], "description": f"port {claim['port']}, which is in use by {holder}"}
 
 
 def probe(module: AnsibleModule, claims: list[Claim]) -> dict[str, Any]:

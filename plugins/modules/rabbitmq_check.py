@@ -8,7 +8,7 @@ module: rabbitmq_check
 short_description: Check that a host's RabbitMQ can start with the role's configuration, and with its data
 description:
   - Changes nothing. Settings and plugins are checked only once the package is installed.
-  - A node that someone else set up is C(adopted). The role then writes only the C(additions), to a file of their own.
+  - A node that Celery Platform did not set up is C(adopted). The role then writes only the C(additions), to a separate file.
 options:
   node: {description: The node's name., type: str, required: true}
   nodes: {description: The names of all nodes., type: list, elements: str, required: true}
@@ -29,7 +29,7 @@ additions:
   description: For an adopted node, C(names) of the role's settings to write, further C(listeners), and all C(plugins).
   type: dict
 directories: {description: The directories with the node's data., type: list}
-unused: {description: The data directories of other node names that the host had already left behind., type: list}
+unused: {description: Unused data directories of other node names., type: list}
 cluster: {description: The nodes of the cluster according to the node's data., type: list}
 members: {description: The nodes that earlier runs have configured as members of the cluster., type: list}
 shared_epmd: {description: Whether other programs use or configure Erlang's port mapper., type: bool}
@@ -71,7 +71,7 @@ HTTP_PORTS = {
     "prometheus.tcp": "rabbitmq_metrics_port",
     "prometheus.ssl": "rabbitmq_metrics_tls_port",
 }
-ELSEWHERE = "Or give the group rabbitmq other hosts"
+ELSEWHERE = "Alternatively, use different hosts in the group rabbitmq"
 
 
 class Problem(Exception):
@@ -89,7 +89,7 @@ def check_data(host: Installation, node: str, adopted: bool) -> list[str]:
     if adopted and others and host.node not in stored:
         raise Problem(
             "rabbitmq_host",
-            f"data of the node {others[0]}, while RabbitMQ's own configuration would start {host.node}",
+            f"data of the node {others[0]}, but RabbitMQ's existing configuration would start {host.node}",
             f"the name of the node that has the data. Set NODENAME={others[0]} in {host.etc}/rabbitmq-env.conf",
         )
     if adopted or host.node in stored:
@@ -102,7 +102,7 @@ def check_data(host: Installation, node: str, adopted: bool) -> list[str]:
         discard = "" if adopted else f". To discard the data instead, stop RabbitMQ and move {stored[owner]} out of {host.base}"
         raise Problem(
             "rabbitmq_host",
-            f"the node name {node}, but the RabbitMQ on this host is {owner}",
+            f"the existing node {owner}, but the inventory names it {node}",
             f"the existing name, because a renamed node starts without its queues. Set {fix} for this host{discard}",
         )
     if not adopted and node in stored and os.path.realpath(stored[node]) != os.path.realpath(f"{host.unit_base}/{node}"):
@@ -144,13 +144,15 @@ def check_takeover(rabbit: Rabbit, host: Installation, nodes: list[str], first: 
     if status is None:
         raise Problem(
             "site_takeover",
-            f"a RabbitMQ ({host.node}) that is stopped or does not answer, so that its vhosts and users cannot be checked",
-            "a RabbitMQ that answers rabbitmqctl status. Start it (systemctl start rabbitmq-server) and run again",
+            f"a RabbitMQ node ({host.node}) that is stopped or not responding, so its vhosts and users cannot be checked",
+            "a node that responds to rabbitmqctl status. Start it (systemctl start rabbitmq-server) and run the playbook again",
         )
     try:
         volatile = " ".join(rabbit("eval", VOLATILE).split())
     except RabbitError as error:
-        raise Problem("site_takeover", f"a RabbitMQ whose queues cannot be read: {error}", "a RabbitMQ that serves its queues") from error
+        raise Problem(
+            "site_takeover", f"a RabbitMQ whose queues cannot be read: {error}", "a RabbitMQ node whose queues are available"
+        ) from error
     if volatile != "[]":
         raise Problem(
             "site_takeover",
@@ -183,7 +185,7 @@ def check_ports(settings: dict[str, str]) -> None:
     ports += [(name, settings[f"{key}.ip"], int(settings[f"{key}.port"])) for key, name in HTTP_PORTS.items() if f"{key}.port" in settings]
     for variable, address, port in ports:
         if port_is_taken(address, port):
-            raise Problem(variable, f"port {port}, on which another program listens at {address}", "a free port")
+            raise Problem(variable, f"another program listening on port {port} at {address}", "a free port")
 
 
 class Settings:
@@ -220,7 +222,7 @@ class Settings:
         """Raise a Problem if the node has data, and raft.data_dir would change from the present value; '' is the default."""
         if self.host.stored_nodes() and present != wanted:
             fix = f"Set raft.data_dir: {present}" if present else "Remove raft.data_dir"
-            raise Problem("rabbitmq_settings", "a new raft.data_dir", f"the directory that holds the quorum queues now. {fix}")
+            raise Problem("rabbitmq_settings", "a new raft.data_dir", f"the directory that currently contains the quorum queues. {fix}")
 
     def check_own(self) -> None:
         """Check the settings as the node's rabbitmq.conf.
@@ -250,13 +252,13 @@ class Settings:
         if plugins_file != own_plugins or self.host.variable("ENABLED_PLUGINS"):
             enabled = parse_plugins(self.host.variable("ENABLED_PLUGINS") or read(plugins_file))
             if missing := sorted(self.plugins - enabled):
-                found = f"{', '.join(missing)}, but an environment variable of the existing RabbitMQ selects its plugins"
+                found = f"that an environment variable selects the existing RabbitMQ's plugins and omits {', '.join(missing)}"
                 raise Problem("rabbitmq_plugins", found, "plugins that the existing RabbitMQ has enabled. Enable them there first")
         else:
             enabled = parse_plugins(read(f"{self.host.etc}/enabled_plugins"))
         before = self.evaluate([*files])
         if before["ssl_options"] and "ssl_options.certfile" in self.wanted:
-            found = "an existing RabbitMQ with TLS settings of its own, which a node has only once"
+            found = "an existing RabbitMQ with its own TLS settings, and a node supports only one set"
             raise Problem("rabbitmq_tls", found, f"false, on a trusted network. {ELSEWHERE}")
         default = self.host.variable("NODE_IP_ADDRESS", "::"), int(self.host.variable("NODE_PORT", str(adoption.DEFAULT_PORT)))
         added = adoption.additions(self.wanted, existing, before, with_dependencies(enabled, self.plugin_path), default)
@@ -275,13 +277,26 @@ class Settings:
             present = [default] if kind == "tcp" and summary[kind] is None else summary[kind] or []
             if missing := adoption.uncovered(adoption.listeners_in(self.wanted, kind), present):
                 listed = ", ".join(f"port {port} of {address}" for address, port in present) or "none"
-                found = f"port {missing[0][1]} of {missing[0][0]}, but the existing RabbitMQ's configuration allows no further listener"
-                raise Problem("rabbitmq_port", found, f"together with rabbitmq_bind, one of its listeners: {listed}")
+                found = (
+                    f"that the existing RabbitMQ's configuration does not allow an additional listener on port {missing[0][1]} of "
+                    f"{missing[0][0]}"
+                )
+                raise Problem(
+                    "rabbitmq_port", found, f"values of rabbitmq_port and rabbitmq_bind that match an existing listener: {listed}"
+                )
         if not adoption.covers_timeout(summary, self.wanted):
-            found = f"more than the consumer_timeout that the existing RabbitMQ's configuration enforces ({summary['consumer_timeout']} ms)"
-            raise Problem("rabbitmq_consumer_timeout", found, "at most that time, in seconds; or raise it there")
+            found = f"a lower consumer_timeout in the existing RabbitMQ's configuration ({summary['consumer_timeout']} ms)"
+            raise Problem(
+                "rabbitmq_consumer_timeout",
+                found,
+                "at most that timeout, in seconds. Alternatively, raise consumer_timeout in the existing configuration",
+            )
         if self.wanted.get("prometheus.tcp.port", str(summary["metrics_port"])) != str(summary["metrics_port"]):
-            raise Problem("rabbitmq_metrics_port", "another port than the existing RabbitMQ's", f"its port, {summary['metrics_port']}")
+            raise Problem(
+                "rabbitmq_metrics_port",
+                "that the existing RabbitMQ serves metrics on a different port",
+                f"the existing port, {summary['metrics_port']}",
+            )
 
 
 def epmd_is_shared(node: str) -> bool:

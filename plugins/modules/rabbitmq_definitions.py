@@ -5,29 +5,29 @@ from __future__ import annotations
 
 DOCUMENTATION = r"""
 module: rabbitmq_definitions
-short_description: Make vhosts, users, limits, policies, exchanges, queues and bindings of a RabbitMQ cluster as a document says
+short_description: Apply vhosts, users, limits, policies, exchanges, queues and bindings to a RabbitMQ cluster
 description:
-  - Only what differs is imported. A password is set if the one that the cluster knows is another.
-  - "Only the site's own objects are changed or removed. These are users with the mark among their tags; vhosts with a policy named
-    like the mark; and in those vhosts the permissions of these users, policies whose names begin with the mark, task queues with the
-    exchanges and bindings that the role gives them, and durable objects that an application's user has declared."
-  - "A queue that holds messages is only reported (C(left)); so is one that has consumers, or that delayed messages may be for, unless an
-    application has declared it. Its exchanges and bindings stay as well."
-  - A user, vhost or queue of someone else with a name that the document needs is a clash (C(clashes)), and is treated like a conflict.
-  - What RabbitMQ cannot change, such as the arguments of a queue, is a conflict. Then nothing is changed at all; the module fails, or
-    only returns C(conflicts) in check mode, also from a node that does not run yet.
+  - Imports only the objects that differ. A password is set only if it has changed.
+  - Only managed objects are changed or removed. These are users tagged with I(mark), and vhosts with a policy named I(mark). Within those
+    vhosts, they are the permissions of managed users, policies whose names begin with I(mark), task queues with their exchanges and
+    bindings, and durable objects that an application's user declared.
+  - An obsolete queue that contains messages is kept with its exchanges and bindings, and is reported in C(left). So is a queue that has
+    consumers or may receive delayed messages, unless an application declared it.
+  - An unmanaged user, vhost or queue with a required name is reported in C(clashes), and is treated as a conflict.
+  - A change that RabbitMQ cannot apply, such as new queue arguments, is a conflict. The module then fails without changing anything. In
+    check mode it only returns C(conflicts), even if the node is not running yet.
 options:
   node: {description: The name of a node of the cluster on this host., type: str, required: true}
   definitions:
     description:
-      - "The document, in the form of rabbitmqctl export_definitions, with one or two keys more."
-      - "C(temporary): a regular expression for names of what applications declare for themselves."
-      - "C(earlier): permissions, exchanges and bindings that clients of earlier releases need. They are kept in vhosts that have one of
-        these exchanges, and told of in C(earlier)."
+      - The definitions, in the format of rabbitmqctl export_definitions, with up to two additional keys.
+      - C(temporary) is a regular expression for the names of objects that applications declare themselves.
+      - C(earlier) contains permissions, exchanges and bindings that clients of earlier releases need. They are kept in vhosts that have one
+        of these exchanges, and are reported in C(earlier).
     type: dict
     required: true
-  passwords: {description: Passwords by names of users of the document., type: dict, required: true}
-  mark: {description: What tells ours from those of others., type: str, default: celery-platform}
+  passwords: {description: A mapping of user names to passwords., type: dict, required: true}
+  mark: {description: The tag and policy name that identify managed objects., type: str, default: celery-platform}
 """
 
 import base64
@@ -184,7 +184,7 @@ def clashes(definitions: dict[str, Any], found: dict[str, Any], mark: str, clust
     bound |= {(key[0], key[4]) for key in by_key(found, "bindings") if key[1] in (DELAYED, "dead-letters")}
     unbound = {key for key in by_key(found, "queues").keys() & by_key(definitions, "queues").keys() - bound if key[0] in own}
     queues = [title("queues", key) for key in sorted(cluster.declared_by({item["name"] for item in found["users"]}, "queues", unbound))]
-    return [f"{name}, which the site did not create" for name in users + vhosts + queues]
+    return [f"{name}, which Celery Platform did not create" for name in users + vhosts + queues]
 
 
 def strays(
@@ -217,7 +217,7 @@ def strays(
         temporary = re.match(definitions["temporary"], key[1])
         if not queue["empty"] or queue["state"] != "running" or (not temporary and (queue["consumers"] or delayed)):
             unwanted["queues"].remove(key)
-            holds = "no message" if queue["empty"] else "messages"
+            holds = "no messages" if queue["empty"] else "messages"
             left.append(f"{title('queues', key)}: {holds}, {queue['consumers']} consumers, {queue['state']}")
             stay |= set() if temporary else {("queue", key[1])}
     bindings = {key for key in by_key(found, "bindings") if key[0] == vhost and (vhost, key[4]) in lasting[f"{key[3]}s"]}
@@ -367,7 +367,7 @@ class Cluster:
         for kind, code in REMOVED_BY_CODE.items():
             self._each(code, [key for one, key in difference.removed if one == kind])
         # The command does not wait for the import, and does not tell what was refused.
-        wait_for(lambda: not self.difference().changes, IMPORT_TIME, "The definitions were not all accepted (look at the node's log)")
+        wait_for(lambda: not self.difference().changes, IMPORT_TIME, "RabbitMQ did not apply all definitions (check the node's log)")
 
 
 def main() -> None:
@@ -386,9 +386,13 @@ def main() -> None:
         difference = cluster.difference()
         if not module.check_mode:
             if difference.clashes:
-                raise RabbitError("RabbitMQ already has these names, and nothing was changed: " + "; ".join(difference.clashes))
+                raise RabbitError(
+                    "Nothing was changed, because these names are already in use in RabbitMQ: " + "; ".join(difference.clashes)
+                )
             if difference.conflicts:
-                raise RabbitError("RabbitMQ cannot change what exists, and nothing was changed: " + "; ".join(difference.conflicts))
+                raise RabbitError(
+                    "Nothing was changed, because RabbitMQ cannot modify these existing objects: " + "; ".join(difference.conflicts)
+                )
             if difference.changes:
                 cluster.follow(difference)
             if difference.removed:
@@ -396,15 +400,17 @@ def main() -> None:
     except RabbitError as error:
         module.fail_json(msg=str(error))
     for queue in difference.left:
-        module.warn(f"This is none of the site's, and stays since tasks may be in it (rabbitmqctl delete_queue removes it): {queue}")
+        module.warn(
+            f"Kept a queue that is not in the inventory, because it may contain tasks (remove it with rabbitmqctl delete_queue): {queue}"
+        )
     if difference.stranded:
-        module.warn(f"Messages wait in the vhost of an application that is no longer in the inventory: {listed(difference.stranded)}")
+        module.warn(f"Messages remain in the vhost of an application that is no longer in the inventory: {listed(difference.stranded)}")
     if difference.default_guest:
         module.warn("RabbitMQ has the user guest with its default password. If nothing uses it, run: rabbitmqctl delete_user guest")
     if difference.earlier:
         module.warn(
-            "RabbitMQ still serves clients of earlier releases, for which applications have more rights than they need. Once all are "
-            f"updated, run this with -e rabbitmq_earlier_clients=false: {', '.join(difference.earlier)}"
+            "RabbitMQ still grants extra permissions for clients of earlier Celery Platform versions. After you upgrade all clients, run "
+            f"the playbook with -e rabbitmq_earlier_clients=false. This applies to: {', '.join(difference.earlier)}"
         )
     told = {name: getattr(difference, name) for name in ("changes", "conflicts", "clashes", "left", "stranded", "earlier")}
     module.exit_json(changed=bool(difference.changes), **told, diff={"prepared": "".join(f"{change}\n" for change in difference.changes)})

@@ -5,12 +5,12 @@ from __future__ import annotations
 
 DOCUMENTATION = r"""
 module: rabbitmq_forget
-short_description: Take nodes that are no longer wanted out of a RabbitMQ cluster
+short_description: Remove obsolete nodes from a RabbitMQ cluster
 description:
-  - One that still runs is stopped, once no quorum queue would lose its majority by that. To be run on one node.
+  - A running node is stopped first, as soon as no quorum queue would lose its majority. Run this module on one node only.
 options:
-  node: {description: Name of the node that it is run on., type: str, required: true}
-  nodes: {description: Names of all nodes that are wanted., type: list, elements: str, required: true}
+  node: {description: The name of the local node., type: str, required: true}
+  nodes: {description: The names of all nodes to keep., type: list, elements: str, required: true}
   members: {description: Names of the nodes that earlier runs have configured. No other node is removed., type: list, elements: str,
     required: true}
 """
@@ -31,7 +31,7 @@ def forget(rabbit: Rabbit, node: str, runs: bool) -> None:
     if runs:
         wait = f"rpc:call('{node}', rabbit_upgrade_preparation, await_online_quorum_plus_one, [{START_TIME * 1000}])."
         if (told := rabbit("eval", wait, seconds=START_TIME).strip()) != "true":
-            raise RabbitError(f"{node} stays in the cluster, since quorum queues still need it ({told})")
+            raise RabbitError(f"{node} was not removed from the cluster, because quorum queues would lose their majority ({told})")
         if (told := rabbit("eval", f"rpc:call('{node}', rabbit, stop, []).").strip()) != "ok":
             raise RabbitError(f"{node} cannot be stopped: {told}")
     rabbit("forget_cluster_node", node)
@@ -50,11 +50,11 @@ def main() -> None:
     rabbit = Rabbit(module, module.params["node"])
     status = rabbit.status()
     if status is None:
-        module.fail_json(msg=f"{rabbit.node} does not serve. Look at: journalctl -u rabbitmq-server")
+        module.fail_json(msg=f"{rabbit.node} is not running or not ready. See journalctl -u rabbitmq-server")
     forgotten = sorted(set(status["nodes"]) - set(module.params["nodes"]))
     if foreign := [node for node in forgotten if node not in module.params["members"]]:
         fix = "Add their hosts to the group rabbitmq, or remove them with rabbitmqctl forget_cluster_node."
-        module.fail_json(msg=f"The cluster has nodes that no run has configured: {', '.join(foreign)}. {fix}")
+        module.fail_json(msg=f"The cluster has nodes that Celery Platform did not configure: {', '.join(foreign)}. {fix}")
     try:
         for node in forgotten if not module.check_mode else []:
             forget(rabbit, node, node in status["running_nodes"])

@@ -5,12 +5,12 @@ from __future__ import annotations
 
 DOCUMENTATION = r"""
 module: rabbitmq_info
-short_description: Tell which RabbitMQ a host has, and which cluster its node sees
+short_description: Report a host's RabbitMQ version and cluster membership
 description: Changes nothing.
 options:
   node: {description: The node's name., type: str, required: true}
-  package: {description: "Name of the package, to tell its versions: installed, candidate.", type: str}
-  cookie: {description: The cookie that all nodes shall have., type: str}
+  package: {description: The package whose installed and candidate versions to report., type: str}
+  cookie: {description: The expected Erlang cookie., type: str}
   cookie_file: {description: File with the cookie that the node has., type: path}
 """
 

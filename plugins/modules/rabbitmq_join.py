@@ -5,15 +5,15 @@ from __future__ import annotations
 
 DOCUMENTATION = r"""
 module: rabbitmq_join
-short_description: Make a RabbitMQ node part of its cluster
+short_description: Join a RabbitMQ node to its cluster
 description:
-  - A node that is part of a cluster stays as it is. One that is alone joins the cluster that others form; where all are alone,
-    they join the one that holds something, or else the first. Its own queues would be lost, so it must have none.
-  - A node that was rebuilt under its old name takes the place that it had. To be run on one host at a time.
+  - A clustered node is not changed. A standalone node joins the existing cluster. If all nodes are standalone, they join the node that has
+    data, or else the first node. Joining discards a node's queues, so it must have none.
+  - A node that was rebuilt under its old name replaces its predecessor. Run this module on one host at a time.
 options:
   node: {description: The node's name., type: str, required: true}
   nodes: {description: Names of all nodes., type: list, elements: str, required: true}
-  known: {description: What rabbitmq_info told of each node that answers., type: list, elements: dict, required: true}
+  known: {description: The result of rabbitmq_info for each node that responds., type: list, elements: dict, required: true}
   names_file: {description: "Erlang's file of the nodes' addresses, which a running node must read again.", type: path, required: true}
 """
 
@@ -39,13 +39,15 @@ def target_of(rabbit: Rabbit, nodes: list[str], known: dict[str, dict[str, Any]]
     target = next((name for name in running if len(known[name]["nodes"]) > 1), "")
     if not target:
         if missing := [name for name in nodes if name not in running]:
-            raise RabbitError(f"{', '.join(missing)}: no answer. A cluster is formed when all its nodes run, by a run for all their hosts.")
+            raise RabbitError(
+                f"No response from {', '.join(missing)}. To form a cluster, start all its nodes and run the playbook without --limit."
+            )
         target = next((name for name in nodes if rabbit.at(name).holds_anything()), nodes[0])
         if target == rabbit.node:
             return ""
     if rabbit.holds_anything():
-        told = f"{rabbit.node} is no part of the cluster of {target}, but has users, vhosts or queues, which it would lose by joining."
-        raise RabbitError(f"{told} If they may go, on its host: rabbitmqctl stop_app && rabbitmqctl reset && rabbitmqctl start_app")
+        told = f"{rabbit.node} cannot join the cluster of {target}, because it would lose its users, vhosts or queues."
+        raise RabbitError(f"{told} To discard them, run on its host: rabbitmqctl stop_app && rabbitmqctl reset && rabbitmqctl start_app")
     return target
 
 
@@ -71,7 +73,7 @@ def resume(rabbit: Rabbit, known: dict[str, dict[str, Any]]) -> None:
         if not set(forgotten_by) & set(NODE_NAME.findall(former)):
             raise
         rabbit("force_reset")
-        rabbit.module.warn(f"Removed the data of {rabbit.node}, which its cluster had forgotten. It joins as a new node.")
+        rabbit.module.warn(f"Removed the data of {rabbit.node}, because it is no longer a member of its cluster. It joins as a new node.")
         rabbit("start_app", seconds=START_TIME)
 
 
@@ -80,12 +82,12 @@ def join(rabbit: Rabbit, target: str) -> None:
     cluster = rabbit.at(target)
     status = cluster.status()
     if status is None:
-        raise RabbitError(f"{rabbit.node} cannot join: {target} does not serve, or cannot be reached from here")
+        raise RabbitError(f"{rabbit.node} cannot join the cluster, because {target} is not running or is unreachable from this host")
     rabbit("stop_app")
     try:
         if rabbit.node in status["nodes"]:
             cluster("forget_cluster_node", rabbit.node)
-            rabbit.module.warn(f"Removed the former {rabbit.node} from the cluster. The empty node of that name takes its place.")
+            rabbit.module.warn(f"Removed the old {rabbit.node} from the cluster. The new, empty node with the same name replaces it.")
         rabbit("join_cluster", target)
     finally:
         rabbit("start_app", seconds=START_TIME)

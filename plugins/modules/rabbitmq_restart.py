@@ -7,15 +7,15 @@ DOCUMENTATION = r"""
 module: rabbitmq_restart
 short_description: Start a RabbitMQ node, restart it if its files are newer than its process, or upgrade it
 description:
-  - Waits until no quorum queue needs the node, hands its queues and clients over, restarts it, and waits until its queues are
-    in touch again. In a cluster of three or more nodes; a smaller one cannot do without one.
-  - To be run on one running host at a time. Whether a restart is due is seen from the host, so a run that stopped in between goes on.
+  - In a cluster of three or more nodes, waits until no quorum queue depends on the node, and moves its queue leaders and clients to other
+    nodes. It then restarts the node, and waits until its queues have rejoined. A smaller cluster is unavailable during the restart.
+  - Run this module on one running host at a time. It detects a pending restart from the host's state, so an interrupted run resumes.
   - If the node does not come up, the files of the transaction are restored and the node is started with them.
 options:
   service: {description: The systemd unit., type: str, required: true}
   node: {description: The node's name., type: str, required: true}
   files: {description: Files that the node reads at its start., type: list, elements: path, default: []}
-  packages: {description: "Upgrade these packages to what apt offers, if one is newer.", type: list, elements: str, default: []}
+  packages: {description: Packages to upgrade if apt offers a newer version., type: list, elements: str, default: []}
   patience: {description: Seconds to wait until no quorum queue needs the node., type: int, default: 120}
   transaction: {description: The transaction in which config_files has written the files., type: str, default: rabbitmq}
   port_mapper_files: {description: The files that systemd_units was given for epmd.socket., type: list, elements: path, default: []}
@@ -69,7 +69,7 @@ def bring_up(module: AnsibleModule, verb: str) -> None:
     except RabbitError as error:
         command = ["journalctl", "--unit", service, since, "--lines", str(JOURNAL_LINES), "--output=cat", "--no-pager"]
         _, found, reason = " ".join(DECORATION.sub("", module.run_command(command)[1]).split()).rpartition("BOOT FAILED")
-        raise StartError(f"{module.params['node']} does not start: {error}\n{reason[:SHOWN] if found else ''}".strip()) from error
+        raise StartError(f"{module.params['node']} failed to start: {error}\n{reason[:SHOWN] if found else ''}".strip()) from error
 
 
 def restart(module: AnsibleModule, transaction: Transaction, upgrade: bool) -> None:
@@ -94,7 +94,7 @@ def restart(module: AnsibleModule, transaction: Transaction, upgrade: bool) -> N
         except RabbitError as error:
             # Otherwise the next boot would use files that no node has started with.
             restore(module, transaction)
-            told = f"{rabbit.node} is not restarted, since quorum queues still need it. Bring the other nodes back, or replace them"
+            told = f"{rabbit.node} was not restarted, because quorum queues would lose their majority. Start or replace the other nodes"
             raise RabbitError(f"{told} (--tags rabbitmq_preflight,rabbitmq_cluster).\n{error}") from error
         rabbit("drain", tool="rabbitmq-upgrade")
     if upgrade:
@@ -135,8 +135,8 @@ def roll_back(module: AnsibleModule, transaction: Transaction) -> str:
         told = f"\nThe previous configuration was restored: {', '.join(restore(module, transaction))}."
         bring_up(module, "start")
     except (StartError, UnitError) as error:
-        return f"\nThe previous configuration was restored, and does not work either: {error}"
-    return f"{told} The node runs again."
+        return f"\nThe previous configuration was restored, but the node still fails to start: {error}"
+    return f"{told} The node is running again."
 
 
 def converge(module: AnsibleModule, transaction: Transaction) -> dict[str, object]:
@@ -186,7 +186,7 @@ def main() -> None:
         module.exit_json(**converge(module, transaction))
     except (RabbitError, UnitError) as error:
         outcome = roll_back(module, transaction) if isinstance(error, StartError) else ""
-        module.fail_json(msg=f"{error}{outcome}\nLook at: journalctl -u {module.params['service']}, and /var/log/rabbitmq")
+        module.fail_json(msg=f"{error}{outcome}\nSee journalctl -u {module.params['service']} and /var/log/rabbitmq")
 
 
 if __name__ == "__main__":

@@ -5,25 +5,25 @@ from __future__ import annotations
 
 DOCUMENTATION = r"""
 module: redis_dump
-short_description: Save what a Redis holds to an encrypted file, or tell how well this host is suited for it
+short_description: Back up Redis to an encrypted file, or rank this host as a backup source
 description:
-  - The data come as they do to a new replica (C(redis-cli --rdb)), consistent at one moment, and are encrypted by C(age) before they
-    touch the disk.
+  - Takes a consistent snapshot with C(redis-cli --rdb), and encrypts it with C(age) before it is written to disk.
 options:
   server: {description: "The server: address, port, service, user, passwords, tls (ca, certificate, key).", type: dict, required: true}
-  dest: {description: "File to write, which anybody may read. Without it, nothing is saved.", type: path}
-  recipients: {description: "Who can decrypt it: public keys of age (C(age1…)) or ssh (C(ssh-ed25519 …)).", type: list, elements: str,
+  dest: {description: "The file to write, which is world-readable. If unset, no backup is made.", type: path}
+  recipients: {description: "The public keys that can decrypt the backup, in age (C(age1…)) or SSH (C(ssh-ed25519 …)) format.",
+    type: list, elements: str,
     default: []}
 author: Celery Platform
 """
 
 RETURN = r"""
 rank:
-  description: 0 for a replica that is in touch with its master, which saving does not slow down for clients; 1 for a master, 2 for others.
+  description: 0 for a connected replica, where a backup does not slow down clients; 1 for a master; 2 otherwise.
   returned: always
   type: int
 replicas:
-  description: How many replicas it has. A former master that has just come back calls itself master, too, but has none.
+  description: The number of replicas. A former master that has just restarted also reports itself as master, but has none.
   returned: always
   type: int
 bytes:
@@ -64,7 +64,7 @@ def dump(server: dict[str, Any], client: Client, dest: str, recipients: list[str
     """
     needed, free = int(client.info("memory")["used_memory"]), shutil.disk_usage(os.path.dirname(dest)).free
     if free < needed:
-        raise OSError(f"{os.path.dirname(dest)} has {free >> 20} MB free, and what Redis holds may need {needed >> 20} MB")
+        raise OSError(f"{os.path.dirname(dest)} has {free >> 20} MB free, but the backup may need {needed >> 20} MB")
     partial = f"{dest}.new"
     encrypt = ["age", "--encrypt", "--output", partial, *(word for one in recipients for word in ("--recipient", one))]
     environment = os.environ | {"REDISCLI_AUTH": client.password}
@@ -97,7 +97,7 @@ def main() -> None:
             with locked(os.path.dirname(dest)):
                 result["bytes"] = dump(server, client, dest, module.params["recipients"])
     except (OSError, RedisError) as error:
-        module.fail_json(msg=f"Nothing was saved: {error}")
+        module.fail_json(msg=f"The Redis backup failed: {error}")
     module.exit_json(changed=bool(dest), **result)
 
 

@@ -5,10 +5,10 @@ from __future__ import annotations
 
 DOCUMENTATION = r"""
 module: redis_forget
-short_description: Let a Sentinel forget servers that are gone
+short_description: Remove obsolete servers from a Sentinel's state
 description:
-  - A Sentinel counts every other that it ever knew, also for the majority that must agree to a failover, until it is reset.
-  - While it learns of the others again, for some seconds, it cannot order a failover. To be run on one host at a time.
+  - Until it is reset, a Sentinel counts every Sentinel that it has ever seen towards the majority that a failover requires.
+  - For a few seconds after the reset, it cannot start a failover. Run this module on one host at a time.
 options:
   known: {description: "All Redis and Sentinels of the site, as address:port.", type: list, elements: str, required: true}
   master_name: {description: Name of the master in Sentinel., type: str, required: true}
@@ -17,7 +17,7 @@ options:
 
 RETURN = r"""
 left:
-  description: Those that are no longer the site's, but still answer, so that it would know them again at once.
+  description: Servers that are no longer in the inventory but still respond, so that Sentinel would rediscover them.
   returned: always
   type: list
 """
@@ -55,7 +55,7 @@ def forget(sentinel: Client, master_name: str, known: list[str]) -> tuple[bool, 
         return sum(int(state[name]) for name in ("num-slaves", "num-other-sentinels")) >= wanted
 
     sentinel("SENTINEL", "RESET", master_name)
-    wait_for("replicas and other Sentinels, as before", knows_the_others, LEARN_TIME)
+    wait_for("Sentinel to rediscover the replicas and the other Sentinels", knows_the_others, LEARN_TIME)
     return True, left
 
 

@@ -90,7 +90,7 @@ def unit_obstacles(unit: dict[str, str], arguments: dict[str, Any]) -> Iterator[
     command = f"argv[]=/usr/bin/{user}-server {base} --supervised systemd --daemonize no ;"
     if command not in unit.get("ExecStart", "") or (unit["Type"], unit["User"]) != ("notify", user):
         fix = f"move its options into {base}, restore Debian's ExecStart, Type and User (systemctl cat {service}), and restart it"
-        yield f"{service} has its own ExecStart, Type or User", fix
+        yield f"{service} has a custom ExecStart, Type or User", fix
 
 
 def file_obstacles(existing: Existing, arguments: dict[str, Any]) -> Iterator[Obstacle]:
@@ -131,10 +131,10 @@ def running_obstacles(client: Client, existing: Existing, arguments: dict[str, A
     if replication["connected_slaves"] != "0":
         yield "Redis has replicas, which would lose their master", "detach them with REPLICAOF NO ONE"
     if aof_manifest(live).resolve() != existing.manifest.resolve() or live["dbfilename"] != existing.snapshot.name:
-        yield f"Redis keeps its data elsewhere than {arguments['base']} says", "correct the file, or run CONFIG REWRITE"
+        yield f"Redis uses different data files than {arguments['base']} specifies", "correct the file, or run CONFIG REWRITE"
     used, limit = int(client.info("memory")["used_memory"]), plain(arguments["maxmemory"])
     if limit.isdigit() and 0 < int(limit) < used:
-        yield f"Redis holds {used >> 20} MB, and would refuse all writes", "raise redis_maxmemory"
+        yield f"Redis uses {used >> 20} MB, which exceeds the new memory limit, so it would refuse all writes", "raise redis_maxmemory"
     if lost := ", ".join(sorted(drops_clients(client, arguments["bind"]))):
         yield f"clients are connected through {lost}", f"add {lost} to redis_bind"
 
@@ -157,23 +157,23 @@ def takeover_obstacles(module: AnsibleModule, existing: Existing, running: bool,
     port = existing.port() or int(existing.settings.get("tls-port", 0)) or server["port"]
     # A package that has never run and has its default port has no clients.
     if port != server["port"] and (running or has_data or port != 6379):
-        yield f"Redis listens on port {port}, and its clients would lose it", f"set redis_port: {port}"
+        yield f"Redis listens on port {port}, and changing the port would disconnect its clients", f"set redis_port: {port}"
     if running:
         try:
             client = existing.log_in(server)
             users, has_data = users | live_users(client), bool(client.info("keyspace"))
             yield from running_obstacles(client, existing, arguments)
         except RedisError:
-            fix = f"write the password of default as requirepass into {base}, or run SAVE and stop {server['service']}"
-            yield "no password in the files of Redis or in the inventory belongs to an administrator", fix
+            fix = f"set requirepass in {base} to the default user's password, or run SAVE and stop {server['service']}"
+            yield "none of the passwords in the Redis configuration or the inventory grants administrator access", fix
         except OSError as error:
-            yield f"Redis runs but cannot be examined ({error})", f"wait until it answers, or run SAVE and stop {server['service']}"
+            yield f"Redis is running but cannot be inspected ({error})", f"wait until it responds, or run SAVE and stop {server['service']}"
     elif existing.data_is_in_snapshot() and is_damaged(module, existing.snapshot):
         yield f"{existing.snapshot} is damaged or unreadable", "restore it from a backup, or move it away to start empty"
     if taken := ", ".join(sorted(set(arguments["users"]) & set(users) - set(record.managed))):
         yield f"Redis already has users with names that the inventory uses: {taken}", "rename them in Redis or in the inventory"
     if has_data and arguments["replicated"]:
-        fix = "take it over with only this host in the group redis, then add the others and the Sentinels"
+        fix = "take it over as the only host in the group redis, then add the other hosts and the Sentinels"
         yield "Redis has data, which it would lose as a replica", fix
 
 
@@ -184,9 +184,9 @@ def cache_obstacles(module: AnsibleModule) -> Iterator[Obstacle]:
         unit = unit_of(module, cache["service"])
         used = unit.get("ActiveState") in ("active", "activating") or unit.get("UnitFileState") == "enabled"
         if used or os.path.exists(module.params["base"].removesuffix(".conf") + "-cache.conf"):
-            yield f"{cache['service']} exists and was not set up by this project", fix
+            yield f"{cache['service']} exists and was not set up by Celery Platform", fix
     if os.path.lexists(cache["acl"]) and not is_own(cache["acl"], cache["config"]):
-        yield f"{cache['acl']} exists and was not written by this project", fix
+        yield f"{cache['acl']} exists and was not written by Celery Platform", fix
 
 
 def inspect(module: AnsibleModule) -> dict[str, Any]:

@@ -8,17 +8,17 @@ module: redis_live
 short_description: Apply changed settings and users to a running Redis or Sentinel
 description:
   - Enables and starts the service. A server that is being taken over is restarted with the new files.
-  - Settings that differ from the files are changed by CONFIG SET, SENTINEL SET and SENTINEL CONFIG SET, users by
-    ACL SETUSER. That cuts no connection, which ACL LOAD would. A value that the server rejects fails the task. Only users that
-    C(redis_prepare) has recorded as managed are changed.
-  - What cannot be changed live is returned as C(restart), a list of reasons. Only where TLS is switched on or off, it is restarted at
-    once, since nobody could reach it otherwise, its replicas among them.
-  - A Sentinel also returns C(strangers), the servers that it knows and C(sentinel.known) lacks.
+  - Applies changed settings with CONFIG SET, SENTINEL SET and SENTINEL CONFIG SET, and changed users with ACL SETUSER. Unlike ACL LOAD,
+    this closes no connections. A value that the server rejects fails the task. Only users that C(redis_prepare) has recorded as managed are
+    changed.
+  - Changes that require a restart are returned in C(restart), a list of reasons. The server is restarted immediately only if TLS is enabled
+    or disabled, because clients and replicas could not connect otherwise.
+  - A Sentinel also returns C(strangers), the servers that it knows but that are not in C(sentinel.known).
 options:
-  unit_files: {description: Files that it must be restarted for if they are newer than its start., type: list, elements: path, default: []}
+  unit_files: {description: Files that require a restart if they are newer than the process., type: list, elements: path, default: []}
   transaction: {description: "Transaction with its files, which is committed unless a restart is still needed.", type: str}
-  settings: {description: Its files with settings., type: list, elements: path, required: true}
-  acl: {description: Its file with users., type: path, required: true}
+  settings: {description: The server's configuration files., type: list, elements: path, required: true}
+  acl: {description: The server's ACL file., type: path, required: true}
   sentinel:
     description: "For a Sentinel: name of the master, quorum, known (all servers of the site, as address:port) and state, the file
       that it writes itself."
@@ -162,7 +162,7 @@ def follows(client: Client) -> bool:
     """
     state = client.info("replication")
     if int(state.get("master_link_down_since_seconds", 0)) > LINK_TIME and state["master_sync_in_progress"] == "0":
-        raise LookupError(f"the master, {state['master_host']}, does not answer, or not to this replica")
+        raise LookupError(f"this replica cannot connect to its master, {state['master_host']}")
     return state["master_link_status"] == "up"
 
 
@@ -232,14 +232,14 @@ def main() -> None:
         live.restart += [f"{path} is newer" for path in arguments["unit_files"] if live.is_newer(path)]
         role = client.role()
         if role == "slave" and not module.check_mode:
-            wait_for(f"data from the master, {client.info('replication')['master_host']}", lambda: follows(client), SYNC_TIME)
+            wait_for(f"replication from the master, {client.info('replication')['master_host']}", lambda: follows(client), SYNC_TIME)
         if not live.restart:
             commit(module)
     except ssl.SSLCertVerificationError as error:
-        told = "If CAs were exchanged at once, not one after the other as roles/pki/README.md has it, restart it on all hosts"
-        module.fail_json(msg=f"{service} on this host does not talk to it: {error}\n{told}: systemctl restart {service}")
+        told = "If you replaced the CA in one step instead of rotating it (see roles/pki/README.md), restart the service on all hosts"
+        module.fail_json(msg=f"Cannot verify the TLS certificate of {service} on this host: {error}\n{told}: systemctl restart {service}")
     except (OSError, RedisError, LookupError, UnitError) as error:
-        module.fail_json(msg=f"{service} on this host does not serve as configured: {error}\nLook at: journalctl -u {service}")
+        module.fail_json(msg=f"{service} on this host is not working with its configuration: {error}\nSee journalctl -u {service}")
     module.exit_json(changed=bool(live.changed), settings=live.changed, restart=live.restart, role=role, strangers=live.strangers)
 
 

@@ -5,24 +5,24 @@ from __future__ import annotations
 
 DOCUMENTATION = r"""
 module: redis_load
-short_description: Bring saved data into a running Redis that holds no tasks
+short_description: Restore a backup into a running Redis that contains no tasks
 description:
-  - A second server, which only this module reaches, reads the file; its keys are then written to the running one, which keeps its own
-    settings, passwords and replicas. The file may be of an older version.
-  - A Redis that holds tasks is refused. One that a run of this module was interrupted on is finished by the next. For a day, the same
-    file is taken as loaded, so that a playbook that was interrupted later can go on.
-  - What is sent meanwhile stays, and is joined with what was saved.
-  - In check mode, it is only refused if it holds tasks.
+  - A temporary private server loads the file, and its keys are copied to the running server, which keeps its settings, passwords and
+    replicas. The file may come from an older Redis version.
+  - The module fails if Redis contains tasks. An interrupted restore resumes on the next run. A restored backup is remembered for a day, so
+    that a playbook that was interrupted later can resume.
+  - Tasks that are published during the restore are kept, and merged with the backup.
+  - In check mode, the module only verifies that Redis contains no tasks.
 options:
   server: {description: "The server: address, port, service, user, passwords, tls (ca, certificate, key).", type: dict, required: true}
   path: {description: "The file, as C(redis-cli --rdb) writes it. It is removed.", type: path, required: true}
-  backup: {description: "The name of what is loaded, by which it is known if it comes again.", type: str, required: true}
+  backup: {description: A name that identifies the backup in later runs., type: str, required: true}
 author: Celery Platform
 """
 
 RETURN = r"""
 keys:
-  description: How many keys were brought; 0 if they had been before.
+  description: The number of restored keys, or 0 if the backup was already restored.
   returned: always
   type: int
 """
@@ -95,7 +95,7 @@ def reader(path: str, user: str) -> Iterator[Client]:
                     if server.poll() is not None:
                         log.seek(0)
                         said = log.read().decode(errors="replace").strip().splitlines()[-3:]
-                        raise OSError("\n".join(["the file cannot be read", *said]))
+                        raise OSError("\n".join(["the backup file cannot be read", *said]))
                 yield client
             finally:
                 server.terminate()
@@ -183,7 +183,7 @@ def work(server: dict[str, Any], path: str, backup: str, check: bool = False) ->
     end = time.monotonic() + PATIENCE
     while key := used(target, backup.encode()):
         if time.monotonic() > end:
-            raise RedisError(f"it holds tasks already, such as {key.decode(errors='replace')[:80]!r}")
+            raise RedisError(f"Redis already contains tasks, for example in the key {key.decode(errors='replace')[:80]!r}")
         time.sleep(0.5)
     target("SELECT", 0)
     if check or target("GET", MARK) == backup.encode():
@@ -205,7 +205,7 @@ def main() -> None:
         with nullcontext() if module.check_mode else locked(os.path.dirname(path)):
             count = work(server, path, backup, module.check_mode)
     except (OSError, RedisError) as error:
-        module.fail_json(msg=f"This was not brought into Redis: {error}")
+        module.fail_json(msg=f"Cannot restore the backup into Redis: {error}")
     module.exit_json(changed=count > 0, keys=count)
 
 

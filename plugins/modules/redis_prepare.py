@@ -102,7 +102,7 @@ class Preparation:
         warnings = self.inherit_password(live, wanted["default"]) if self.takeover and not self.managed and not self.is_sentinel else []
         if not self.arguments["keep_default_login"] and self.record.inherited_passwords:
             self.record.inherited_passwords = []
-            warnings.append(f"Removed the password that the user default of {self.service} had before the takeover.")
+            warnings.append(f"Removed the password that the default user of {self.service} had before the takeover.")
         wanted["default"] += [password for password in self.record.inherited_passwords if password not in wanted["default"]]
         text = render(wanted | others)
         if self.is_sentinel:
@@ -122,7 +122,7 @@ class Preparation:
         stored, recorded = users_in(self.acl), os.path.exists(Record.path(self.acl))
         # A Sentinel that left its group under an earlier release still has its ACL file.
         if stored and not is_own(self.acl, self.arguments["config"]) and not (self.is_sentinel and "sentinel" in generated(stored)):
-            raise Refused(f"{self.acl} was not written by this project. Rename it.")
+            raise Refused(f"{self.acl} was not written by Celery Platform. Rename it.")
         managed, others = divide(self.record, stored, live)
         if self.takeover and not self.managed:
             defined = {name: rules for name, rules in self.existing.users().items() if name not in managed}
@@ -131,7 +131,7 @@ class Preparation:
             # Earlier releases overwrote these users in every run.
             others = {name: rules for name, rules in others.items() if name not in wanted}
         if taken := ", ".join(sorted(set(others) & set(wanted))):
-            raise Refused(f"It has users that this project did not create: {taken}. Use other names, or delete them with ACL DELUSER.")
+            raise Refused(f"It has users that Celery Platform did not create: {taken}. Use other names, or delete them with ACL DELUSER.")
         return managed, others
 
     def inherit_password(self, live: Users | None, own: list[str]) -> list[str]:
@@ -140,9 +140,9 @@ class Preparation:
         passwords = administrator_passwords(rules)
         self.record.inherited_passwords = [one for one in passwords if one not in own and self.arguments["keep_default_login"]]
         if self.record.inherited_passwords:
-            return ["The previous password of the Redis user default stays valid until you set redis_keep_default_login: false."]
+            return ["The previous password of the Redis default user stays valid until you set redis_keep_default_login: false."]
         locked_out = self.in_use() and "off" not in rules and not set(passwords) & set(own)
-        return ["Clients that use the Redis user default now need redis_requirepass."] if locked_out else []
+        return ["Clients that log in as the Redis default user now need the password in redis_requirepass."] if locked_out else []
 
     def in_use(self) -> bool:
         """Return whether the server runs or has data."""
@@ -181,7 +181,7 @@ class Preparation:
         name, state = self.arguments["master_name"], self.arguments["state"]
         watched = watched_masters(state)
         if watched and name not in watched:
-            raise Refused(f"It knows the master as {watched[0]}, and so do its clients. Set redis_sentinel_master: {watched[0]}.")
+            raise Refused(f"Sentinel and its clients use the master name {watched[0]}. Set redis_sentinel_master: {watched[0]}.")
         # A port that is reserved but not listening: the trial must not contact the real master.
         with socket.socket() as reserved:
             reserved.bind(("127.0.0.1", 0))
@@ -234,7 +234,7 @@ class Preparation:
             self.record.managed = sorted(wanted)
             self.changed |= self.record.write(self.acl)
         if present:
-            self.module.warn(f"Removed users of {self.service} that have left the inventory: {', '.join(sorted(present))}")
+            self.module.warn(f"Removed users of {self.service} that are no longer in the inventory: {', '.join(sorted(present))}")
 
     def write(self, path: str, text: str) -> None:
         """Write a file that only root and the server can read."""
@@ -274,10 +274,10 @@ def main() -> None:
         preparation = Preparation(module, Systemd(module))
         preparation.run()
     except Rejected as error:
-        fix = "Correct the inventory's redis_ variable that sets it."
-        module.fail_json(msg=f"{service} would not start with the new configuration, so it keeps the present one.\n{error}\n{fix}")
+        fix = "Correct the corresponding redis_* variable in the inventory."
+        module.fail_json(msg=f"{service} would not start with the new configuration, so the current one was kept.\n{error}\n{fix}")
     except (Refused, OSError, RedisError, ValueError) as error:
-        module.fail_json(msg=f"{service} keeps its present configuration. {error}")
+        module.fail_json(msg=f"The configuration of {service} was not changed. {error}")
     configured = preparation.managed or preparation.in_use()
     module.exit_json(changed=preparation.changed, configured=configured, state_removed=preparation.state_removed)
 

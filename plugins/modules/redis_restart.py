@@ -5,21 +5,21 @@ from __future__ import annotations
 
 DOCUMENTATION = r"""
 module: redis_restart
-short_description: Restart a Redis or Sentinel, or upgrade it, and wait until it serves again
+short_description: Restart or upgrade a Redis or Sentinel, and wait until it is ready
 description:
-  - A master that has a replica first hands over to it. Writes are held for that moment, so that none is lost. Where no Sentinel answers,
-    as on a site that gets its Sentinels in the same run, it is restarted as it is.
-  - It returns when a replica has caught up with its master, or a Sentinel knows a quorum again. To be run on one host at a time.
-  - While one of the others does not serve, it restarts nothing, since what kept that one from coming back would stop this one, too.
+  - A master with a replica first fails over to it. Writes are paused during the failover, so none are lost. If no Sentinel responds, for
+    example because the same run installs the Sentinels, the master restarts without a failover.
+  - Returns when a replica has caught up with its master, or when a Sentinel has a quorum again. Run this module on one host at a time.
+  - Restarts nothing while one of I(others) is down, because the same fault could prevent this server from starting.
 options:
-  sentinels: {description: "Sentinels that can order a failover, as address:port.", type: list, elements: str, default: []}
+  sentinels: {description: "Sentinels that can start a failover, as address:port.", type: list, elements: str, default: []}
   master_name: {description: Name of the master in Sentinel., type: str, required: true}
   is_sentinel: {description: Whether it is a Sentinel itself., type: bool, default: false}
-  state: {description: "C(stopped) stops it for good instead, once it has handed over. C(handed_over) does no more than that.", type: str,
+  state: {description: C(stopped) stops the server after the failover. C(handed_over) performs only the failover., type: str,
     choices: [restarted, handed_over, stopped], default: restarted}
   stay: {description: "Servers that may become the master, as address:port; all if empty.", type: list, elements: str, default: []}
-  package: {description: "Do nothing unless apt offers a newer version of this package, and install that in between.", type: str}
-  transaction: {description: "Transaction with its files, which is committed once it serves again.", type: str}
+  package: {description: "A package to upgrade during the restart. If apt offers no newer version, the module does nothing.", type: str}
+  transaction: {description: "The transaction with the server's files, which is committed once the server is ready.", type: str}
   others: {description: "The servers of this kind on all other hosts of the run, as address:port.", type: list, elements: str, default: []}
   server: {description: "The server: address, port, service, user, passwords, tls (ca, certificate, key).", type: dict, required: true}
 """
@@ -53,12 +53,12 @@ def hand_over(client: Client, arguments: dict[str, Any]) -> bool:
     if arguments["stay"]:
         pass_over(arguments)
     # Before the pause: a silent Sentinel costs seconds, and to the others a master that holds writes so long is down.
-    before = wait_for("a Sentinel that answers", lambda: _masters(arguments), FAILOVER_TIME)
+    before = wait_for("a Sentinel to respond", lambda: _masters(arguments), FAILOVER_TIME)
     client("CLIENT", "PAUSE", PAUSE, "WRITE")
     try:
         # From now on nothing is written: what replicas lack is on its way.
-        wait_for("a replica that has everything", lambda: _caught_up(client), PAUSE / 1000)
-        sentinel, old = wait_for("a Sentinel that orders a failover", lambda: _failover(arguments, before), FAILOVER_TIME)
+        wait_for("a replica to catch up", lambda: _caught_up(client), PAUSE / 1000)
+        sentinel, old = wait_for("a Sentinel to start the failover", lambda: _failover(arguments, before), FAILOVER_TIME)
         after = wait_for("the failover", lambda: (now := _master(sentinel, arguments)) != old and now, FAILOVER_TIME)
         # Sentinel would say so only later. Writes that were held are refused now, and the clients ask for the new master.
         client("REPLICAOF", *after)
@@ -78,7 +78,7 @@ def pass_over(arguments: dict[str, Any]) -> None:
     for replica in set(_passing(arguments)):
         with suppress(OSError, RedisError):
             Client(*endpoint(replica), arguments["server"])("CONFIG", "SET", "replica-priority", 0)
-    wait_for("Sentinels that pass over replicas that leave", lambda: not list(_passing(arguments)), PRIORITY_TIME)
+    wait_for("the Sentinels to exclude the departing replicas from failover", lambda: not list(_passing(arguments)), PRIORITY_TIME)
 
 
 def _passing(arguments: dict[str, Any]) -> Iterator[str]:
@@ -104,7 +104,7 @@ def wait_for_others(arguments: dict[str, Any]) -> None:
         TimeoutError: if one does not.
     """
     for address in arguments["others"]:
-        what = f"{address} in service, without which this one is not restarted"
+        what = f"{address} to respond. This server is restarted only while all the others are available"
         wait_for(what, lambda address=address: Client(*endpoint(address), arguments["server"])("PING"), OTHERS_TIME)
 
 
@@ -183,18 +183,18 @@ def main() -> None:
                 else:
                     handed_over = hand_over(client, arguments)
                     if state != "handed_over":
-                        wait_for("the end of the first copy of all data", lambda: _serves(arguments), SYNC_TIME)
+                        wait_for("the initial replication to finish", lambda: _serves(arguments), SYNC_TIME)
             if state == "stopped":
                 module.run_command(["systemctl", "disable", "--now", service], check_rc=True)
             elif state == "restarted":
                 if package:
                     upgrade(module, package)
                 module.run_command(["systemctl", "restart", service], check_rc=True)
-                wait_for(f"{service} in service", lambda: _serves(arguments), SYNC_TIME)
+                wait_for(f"{service} to become ready", lambda: _serves(arguments), SYNC_TIME)
                 if arguments["transaction"]:
                     Transaction(arguments["transaction"]).commit()
     except (OSError, RedisError) as error:
-        module.fail_json(msg=f"{service}: {error}\nLook at: journalctl -u {service}")
+        module.fail_json(msg=f"{service}: {error}\nSee journalctl -u {service}")
     module.exit_json(changed=state != "handed_over" or handed_over, handed_over=handed_over)
 
 

@@ -41,7 +41,7 @@ def roll_back(module: AnsibleModule) -> list[str]:
     pending = transactions[0].pending()
     restart = pending and not runs_since_before(systemd, service, pending)
     lines = (
-        [f"The end of the journal:\n{systemd.journal(service).strip()}"] if restart and "journal:" not in module.params["reason"] else []
+        [f"Last lines of its journal:\n{systemd.journal(service).strip()}"] if restart and "journal:" not in module.params["reason"] else []
     )
     if restored := [path for transaction in transactions for path in transaction.rollback()]:
         systemd("daemon-reload")
@@ -52,9 +52,9 @@ def roll_back(module: AnsibleModule) -> list[str]:
         if systemd.manages(service) or Record.read(module.params["acl"]).takeover != "stopped":
             try:
                 systemd.start(service)
-                lines.append(f"{service} runs with it again.")
+                lines.append(f"{service} is running with the previous configuration.")
             except UnitError as error:
-                lines.append(f"{service} does not start with it either: {error}")
+                lines.append(f"{service} also failed to start with the previous configuration: {error}")
     return lines
 
 

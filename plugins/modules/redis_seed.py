@@ -7,16 +7,16 @@ DOCUMENTATION = r"""
 module: redis_seed
 short_description: Write the state file of a new Redis or Sentinel
 description:
-  - Redis and Sentinel themselves keep in this file who the master is, and change it at each failover. So it is written
-    only where there is none; then the Sentinels are asked for the master, and if none answers, the Redis hosts.
-  - Where nobody answers, I(first) becomes the master.
-  - It fails, and writes nothing, if it is not clear who the master is.
+  - Redis and Sentinel record the current master in this file, and update it at each failover, so it is written only if it does not exist.
+    The module asks the Sentinels for the master, or the Redis hosts if no Sentinel responds.
+  - If no server responds, I(first) becomes the master.
+  - If the master is ambiguous, the module fails and writes nothing.
 options:
-  path: {description: "The file, which gets the owner of its folder.", type: path, required: true}
-  content: {description: "What it says, with {address} and {port} for the master's.", type: str, required: true}
-  content_of_master: {description: What it says on the master itself; the same if unset., type: str}
+  path: {description: "The file, which gets the owner of its directory.", type: path, required: true}
+  content: {description: "The file's content, with {address} and {port} as placeholders for the master.", type: str, required: true}
+  content_of_master: {description: The file's content on the master itself. Defaults to I(content)., type: str}
   itself: {description: "This host, as address:port of its Redis.", type: str, required: true}
-  first: {description: "The host that is the master of a new site, as address:port. Unset if it may not be a new one.", type: str}
+  first: {description: "The master of a new site, as address:port. Leave it unset if the site may already exist.", type: str}
   nodes: {description: "All Redis hosts, as address:port.", type: list, elements: str, required: true}
   sentinels: {description: "All Sentinels, as address:port.", type: list, elements: str, default: []}
   master_name: {description: Name of the master in Sentinel., type: str, required: true}
@@ -64,12 +64,18 @@ def find_master(arguments: dict[str, Any]) -> str:
     if not found:
         if arguments["first"]:
             return str(arguments["first"])
-        raise LookupError("No Redis answers, so who is the master is not known. Start those that were there, and run this without --limit.")
+        raise LookupError(
+            "Cannot determine the master, because no Redis server responds. Start the existing servers, and run the playbook without "
+            "--limit."
+        )
     masters = [node for node, role in found.items() if role == "master"]
     if len(masters) == 1:
         return masters[0]
     said = ", ".join(f"{node} is {'a replica' if role == 'slave' else role}" for node, role in found.items())
-    raise LookupError(f"No Sentinel answers, and who is the master is not clear: {said}. Start the Sentinels, then run again.")
+    raise LookupError(
+        f"Cannot determine the master, because no Sentinel responds and the Redis roles are ambiguous: {said}. Start the Sentinels, then "
+        "run the playbook again."
+    )
 
 
 def main() -> None:

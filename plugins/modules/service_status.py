@@ -5,10 +5,10 @@ from __future__ import annotations
 
 DOCUMENTATION = r"""
 module: service_status
-short_description: Read the state of a host's services, judge it, and say why one does not run
+short_description: Report the state of a host's services, and why any have failed
 description:
-  - Reads the units that are in memory, and those that are enabled. A unit that is neither active nor enabled nor failed is
-    left out, and so is a unit that no role wrote or configured. Changes nothing.
+  - Reads loaded and enabled units. Omits units that are not active, enabled or failed, and units that no role wrote or configured. Changes
+    nothing.
 options:
   units: {description: "Names of units, with globs.", type: list, elements: str, required: true}
 author: Celery Platform
@@ -16,8 +16,9 @@ author: Celery Platform
 
 RETURN = r"""
 services:
-  description: The services, by name. Each has its C(name) without type, its C(state) in a word, what it says of itself or
-    the last line of its log (C(what)), and whether it is C(wrong).
+  description: >-
+    The services, sorted by name. Each has a C(name) without the unit type, a one-word C(state), its status text or last log line (C(what)),
+    and a flag that marks a problem (C(wrong)).
   returned: always
   type: list
 """

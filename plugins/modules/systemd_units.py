@@ -5,12 +5,12 @@ from __future__ import annotations
 
 DOCUMENTATION = r"""
 module: systemd_units
-short_description: Bring several systemd units into their state in one run
+short_description: Manage several systemd units in one task
 description:
-  - Enables and starts units, restarts those whose service was started with other files or settings than there are now, reloads
-    those of which only what a reload reads is different, and removes those that are not wanted.
-  - What a service was started with is known by a mark that a drop-in of each unit leaves in /run, not by what this run has
-    changed, so that a run after an interrupted one finds what that one has left undone.
+  - Enables and starts units, restarts them if their files or settings have changed since they started, reloads them if only their
+    I(reload_files) have changed, and removes unwanted units.
+  - A drop-in records each unit's fingerprint in /run when the unit starts. The module compares fingerprints instead of tracking its own
+    changes, so the next run completes an interrupted one.
 options:
   transaction:
     description: >-
@@ -20,46 +20,45 @@ options:
     elements: str
     default: []
   units:
-    description: The units, brought into their state in this order.
+    description: The units, which are processed in order.
     type: list
     elements: dict
     required: true
     suboptions:
       name:
         description: >-
-          Name with type, as in C(prometheus.service). With O(units[].state=absent) it may have globs (C(*)), for units that were
-          started by this module; those that the same run names stay.
+          The name with its type, such as C(prometheus.service). With O(units[].state=absent), it may contain globs (C(*)), which match
+          units that this module started. Units that the same task lists are kept.
         type: str
         required: true
       files:
         description: >-
-          Files, links and folders that the service reads at its start: settings, secrets, program. Those of the unit itself count
-          without being named; one that is not there counts as such.
+          Files, links and directories that the service reads at startup, such as settings, secrets and its executable. The unit's own files
+          are always included. The absence of a file is part of the fingerprint.
         type: list
         elements: path
         default: []
       remove:
-        description: Files, links and folders that nothing else needs, and that are removed with a unit that is C(absent).
+        description: Files, links and directories to remove together with an C(absent) unit.
         type: list
         elements: path
         default: []
       reload_files:
-        description: What the service reads again when it is reloaded.
+        description: Files that the service rereads when it is reloaded.
         type: list
         elements: path
         default: []
       state:
         description: >-
-          Whether it runs, and does at boot. With C(running), it does, but is not restarted for other files. With C(kept), one that is
-          stopped stays so, one that runs is restarted for other files, and one that has failed is started again; it must then stay up
-          for some seconds.
-          C(stopped) and C(absent) apply only to units that a role wrote, configured or has just installed. With C(absent), the unit file
-          and drop-ins that roles wrote are removed, and a unit that was taken over is restarted with its own configuration.
+          C(started) starts and enables the unit. C(running) does the same, but does not restart it when files change. C(kept) leaves a
+          stopped unit stopped, restarts a running unit when files change, and starts a failed unit; the unit must then stay up for a few
+          seconds. C(stopped) and C(absent) apply only to units that a role wrote, configured or has just installed. C(absent) removes the
+          unit file and drop-ins that roles wrote, and restarts a unit that was taken over with its original configuration.
         type: str
         choices: [started, running, kept, stopped, absent]
         default: started
       ready:
-        description: What answers once the service of a unit with O(units[].state=started) is ready; waited for, but not in check mode.
+        description: A readiness check to wait for, with O(units[].state=started). Skipped in check mode.
         type: dict
         suboptions:
           host:
@@ -73,7 +72,7 @@ options:
             description: UNIX socket to connect to.
             type: path
           path:
-            description: Path of a URL that answers a GET over HTTP with status 200; without it, a connection is enough.
+            description: A URL path that must return HTTP 200. If unset, a successful connection is enough.
             type: str
           timeout:
             description: Seconds to wait.
@@ -93,7 +92,7 @@ EXAMPLES = r"""
 
 RETURN = r"""
 done:
-  description: What was done, or would be, by name of the unit; started, restarted, reloaded, enabled, stopped or removed.
+  description: The action for each unit, which is started, restarted, reloaded, enabled, stopped or removed.
   returned: always
   type: dict
 """
@@ -169,7 +168,7 @@ def bring_or_roll_back(systemd: Systemd, units: list[dict[str, Any]], transactio
                 else:
                     systemd.revert(name, before[name])
             except UnitError as second:
-                message += f"\n{name} does not start with the previous configuration either: {second}"
+                message += f"\n{name} also failed to start with the previous configuration: {second}"
         raise UnitError(message) from error
     for transaction in transactions:
         transaction.commit()

@@ -21,16 +21,16 @@ from ansible.plugins.vars import BaseVarsPlugin
 
 DOCUMENTATION = r"""
 name: faster_ansible
-short_description: Run playbooks in less time
+short_description: Speed up playbook runs
 description:
   - It sets no variables.
-  - Ansible copies the variables of a role for each play that has it (C(load_from_file) in ansible/parsing/dataloader.py), and each text
-    in them with all that it knows of it, though nobody can change either. For site.yml, that took 4.5 of 7.2 seconds.
-  - Ansible compiles the template of a variable each time that another one names it. That was a sixth of a run that changes nothing.
-  - It renders a variable anew for each template that names it, too. Where variables build on each other, as a site's addresses, URLs and
-    settings do, that is seconds for each host instead of milliseconds.
-  - For each module, it reads the 50 files that all modules import, to find what they import themselves. That was a sixth of a run that
-    changes nothing on one host.
+  - Ansible copies a role's variables, and the metadata of each string in them, for every play that uses the role (C(load_from_file) in
+    ansible/parsing/dataloader.py), although neither can change. For site.yml, that took 4.5 of 7.2 seconds.
+  - Ansible recompiles a variable's template each time that it is referenced. That took a sixth of a run without changes.
+  - It also renders a variable again for each reference. For variables that build on each other, such as addresses, URLs and settings, that
+    takes seconds per host instead of milliseconds.
+  - For each module, it parses the 50 files that all modules import, to find their imports. That took a sixth of a run without changes on
+    one host.
 """
 
 

@@ -22,7 +22,7 @@ DOCUMENTATION = r"""
 name: inventory_files
 short_description: Report errors in group_vars and host_vars by file and line, without their text
 description:
-  - It sets no variables; ansible.builtin.host_group_vars does, which keeps of an error only its first line.
+  - It sets no variables. ansible.builtin.host_group_vars loads them, but reports only the first line of an error.
 """
 
 PROJECT = Path(__file__).resolve().parents[2]
@@ -66,7 +66,10 @@ class VarsModule(host_group_vars.VarsModule):
         super().__init__()
         # No task of ours could tell: the first ones are those that are left out.
         if context.CLIARGS.get("start_at_task"):
-            raise AnsibleError("--start-at-task leaves out what later tasks build on. Run a part by its role instead: --tags redis")
+            raise AnsibleError(
+                "--start-at-task is not supported, because later tasks depend on earlier ones. Select a role with a tag instead, such as "
+                "--tags redis."
+            )
         self._read: set[tuple[str, Any]] = set()
 
     def get_vars(self, loader: Any, path: str, entities: Any, cache: bool = True) -> dict[str, Any]:
@@ -89,7 +92,7 @@ class VarsModule(host_group_vars.VarsModule):
             # A value that begins with ! or * is a tag or an alias to YAML.
             text = re.sub(r"\b(tag|alias|handle) '.*'", r"\1", str(cause))
             if "vault secrets" in text:
-                text += " Give the password: --ask-vault-pass or --vault-id NAME@FILE, and with make ARGS=--ask-vault-pass."
+                text += " Pass the vault password with --ask-vault-pass or --vault-id NAME@FILE. With make, use ARGS=--ask-vault-pass."
             raise AnsibleError(text + unusual_space(cause.obj), obj=cause.obj) from None
 
     @staticmethod
@@ -101,5 +104,8 @@ class VarsModule(host_group_vars.VarsModule):
                         jinja2.Environment(autoescape=True).parse(text)
                     except jinja2.TemplateSyntaxError:
                         # Jinja's own message quotes the text.
-                        what = f"{name} is no template. If its {{{{, {{% or {{# begins none, write !unsafe before the text."
+                        what = (
+                            f"{name} is not a valid Jinja template. If it contains a literal "
+                            f"{{{{, {{% or {{#, write !unsafe before the value."
+                        )
                         raise AnsibleError(what, obj=text) from None

@@ -6,40 +6,39 @@ probes:
       packages: [prometheus-alertmanager]
 warnings:
   - that: (alertmanager_webhook or alertmanager_receivers) is truthy or groups['lab'] | default([]) | length > 0
-    text: >-
-      Nobody is told of alerts, which are only shown, until alertmanager_webhook or alertmanager_receivers says where they go.
+    text: Alerts are displayed, but no notifications are sent. Set alertmanager_webhook or alertmanager_receivers to send them.
 rules:
   - variable: alertmanager_receivers
     that: alertmanager_receivers | reject('match', '^[a-z0-9]+_configs$') | length == 0
       and alertmanager_receivers.values() | reject('sequence') | length == 0
     found: alertmanager_receivers | list
-    allowed: "lists by kind, as Alertmanager has them: email_configs, pagerduty_configs, webhook_configs …"
+    allowed: a mapping of Alertmanager receiver types (such as email_configs, pagerduty_configs or webhook_configs) to lists
   - variable: alertmanager_receivers
     that: not alertmanager_webhook or 'slack_configs' not in alertmanager_receivers
     found: alertmanager_receivers | list
-    allowed: either slack_configs here or alertmanager_webhook, which is one
+    allowed: either slack_configs or alertmanager_webhook, but not both. Remove one of them
   - variable: alertmanager_global
     that: alertmanager_global | reject('match', '^(?!resolve_timeout$)[a-z0-9_]+$') | length == 0
     found: alertmanager_global | list
-    allowed: "names of Alertmanager's global settings but resolve_timeout: smtp_smarthost, smtp_from …"
+    allowed: Alertmanager's global settings, such as smtp_smarthost or smtp_from. resolve_timeout cannot be changed
   # They are secrets: the message does not show them.
   - variable: alertmanager_webhook
     that: alertmanager_webhook is match('^(https?://[^\\s]+)?$')
-    found: "'something else'"
-    allowed: a URL, https://…, or "" if nobody shall be told of alerts
+    problem: is not a valid URL
+    allowed: an http:// or https:// URL, or "" to disable this notification
   - variable: alertmanager_watchdog_url
     that: alertmanager_watchdog_url is match('^(https?://[^\\s]+)?$')
-    found: "'something else'"
-    allowed: a URL, https://…, or nothing
+    problem: is not a valid URL
+    allowed: an http:// or https:// URL, or "" to disable the watchdog
   - variable: alertmanager_external_url
     that: alertmanager_external_url is match('^https?://[^/\\s]+/alertmanager/$')
-    allowed: https://<host>/alertmanager/, as monitoring_proxy passes it on
+    allowed: a URL of the form https://<host>/alertmanager/, because the monitoring proxy serves Alertmanager at that path
   - variable: alertmanager_port
     that: 1 <= alertmanager_port <= 65535 and alertmanager_port != prometheus_port | int
     allowed: a number from 1 to 65535, other than prometheus_port
   - variable: alertmanager_repeat_page
     that: 1 <= alertmanager_repeat_page <= alertmanager_repeat_ticket | int
-    allowed: from 1 to alertmanager_repeat_ticket
+    allowed: a number of hours from 1 to the value of alertmanager_repeat_ticket
   - variable: alertmanager_repeat_ticket
     that: alertmanager_repeat_ticket <= 96
-    allowed: at most 96, since Alertmanager forgets after 120 hours what it has told
+    allowed: at most 96 hours, because Alertmanager keeps its notification log for only 120 hours

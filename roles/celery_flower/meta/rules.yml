@@ -4,10 +4,12 @@ rules:
   - variable: celery_app_name
     that: site_monitored[1:] | selectattr('name', 'in', __celery_flower_pages) | length == 0
     found: site_monitored[1:] | map(attribute='name') | select('in', __celery_flower_pages)
-    allowed: names of applications that are no page of Flower ({{ __celery_flower_pages | join(', ') }}), which shows each as /flower/<name>
+    allowed: >-
+      application names that differ from Flower's own pages ({{ __celery_flower_pages | join(', ') }}), because each application is served
+      at /flower/<name>
   - variable: celery_flower_users
     that: celery_flower_users | length > 0
-    allowed: at least one person, with name and password; without any, Flower would let everyone in
+    allowed: at least one user with a name and a password. Without users, Flower would not require a login
   - variable: celery_flower_users
     that: >-
       celery_flower_users | rejectattr('name', 'match', '^[A-Za-z0-9_.@-]+$') | length == 0
@@ -19,8 +21,8 @@ rules:
   - variable: celery_flower_options
     that: celery_flower_options | reject('match', '^[a-z][a-z0-9_]*$') | length == 0
     found: celery_flower_options | list
-    allowed: names of Flower's options, of lower-case letters, digits and _
+    allowed: Flower option names, which consist of lower-case letters, digits and _
   - variable: celery_flower_options
     that: celery_flower_options | select('in', __celery_flower_owned_options) | length == 0
     found: celery_flower_options | select('in', __celery_flower_owned_options)
-    allowed: options of Flower that have no variable of their own, and that its promises do not stand on
+    allowed: Flower options that the role does not manage. Remove the listed options, and use the celery_flower_* variable if there is one

@@ -9,8 +9,8 @@ runtime_settings: [__celery_monitor_runtime_settings, __celery_monitor_runtime_c
 rules:
   - variable: celery_monitor_user
     that: celery_monitor_user is match('^(?!(default|guest)$)[A-Za-z0-9_.-]+$')
-    allowed: a name of letters, digits, _ . and -; neither default, who may do everything, nor guest, RabbitMQ's default user
+    allowed: a name of letters, digits, _ . and -, other than default (Redis's administrator) and guest (RabbitMQ's default user)
   - variable: celery_monitor_user
     that: (site_own_redis_users + site_own_rabbitmq_users) | rejectattr('purpose', 'equalto', 'monitoring')
       | selectattr('name', 'equalto', celery_monitor_user) | length == 0
-    allowed: a name that neither the application nor another user of the brokers has
+    allowed: a name that differs from the application's user and all other broker users

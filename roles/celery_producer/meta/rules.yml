@@ -28,7 +28,7 @@ rules:
   - variable: celery_app_after
     that: __common_probe.producer_order.cycles | default([]) | length == 0
     found: __common_probe.producer_order.cycles
-    allowed: units that do not themselves start after celery_producer_units or multi-user.target, which would be an ordering cycle
+    allowed: units that do not start after celery_producer_units or multi-user.target. The listed units would create an ordering cycle
   - variable: celery_producer_units
     that: celery_producer_units | reject('match', '^[A-Za-z0-9:_.@-]+[.]service$') | length == 0
     found: celery_producer_units | reject('match', '^[A-Za-z0-9:_.@-]+[.]service$')
@@ -36,34 +36,35 @@ rules:
   - variable: celery_producer_units
     that: celery_producer_units | select('match', '^(celery-|flower[.]|redis-|rabbitmq-|prometheus|nginx[.])') | length == 0
     found: celery_producer_units | select('match', '^(celery-|flower[.]|redis-|rabbitmq-|prometheus|nginx[.])')
-    allowed: the host's own services, not those that this bundle runs
+    allowed: your own services only. Remove the services that Celery Platform manages
   # systemd lets nobody but the user that it starts a service as read the service's secrets.
   - variable: celery_producer_units
     that: __common_probe.host.units | rejectattr('user') | length == 0
     found: __common_probe.host.units | rejectattr('user') | map(attribute='name')
     allowed: >-
-      services whose units say by User= who they run as, since only he can read their secrets. Set it there (systemctl edit), in place of
-      the program's own setting, such as uWSGI's uid
+      services whose unit sets User=, because only that user can read the service's secrets. Set User= with systemctl edit, and remove the
+      program's own user setting, such as uWSGI's uid
   # Restarted with the settings of this run, they would answer each request that sends a task with an error.
   - variable: celery_producer_units
     that: __common_probe.host.units | map(attribute='lacks') | flatten | length == 0
     found: __common_probe.host.units | selectattr('lacks') | map(attribute='name')
     allowed: >-
-      services whose Python has what sending tasks takes. Install there, with its pip: {{
-      __common_probe.host.units | map(attribute='lacks') | flatten | unique | join(', ') }}
+      services whose Python environment can publish tasks. Install these missing packages with the service's pip:
+      {{ __common_probe.host.units | map(attribute='lacks') | flatten | unique | join(', ') }}
   - variable: celery_producer_user
     that: celery_producer_user is match('^(?!(default|guest)$)[A-Za-z0-9_.-]+$')
-    allowed: a name of letters, digits, _ . and -; neither default, who may do everything, nor guest, RabbitMQ's default user
+    allowed: a name of letters, digits, _ . and -, other than default (Redis's administrator) and guest (RabbitMQ's default user)
   - variable: celery_producer_user
     that: (site_own_redis_users + site_own_rabbitmq_users) | rejectattr('purpose', 'equalto', 'producer')
       | selectattr('name', 'equalto', celery_producer_user) | length == 0
-    allowed: a name that neither the application nor another user of the brokers has
+    allowed: a name that differs from the application's user and all other broker users
   - variable: celery_producer_python_path
     that: celery_producer_python_path | reject('match', '^/[^:]*$') | length == 0
     found: celery_producer_python_path | reject('match', '^/[^:]*$')
     allowed: absolute paths without a colon
   - variable: celery_producer_python_path
     that: __celery_producer_lost_folders | length == 0
-    found: "'no ' ~ __celery_producer_lost_folders | join(', ')"
+    problem: is missing {{ __celery_producer_lost_folders | join(', ') }}
     allowed: >-
-      all folders that the services' own units have in PYTHONPATH (Environment=), which is replaced; absolute paths, in the units, too
+      a list that includes every directory in the PYTHONPATH of the services' units (Environment=), because it replaces that value. Use
+      absolute paths, both here and in the units

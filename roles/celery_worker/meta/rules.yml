@@ -6,15 +6,15 @@ rules:
     that: __celery_worker_refused_arguments | length == 0
     found: __celery_worker_refused_arguments
     allowed: >-
-      arguments as --name or --name=value, of the application's own options, --include, --max-tasks-per-child, --optimization and
-      --prefetch-multiplier; others are the role's, many by keys of a worker (queues, concurrency, pool, time_limit)
+      the application's own options, --include, --max-tasks-per-child, --optimization and --prefetch-multiplier, written as --name or
+      --name=value. The role sets all other arguments; use the worker's keys (queues, concurrency, pool, time_limit) to change them
   - variable: celery_worker_list
     that: celery_worker_list | length > 0
     allowed: at least one worker
   - variable: celery_worker_list
     that: celery_worker_list | map(attribute='name') | unique | length == celery_worker_list | length
     found: celery_worker_list | map(attribute='name')
-    allowed: workers with different names
+    allowed: a unique name for each worker
   - variable: celery_worker_list
     that: celery_worker_list | rejectattr('name', 'match', '^[A-Za-z0-9_.]{1,100}$') | length == 0
     found: celery_worker_list | map(attribute='name')
@@ -26,7 +26,7 @@ rules:
   - variable: celery_worker_list
     that: celery_worker_list | map(attribute='queues') | flatten | reject('in', site_queue_names) | length == 0
     found: celery_worker_list | map(attribute='queues') | flatten | reject('in', site_queue_names) | unique
-    allowed: queues that celery_app_queues names
+    allowed: queues that are listed in celery_app_queues
   - variable: celery_worker_list
     that: celery_worker_list | selectattr('concurrency', 'defined') | rejectattr('concurrency', 'ge', 1) | length == 0
     found: celery_worker_list | selectattr('concurrency', 'defined') | map(attribute='concurrency')
@@ -36,11 +36,11 @@ rules:
       celery_worker_pool) | length == 0
     found: celery_worker_list | selectattr('concurrency_max', 'defined') | list | workers_that_cannot_grow(celery_worker_concurrency,
       celery_worker_pool)
-    allowed: a concurrency_max above the concurrency, and with the pool prefork, since threads are not made and ended with the load
+    allowed: a concurrency_max that is greater than the worker's concurrency. Autoscaling also requires the prefork pool
   - variable: celery_worker_list
     that: celery_worker_list | selectattr('cpu_quota', 'defined') | rejectattr('cpu_quota', 'match', '^[1-9][0-9]{0,6}%$') | length == 0
     found: celery_worker_list | selectattr('cpu_quota', 'defined') | map(attribute='cpu_quota')
-    allowed: "a cpu_quota in percent of one processor: 150%"
+    allowed: a cpu_quota as a percentage of one CPU, such as 150%
   - variable: celery_worker_list
     that: >-
       celery_worker_list | selectattr('cpu_weight', 'defined') | map(attribute='cpu_weight')
@@ -51,7 +51,8 @@ rules:
     that: __celery_worker_invalid_memory_limits | length == 0
     found: __celery_worker_invalid_memory_limits
     allowed: >-
-      a memory_max of at least 32M: bytes, a number and K, M, G or T, a share of the host's memory up to 100% (25%), or infinity
+      a memory_max of at least 32M. Use bytes, a number with the suffix K, M, G or T, a percentage of the host's memory up to 100%, or
+      infinity
   - variable: celery_worker_list
     that: __celery_worker_limits | map('string') | reject('match', '^[0-9]{1,9}$') | length == 0
     found: __celery_worker_limits | map('string') | reject('match', '^[0-9]{1,9}$')
@@ -59,8 +60,7 @@ rules:
   - variable: celery_worker_list
     that: __celery_worker_invalid_arguments | length == 0
     found: __celery_worker_invalid_arguments
-    allowed: >-
-      --max-tasks-per-child=N and --prefetch-multiplier=N with a whole number, --optimization=default or fair, and --include=MODULES
+    allowed: --max-tasks-per-child=N and --prefetch-multiplier=N with an integer N, --optimization=default or fair, and --include=MODULES
   - variable: celery_worker_watchdog
     that: celery_worker_watchdog == 0 or 5 <= celery_worker_watchdog < 10 ** 9
     allowed: 5 or more seconds, or 0 for no watchdog
@@ -72,15 +72,15 @@ rules:
       celery_app_settings.redis_transport | default('atomic', true) != 'kombu' or celery_worker_list | selectattr('time_limit', 'defined')
       | rejectattr('time_limit', 'lt', site_visibility_timeout | int) | length == 0
     found: celery_worker_list | selectattr('time_limit', 'defined') | map(attribute='time_limit')
-    allowed: time limits below celery_app_visibility_timeout, or kombu's transport hands out tasks that still run
+    allowed: time limits below celery_app_visibility_timeout. Otherwise, kombu's Redis transport redelivers tasks that are still running
   - variable: celery_worker_list
     that: __celery_worker_without_grace | length == 0
     found: __celery_worker_without_grace
-    allowed: workers whose soft limit is below their hard one (unset, they have the application's)
+    allowed: a soft_time_limit below the time_limit for each worker. A worker that omits a limit uses the application's value
   - variable: celery_worker_concurrency
     that: celery_worker_concurrency | int >= 1
     allowed: 1 or more
   - variable: celery_app_queues
     that: site_queue_names | reject('in', __celery_worker_consumed_queues) | length == 0
     found: site_queue_names | reject('in', __celery_worker_consumed_queues)
-    allowed: queues that a worker of some host consumes (celery_worker_list)
+    allowed: queues that at least one worker consumes. Add the listed queues to a worker in celery_worker_list, or remove them

@@ -16,28 +16,30 @@ rules:
     that: firewall_state == 'absent' or __firewall_unknown_hosts | length == 0
     found: __firewall_unknown_hosts | map(attribute='text')
     file: hosts.yml
-    allowed: for each host its address, or a name that this machine and all hosts know
+    allowed: an IP address for each host, or a name that resolves on the controller and on all hosts
   - variable: "{{ __firewall_wrong_flows | map(attribute='variable') | first | default('firewall_flows') }}"
     that: firewall_state == 'absent' or __firewall_wrong_flows | length == 0
     found: __firewall_wrong_flows | map(attribute='text')
-    allowed: flows with a name, a port, and from (groups, hosts, networks, or everywhere)
+    allowed: flows with the keys name, port and from. from lists inventory groups, hosts, networks, or everywhere
   # Later, what a new service needs is opened when it comes.
   - variable: firewall_flows
     that: >-
       firewall_state == 'absent' or __firewall_unit_file in __common_probe.host.paths or __firewall_resolved.problems | length > 0
       or __firewall_lost_ports | length == 0
-    found: "'nothing for ports on which ' ~ inventory_hostname ~ ' has services: ' ~ __firewall_lost_ports | join(', ')"
+    problem: >-
+      does not cover ports on which {{ inventory_hostname }} has services, so the firewall would block them: {{ __firewall_lost_ports
+      | join(', ') }}
     allowed: >-
-      a flow for each, such as {name: web, port: 443, from: [everywhere], to: [celery_producer]}, with `protocol: udp` for those of UDP;
-      or the port in firewall_closed_ports, if nobody else is to reach it
+      a flow for each port, such as {name: web, port: 443, from: [everywhere], to: [celery_producer]}, with `protocol: udp` for UDP. To
+      block a port on purpose, add it to firewall_closed_ports
   - variable: firewall_ssh_sources
     that: >-
       firewall_state == 'absent' or __firewall_connection | length == 0 or __firewall_resolved.problems | length > 0
       or __firewall_resolved.flows | first | admits(__firewall_connection[0])
     found: firewall_ssh_sources
     allowed: >-
-      groups, hosts, networks, or everywhere; among them {{ __firewall_connection | first | default('') }}, from which
-      this run reaches {{ inventory_hostname }}
+      inventory groups, hosts, networks, or everywhere. The list must include {{ __firewall_connection | first | default('') }}, the address
+      from which Ansible connects to {{ inventory_hostname }}
   - variable: firewall_connections
     that: 100 <= firewall_connections <= 65535
     allowed: a number from 100 to 65535

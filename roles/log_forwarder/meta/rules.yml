@@ -8,26 +8,28 @@ probes:
 rules:
   - variable: log_forwarder_address
     that: log_forwarder_address is match('^[A-Za-z0-9.:_-]{1,253}$')
-    allowed: an address or a name without port, or "" if nothing is forwarded
+    allowed: an IP address or host name without a port, or "" to disable log forwarding
   - variable: log_forwarder_address
     that: "'/usr/sbin/syslog-ng' not in __common_probe.host.paths"
-    found: "'set for a host with syslog-ng'"
-    allowed: '"" for such hosts, since Debian would remove syslog-ng for rsyslog: let syslog-ng forward the journal itself'
+    problem: is set for a host that has syslog-ng
+    allowed: >-
+      "" for this host, because installing rsyslog would remove syslog-ng. Configure syslog-ng to forward the journal instead
   - variable: log_forwarder_port
     that: 1 <= log_forwarder_port <= 65535
     allowed: a number from 1 to 65535
   - variable: log_forwarder_server_name
     that: log_forwarder_server_name is match('^[A-Za-z0-9.:*_-]+$')
-    allowed: a name as it stands in the collector's certificate
+    allowed: a host name that appears in the log collector's certificate
   - variable: log_forwarder_ca_file
     that: >-
       log_forwarder_ca_file == pki_ca_file
       or log_forwarder_ca_file in __common_probe.host.paths and log_forwarder_ca_file is not match('/(home|root|tmp|var/tmp)/')
-    allowed: pki_ca_file, or a file that is on the host, elsewhere than in /home, /root, /tmp and /var/tmp, which the service does not see
+    allowed: >-
+      the value of pki_ca_file, or a file that exists on the host outside /home, /root, /tmp and /var/tmp, which the service cannot read
   - variable: log_forwarder_client_certificate
     that: not log_forwarder_client_certificate or 'pki' in group_names
-    allowed: true only for hosts of the group pki, which have a certificate
+    allowed: true only for hosts in the group pki, because other hosts have no certificate
   - variable: log_forwarder_services
     that: log_forwarder_services | reject('match', '^[A-Za-z0-9_.@:*-]+$') | length == 0 and log_forwarder_services | length > 0
     found: log_forwarder_services | reject('match', '^[A-Za-z0-9_.@:*-]+$')
-    allowed: names of services without .service, with * for any text
+    allowed: at least one service name, without the .service suffix. Use * as a wildcard

@@ -7,7 +7,7 @@ probes:
 rules:
   - variable: monitoring_proxy_users
     that: monitoring_proxy_users | length > 0
-    allowed: at least one person, with name and password
+    allowed: at least one user with a name and a password
   - variable: monitoring_proxy_users
     that: monitoring_proxy_users | rejectattr('name', 'match', '^[A-Za-z0-9_.@-]+$') | length == 0
     found: monitoring_proxy_users | map(attribute='name')
@@ -15,15 +15,15 @@ rules:
   - variable: monitoring_proxy_users
     that: monitoring_proxy_users | map(attribute='name') | unique | length == monitoring_proxy_users | length
     found: monitoring_proxy_users | map(attribute='name')
-    allowed: people with different names
+    allowed: a unique name for each user
   - variable: monitoring_proxy_port
     that: 1 <= monitoring_proxy_port | int <= 65535
     allowed: a number from 1 to 65535
   - variable: monitoring_proxy_tls
     that: not monitoring_proxy_tls or 'pki' in group_names
-    found: "'no certificate for ' ~ inventory_hostname"
+    problem: is true, but {{ inventory_hostname }} has no certificate
     file: hosts.yml
-    allowed: hosts of the group pki (false lets the proxy listen on 127.0.0.1 only)
+    allowed: true only for hosts in the group pki. Add the host to that group, or set false to make the proxy listen on 127.0.0.1 only
   - variable: monitoring_proxy_bind
     that: monitoring_proxy_bind | length > 0
     allowed: at least one address of the host
@@ -34,4 +34,4 @@ rules:
   - variable: monitoring_proxy_bind
     that: monitoring_proxy_tls or monitoring_proxy_bind | reject('match', '^(127[.]|\\[?::1\\]?$|localhost$)') | length == 0
     found: monitoring_proxy_bind
-    allowed: without TLS, addresses of the host itself (127.0.0.1, ::1)
+    allowed: only loopback addresses (127.0.0.1, ::1) while monitoring_proxy_tls is false

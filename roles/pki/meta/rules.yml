@@ -27,35 +27,41 @@ probes:
 rules:
   - variable: pki_private_ca
     that: not pki_private_ca or __pki_foreign_files | length == 0
-    found: >-
-      'true, which would overwrite files that this role did not create on ' ~ inventory_hostname ~ ': ' ~ __pki_foreign_files | join(', ')
-    allowed: false to use these files as they are; or true, with another pki_directory or after moving them away
+    problem: >-
+      is true, which would overwrite files that this role did not create on {{ inventory_hostname }}: {{ __pki_foreign_files | join(', ') }}
+    allowed: false to use the existing files. To use the private CA, choose a different pki_directory or move the files away
   - variable: pki_ca_file
     that: pki_private_ca or 'ca' not in __common_probe.certificate.problems
-    found: __common_probe.certificate.problems.ca
-    allowed: a file on the host with the CAs that it shall trust, in PEM format
+    problem: >-
+      is invalid: {{ __common_probe.certificate.problems.ca }}
+    allowed: a PEM file on the host that contains the trusted CA certificates
   - variable: pki_certificate_file
     that: pki_private_ca or 'certificate' not in __common_probe.certificate.problems
-    found: __common_probe.certificate.problems.certificate
+    problem: >-
+      is invalid: {{ __common_probe.certificate.problems.certificate }}
     allowed: >-
-      a file on the host with a certificate that a CA of pki_ca_file signed, is valid now, is meant for servers
-      and clients, and holds {{ ([inventory_hostname] + pki_names + (site_certificate_names | select) + pki_addresses) | join(', ') }}
+      a certificate file on the host. The certificate must be signed by a CA in pki_ca_file, be currently valid, allow server and client
+      authentication, and include {{ ([inventory_hostname] + pki_names + (site_certificate_names | select) + pki_addresses) | join(', ') }}
   - variable: pki_key_file
     that: pki_private_ca or 'key' not in __common_probe.certificate.problems
-    found: __common_probe.certificate.problems.key
+    problem: >-
+      is invalid: {{ __common_probe.certificate.problems.key }}
     allowed: >-
-      a file on the host with the key of pki_certificate_file, not encrypted, that the group pki_group can read
-      but not everyone
+      a file on the host that contains the unencrypted key of pki_certificate_file. It must be readable by pki_group, but not by other users
   - variable: pki_client_certificate_file
     that: pki_private_ca or 'certificate' not in __common_probe.certificate.client.problems
-    found: __common_probe.certificate.client.problems.certificate
-    allowed: a file on the host with a certificate that a CA of pki_ca_file signed, is valid now, and is meant for clients
+    problem: >-
+      is invalid: {{ __common_probe.certificate.client.problems.certificate }}
+    allowed: >-
+      a certificate file on the host. The certificate must be signed by a CA in pki_ca_file, be currently valid, and allow client
+      authentication
   - variable: pki_client_key_file
     that: pki_private_ca or 'key' not in __common_probe.certificate.client.problems
-    found: __common_probe.certificate.client.problems.key
+    problem: >-
+      is invalid: {{ __common_probe.certificate.client.problems.key }}
     allowed: >-
-      a file on the host with the key of pki_client_certificate_file, not encrypted, that the group pki_client_group can read but not
-      everyone
+      a file on the host that contains the unencrypted key of pki_client_certificate_file. It must be readable by pki_client_group, but not
+      by other users
   - variable: "{{ __pki_wrong_path or 'pki_directory' }}"
     that: __pki_wrong_path == ''
     found: __pki_paths[__pki_wrong_path]
@@ -65,51 +71,53 @@ rules:
     allowed: a name of lower-case letters, digits, _ and -
   - variable: pki_client_group
     that: pki_client_group is match('^[a-z_][a-z0-9_-]*$') and (not pki_private_ca or pki_client_group != pki_group)
-    allowed: a name of lower-case letters, digits, _ and -, and with pki_private_ca another one than pki_group
+    allowed: a name of lower-case letters, digits, _ and -. If pki_private_ca is true, it must differ from pki_group
   - variable: pki_ca_passphrase
     that: not pki_private_ca or pki_ca_passphrase is defined
-    found: "'no value'"
-    allowed: at least 24 characters, and no example; `make secrets` writes good ones
+    problem: is not set
+    allowed: a random value of at least 24 characters. Run `make secrets` to generate it
   - variable: pki_ca_directory
     that: not pki_private_ca or __pki_ca_file is not file or __pki_ca_key is file
-    found: "'ca.crt, but no ca.key'"
-    allowed: a folder on this machine with both, or with neither for a new CA
+    problem: contains ca.crt, but no ca.key
+    allowed: a directory on the controller that contains both files, or neither file to create a new CA
   - variable: pki_ca_directory
     that: >-
       not pki_private_ca or __pki_ca_file is file or pki_replace | bool or pki_client_key_file not in __common_probe.host.paths
-    found: "'without the CA whose certificate ' ~ inventory_hostname ~ ' has'"
+    problem: does not contain the CA that issued the certificate of {{ inventory_hostname }}
     allowed: >-
-      the folder with the ca.crt and ca.key that the first run wrote, from git or a backup. If they are lost, -e pki_replace=true makes
-      a new CA, and its services must be restarted
+      the directory with the ca.crt and ca.key from the first run. Restore them from Git or a backup. If they are lost, run with -e
+      pki_replace=true to create a new CA, then restart the services
   - variable: pki_ca_passphrase
     that: not pki_private_ca or __pki_ca_file is not file or __pki_ca_key is not file or __pki_ca_public_key == __pki_ca.public_key
-    found: "'opened a ca.key that is not the key of ca.crt'"
-    allowed: the passphrase that {{ __pki_ca_key }} was made with
+    problem: decrypts a ca.key that does not match ca.crt
+    allowed: the passphrase that was used to create {{ __pki_ca_key }}. Check that ca.key and ca.crt belong to the same CA
   - variable: pki_ca_directory
     that: >-
       not pki_private_ca or __pki_ca_file is not file
       or __pki_ca_days_left | int > (0 if pki_next_ca | bool else pki_renew_days)
-    found: "'a CA with ' ~ __pki_ca_days_left ~ ' days left'"
-    allowed: a CA with more days left than pki_renew_days; `make replace-ca` replaces it, as long as it is valid
+    problem: contains a CA with {{ __pki_ca_days_left }} days left
+    allowed: a CA that is valid for longer than pki_renew_days. Run `make replace-ca` before the CA expires
   - variable: pki_certificate_days
     that: 0 < pki_certificate_days <= 825
-    allowed: a number from 1 to 825, beyond which clients refuse a certificate
+    allowed: a number from 1 to 825, because clients reject certificates with a longer lifetime
   - variable: pki_renew_days
     that: 0 < pki_renew_days < pki_certificate_days
     allowed: more than 0 and less than pki_certificate_days
   - variable: pki_names
     that: pki_names | reject('match', '^(\\*\\.)?[A-Za-z0-9]([A-Za-z0-9.-]*[A-Za-z0-9])?$') | length == 0
     found: pki_names
-    allowed: names of hosts
+    allowed: valid host names
   - variable: pki_addresses
     that: pki_addresses | reject('match', __pki_is_address) | length == 0
     found: pki_addresses
-    allowed: IPv4 and IPv6 addresses, these in their shortest form and lower case
+    allowed: IPv4 and IPv6 addresses. Write IPv6 addresses in compressed, lower-case form
   - variable: pki_names
     that: (pki_names + pki_addresses) | map('lower') | select('in', __pki_of_others) | length == 0
     found: (pki_names + pki_addresses) | map('lower') | select('in', __pki_of_others)
-    allowed: for it and pki_addresses, names and addresses that no other host of the inventory has, nor RabbitMQ's nodes (rabbitmq_tls_name)
+    allowed: >-
+      names and addresses (in pki_names and pki_addresses) that belong to this host only. Remove those of other inventory hosts, and
+      rabbitmq_tls_name
   - variable: inventory_hostname
     that: inventory_hostname | lower not in groups['all'] | reject('in', [inventory_hostname]) | map('lower')
     file: hosts.yml
-    allowed: a name that no other host of the inventory has, in capitals or not
+    allowed: a host name that is unique in the inventory, ignoring case

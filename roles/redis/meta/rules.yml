@@ -35,48 +35,52 @@ probes:
 warnings:
   - that: not redis_kernel_settings or __redis_other_overcommit | length == 0
     text: >-
-      {{ __redis_other_overcommit | join(', ') }} on {{ inventory_hostname }} sets vm.overcommit_memory to another value than 1, which is
-      kept. Redis may be unable to rewrite its append-only file when memory is short. Set it to 1, or set redis_kernel_settings: false.
+      {{ __redis_other_overcommit | join(', ') }} on {{ inventory_hostname }} sets vm.overcommit_memory to a value other than 1, and that
+      value is kept. Redis may be unable to rewrite its append-only file when memory is low. Set it to 1, or set redis_kernel_settings:
+      false.
 rules:
   - variable: group redis
     that: __redis_setup.obstacles | default([]) | length == 0
-    found: "inventory_hostname ~ ', where ' ~ __redis_setup.obstacles | map(attribute='found') | join('; ')"
+    problem: includes {{ inventory_hostname }}, where {{ __redis_setup.obstacles | map(attribute='found') | join('; ') }}
     file: hosts.yml
     allowed: "this host after these steps: {{ __redis_setup.obstacles | map(attribute='fix') | join('; ') }}"
   - variable: redis_requirepass
     that: "'WRONGPASS' not in __common_probe.redis.redis or __redis_setup.takeover | default(false)"
-    found: "'another password than that of the ' ~ site_redis_server ~ ' that runs on ' ~ inventory_hostname"
+    problem: differs from the password of the {{ site_redis_server }} that is running on {{ inventory_hostname }}
     allowed: >-
-      the one that it has. make rotate replaces it while tasks flow. If nobody knows it any more, stop Redis and Sentinel on all their
-      hosts (systemctl stop {{ site_redis_server }} {{ site_redis_sentinel }}) and run this again
+      the server's current password. To change it without downtime, use make rotate. If it is lost, stop Redis and Sentinel on all hosts
+      (systemctl stop {{ site_redis_server }} {{ site_redis_sentinel }}) and run the playbook again
   - variable: redis_implementation
     that: site_release is falsy or redis_implementation in site_release
-    allowed: what {{ site_release_name }} has packages of, {{ ['redis', 'valkey'] | select('in', site_release) | join(' or ') }}
+    allowed: >-
+      an implementation that is packaged for {{ site_release_name }}: {{ ['redis', 'valkey'] | select('in', site_release) | join(' or ') }}
   - variable: redis_implementation
     that: __redis_implementations | length == 1
     found: __redis_implementations
-    allowed: the same for all hosts of redis and redis_sentinel
+    allowed: the same value on all hosts in the groups redis and redis_sentinel
   - variable: redis_implementation
     that: __redis_state_of_other not in __common_probe.host.paths
     allowed: >-
-      {{ site_redis_other }}, which {{ inventory_hostname }} has, and whose data cannot be taken over. To begin without them: when no
-      queue holds anything (make status), stop it (systemctl disable --now {{ site_redis_other }}-server), move all that is in
-      /var/lib/{{ site_redis_other }} elsewhere, and run this again
+      {{ site_redis_other }}, because {{ inventory_hostname }} already uses it and its data cannot be migrated. To switch and start empty,
+      wait until all queues are empty (make status), stop the server (systemctl disable --now {{ site_redis_other }}-server), move
+      everything out of /var/lib/{{ site_redis_other }}, and run the playbook again
   - variable: redis_port
     that: 1 <= redis_port | int <= 65535
     allowed: a number from 1 to 65535
   - variable: redis_port
     that: __common_probe.host.ports[__redis_config] | default(redis_port | int) == redis_port | int
-    allowed: "{{ __common_probe.host.ports[__redis_config] }}, the port that {{ inventory_hostname }} has, and by which others know it"
+    allowed: >-
+      {{ __common_probe.host.ports[__redis_config] }}, the current port on {{ inventory_hostname }}. It cannot be changed, because other
+      hosts connect to it
   - variable: redis_cache_port
     that: redis_cache_port not in [redis_port, redis_sentinel_port] and 1 <= redis_cache_port <= 65535
     allowed: a number from 1 to 65535 that is neither redis_port nor redis_sentinel_port
   - variable: redis_maxmemory
     that: redis_maxmemory | string is match('(?i)^(0+([kmg]?b?)|[1-9][0-9]{6,}b?|[1-9][0-9]{3,}kb?|[1-9][0-9]*[mg]b?)$')
-    allowed: a size of at least 1m as redis.conf writes it (512mb, 4gb), or 0 for no limit
+    allowed: a size of at least 1m in redis.conf format (512mb, 4gb), or 0 for no limit
   - variable: redis_disk_reserve_mb
     that: redis_disk_reserve_mb == 0 or redis_disk_reserve_mb >= 8
-    allowed: at least 8, or 0 to switch the disk guard off
+    allowed: at least 8, or 0 to disable the disk guard
   - variable: redis_after
     that: redis_after | reject('match', '^[A-Za-z0-9:_.@\\\\-]+[.](service|target|mount|device|socket)$') | length == 0
     found: redis_after
@@ -86,23 +90,24 @@ rules:
     allowed: a number of seconds, 0 or more
   - variable: redis_cache_maxmemory
     that: redis_cache_maxmemory is match('^([1-9][0-9]*([kKmMgG][bB]?)?)?$')
-    allowed: a size as redis.conf has it (512mb), or nothing for no cache
+    allowed: a size in redis.conf format (512mb), or "" to disable the cache
   - variable: redis_bind
     that: redis_bind | length > 0
     allowed: at least one address of the host
   - variable: redis_bind
     that: redis_bind | select('search', '[][ ]') | length == 0
     found: redis_bind | select('search', '[][ ]')
-    allowed: addresses of the host, those of IPv6 without brackets
+    allowed: addresses of the host. Write IPv6 addresses without brackets
   - variable: redis_bind
     that: redis_bind | select('in', __common_probe.host.foreign_binds) | length == 0
     found: redis_bind | select('in', __common_probe.host.foreign_binds)
     allowed: >-
-      addresses of {{ inventory_hostname }}. Where Ansible reaches it by another one, redis_address says by which other hosts do
+      addresses of the interfaces of {{ inventory_hostname }}. If other hosts reach it at a different address than Ansible does, set
+      redis_address
   - variable: redis_users
     that: redis_users | map(attribute='name') | unique | length == redis_users | length
     found: redis_users | map(attribute='name')
-    allowed: users with different names
+    allowed: a unique name for each user
   - variable: redis_users
     that: redis_users | rejectattr('name', 'match', '^[A-Za-z0-9_.-]+$') | length == 0
     found: redis_users | map(attribute='name')
@@ -110,37 +115,39 @@ rules:
   - variable: redis_users
     that: redis_users | map(attribute='prefix', default='-') | reject('match', '^[^\\s*?\\[\\]\\\\^()]+$') | length == 0
     found: redis_users | selectattr('prefix', 'defined') | map(attribute='prefix')
-    allowed: prefixes without blanks and without * ? [ ] ^ ( ) and \, which stand for other keys in Redis's rules
+    allowed: prefixes without whitespace or the characters * ? [ ] ^ ( ) \, which have a special meaning in Redis ACL rules
   - variable: redis_users
     that: "'default' not in redis_users | map(attribute='name')"
     found: redis_users | map(attribute='name')
-    allowed: any name but default, whose password is redis_requirepass
+    allowed: any name except default. Use redis_requirepass to set the password of the default user
   - variable: redis_tls
     that: not redis_tls or 'pki' in group_names
-    found: "'no certificate for ' ~ inventory_hostname"
+    problem: is true, but {{ inventory_hostname }} has no certificate
     file: hosts.yml
-    allowed: hosts of the group pki where Redis has clients on other hosts (false switches encryption off, on a network of your own)
+    allowed: true only for hosts in the group pki. Add the host to that group, or set false to disable encryption on a trusted network
   - variable: redis_users
     that: site_redis_users | map(attribute='password', default='') | reject | length == 0
     found: site_redis_users | map(attribute='name') | zip(site_redis_users | map(attribute='password', default='')) | rejectattr(1)
       | map('first')
-    allowed: a password for each user who has none by a variable of its own (redis_exporter_password, say)
+    allowed: a password for each listed user. Set it in the user's entry, or in its dedicated variable, such as redis_exporter_password
   - variable: redis_replication_password
     that: not __redis_replicated or __redis_replication_user is truthy
-    allowed: a password by which replicas log in, since the group redis has several hosts
+    allowed: a password for the replicas. It is required because the group redis has several hosts
   - variable: redis_sentinel_password
     that: not __redis_replicated or site_redis_sentinel_user is truthy
-    allowed: a password by which Sentinels log in, since the group redis has several hosts
+    allowed: a password for the Sentinels. It is required because the group redis has several hosts
   - variable: redis_settings
     that: redis_settings | select('in', __redis_owned_settings) | length == 0
     found: redis_settings | select('in', __redis_owned_settings)
-    allowed: settings that have no variable of their own, and neither user nor rename-command (redis_users limits commands)
+    allowed: >-
+      settings that the role does not manage. Use the matching redis_* variables instead. In place of user and rename-command, restrict
+      commands with redis_users
   - variable: redis_settings
     that: >-
       redis_settings | reject('match', '^[a-z0-9-]+$') | length == 0 and redis_settings.values() | map('string')
       | reject('match', __redis_is_line) | length == 0
     found: redis_settings | list
-    allowed: "names and values as redis.conf has them: words, those with blanks in double quotes"
+    allowed: names and values in redis.conf syntax. Put double quotes around an argument that contains spaces
   - variable: redis_min_replicas_to_write
     that: 0 <= redis_min_replicas_to_write | int < groups['redis'] | length
     allowed: from 0 to the number of replicas, {{ groups['redis'] | length - 1 }}
@@ -148,15 +155,16 @@ rules:
     that: not __redis_replicated or groups['redis_sentinel'] | default([]) | length > 0
     found: groups['redis']
     file: hosts.yml
-    allowed: one host, or several and Sentinels (redis_sentinel), which name another master when one is lost
+    allowed: a single host. To use several hosts, also add hosts to the group redis_sentinel, which handles failover
   - variable: group redis
     that: __redis_replicated or __common_probe.redis.redis is not search(', replica of ')
     found: groups['redis']
     file: hosts.yml
     allowed: >-
-      the present master. {{ inventory_hostname }} is {{ __common_probe.redis.redis | regex_search('replica of [^,]+') }}. Or make it the
-      master first: SENTINEL FAILOVER {{ redis_sentinel_master }}, on a Sentinel
+      the current master, but {{ inventory_hostname }} is a {{ __common_probe.redis.redis | regex_search('replica of [^,]+') }}. List the
+      master instead, or promote this host first by running SENTINEL FAILOVER {{ redis_sentinel_master }} on a Sentinel
   - variable: redis_address
     that: __redis_wrong_names | length == 0
-    found: "'on ' ~ inventory_hostname ~ ': ' ~ __redis_wrong_names | join(', ')"
-    allowed: addresses, or names that stand for an address that all hosts reach (look at /etc/hosts)
+    problem: >-
+      does not resolve to a usable address on {{ inventory_hostname }}: {{ __redis_wrong_names | join(', ') }}
+    allowed: an IP address, or a name that resolves to an address that all hosts can reach (check /etc/hosts)

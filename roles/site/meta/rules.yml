@@ -8,55 +8,57 @@ probes:
         | map('extract', __site_claims) | flatten }}"
 warnings:
   - that: site_release.untested is not defined
-    text: "Not tested: hosts with {{ site_release_name }}."
+    text: Celery Platform is not tested on {{ site_release_name }}.
 rules:
   - variable: "{{ inventory_hostname }}"
     that: site_release is truthy and (site_allow_untested_releases | bool or site_release.untested is not defined)
-    found: site_release_name
+    problem: runs {{ site_release_name }}, which is not supported
     file: hosts.yml
     allowed: >-
-      hosts with {{ site_releases | reject('in', __site_untested_releases) | join(' or ') }}; with site_allow_untested_releases: true
-      also with {{ __site_untested_releases | join(' or ') }}, which are not tested
+      {{ site_releases | reject('in', __site_untested_releases) | join(' or ') }}. Set site_allow_untested_releases: true to also allow
+      {{ __site_untested_releases | join(' or ') }}, which are not tested
   - variable: "{{ inventory_hostname }}"
     that: __site_too_old | length == 0
-    found: "site_release_name ~ ' for ' ~ __site_too_old | map(attribute='key') | join(', ')"
-    file: hosts.yml
-    allowed: "a newer release for these: {{ __site_too_old | map(attribute='value') | unique | join('; ') }}"
-  - variable: group celery_alias
-    that: site_machine_names | reject('in', groups['celery_alias'] | default([])) | length == 1
-    found: site_machine_names
+    problem: runs {{ site_release_name }}, which is too old for {{ __site_too_old | map(attribute='key') | join(', ') }}
     file: hosts.yml
     allowed: >-
-      one name for each address, and in celery_alias further names of a machine, each for a further application. These have the same
-      address
+      a newer operating system release: {{ __site_too_old | map(attribute='value') | unique | join('; ') }}
+  - variable: group celery_alias
+    that: site_machine_names | reject('in', groups['celery_alias'] | default([])) | length == 1
+    problem: >-
+      does not match the inventory names that share one address: {{ site_machine_names | to_json }}
+    file: hosts.yml
+    allowed: >-
+      exactly one name per machine outside celery_alias. Put each additional name, which runs an additional application, in celery_alias
   - variable: group celery_alias
     that: "'celery_alias' not in group_names or __site_machine_groups | select('in', group_names) | length == 0"
-    found: __site_machine_groups | select('in', group_names)
+    problem: has a host that is also in {{ __site_machine_groups | select('in', group_names) | to_json }}
     file: hosts.yml
-    allowed: hosts of celery_worker, celery_beat and celery_producer; whatever else a machine is, is said of its other name
+    allowed: aliases only in celery_worker, celery_beat and celery_producer. Use the machine's primary name in all other groups
   - variable: celery_app_name
     that: __site_machine_applications | unique | length == __site_machine_applications | length
     found: __site_machine_applications
-    allowed: another application for each name of a machine ({{ site_machine_names | join(', ') }})
+    allowed: a different application for each inventory name of the same machine ({{ site_machine_names | join(', ') }})
   - variable: site_takeover
     that: site_takeover | reject('in', __site_takeover_effects) | length == 0
     found: site_takeover | reject('in', __site_takeover_effects)
-    allowed: a list of {{ __site_takeover_effects | join(', ') }}
+    allowed: a list with any of {{ __site_takeover_effects | join(', ') }}
   - variable: "{{ inventory_hostname }}"
     that: __site_refused_takeovers | length == 0
-    found: "'services in use that Celery Platform did not set up: ' ~ __site_refused_takeovers | map(attribute='value') | flatten
-      | join('; ')"
+    problem: >-
+      has services in use that Celery Platform did not set up: {{ __site_refused_takeovers | map(attribute='value') | flatten
+      | join('; ') }}
     file: host_vars/{{ inventory_hostname }}.yml
     allowed: >-
-      another host, or site_takeover: [{{ __common_probe.ownership.in_use | join(', ') }}] to take the services over.
+      a different host, or site_takeover: [{{ __common_probe.ownership.in_use | join(', ') }}] to take the services over.
       {{ __site_refused_takeovers | map(attribute='key') | map('extract', __site_takeover_effects) | join(' ') }}
   - variable: "{{ inventory_hostname }}"
     that: __common_probe.ownership.foreign | length == 0
     found: __common_probe.ownership.foreign
     file: none, these paths are on the host
     allowed: >-
-      a host on which these paths are free. Celery Platform did not write them and would overwrite them. Rename them, or set another
-      celery_app_name or celery_app_home if the paths contain it
+      a host on which these paths do not exist. Celery Platform did not create them, and would overwrite them. Rename them, or change
+      celery_app_name or celery_app_home if the paths contain that value
   - variable: "{{ inventory_hostname }}"
     that: __common_probe.ownership.closed | length == 0
     found: __common_probe.ownership.closed
@@ -66,7 +68,7 @@ rules:
       chmod o+x {{ __common_probe.ownership.closed | map('quote') | join(' ') }}
   - variable: "{{ __common_probe.ownership.ports | map(attribute='variable') | first | default('A port') }}"
     that: __common_probe.ownership.ports | length == 0
-    found: __common_probe.ownership.ports | map(attribute='description') | first
+    problem: is set to {{ __common_probe.ownership.ports | map(attribute='description') | first }}
     allowed: >-
       a port that is free on {{ inventory_hostname }}. Change {{ __common_probe.ownership.ports | map(attribute='variable') | unique
       | join(', ') }}, or stop the other service
