@@ -51,7 +51,7 @@ def page_paths(entry: Any) -> list[str]:
 
 def on_config(config: MkDocsConfig) -> None:
     """Expand the navigation, and add the Markdown extension."""
-    config.nav = list(expand_globs(config.nav, repository(config)))
+    config.nav = list(expand_globs(config.nav or [], repository(config)))
     config.markdown_extensions.append(NoInlineHtml())
 
 

@@ -229,7 +229,9 @@ def probe(module: AnsibleModule, claims: list[Claim]) -> dict[str, Any]:
         return [claim for claim in claims if key in claim and claim.get("when", True)]
 
     in_use: dict[str, list[str]] = {}
-    records, untouched, taken_over = [], [], []
+    records: list[str] = []
+    untouched: list[str] = []
+    taken_over: list[str] = []
     for claim in having("service"):
         unit, beside = claim["service"], claim.get("beside")
         reason = use_of(module, claim) if "takeover" in claim else ""

@@ -31,7 +31,7 @@ if tuple(map(int, __version__.split(".")[:2])) < MINIMUM:
     raise SystemExit(1)
 
 
-class VarsModule(BaseVarsPlugin):  # type: ignore[misc]
+class VarsModule(BaseVarsPlugin):
     """Exists so that Ansible imports this file."""
 
     REQUIRES_ENABLED = False

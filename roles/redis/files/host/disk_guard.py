@@ -182,9 +182,10 @@ class Guard:
         else:
             raise ConnectionError("no Sentinel answers")
         sentinel("SENTINEL", "FAILOVER", name)
-        return wait_for(
+        master: list[str] = wait_for(
             "the failover", lambda: (new := sentinel("SENTINEL", "GET-MASTER-ADDR-BY-NAME", name)) != old and new, FAILOVER_TIME
         )
+        return master
 
 
 def replicas(client: Client) -> list[dict[str, str]]:
