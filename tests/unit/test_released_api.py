@@ -1,0 +1,79 @@
+"""Every public name of a released commit still works. tests/api/snapshot.py explains how to record a release."""
+
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+API = Path(__file__).parents[1] / "api"
+SNAPSHOTS = sorted((API / "releases").glob("*.txt"))
+#: Names that no release had. They show that each check can fail.
+CONTROLS = [
+    "alert CeleryNeverFired",
+    "callback never_released",
+    "choice celery_app_runtime never_released",
+    "command celery-platform dead-letters never-released",
+    "credential never_released",
+    "environment CELERY_PLATFORM_NEVER_RELEASED",
+    "filter never_released",
+    "group never_released",
+    "host-metric celery_host_never_released",
+    "lookup never_released",
+    "make-target never-released",
+    "make-variable status HOST",
+    "metric celery_never_released",
+    "metric celery_queue_length never_released",
+    "module never_released",
+    "option celery-platform dead-letters list --never-released",
+    "playbook playbooks/never_released.yml",
+    "playbook-variable never_released",
+    "python celery_platform.never_released",
+    "python celery_platform.settings:Settings.never_released",
+    "python celery_platform.settings:load_settings(never_released)",
+    "python celery_platform.settings:planned_problems(secrets, environment)",
+    "python celery_platform.worker:never_released",
+    "role never_released",
+    "setting CELERY_PLATFORM_NEVER_RELEASED",
+    "setting-choice CELERY_PLATFORM_LOG_FORMAT never_released",
+    "tag never_released",
+    "variable celery_worker_list.never_released",
+    "variable never_released",
+    "variable redis_never_released",
+]
+
+
+def entries(*files):
+    return {line for file in files for line in file.read_text().splitlines() if line and not line.startswith("#")}
+
+
+def kind_of(entry):
+    return entry.partition(" ")[0]
+
+
+EXCEPTIONS = entries(API / "exceptions.txt")
+KINDS = sorted({kind_of(entry) for entry in entries(*SNAPSHOTS)})
+
+
+@pytest.fixture(scope="module")
+def missing(tmp_path_factory):
+    controls = tmp_path_factory.mktemp("api") / "controls.txt"
+    controls.write_text("\n".join(CONTROLS))
+    result = subprocess.run([sys.executable, API / "snapshot.py", "missing", *SNAPSHOTS, controls], capture_output=True, text=True)
+    assert result.returncode == 0, result.stderr
+    return set(result.stdout.splitlines())
+
+
+@pytest.mark.parametrize("kind", KINDS)
+def test_released_names_still_work(missing, kind):
+    dropped = sorted(entry for entry in missing - EXCEPTIONS - set(CONTROLS) if kind_of(entry) == kind)
+    assert not dropped, "Restore these released names, for example as deprecated aliases:\n" + "\n".join(dropped)
+
+
+def test_every_kind_of_check_can_fail(missing):
+    assert {kind_of(entry) for entry in CONTROLS} == set(KINDS)
+    assert set(CONTROLS) - missing == set()
+
+
+def test_exceptions_are_still_needed(missing):
+    assert EXCEPTIONS - missing == set()
