@@ -1,0 +1,49 @@
+"""Real servers and real workers for the tests."""
+
+from __future__ import annotations
+
+import shutil
+import subprocess
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+import redis
+from kombu import pools
+
+from helpers.brokers import answers, rabbitmq, rabbitmq_node
+from helpers.sites import Site, free_port, wait_for
+
+__all__ = ["rabbitmq", "rabbitmq_node"]
+
+
+@pytest.fixture(scope="session")
+def redis_server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
+    """Start Redis on the loopback address; return its address without a path: redis://127.0.0.1:port."""
+    folder, port = tmp_path_factory.mktemp("redis"), free_port()
+    command = ["redis-server", "--port", str(port), "--bind", "127.0.0.1", "--save", "", "--dir", str(folder)]
+    with (folder / "log").open("wb") as log, subprocess.Popen(command, stdout=log) as server:
+        url = f"redis://127.0.0.1:{port}"
+        wait_for("Redis", lambda: answers(url))
+        yield url
+        server.terminate()
+
+
+@pytest.fixture
+def redis_url(redis_server: str) -> str:
+    """Return the address of an empty Redis, to which this process has no connections yet.
+
+    kombu keeps connections by their URL, and tests before may have cut them.
+    """
+    pools.reset()
+    redis.Redis.from_url(redis_server).flushall()
+    return redis_server
+
+
+@pytest.fixture
+def site(tmp_path: Path) -> Iterator[Site]:
+    """Return an empty site; the caller writes its application and settings."""
+    folder = tmp_path / "site"
+    folder.mkdir()
+    yield Site(folder)
+    shutil.rmtree(folder)

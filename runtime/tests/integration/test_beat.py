@@ -1,0 +1,120 @@
+"""Tests of several beats with one schedule: one is active, another takes over."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+import sys
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import IO
+
+import pytest
+import redis
+
+from helpers.liveness import wait_for_signs
+from helpers.managers import Manager
+from helpers.sites import Site, wait_for
+
+SHOP = """
+from celery import Celery
+
+app = Celery("shop")
+app.conf.beat_schedule = {"count": {"task": "count", "schedule": 1}}
+app.conf.redbeat_lock_timeout = 4
+"""
+ACTIVE, STANDBY = "STATUS=Next task", "STATUS=Standing by"
+#: Seconds of silence after which systemd would restart it.
+WATCHDOG = 6
+
+
+@pytest.fixture
+def shop(site: Site, redis_url: str) -> Site:
+    site.write(SHOP)
+    site.set(broker_url=f"{redis_url}/0", key_prefix="shop:")
+    return site
+
+
+@contextmanager
+def beat(
+    site: Site, folder: Path, scheduler: str = "redbeat.RedBeatScheduler", log: IO[bytes] | None = None
+) -> Iterator[tuple[subprocess.Popen[bytes], Manager]]:
+    """Run a beat that looks at its schedule at least every second, and reports to a manager of its own."""
+    folder.mkdir()
+    manager = Manager(folder)
+    command = [Path(sys.executable).with_name("celery"), "-A", "celery_platform.worker:app", "beat", "--max-interval=1", "--pidfile="]
+    environment = os.environ | site.environment | {"NOTIFY_SOCKET": manager.address, "WATCHDOG_USEC": f"{WATCHDOG}000000"}
+    command += [f"--scheduler={scheduler}"]
+    with subprocess.Popen(command, env=environment, cwd=site.folder, stdout=log, stderr=log) as process:
+        try:
+            wait_for("READY", lambda: manager.last("READY=1"))
+            yield process, manager
+        finally:
+            process.kill()
+
+
+def test_a_beat_alone_is_not_asked_for_a_lock(shop: Site, tmp_path: Path) -> None:
+    with (tmp_path / "log").open("wb") as log, beat(shop, tmp_path / "alone", "celery.beat.PersistentScheduler", log) as (_, manager):
+        wait_for("a tick", lambda: manager.last(ACTIVE))
+    assert "Traceback" not in (tmp_path / "log").read_text()
+
+
+@pytest.mark.parametrize(
+    ("own", "told"),
+    [
+        # Fails without Django's settings.
+        ("django_celery_beat.schedulers:DatabaseScheduler", 1),
+        ("redbeat.RedBeatScheduler", 1),
+        ("celery.beat:PersistentScheduler", 0),
+    ],
+)
+def test_a_scheduler_of_the_application_that_does_not_run_is_told_once(shop: Site, tmp_path: Path, own: str, told: int) -> None:
+    shop.write(f"{SHOP}app.conf.beat_scheduler = {own!r}\n")
+    with (tmp_path / "log").open("wb") as log, beat(shop, tmp_path / "beat", "celery.beat.PersistentScheduler", log) as (_, manager):
+        wait_for("a tick", lambda: manager.last(ACTIVE))
+    text = (tmp_path / "log").read_text()
+    assert text.count("overrides the application's beat_scheduler") == text.count(f"PersistentScheduler instead of {own}") == told
+
+
+def test_one_of_several_beats_is_active_and_another_takes_over(shop: Site, redis_url: str, tmp_path: Path) -> None:
+    queue = redis.Redis.from_url(f"{redis_url}/0")
+
+    def sent() -> int:
+        return int(queue.llen("shop:default"))
+
+    with beat(shop, tmp_path / "first") as (first, _), beat(shop, tmp_path / "second") as (second, standby):
+        wait_for("a task", sent)
+        wait_for("a beat that stands by", lambda: standby.last(STANDBY))
+        begun, before = time.monotonic(), sent()
+        # It is alive, though it does not tick.
+        wait_for_signs(standby, 2)
+        wait_for("five more tasks", lambda: sent() >= before + 5)
+        # Two beats would have sent twice as many.
+        assert time.monotonic() - begun > 3.5
+        assert not standby.last(ACTIVE)
+        assert queue.keys("redbeat*") == []
+
+        first.kill()
+        wait_for("a takeover", lambda: standby.last(ACTIVE), seconds=15)
+        before = sent()
+        wait_for("tasks of the second", lambda: sent() > before)
+
+        with beat(shop, tmp_path / "third") as (_, third):
+            wait_for("a beat that stands by", lambda: third.last(STANDBY))
+            # It gives the lock back, which would run out after 4 seconds.
+            lock = queue.get("shop:redbeat::lock")
+            second.terminate()
+            second.wait(60)
+            assert lock
+            assert queue.get("shop:redbeat::lock") != lock
+            wait_for("a takeover", lambda: third.last(ACTIVE))
+
+
+def test_a_beat_that_lost_its_lock_ends(shop: Site, redis_url: str, tmp_path: Path) -> None:
+    queue = redis.Redis.from_url(f"{redis_url}/0")
+    with beat(shop, tmp_path / "first") as (first, active):
+        wait_for("a tick", lambda: active.last(ACTIVE))
+        queue.set("shop:redbeat::lock", "another's")
+        assert first.wait(10) != 0

@@ -1,0 +1,52 @@
+"""Benchmarks are run by hand only: that they still run is tested here."""
+
+from __future__ import annotations
+
+import re
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from helpers import REPOSITORY
+from helpers.targets import only_in_test_all
+
+
+def run(benchmark: Path, folder: Path, *arguments: str) -> str:
+    return subprocess.run([sys.executable, benchmark, *arguments], cwd=folder, check=True, capture_output=True, text=True).stdout
+
+
+@only_in_test_all
+@pytest.mark.parametrize("name", ["peers.py", "scale.py"])
+def test_long_benchmark_imports_and_parses_its_options(name, tmp_path):
+    """A real run rewrites docs/peers.md or starts a lab, so it is left to `make bench` and `make bench-scale`."""
+    assert run(REPOSITORY / "bench" / name, tmp_path, "--help").startswith(f"usage: {name}")
+
+
+@only_in_test_all
+@pytest.mark.parametrize(
+    ("name", "options", "result"),
+    [
+        ("exporter", "--rate=50 --queues=2 --seconds=20", r"[1-9]\d* events/s of [1-9]\d* tasks/s"),
+        ("leases", "--kills=1", r"1 kills, a lease of \d+ s: again after [1-9]"),
+        ("redis_transport", "--only-kills --kills=1", r"atomic\W+1\W+[1-9]\d*\W+0\W"),
+    ],
+    ids=["exporter", "leases", "redis_transport"],
+)
+def test_benchmark_reports_a_measurement(name, options, result, tmp_path):
+    output = run(REPOSITORY / f"bench/{name}.py", tmp_path, *options.split())
+    assert re.search(result, output), output
+
+
+@only_in_test_all
+def test_throughput_is_compared_with_an_earlier_version(tmp_path: Path) -> None:
+    earlier = shutil.copytree(REPOSITORY / "runtime/src", tmp_path / "earlier")
+    with (earlier / "celery_platform/worker.py").open("a") as file:
+        file.write(f"\nopen({str(tmp_path / 'ran')!r}, 'w').close()\n")
+    told = run(REPOSITORY / "bench/throughput.py", tmp_path, "--tasks=100", "--pairs=1", "--before=earlier").splitlines()
+
+    assert told[0].split() == ["before/s", "package/s", "ratio"]
+    assert told[-1].startswith("median ratio")
+    assert (tmp_path / "ran").exists()

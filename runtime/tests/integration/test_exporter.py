@@ -1,0 +1,433 @@
+"""The exporter: real brokers and workers, the rights of the roles; brokers that go away."""
+
+from __future__ import annotations
+
+import os
+import re
+import signal
+import socket
+import ssl
+import subprocess
+import sys
+import threading
+import time
+import urllib.error
+import urllib.request
+from collections.abc import Callable
+from contextlib import closing
+from pathlib import Path
+from typing import Any
+
+import pytest
+import redis
+from celery import Celery
+
+from celery_platform import event_metrics
+from helpers.managers import Manager
+from helpers.sentinels import MASTER, Servers
+from helpers.sites import Site, cli, free_port, wait_for
+from helpers.targets import on_redis_first, only_in_test_all
+from helpers.watchers import PASSWORD, SHOP, USER, monitoring, running, sites
+
+__all__ = ["monitoring", "sites"]
+
+
+@on_redis_first("sites")
+def test_it_tells_what_happens(sites: tuple[Site, Site]) -> None:
+    shop, monitor = sites
+    on_redis = shop.environment["CELERY_PLATFORM_BROKER_URL"].startswith("redis")
+    with shop.worker("--queues=default", "--hostname=default@here"):
+        # The queues are there.
+        pass
+    with running(monitor, "--worker=default@here", "--worker=gone@here") as metrics:
+        told = metrics.scrape()
+        assert (told["celery_broker_up",], told["celery_worker_up", "default@here"], told["celery_worker_up", "gone@here"]) == (1, 0, 0)
+        begun = told["celery_queue_last_success_timestamp_seconds", "default"]
+        producer = shop.producer()
+        with producer.events.default_dispatcher() as dispatcher:
+            # Events before its subscription reach nobody.
+            wait_for("an event", lambda: dispatcher.send("greeting") or metrics.scrape()["celery_exporter_events_total",])
+        for priority in (0, 0, 5):
+            producer.send_task("works", queue="mail", priority=priority)
+        producer.send_task("works", (3,), countdown=1)
+        metrics.wait_for(2 if on_redis else 3, "celery_queue_length", "0" if on_redis else "", "mail")
+        if on_redis:
+            metrics.wait_for(1, "celery_queue_length", "3", "mail")
+            metrics.wait_for(0, "celery_queue_length", "9", "mail")
+        else:
+            metrics.wait_for(0, "celery_queue_consumers", "default")
+
+        with shop.worker("--queues=default", "--hostname=default@here"):
+            metrics.wait_for(1, "celery_worker_up", "default@here")
+            metrics.wait_for(1, "celery_worker_tasks_active", "default@here")
+            metrics.wait_for(1, "celery_unacknowledged", "" if on_redis else "default")
+            assert metrics.scrape()["celery_ended_lease_seconds",] == 0
+            if not on_redis:
+                metrics.wait_for(1, "celery_queue_consumers", "default")
+            sent = time.time()
+            for name in ("works", "fails", "retries", "slow"):
+                producer.send_task(name)
+            for state, counts in {
+                "sent": {"works": 2, "fails": 1, "retries": 2, "slow": 1},
+                "started": {"works": 2, "fails": 1, "retries": 2, "slow": 1},
+                "succeeded": {"works": 2, "retries": 1},
+                "failed": {"fails": 1, "slow": 1},
+                "retried": {"retries": 1},
+            }.items():
+                for task, count in counts.items():
+                    metrics.wait_for(count, "celery_tasks_total", "default", state, task)
+            # Also what its sender did not tell of, as one that knows nothing of us: then there is no time that it waited.
+            silent = shop.producer()
+            silent.conf.task_send_sent_event = False
+            silent.send_task("unannounced")
+            for state in ("started", "succeeded"):
+                metrics.wait_for(1, "celery_tasks_total", "default", state, "unannounced")
+            metrics.wait_for(2, "celery_dead_letters", "")
+            metrics.wait_for(1, "celery_dead_letters_total", "default", "failed")
+            metrics.wait_for(1, "celery_dead_letters_total", "default", "time-limit")
+            metrics.wait_for(0, "celery_unacknowledged", "" if on_redis else "default")
+            scraping = time.monotonic()
+            told = metrics.scrape()
+            scraping = time.monotonic() - scraping
+        metrics.wait_for(0, "celery_worker_up", "default@here", seconds=5)
+
+    assert told["celery_worker_up", "gone@here"] == 0
+    assert (
+        sum(value for (name, *labels), value in told.items() if name == "celery_tasks_total" and labels[1:] == ["received", "works"]) == 2
+    )
+    assert told["celery_task_runtime_seconds_count", "works"] == 2
+    logged = sum(map(float, re.findall(r"Task works\S+ succeeded in (\S+)s:", shop.log())))
+    assert 3 <= told["celery_task_runtime_seconds_sum", "works"] == pytest.approx(logged)
+    assert told["celery_task_wait_seconds_count", "works"] == 2
+    assert ("celery_task_wait_seconds_count", "unannounced") not in told
+    # One had to wait for its worker and the slow one only from when it was due.
+    assert told["celery_task_wait_seconds_count", "retries"] == 2
+    assert 0 < told["celery_task_wait_seconds_sum", "retries"] < told["celery_queue_last_start_timestamp_seconds", "default"] - sent
+    assert told["celery_queue_last_success_timestamp_seconds", "default"] > begun
+    assert told["celery_queue_last_success_timestamp_seconds", "mail"] == begun
+    assert begun < told["celery_queue_last_start_timestamp_seconds", "default"] <= told["celery_exporter_last_event_timestamp_seconds",]
+    assert told["celery_exporter_events_total",] > 15
+    assert 0 < told["celery_exporter_collect_seconds",] < scraping
+    assert not any(name.endswith("_created") for name, *_ in told)
+    assert PASSWORD not in metrics.log.read_text()
+
+
+@pytest.mark.parametrize("sites", ["redis"], indirect=True)
+def test_the_active_beat_tells_its_ticks_and_one_that_stands_by_does_not(sites: tuple[Site, Site], tmp_path: Path) -> None:
+    shop, monitor = sites
+    shop.write(f"{SHOP}\nfrom celery_platform import beat\nbeat.TELL_INTERVAL = 2\n")
+    seen: list[dict[str, Any]] = []
+    command = [Path(sys.executable).with_name("celery"), "-A", "celery_platform.worker:app", "beat", "--max-interval=1", "--pidfile="]
+    beats = []
+    with running(monitor) as metrics, shop.producer().connection_for_read() as connection:
+        try:
+            for name in ("first", "second"):
+                folder = tmp_path / name
+                folder.mkdir()
+                manager = Manager(folder)
+                environment = os.environ | shop.environment | {"NOTIFY_SOCKET": manager.address, "WATCHDOG_USEC": "3000000"}
+                started = subprocess.Popen([*command, "--scheduler=redbeat.RedBeatScheduler"], env=environment, cwd=shop.folder)
+                beats.append(started)
+                wait_for(name, lambda: manager.last("STATUS=Next task" if len(beats) == 1 else "STATUS=Standing by"))  # noqa: B023
+            receiver = shop.producer().events.Receiver(connection, handlers={"beat-tick": seen.append})
+            threading.Thread(target=receiver.capture, daemon=True).start()
+            wait_for("two ticks", lambda: len(seen) >= 2)
+            receiver.should_stop = True
+            name = ("celery_beat_last_tick_timestamp_seconds", socket.gethostname())
+            wait_for("the metric", lambda: metrics.scrape()[name] >= seen[1]["timestamp"])
+        finally:
+            for process in beats:
+                process.kill()
+                process.wait()
+        last = metrics.scrape()[name]
+        time.sleep(2.5)
+        assert metrics.scrape()[name] == last
+    assert {event["pid"] for event in seen} == {beats[0].pid}
+    # Beat ticks every second, but reports less often.
+    assert seen[1]["timestamp"] - seen[0]["timestamp"] >= 2
+
+
+# --- Brokers that go away ---
+
+
+def own_redis(port: int, folder: Path) -> subprocess.Popen[bytes]:
+    command = ["redis-server", "--port", str(port), "--bind", "127.0.0.1", "--save", ""]
+    return subprocess.Popen(command, stdout=subprocess.DEVNULL, cwd=folder)
+
+
+@only_in_test_all
+def test_redis_may_stand_still_or_restart(site: Site, tmp_path: Path) -> None:
+    site.write(SHOP)
+    port = free_port()
+    site.set(broker_url=f"redis://127.0.0.1:{port}/0", queues='["default"]')
+    server = own_redis(port, tmp_path)
+    try:
+        with running(site, "--worker=one@here") as metrics, site.worker("--hostname=one@here"):
+            metrics.wait_for(1, "celery_worker_up", "one@here")
+            server.send_signal(signal.SIGSTOP)
+            for _ in range(2):
+                told = metrics.scrape()
+                assert told["celery_broker_up",] == 0
+                assert ("celery_queue_length", "0", "default") not in told
+            server.send_signal(signal.SIGCONT)
+            metrics.wait_for(1, "celery_broker_up", seconds=5)
+            server.kill()
+            server.wait()
+            assert metrics.scrape()["celery_broker_up",] == 0
+            time.sleep(3)
+            server = own_redis(port, tmp_path)
+            metrics.wait_for(1, "celery_broker_up", seconds=5)
+            site.producer().send_task("works", task_id="after")
+            metrics.wait_for(1, "celery_tasks_total", "default", "succeeded", "works")
+        log = metrics.log.read_text()
+        assert log.count("Cannot receive events") == 1
+        assert log.count("The broker is unreachable") == log.count("The broker is reachable again") == 2
+    finally:
+        server.kill()
+        server.wait()
+
+
+@only_in_test_all
+def test_a_connection_that_went_silent_is_made_anew(site: Site, tmp_path: Path) -> None:
+    """As behind a firewall that forgot it: nothing comes, and nothing says so."""
+    site.write(SHOP)
+    port = free_port()
+    site.set(broker_url=f"redis://127.0.0.1:{port}/0", queues='["default"]')
+    client = redis.Redis(port=port)
+    server = own_redis(port, tmp_path)
+    try:
+        with running(site):
+            subscribed = wait_for("a subscriber", lambda: client.client_list(_type="pubsub"))
+            wait_for("another", lambda: (now := client.client_list(_type="pubsub")) and now[0]["id"] != subscribed[0]["id"], seconds=25)
+            assert len(client.client_list(_type="pubsub")) == 1
+    finally:
+        server.kill()
+        server.wait()
+
+
+@only_in_test_all
+def test_sentinel_may_name_another_master(site: Site, tmp_path: Path) -> None:
+    site.write(SHOP)
+    folder = tmp_path / "servers"
+    folder.mkdir()
+    with Servers(folder) as servers:
+        master = servers.redis()
+        servers.redis(replica_of=master)
+        sentinels = [servers.sentinel(master) for _ in range(3)]
+        url = ";".join(f"sentinel://127.0.0.1:{port}/0" for port in sentinels)
+        site.set(broker_url=url, sentinel_master=MASTER, queues='["default"]')
+        with running(site) as metrics, site.worker("--hostname=one@here"):
+            metrics.wait_for(1, "celery_worker_up", "one@here")
+            servers.kill(master)
+            assert metrics.scrape()["celery_broker_up",] == 0
+            metrics.wait_for(1, "celery_broker_up", seconds=30)
+            site.producer().send_task("works")
+            metrics.wait_for(1, "celery_tasks_total", "default", "succeeded", "works")
+
+
+@only_in_test_all
+@pytest.mark.parametrize("sites", ["rabbitmq"], indirect=True)
+def test_rabbitmq_may_restart_or_close_connections(
+    sites: tuple[Site, Site], rabbitmq: tuple[str, Callable[..., str]], rabbitmq_node: tuple[str, Callable[..., str]]
+) -> None:
+    shop, monitor = sites
+    control = rabbitmq_node[1]
+    with shop.worker("--hostname=one@here"), running(monitor) as metrics:
+        metrics.wait_for(1, "celery_worker_up", "one@here")
+        rabbitmq[1]("close_all_connections", "a test")
+        # At once, though the connection that it has is gone.
+        assert metrics.scrape()["celery_broker_up",] == 1
+        shop.producer().send_task("works")
+        metrics.wait_for(1, "celery_tasks_total", "default", "succeeded", "works")
+        control("stop_app")
+        try:
+            assert metrics.scrape()["celery_broker_up",] == 0
+        finally:
+            control("start_app")
+        metrics.wait_for(1, "celery_broker_up", seconds=10)
+        shop.producer().send_task("works")
+        metrics.wait_for(2, "celery_tasks_total", "default", "succeeded", "works")
+
+
+def test_a_stream_of_events_does_not_keep_heartbeats_from_rabbitmq(
+    rabbitmq: tuple[str, Callable[..., str]], caplog: pytest.LogCaptureFixture
+) -> None:
+    app = Celery("monitor", broker=rabbitmq[0].replace("guest@", "guest:guest@"), set_as_current=False)
+    # RabbitMQ closes a connection that is silent for twice as long.
+    app.conf.broker_heartbeat = 1
+    stop, seen = threading.Event(), set()
+    receiver = threading.Thread(target=event_metrics.receive, args=(app, lambda event: seen.add(event["type"]), stop))
+    caplog.set_level("INFO", logger=event_metrics.__name__)
+    receiver.start()
+    try:
+        wait_for("the receiver", lambda: "Receiving events" in caplog.text)
+        with app.connection_for_write() as connection, app.events.Dispatcher(connection) as events:
+            end = time.monotonic() + 8
+            while time.monotonic() < end:
+                events.send("own-event")
+                time.sleep(0.05)
+            events.send("own-last")
+            wait_for("the last event", lambda: "own-last" in seen)
+    finally:
+        stop.set()
+        receiver.join()
+    assert caplog.text.count("Receiving events") == 1
+
+
+@only_in_test_all
+@pytest.mark.parametrize("sites", ["rabbitmq"], indirect=True)
+def test_a_queue_that_is_not_there_is_left_out(sites: tuple[Site, Site]) -> None:
+    shop, monitor = sites
+    with shop.worker("--queues=default,mail"):
+        pass
+    monitor.set(queues='["default", "nowhere", "mail"]')
+    with running(monitor) as metrics:
+        told = metrics.scrape()
+    assert sorted(sample[2] for sample in told if sample[0] == "celery_queue_length") == ["default", "mail"]
+    assert told["celery_broker_up",] == 1
+
+
+# --- Rights ---
+
+
+def test_what_monitoring_is_refused(monitoring: redis.Redis, redis_url: str) -> None:
+    client = redis.Redis.from_url(redis_url.replace("//", f"//{USER}@"), password=PASSWORD)
+    for command in (
+        "GET shop:x",
+        "LRANGE shop:default 0 -1",
+        "RPOP shop:default",
+        "LPUSH shop:default x",
+        "HGET shop:unacked x",
+        "HDEL shop:unacked x",
+        "ZREM shop:unacked_index x",
+        "HGETALL shop:dead-letters",
+        "DEL shop:default",
+        "SADD shop:_kombu.binding.default x",
+        "LLEN other:default",
+        "PUBLISH shop:/0.celeryev/task.sent x",
+        "PUBLISH shop:/0.celery.pidbox x",
+        "LPUSH shop:x.reply.celery.pidbox x",
+        "PUBLISH other:/0.celery.pidbox x",
+        "PSUBSCRIBE other:/0.celeryev/*",
+        "KEYS *",
+        "CONFIG GET *",
+        "FLUSHALL",
+        "EVAL return 0",
+    ):
+        with pytest.raises(redis.exceptions.NoPermissionError):
+            client.execute_command(*command.split())
+    # A script may name all keys, but what it does is judged, too.
+    with pytest.raises(redis.exceptions.ResponseError, match=r"(?i)user executing the script|ACL failure in script"):
+        client.evalsha(client.script_load("return redis.call('RPOP', KEYS[1])"), 1, "shop:default")
+    monitoring.acl_log_reset()
+
+
+SWEEP = """
+from celery_platform.monitor import app
+with app.connection_for_read() as connection:
+    print(connection.default_channel.sweep_bindings())
+"""
+
+
+@pytest.mark.parametrize("sites", ["redis"], indirect=True)
+def test_kombu_may_clean_up_after_monitors_that_were_killed(sites: tuple[Site, Site], monitoring: redis.Redis) -> None:
+    def leave(*exchanges: str) -> None:
+        for name in exchanges:
+            monitoring.sadd(f"shop:_kombu.binding.{name}", "of one that was killed")
+            monitoring.zadd("shop:_kombu.binding_deadlines", {name: 1})
+
+    leave("celeryev", "inspect.pidbox", "reply.inspect.pidbox")
+    assert sites[1].run("python", "-c", SWEEP).stdout.split() == ["3"]
+    assert monitoring.keys("shop:_kombu*") == []
+    # What an operator left is for the application's own processes.
+    leave("reply.celery.pidbox")
+    assert sites[1].run("python", "-c", SWEEP).stdout.split() == ["0"]
+    monitoring.acl_log_reset()
+    assert sites[0].run("python", "-c", SWEEP.replace("monitor", "worker")).stdout.split() == ["1"]
+
+
+@only_in_test_all
+@pytest.mark.parametrize("sites", ["redis"], indirect=True)
+def test_flower_works_with_the_rights_of_monitoring(sites: tuple[Site, Site]) -> None:
+    shop, monitor = sites
+    with shop.worker("--hostname=one@here", "--queues=default"), monitor.flower("--read-only") as get:
+        # It listens before it reads events, and a task's events are not repeated: a worker's heartbeat says when it does.
+        wait_for("the worker", lambda: "one@here" in get("workers?json=1"))
+        shop.producer().send_task("works", task_id="seen")
+        wait_for("the task", lambda: "works" in get("task/seen"))
+        assert "default" in get("worker/one@here")
+        assert "default" in get("broker")
+        # It says every five seconds that workers are to send events.
+        time.sleep(6)
+    log = (monitor.folder / "flower.log").read_text()
+    assert "Error" not in log, log
+
+
+# --- Who asks ---
+
+
+@pytest.fixture
+def certificates(tmp_path: Path) -> Path:
+    """Return a folder with a CA, certificates of a server (and a newer one) and of a client."""
+    folder = tmp_path / "certificates"
+    folder.mkdir()
+
+    def openssl(*arguments: str) -> None:
+        subprocess.run(["openssl", *arguments], check=True, capture_output=True, cwd=folder)
+
+    key = ["-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1", "-noenc"]
+    openssl("req", "-x509", *key, "-keyout", "ca.key", "-out", "ca.crt", "-days", "2", "-subj", "/CN=test CA")
+    for serial, name in enumerate(("server", "renewed", "client"), 1):
+        openssl("req", *key, "-keyout", f"{name}.key", "-out", f"{name}.csr", "-subj", f"/CN={name}")
+        (folder / "extensions").write_text("subjectAltName = IP:127.0.0.1\n")
+        signing = ["-CA", "ca.crt", "-CAkey", "ca.key", "-set_serial", str(serial), "-days", "2", "-extfile", "extensions"]
+        openssl("x509", "-req", "-in", f"{name}.csr", "-out", f"{name}.crt", *signing)
+    return folder
+
+
+def test_only_who_has_a_certificate_is_answered(site: Site, redis_url: str, certificates: Path) -> None:
+    site.set(broker_url=f"{redis_url}/0")
+    served = {"cert": certificates / "server.crt", "key": certificates / "server.key", "client-ca": certificates / "ca.crt"}
+    stranger = ssl.create_default_context(cafile=certificates / "ca.crt")
+    known = ssl.create_default_context(cafile=certificates / "ca.crt")
+    known.load_cert_chain(certificates / "client.crt", certificates / "client.key")
+
+    def serial(address: tuple[str, int]) -> Any:
+        with socket.create_connection(address) as plain, known.wrap_socket(plain, server_hostname=address[0]) as connection:
+            certificate = connection.getpeercert()
+        assert certificate
+        return int(str(certificate["serialNumber"]), 16)
+
+    with running(site, *(f"--tls-{name}={path}" for name, path in served.items()), context=known) as metrics:
+        address = ("127.0.0.1", int(metrics.url.split(":")[2].partition("/")[0]))
+        # One that says nothing.
+        with closing(socket.create_connection(address)):
+            assert metrics.scrape()["celery_broker_up",] == 1
+        with pytest.raises((ssl.SSLError, urllib.error.URLError, ConnectionError)):
+            urllib.request.urlopen(metrics.url, context=stranger, timeout=5).read()
+        assert serial(address) == 1
+        served["key"].write_bytes((certificates / "renewed.key").read_bytes())
+        served["cert"].write_bytes((certificates / "renewed.crt").read_bytes())
+        assert serial(address) == 2
+        assert metrics.scrape()["celery_broker_up",] == 1
+        with pytest.raises(urllib.error.HTTPError, match="404"):
+            urllib.request.urlopen(metrics.url.replace("metrics", "x"), context=known, timeout=5)
+
+
+@pytest.mark.parametrize(
+    ("options", "status", "told"),
+    [
+        (["--listen=9808"], 2, "'9808' is not an address and port"),
+        ([], 2, "'anywhere' is not an address and port"),
+        (["--tls-cert=/dev/null"], 2, "must be used together"),
+        (["--listen=127.0.0.1:{taken}"], 1, "Address already in use"),
+        (["--listen=127.0.0.1:0", "--tls-cert=/etc/hostname", "--tls-key=/etc/hostname"], 1, "[SSL]"),
+    ],
+)
+def test_what_cannot_be_is_told(site: Site, redis_url: str, options: list[str], status: int, told: str) -> None:
+    site.set(broker_url=f"{redis_url}/0", application="celery_platform.monitor:bare")
+    site.environment |= {"CELERY_EXPORTER_LISTEN": "anywhere"} if not options else {}
+    with socket.create_server(("127.0.0.1", 0)) as taken:
+        run = cli(site, "exporter", *(option.format(taken=taken.getsockname()[1]) for option in options), status=status, timeout=30)
+    assert "Traceback" not in run.stderr
+    assert told in run.stderr

@@ -1,0 +1,129 @@
+"""Results: a real Redis that goes away for a while, real workers."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+import redis
+from celery import Celery, chord, signals
+from celery.backends.redis import ResultConsumer
+
+from celery_platform import results
+from celery_platform.settings import Settings
+from helpers.brokers import lasting_redis
+from helpers.sentinels import MASTER, Servers
+from helpers.sites import Site, free_port, wait_for
+from helpers.targets import only_in_test_all
+
+SHOP = """
+import time
+from pathlib import Path
+from celery import Celery
+
+app = Celery("shop")
+
+@app.task(name="slow")
+def slow():
+    Path("started").touch()
+    time.sleep(1)
+    return "done"
+"""
+
+
+@pytest.mark.parametrize("pool", ["prefork", pytest.param("solo", marks=only_in_test_all)])
+def test_a_task_does_not_fail_while_the_result_backend_is_away(site: Site, redis_url: str, tmp_path: Path, pool: str) -> None:
+    port = free_port()
+    site.set(broker_url=f"{redis_url}/0", queues='["default"]', result_backend=f"redis://127.0.0.1:{port}/0")
+    site.write(SHOP)
+    app = site.producer()
+    with lasting_redis(port, tmp_path), site.worker("--queues=default", f"--pool={pool}"):
+        # Away when the first one ends, and when the second one begins.
+        results = [app.send_task("slow"), app.send_task("slow")]
+        wait_for("the first one's start", (site.folder / "started").exists)
+        redis.Redis(port=port).shutdown()
+        wait_for("tries", lambda: "Failed operation _store_result. Retrying" in site.log())
+        with lasting_redis(port, tmp_path):
+            assert [result.get(timeout=30) for result in results] == ["done", "done"]
+    assert "dead letter" not in site.log()
+
+
+CHORD = """
+import redis
+from celery import Celery
+from celery.backends.redis import RedisBackend
+
+app = Celery("shop")
+store = RedisBackend.store_result
+
+def refuse_and_store(backend, task, result, *arguments, **options):
+    # Before it is stored, and before its chord counts it.
+    refused = int(result == "part 1")
+    backend.client.config_set("min-replicas-to-write", refused)
+    told = store(backend, task, result, *arguments, **options)
+    backend.client.config_set("min-replicas-to-write", refused)
+    return told
+
+RedisBackend.store_result = refuse_and_store
+
+@app.task(name="part")
+def part(number):
+    return f"part {number}"
+
+@app.task(name="whole")
+def whole(parts):
+    return parts
+"""
+
+
+@only_in_test_all
+def test_a_master_that_misses_its_replicas_fails_no_task(site: Site, redis_url: str, tmp_path: Path) -> None:
+    """As one that was cut off and is back, until it becomes a replica."""
+    port = free_port()
+    site.set(broker_url=f"{redis_url}/0", queues='["default"]', result_backend=f"redis://127.0.0.1:{port}/0")
+    site.write(CHORD)
+    app = site.producer()
+    with lasting_redis(port, tmp_path), site.worker("--queues=default", "--concurrency=1"), redis.Redis(port=port) as master:
+        result = chord([app.signature("part", (number,)) for number in (1, 2)], app=app)(app.signature("whole"))
+        for refused in ("Failed operation _store_result. Retrying", "Retrying in 7 s: NOREPLICAS"):
+            wait_for(refused, lambda refused=refused: refused in site.log())
+            master.config_set("min-replicas-to-write", 0)
+        assert result.get(timeout=30) == ["part 1", "part 2"]
+    assert "dead letter" not in site.log()
+
+
+def test_a_result_goes_to_the_master_that_sentinel_names(tmp_path: Path) -> None:
+    """The earlier one, which was cut off or frozen, still takes itself for the master, and misses its replicas."""
+    with Servers(tmp_path) as servers:
+        before, after = servers.redis(), servers.redis()
+        sentinel = servers.client(port := servers.sentinel(before))
+        app = Celery(backend=f"sentinel://127.0.0.1:{port}/1", set_as_current=False)
+        app.conf.result_backend_transport_options = {"master_name": MASTER}
+        results.install(app, Settings(application="shop", broker_url="redis://127.0.0.1"))
+        signals.worker_process_init.send(None)
+        app.backend.store_result("one", 7, "SUCCESS")
+        servers.client(before).config_set("min-replicas-to-write", 1)
+        sentinel.execute_command("SENTINEL REMOVE", MASTER)
+        sentinel.execute_command("SENTINEL MONITOR", MASTER, "127.0.0.1", after, 1)
+        app.backend.store_result("two", 7, "SUCCESS")
+        assert app.backend.client.keys() == [b"celery-task-meta-two"]
+
+
+def test_a_result_that_is_stored_while_its_reader_connects_anew_is_read(redis_url: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(ResultConsumer, "_reconnect_pubsub", ResultConsumer._reconnect_pubsub)
+    reader, worker = (Celery(backend=f"{redis_url}/1", set_as_current=False) for _ in range(2))
+    results.install(reader, Settings(application="shop", broker_url=redis_url))
+    awaited = reader.AsyncResult("one")
+    backend = reader.backend
+    backend.add_pending_result(awaited)
+    subscribe = backend.client.pubsub
+
+    def store_first(**options: object) -> object:
+        worker.backend.store_result("one", 7, "SUCCESS")
+        return subscribe(**options)
+
+    # It is stored after Celery's look, and before its subscription.
+    monkeypatch.setattr(backend.client, "pubsub", store_first)
+    backend.result_consumer._reconnect_pubsub()
+    # Asked by `ready()` or `get()`, it would look once more.
+    assert awaited.on_ready.ready

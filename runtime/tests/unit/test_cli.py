@@ -1,0 +1,40 @@
+"""Parts of the `celery-platform` command that need no application or broker."""
+
+from __future__ import annotations
+
+import time
+from functools import partial
+
+import pytest
+from click import BadParameter
+from click.testing import CliRunner
+
+from celery_platform.cli import main
+from celery_platform.console import printable
+from celery_platform.dead_letter_commands import _since
+from celery_platform.masking import masker, without_secrets
+from celery_platform.settings import Settings, keys_in
+
+
+def test_secrets_are_hidden_wherever_they_stand() -> None:
+    mask = masker(Settings(application="shop:app", broker_url="amqp://a", broker_password="br0ker/pw"))
+    hide = partial(without_secrets, mask=mask)
+    assert hide(["x br0ker/pw", "x br0ker%2Fpw"]) == ["x ********", "x ********"]
+    assert hide({"url": "redis://:other@host/0;redis://user:other@host"}) == {"url": "redis://:********@host/0;redis://user:********@host"}
+    assert hide({"password": "other", "port": 1}) == {"password": "********", "port": 1}
+
+
+def test_small_things() -> None:
+    assert printable("a\x1b]0;b\x07\nc") == "a\N{REPLACEMENT CHARACTER}]0;b\N{REPLACEMENT CHARACTER}\nc"
+    before = time.time()
+    found = _since(None, None, "2h")  # type: ignore[arg-type]
+    assert found is not None
+    assert before - 7200 <= found <= time.time() - 7200
+    with pytest.raises(BadParameter):
+        _since(None, None, "2 weeks")  # type: ignore[arg-type]
+
+
+def test_generate_key_prints_a_new_valid_key():
+    first, second = (keys_in(CliRunner().invoke(main, ["generate-key"]).output) for _ in range(2))
+    assert len(first) == 1
+    assert first != second

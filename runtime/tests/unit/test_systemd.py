@@ -1,0 +1,66 @@
+"""The systemd notification protocol."""
+
+from __future__ import annotations
+
+import errno
+import os
+import socket
+import time
+from collections.abc import Iterator
+from contextlib import suppress
+from pathlib import Path
+
+import pytest
+
+from celery_platform import systemd
+
+
+@pytest.fixture(params=["path", "abstract"])
+def manager(request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[socket.socket]:
+    """Listen as a service manager does."""
+    address = str(tmp_path / "notify@1") if request.param == "path" else f"@celery-platform-test-{tmp_path}"
+    monkeypatch.setenv("NOTIFY_SOCKET", address)
+    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as listening:
+        listening.bind("\0" + address[1:] if address.startswith("@") else address)
+        listening.settimeout(5)
+        yield listening
+
+
+def test_a_state_is_sent(manager: socket.socket) -> None:
+    systemd.notify("READY=1\nSTATUS=Gr\u00fc\u00dfe")
+
+    assert manager.recv(1000).decode() == "READY=1\nSTATUS=Gr\u00fc\u00dfe"
+
+
+def test_where_nobody_reads_what_is_told_a_service_goes_on(manager: socket.socket, monkeypatch: pytest.MonkeyPatch) -> None:
+    """As in a container whose signs of life Podman no longer passes on. Beat gives all sockets a timeout."""
+    errors = []
+    monkeypatch.setattr(systemd, "_tell_once", errors.append)
+    socket.setdefaulttimeout(30)
+    try:
+        with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as others, suppress(BlockingIOError):
+            others.setblocking(False)
+            while True:
+                others.sendto(b"WATCHDOG=1", manager.getsockname())
+        begun, worked = time.monotonic(), time.process_time()
+        systemd.notify("WATCHDOG=1")
+        # The kernel ended the wait. With Python's timeout, the call would spin and then raise TimeoutError.
+        assert [os.strerror(errno.EAGAIN) in error for error in errors] == [True]
+        assert time.process_time() - worked < (time.monotonic() - begun) / 2
+    finally:
+        socket.setdefaulttimeout(None)
+
+
+@pytest.mark.parametrize("address", [None, ""])
+def test_without_a_manager_nothing_happens(monkeypatch: pytest.MonkeyPatch, address: str | None) -> None:
+    monkeypatch.delenv("NOTIFY_SOCKET", raising=False)
+    if address is not None:
+        monkeypatch.setenv("NOTIFY_SOCKET", address)
+    monkeypatch.setattr(socket, "socket", lambda *_: pytest.fail("A socket was opened"))
+    systemd.notify("READY=1")
+
+
+def test_watchdog_is_notified_three_times_per_period(monkeypatch):
+    monkeypatch.setenv("WATCHDOG_USEC", "1500000")
+    monkeypatch.delenv("WATCHDOG_PID", raising=False)
+    assert systemd.watchdog_interval() == 0.5
