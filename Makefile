@@ -51,7 +51,7 @@ STARTED := $(shell date +%s)
 part    = printf '%-52s %10s s\n' '$(1)' $$(($$(date +%s) - $(2)))
 
 .DEFAULT_GOAL := help
-.PHONY: help inventory lab-hosts deploy demo status dead-letters releases rollback drain undrain backup restore rotate replace-ca upgrade drill compose ssh environment secrets vendor destroy lab-snapshot lab-restore test packages debian-packages lint unit coverage molecule test-all drills bench bench-converge bench-scale docs docs-site clean
+.PHONY: help inventory lab-hosts deploy demo status dead-letters releases rollback drain undrain backup restore rotate replace-ca upgrade drill compose ssh environment secrets vendor destroy lab-snapshot lab-restore check check-unit check-python test parts test-vm redises packages debian-packages lint unit coverage molecule test-all drills bench bench-converge bench-scale docs docs-site clean
 
 help: ## List the targets
 	@awk -F ':.*## ' '/^##@ / {print "\n" substr($$0, 5)} /^[a-z-]+:.*## / {printf "  make %-15s%s\n", $$1, $$2}' Makefile
@@ -158,30 +158,45 @@ lab-snapshot: $(VENV)/controller ## Take a snapshot of the lab hosts
 lab-restore: $(VENV)/controller ## Restore that snapshot, in seconds
 	@$(DEPLOY) playbooks/lab.yml -e lab_state=restored $(ARGS)
 
-# The longest first: on two cores, each of them waits half of its time, for a server or for time to pass.
+check: $(VENV)/test ## Run the unit tests, ruff and mypy (no root, about a minute)
+	@$(TWO_AT_A_TIME) check-unit check-python
+
+# Two at a time, the longest first: each job spends half of its time waiting for a server.
 TWO_AT_A_TIME = $(MAKE) --no-print-directory --jobs=2 --output-sync=target --old-file=packages
 test: ## Run what CI runs
 	@$(MAKE) --no-print-directory --jobs=2 packages
 	@$(TWO_AT_A_TIME) scenario-lab-trixie unit scenario-default-bookworm scenario-used_host-trixie lint
 
-lint: $(VENV)/test ## Run linters and type checks
-	$(BIN)/yamllint --strict .
-	$(BIN)/ansible-lint --offline
+# Tests start Python thousands of times. Many CI images set this variable, which would recompile the sources each time.
+check test unit coverage molecule drills: export PYTHONDONTWRITEBYTECODE :=
+test-%: export PYTHONDONTWRITEBYTECODE :=
+scenario-%: export PYTHONDONTWRITEBYTECODE :=
+
+check-unit: $(VENV)/test
+	$(BIN)/pytest -q --numprocesses=2 -m 'unit and not slow' tests/unit runtime/tests/unit
+
+check-python: $(VENV)/test
 	$(BIN)/ruff check . && $(BIN)/ruff format --check .
 	cd runtime && ../$(BIN)/mypy
+
+lint: check-python ## Run linters and type checks
+	$(BIN)/yamllint --strict .
+	$(BIN)/ansible-lint --offline
 
 # Debian's packages that tests need on this machine: servers and tools that they start, among them openssl for certificates and
 # promtool for alert rules, and a browser, which is told the lab's authority (certutil). Installed as if systemd were away, so that
 # the packages' own services do not start.
 PACKAGES := age redis-server rabbitmq-server openssl prometheus prometheus-alertmanager nginx logrotate openssh-client \
             chromium chromium-driver libnss3-tools
+VM_PACKAGES := qemu-system-x86 e2fsprogs
+install = dpkg-query --show $(1) >/dev/null 2>&1 || { echo "Installing the Debian packages that the tests need …"; apt-get update -qq && \
+  SYSTEMD_OFFLINE=1 DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends $(1) >/dev/null; }
 packages: debian-packages $(VENV)/test
 
 debian-packages:
-	@dpkg-query --show $(PACKAGES) >/dev/null 2>&1 || { echo "Installing what the tests start …"; apt-get update -qq && \
-	  SYSTEMD_OFFLINE=1 DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends $(PACKAGES) >/dev/null; }
+	@$(call install,$(PACKAGES))
 
-unit: packages ## Run the unit tests
+unit: packages ## Run the unit and integration tests
 # Three on two cores: half of the time they wait, for a server or for time to pass.
 	$(BIN)/pytest -q --numprocesses=3 --dist=loadfile
 
@@ -197,19 +212,18 @@ molecule: scenario-default-bookworm scenario-lab-trixie ## Test the quickstart o
 scenario-%: packages
 	@PATH="$(CURDIR)/$(BIN):$$PATH" molecule/run $(subst -,:,$*)
 
-# What passed is not run again until a file changes: a run that was interrupted goes on. On Debian 12, the lab runs without slow tests.
-test-all: packages ## Run all tests, and the lab on both releases (hours); goes on where it was interrupted
-	@$(TWO_AT_A_TIME) --keep-going $(addprefix .lab/passed/,scenario-lab-trixie unit scenario-default-trixie \
-	  scenario-managed-trixie scenario-next_debian-bookworm scenario-applications-trixie scenario-producer-trixie scenario-monitoring_proxy-trixie \
-	  scenario-container-trixie scenario-celery_app-trixie scenario-used_host-trixie redises lint scenario-lab-bookworm)
+test-all: packages ## Run every part that has not passed with its current inputs (hours)
+	@$(MAKE) --no-print-directory --old-file=packages --keep-going check lint $$($(PYTHON) tests/run_part.py | sed 's/^/test-/')
 
-.lab/passed/%: $(shell git ls-files 2>/dev/null || echo always) | packages
-	@TEST_ALL=$(if $(filter scenario-lab-bookworm,$*),,yes) $(MAKE) --no-print-directory --old-file=packages $*
-	@mkdir -p $(@D) && touch $@
+parts: ## List the parts of test-all; run one with make test-<part>
+	@$(PYTHON) tests/run_part.py
 
-# A scenario's generated inventory is one, so its two releases run one after the other.
-.PHONY: always redises
-.lab/passed/scenario-lab-bookworm: | .lab/passed/scenario-lab-trixie
+test-%: packages
+	@$(BIN)/python tests/run_part.py $*
+
+test-vm: packages ## Boot a deployed host under QEMU, and cut its power
+	@$(call install,$(VM_PACKAGES))
+	@$(BIN)/python tests/run_part.py vm
 
 redises: packages
 	@PATH="$(CURDIR)/$(BIN):$$PATH"; first=0; molecule/run redis:bookworm || first=1; \

@@ -28,6 +28,21 @@ PASSWORDS = {"orders": "celery_app_redis_password", "monitoring": "celery_monito
 PASSWORDS |= {name: f"redis_{name}_password" for name in ("replication", "sentinel", "exporter", "operator")}
 
 
+def restarts(node: Node) -> list[tuple[int, int]]:
+    """Return when each worker and beat of a host last left its former state, and was up, in microseconds since 1970."""
+    listed = node.host.check_output("systemctl list-units --plain --no-legend 'celery-orders-worker@*' celery-orders-beat.service")
+    units = [line.split()[0] for line in listed.splitlines()]
+    assert len(units) > 1
+    times = []
+    for unit in units:
+        # With --timestamp=us+utc: "Thu 2026-11-26 02:06:54.123456 UTC".
+        shown = node.host.check_output("systemctl show %s --timestamp=us+utc -p ActiveExitTimestamp -p ActiveEnterTimestamp --value", unit)
+        times.append(
+            tuple(sorted(int(datetime.strptime(line, "%a %Y-%m-%d %H:%M:%S.%f UTC").timestamp() * 1e6) for line in shown.split("\n")))
+        )
+    return times
+
+
 class Cluster:
     """All data hosts of an inventory, and a client of them that has a certificate of the site's CA."""
 
@@ -74,6 +89,21 @@ class Cluster:
         left = (x509.load_pem_x509_certificate(file.content).not_valid_after_utc - datetime.now(UTC)).days
         days = {"pki_renew_days": left + 1, "pki_certificate_days": left + 3}
         self.application.converge(f"--tags={','.join(('pki', *roles))}", "-e", json.dumps(days))
+
+    def broker(self) -> str:
+        """Return the broker that the deployed application uses: "rabbitmq" or "redis"."""
+        return "rabbitmq" if "amqp" in self.application.celery_python("print(app.conf.broker_url)").partition(":")[0] else "redis"
+
+    def move_to(self, broker: str, *arguments: str) -> None:
+        """Switch the application to a broker, and move the waiting tasks there."""
+        # Ansible reads this file after test.yml, which is tracked in git.
+        (self.inventory / "group_vars/all/test_moved.yml").write_text(f"---\ncelery_broker: {broker}\n")
+        self.application.converge(*arguments, playbook="playbooks/operations/move_broker.yml")
+
+    def restarted_in_turn(self) -> bool:
+        """Return whether all services of app1 were up again before the first service of app2 last stopped."""
+        first, second = (restarts(node) for node in self.workers)
+        return max(up for _, up in first) < min(down for down, _ in second)
 
     def client(self, name: str, port: int = REDIS, user: str = "default", password: str | None = None) -> redis.Redis:
         """Return a client of a host's Redis or Sentinel, over TLS with a certificate; it checks the host's name."""

@@ -1,4 +1,4 @@
-"""Which of the Makefile's targets runs a test: `make test`, unless it is marked with one of these."""
+"""Markers that keep a test out of `make test`. pyproject.toml describes them."""
 
 from __future__ import annotations
 
@@ -6,13 +6,20 @@ import os
 
 import pytest
 
-#: `make drills` repeats what chance has a part in, and has the time for all of it.
+#: `make drills` repeats each fault more often, and checks recovery times.
 FULL = "DRILLS" in os.environ
-only_in_drills = pytest.mark.skipif(not FULL, reason="part of `make drills`")
-#: `make test-all` leaves nothing else out.
+#: `make test-all` tries more random inputs.
 ALL = FULL or bool(os.environ.get("TEST_ALL"))
-#: What takes minutes and is shown by a shorter test as well, or is seldom touched.
-only_in_test_all = pytest.mark.skipif(not ALL, reason="part of `make test-all`")
+
+only_in_drills = pytest.mark.drill
+only_in_test_all = pytest.mark.slow
+
+
+def default_selection() -> str:
+    """Return the marker expression for a run without `-m`."""
+    if FULL:
+        return "not vm"
+    return "not drill and not vm" if ALL else "not drill and not slow"
 
 
 def on_redis_first(fixture: str) -> pytest.MarkDecorator:

@@ -1,6 +1,13 @@
 ---
 # Three hosts with RabbitMQ, Redis and Sentinel, two with the application, one with the monitoring: the lab inventory, with
-# short limits. Its tests begin with RabbitMQ as the broker, and move to Redis.
+# short limits. LAB_BROKER chooses the first broker; each test module switches to the broker that it needs.
 scenario:
   # Without a second run by itself: the one after a failover, which is a test, finds nothing to do on any host either.
-  test_sequence: [destroy, create, check, converge, verify, destroy]
+  test_sequence:
+    - destroy
+    - create
+    # Check mode on six new hosts takes minutes, so only one part of `make test-all` sets LAB_DRY_RUN=check.
+    - ${LAB_DRY_RUN:-syntax}
+    - converge
+    - verify
+    - destroy

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import secrets
 from collections.abc import Iterator
 from pathlib import Path
@@ -18,6 +19,27 @@ from helpers.rabbit import RabbitCluster
 def cluster(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> RabbitCluster:
     """Return the RabbitMQ nodes, Redis hosts and Sentinels of the inventory under test."""
     return RabbitCluster(Path(request.config.getoption("ansible_inventory")).resolve(), tmp_path_factory.mktemp("client"))
+
+
+@pytest.fixture(scope="module", autouse=True)
+def broker(request: pytest.FixtureRequest) -> None:
+    """Switch the lab to the broker that the module's `broker` marker names, whichever modules ran before."""
+    if marker := request.node.get_closest_marker("broker"):
+        cluster = request.getfixturevalue("cluster")
+        if cluster.broker() != marker.args[0]:
+            cluster.move_to(marker.args[0])
+
+
+@pytest.hookimpl(trylast=True)
+def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
+    """Group the modules by broker, because each switch takes minutes. Any other order passes too."""
+    first = os.environ.get("LAB_BROKER") or "rabbitmq"
+
+    def position(item: pytest.Item) -> tuple[bool, bool]:
+        marker = item.get_closest_marker("broker")
+        return (marker.args[0] != first, "leaves" in marker.kwargs) if marker else (False, False)
+
+    items.sort(key=position)
 
 
 @pytest.fixture

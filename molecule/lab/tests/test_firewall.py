@@ -19,6 +19,8 @@ from helpers import REPOSITORY
 from helpers.nodes import Node, wait_for
 from helpers.targets import only_in_test_all
 
+pytestmark = pytest.mark.lab_security
+
 TABLE = "nft --stateless --terse list table inet celery_platform"
 #: A service that nobody declared listens here, on every host.
 UNDECLARED = 8099

@@ -22,6 +22,7 @@ from helpers.rabbit import SERVICE, RabbitCluster
 from helpers.targets import only_in_drills, only_in_test_all
 
 testinfra_hosts = ["ansible://ops1"]
+pytestmark = [pytest.mark.lab_security, pytest.mark.broker("rabbitmq")]
 
 FILES = "/etc/ssl/celery-platform"
 
@@ -82,12 +83,20 @@ def prometheus(cluster: Cluster, node: Node) -> Prometheus:
 def test_workers_of_a_drained_host_raise_no_alert(cluster: Cluster, prometheus: Prometheus) -> None:
     node = cluster.application
     drained = 'celery_host_drained{instance="app2"}'
+
+    def evaluated(name: str) -> str:
+        rule = next(rule for group in prometheus.ask("rules")["groups"] for rule in group["rules"] if rule["name"] == name)
+        assert rule["health"] == "ok", rule
+        return str(rule["lastEvaluation"])
+
     try:
         shown, code = node.type_make("drain HOST=app2")
         assert code == 0, shown
         wait_for("the metric", lambda: prometheus.query(drained), seconds=60, every=2)
         wait_for("workers that are down", lambda: prometheus.query('celery_worker_up{worker=~".*[.]app2"} == 0'), seconds=90, every=2)
-        time.sleep(30)  # Rules are evaluated meanwhile: an alert would be pending.
+        # The first of these evaluations may have started before the workers were down.
+        evaluations = set()
+        wait_for("two evaluations of the rule", lambda: evaluations.add(evaluated("CeleryWorkerDown")) or len(evaluations) > 2, every=2)
         assert not prometheus.query('ALERTS{alertname="CeleryWorkerDown"}')
     finally:
         shown, code = node.type_make("undrain HOST=app2")

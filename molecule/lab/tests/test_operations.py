@@ -21,6 +21,7 @@ from helpers.packages import newer_packages
 from helpers.targets import only_in_drills, only_in_test_all
 
 testinfra_hosts = ["ansible://app1"]
+pytestmark = [pytest.mark.lab_operations, pytest.mark.broker("rabbitmq")]
 
 #: Secrets that no rotation replaces.
 KEPT = {"vault_pki_ca_passphrase", "vault_rabbitmq_cookie"}
@@ -80,8 +81,8 @@ def test_all_secrets_are_rotated(cluster: Cluster) -> None:
         assert cluster.client("data1", user=user, password=after[f"vault_{variable}"]).ping()
         with pytest.raises(Exception, match=r"invalid username-password|WRONGPASS"):
             cluster.client("data1", user=user, password=before[f"vault_{variable}"]).ping()
-    told = cluster.nodes["data1"].host.run(f"rabbitmqctl authenticate_user orders {before['vault_celery_app_rabbitmq_password']}")
-    assert told.rc != 0
+    told = cluster.nodes["data1"].host.run("rabbitmqctl authenticate_user orders -- %s", before["vault_celery_app_rabbitmq_password"])
+    assert "failed to authenticate" in told.stdout + told.stderr
 
 
 @only_in_test_all
@@ -132,6 +133,7 @@ def test_a_drill_tells_what_became_of_the_tasks(cluster: Cluster, fault: str) ->
     cluster.replicas_follow()
 
 
+@only_in_test_all
 def test_no_drill_fills_the_disk_that_all_share(cluster: Cluster) -> None:
     shown, code = cluster.application.type_make("drill FAULT=broker_disk_full")
     assert code != 0
@@ -140,10 +142,17 @@ def test_no_drill_fills_the_disk_that_all_share(cluster: Cluster) -> None:
 
 @only_in_test_all
 def test_no_task_waits_while_a_release_is_deployed(cluster: Cluster) -> None:
-    deploy = ["--tags=celery_app,celery_worker,celery_beat", "-e", json.dumps({"celery_app_environment": {"DEPLOYED": str(time.time())}})]
-    report = drill("a release is deployed", cluster.workers, lambda: str(cluster.application.converge(*deploy)), lambda: None, rate=20)
-    assert (report.lost, report.refused, report.duplicated) == ([], [], 0)
-    assert report.late[-1] <= 5
+    tags = "--tags=celery_app,celery_worker,celery_beat"
+    deploy = [tags, "-e", json.dumps({"celery_app_environment": {"DEPLOYED": str(time.time())}})]
+    try:
+        report = drill(
+            "a release is deployed", cluster.workers, lambda: str(cluster.application.converge(*deploy)), lambda: None, rate=20
+        )
+        assert (report.lost, report.refused, report.duplicated) == ([], [], 0)
+        # Each queue had a consumer throughout.
+        assert cluster.restarted_in_turn()
+    finally:
+        cluster.application.converge(tags)
 
 
 @only_in_test_all

@@ -21,6 +21,7 @@ from helpers.rabbit import AMQPS, DISTRIBUTION, METRICS, SERVICE, VHOST, RabbitC
 from helpers.targets import only_in_drills, only_in_test_all
 
 testinfra_hosts = ["ansible://data1"]
+pytestmark = [pytest.mark.lab_rabbitmq, pytest.mark.broker("rabbitmq")]
 
 ONLY = "--tags=rabbitmq"
 QUEUE = "critical"
@@ -321,6 +322,7 @@ def test_an_upgrade_takes_one_node_after_the_other(cluster: RabbitCluster) -> No
 # --- Bad input ---
 
 
+@only_in_test_all
 @pytest.mark.parametrize(
     ("settings", "messages"),
     [
@@ -350,7 +352,7 @@ def test_an_upgrade_takes_one_node_after_the_other(cluster: RabbitCluster) -> No
             ],
             id="much",
         ),
-        pytest.param({"rabbitmq_host": "Data"}, ["rabbitmq_host .*Data.*a short name for each host"], id="name", marks=only_in_test_all),
+        pytest.param({"rabbitmq_host": "Data"}, ["rabbitmq_host .*Data.*a short name for each host"], id="name"),
     ],
 )
 def test_bad_input_stops_the_run(cluster: RabbitCluster, settings: dict[str, Any], messages: list[str]) -> None:

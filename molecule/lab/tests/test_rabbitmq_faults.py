@@ -20,6 +20,7 @@ from helpers.rabbit import SERVICE, RabbitCluster
 from helpers.targets import FULL, only_in_drills, only_in_test_all
 
 testinfra_hosts = ["ansible://app1"]
+pytestmark = [pytest.mark.lab_rabbitmq, pytest.mark.broker("rabbitmq")]
 
 Fault = Callable[[RabbitCluster], None]
 
@@ -105,10 +106,10 @@ def workers_stopped(cluster: RabbitCluster) -> None:
 @pytest.mark.parametrize(
     "fault",
     [
-        workers_killed,
+        pytest.param(workers_killed, marks=only_in_test_all),
         pytest.param(workers_stopped, marks=only_in_drills),
         pytest.param(two_nodes_killed_in_turn, marks=only_in_drills),
-        leader_cut_off,
+        pytest.param(leader_cut_off, marks=only_in_test_all),
         pytest.param(leader_alone_with_a_producer, marks=only_in_drills),
         pytest.param(disk_full, marks=only_in_test_all),
         pytest.param(nodes_restarted, marks=only_in_drills),

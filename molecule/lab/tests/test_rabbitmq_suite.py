@@ -20,6 +20,7 @@ from helpers.sentinels import Servers
 from helpers.targets import only_in_drills
 
 testinfra_hosts = ["ansible://data1"]
+pytestmark = pytest.mark.lab_rabbitmq
 
 NAME = "suite"
 FOLDER = REPOSITORY / ".lab/suite"

@@ -13,6 +13,7 @@ from helpers.nodes import Node, wait_for
 from helpers.targets import only_in_test_all
 
 testinfra_hosts = ["ansible://data1"]
+pytestmark = [pytest.mark.lab_redis, pytest.mark.broker("redis")]
 
 BOTH = pytest.mark.parametrize("port", [REDIS, SENTINEL])
 

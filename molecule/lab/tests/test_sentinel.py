@@ -20,6 +20,7 @@ from helpers.nodes import Node, wait_for, with_groups
 from helpers.targets import only_in_drills, only_in_test_all
 
 testinfra_hosts = ["ansible://app1"]
+pytestmark = [pytest.mark.lab_redis, pytest.mark.broker("redis")]
 
 ONLY_REDIS = "--tags=redis,redis_sentinel"
 
@@ -126,6 +127,7 @@ def test_a_host_that_is_down_is_left_out_and_one_that_was_rebuilt_joins_the_mast
     assert cluster.client(lost).get("test:before") == "yes"
     assert {cluster.client(name, SENTINEL).sentinel_master("celery")["num-other-sentinels"] for name in cluster.nodes} == {2}
     assert cluster.application.converge(ONLY_REDIS, *wanted)["changed"] == []
+    cluster.application.converge(ONLY_REDIS)
 
 
 @only_in_test_all

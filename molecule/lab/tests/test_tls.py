@@ -27,6 +27,7 @@ from helpers.nodes import Node, wait_for
 from helpers.targets import only_in_drills, only_in_test_all
 
 testinfra_hosts = ["ansible://data1"]
+pytestmark = pytest.mark.lab_security
 
 FOLDER = "/etc/ssl/celery-platform"
 CERTIFICATE, KEY, CA = (f"{FOLDER}/{name}" for name in ("host.crt", "host.key", "ca.crt"))
@@ -154,6 +155,7 @@ def test_who_has_the_application_cannot_pose_as_a_server_of_its_host(node: Node,
     assert re.search("un(suitable|supported) certificate purpose", call(node, peer.address, name_of(peer)))
 
 
+@only_in_test_all
 def test_a_certificate_is_renewed_when_it_is_due_and_its_key_is_kept(node: Node) -> None:
     old = certificate_of(node)
     left = (old.not_valid_after_utc - datetime.now(UTC)).days
@@ -250,6 +252,7 @@ def test_another_run_and_a_check_find_nothing_to_do(node: Node) -> None:
     assert run(node, "--check", "--diff") == []
 
 
+@only_in_test_all
 def test_a_host_that_calls_itself_as_another_gets_no_certificate_for_it(node: Node, peer: Node) -> None:
     before = certificate_of(node)
     node.host.check_output(f"hostname {name_of(peer)}")
@@ -314,6 +317,7 @@ def test_a_certificate_of_the_site_for_clients_must_be_one(node: Node) -> None:
         of_site(node, good(node), "-e", json.dumps(settings))
 
 
+@only_in_test_all
 @pytest.mark.parametrize(
     ("issue", "message"),
     [
@@ -322,20 +326,17 @@ def test_a_certificate_of_the_site_for_clients_must_be_one(node: Node) -> None:
             lambda node: AUTHORITY.issue(["data9", "rabbitmq.internal", node.address]),
             "pki_certificate_file .*host.crt lacks data1.*File: .*Allowed: .*data1",
             id="another name",
-            marks=only_in_test_all,
         ),
         # What clients of Redis call the host.
         pytest.param(
             lambda node: AUTHORITY.issue([name_of(node), "rabbitmq.internal"]),
             r"pki_certificate_file .*host.crt lacks 10\..*File: .*Allowed: .*data1",
             id="no address",
-            marks=only_in_test_all,
         ),
         pytest.param(
             lambda node: Issued(good(node).certificate, good(node).key),
             "pki_key_file .*is not the key of",
             id="another key",
-            marks=only_in_test_all,
         ),
         pytest.param(
             lambda node: Authority("Another").issue([name_of(node), "rabbitmq.internal", node.address]),

@@ -1,5 +1,5 @@
 ---
-celery_broker: rabbitmq
+celery_broker: "{{ lookup('ansible.builtin.env', 'LAB_BROKER') or 'rabbitmq' }}"
 # Short enough for a test to wait for.
 celery_app_soft_time_limit: 8
 celery_app_time_limit: 12
