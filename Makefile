@@ -55,17 +55,17 @@ part    = printf '%-52s %10s s\n' '$(1)' $$(($$(date +%s) - $(2)))
 
 help: ## List the targets
 	@awk -F ':.*## ' '/^##@ / {print "\n" substr($$0, 5)} /^[a-z-]+:.*## / {printf "  make %-15s%s\n", $$1, $$2}' Makefile
-	@printf '\nENV=<name> chooses inventories/<name>, INVENTORY=<path> any folder or hosts file (now: %s).\n' $(call quote,$(INVENTORY))
-	@echo 'ARGS=… goes to ansible-playbook.'
+	@printf '\nENV=<name> selects inventories/<name>. INVENTORY=<path> selects any directory or hosts file (current: %s).\n' $(call quote,$(INVENTORY))
+	@echo 'ARGS=… is passed to ansible-playbook.'
 
 secrets lab-hosts demo compose vendor status dead-letters releases rollback drain undrain backup restore rotate replace-ca upgrade drill \
   lab-snapshot lab-restore ssh destroy: inventory
 # A lab can be destroyed after its inventory was deleted.
 inventory:
 	@[ -z $(call quote,$(IGNORED_INVENTORY)) ] || \
-	  { echo 'INVENTORY is set in the environment, where it has no effect. Choose with: make <target> INVENTORY=… or ENV=…' >&2; exit 2; }
+	  { echo 'The INVENTORY environment variable has no effect. Pass it as an argument: make <target> INVENTORY=… or ENV=…' >&2; exit 2; }
 	@[ $(if $(filter destroy,$(MAKECMDGOALS)),-n,-e) $(call quote,$(INVENTORY)) ] || \
-	  { printf 'There is no %s.\n' $(call quote,$(INVENTORY)) >&2; exit 2; }
+	  { printf 'The inventory %s does not exist.\n' $(call quote,$(INVENTORY)) >&2; exit 2; }
 
 ##@ Set up
 environment: $(VENV)/controller ## Create inventories/<ENV> from an example (FROM=production, quickstart, compose)
@@ -73,7 +73,7 @@ environment: $(VENV)/controller ## Create inventories/<ENV> from an example (FRO
 	@ENV=$(call quote,$(if $(filter file,$(origin ENV)),,$(value ENV))) FROM=$(call quote,$(FROM)) \
 	  $(BIN)/ansible-playbook -i localhost, playbooks/operations/create_environment.yml
 
-secrets: $(VENV)/controller ## Generate the secrets that ENV lacks
+secrets: $(VENV)/controller ## Generate missing secrets for ENV
 	@$(BIN)/ansible-playbook -i localhost, playbooks/operations/generate_secrets.yml \
 	  $(call extra,secrets_inventory,$(call absolute,$(FOLDER))) $(ARGS)
 
@@ -83,31 +83,33 @@ lab-hosts: $(VENV)/controller
 	@$(DEPLOY) playbooks/lab.yml $(ARGS)
 
 # What was deployed is shown also if it does not work.
-deploy: lab-hosts ## Install everything in ENV; start its lab hosts first
+deploy: lab-hosts ## Deploy all services to ENV, starting its lab hosts if it has any
 	@$(DEPLOY) site.yml $(ARGS)
 	@wrong=0; site=$(call quote,$(SITE)); echo; \
 	  if [ -f $(LAB)/ssh_config ]; then $(ASK) playbooks/operations/demo.yml $(ARGS) || wrong=1; echo; fi; \
 	  $(ASK) playbooks/operations/status.yml $(ARGS) || wrong=1; \
-	  echo; echo "What to type next:"; \
-	  if [ -f $(LAB)/ssh_config ]; then echo "  make ssh $$site          a shell on $(WORKER); there: celery-exec celery inspect active"; fi; \
-	  echo "  make deploy $$site       again, after a change in "$(call quote,$(INVENTORY)); \
-	  if [ -f $(LAB)/ssh_config ]; then echo "  make destroy $$site      remove the lab's hosts"; fi; \
+	  echo; echo "Next steps:"; \
+	  if [ -f $(LAB)/ssh_config ]; then echo "  make ssh $$site          open a shell on $(WORKER), then try: celery-exec celery inspect active"; fi; \
+	  echo "  make deploy $$site       redeploy after you edit "$(call quote,$(INVENTORY)); \
+	  if [ -f $(LAB)/ssh_config ]; then echo "  make destroy $$site      remove the lab hosts"; fi; \
 	  seconds=$$(($$(date +%s) - $(STARTED))); echo; \
-	  echo "Deployed in $$((seconds / 60)) min $$((seconds % 60)) s. All that Ansible said: "$(LOG); exit $$wrong
+	  echo "Deployed in $$((seconds / 60)) min $$((seconds % 60)) s. Full Ansible log: "$(LOG); exit $$wrong
 
 demo: $(VENV)/controller ## Send tasks through all queues and show their results
 	@$(ASK) playbooks/operations/demo.yml $(ARGS)
 
+ifeq ($(origin INVENTORY),file)
 compose: INVENTORY = inventories/$(if $(filter file,$(origin ENV)),compose,$(value ENV))
+endif
 compose: $(VENV)/controller ## Run an application and its broker in containers
 	@umask 077 && mkdir -p .lab/compose
 	@ANSIBLE_LOG_PATH=.lab/compose/run.log $(SHOW) $(PLAY) playbooks/operations/compose.yml $(ARGS)
 
 ssh: ## Open a shell on a lab host (HOST=)
-	@[ -f $(LAB)/ssh_config ] || { echo $(call quote,No lab of $(INVENTORY) runs on this machine: make deploy $(SITE)) >&2; exit 1; }
+	@[ -f $(LAB)/ssh_config ] || { echo $(call quote,The lab $(INVENTORY) is not running on this machine. Start it with: make deploy $(SITE)) >&2; exit 1; }
 	@$(SSH) -- $(call quote,$(or $(HOST),$(WORKER)))
 
-vendor: $(VENV)/controller ## Gather packages for hosts without a network
+vendor: $(VENV)/controller ## Download packages for hosts without internet access
 	@$(SHOW) $(PLAY) playbooks/operations/vendor.yml $(ARGS)
 
 destroy: $(VENV)/controller ## Remove the lab hosts of ENV
@@ -118,25 +120,25 @@ destroy: $(VENV)/controller ## Remove the lab hosts of ENV
 status: $(VENV)/controller ## Show services, queues and problems; fail if there are any (FORMAT=json)
 	@$(ASK) playbooks/operations/status.yml $(call extra,status_format,$(FORMAT)) $(ARGS)
 
-dead-letters: $(VENV)/controller ## List tasks that failed for good (DO='replay ID', show, purge; APP=)
+dead-letters: $(VENV)/controller ## List permanently failed tasks (DO='replay ID', show, purge; APP=)
 	@$(ASK) playbooks/operations/dead_letters.yml $(call extra,dead_letters_do,$(DO)) $(call extra,dead_letters_application,$(APP)) $(ARGS)
 
-releases: $(VENV)/controller ## List the releases that hosts keep
+releases: $(VENV)/controller ## List the releases installed on the hosts
 	@$(ASK) playbooks/operations/releases.yml $(ARGS)
 
 rollback: $(VENV)/controller ## Switch to the previous release (TO=<release>, APP=)
 	@$(SHOW) $(PLAY) playbooks/operations/rollback.yml $(call extra,rollback_to,$(TO)) $(call extra,rollback_application,$(APP)) $(ARGS)
 
-drain: $(VENV)/controller ## Let HOST finish its tasks and take no more
+drain: $(VENV)/controller ## Let HOST finish its active tasks and stop accepting new tasks
 	@$(ASK) playbooks/operations/drain.yml $(if $(HOST),--limit=$(call quote,$(HOST))) $(ARGS)
 
-undrain: $(VENV)/controller ## Let HOST take tasks again
+undrain: $(VENV)/controller ## Let HOST accept tasks again
 	@$(ASK) playbooks/operations/drain.yml -e drain_state=active $(if $(HOST),--limit=$(call quote,$(HOST))) $(ARGS)
 
-backup: $(VENV)/controller ## Save what Redis holds, encrypted, into backups/<ENV>
+backup: $(VENV)/controller ## Write an encrypted Redis backup to backups/<ENV>
 	@$(ASK) playbooks/operations/backup.yml $(ARGS)
 
-restore: $(VENV)/controller ## Load the last backup into an empty Redis (FILE=)
+restore: $(VENV)/controller ## Restore the latest backup into an empty Redis (FILE=)
 	@$(SHOW) $(PLAY) playbooks/operations/restore.yml $(call extra,redis_restore_file,$(call absolute,$(call path,$(FILE)))) $(ARGS)
 
 rotate: $(VENV)/controller ## Replace passwords and keys without downtime (SECRETS=<glob>,…)
@@ -145,10 +147,10 @@ rotate: $(VENV)/controller ## Replace passwords and keys without downtime (SECRE
 replace-ca: $(VENV)/controller ## Replace the private CA and all certificates without downtime
 	@$(SHOW) $(PLAY) playbooks/operations/replace_ca.yml $(ARGS)
 
-upgrade: $(VENV)/controller ## Upgrade Debian's packages host by host
+upgrade: $(VENV)/controller ## Upgrade Debian packages host by host
 	@$(SHOW) $(PLAY) playbooks/operations/upgrade.yml $(ARGS)
 
-drill: $(VENV)/drill ## Break something while tasks flow, and write a report (FAULT=)
+drill: $(VENV)/drill ## Inject a fault under load and write a report (FAULT=)
 	@$(ASK) playbooks/operations/drill.yml $(call extra,drill_fault,$(FAULT)) $(call extra,drill_sure,$(SURE)) $(ARGS)
 
 ##@ Develop
@@ -177,6 +179,7 @@ check-unit: $(VENV)/test
 
 check-python: $(VENV)/test
 	$(BIN)/ruff check . && $(BIN)/ruff format --check .
+	$(BIN)/mypy
 	cd runtime && ../$(BIN)/mypy
 
 lint: check-python ## Run linters and type checks
@@ -188,7 +191,7 @@ lint: check-python ## Run linters and type checks
 # the packages' own services do not start.
 PACKAGES := age redis-server rabbitmq-server openssl prometheus prometheus-alertmanager nginx logrotate openssh-client \
             chromium chromium-driver libnss3-tools
-VM_PACKAGES := qemu-system-x86 e2fsprogs
+VM_PACKAGES := qemu-system-x86 qemu-utils e2fsprogs
 install = dpkg-query --show $(1) >/dev/null 2>&1 || { echo "Installing the Debian packages that the tests need …"; apt-get update -qq && \
   SYSTEMD_OFFLINE=1 DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends $(1) >/dev/null; }
 packages: debian-packages $(VENV)/test
@@ -274,7 +277,7 @@ clean: $(VENV)/controller ## Remove labs, images, virtual environment and caches
 PIP_INSTALL = $(BIN)/pip install --quiet --disable-pip-version-check $(if $(PYTHONDONTWRITEBYTECODE),--compile,--no-compile)
 $(VENV)/controller: requirements.txt
 	@test -x $(BIN)/python || { $(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 11))' || \
-	  { echo "Ansible needs Python 3.11 or later, and this is $$($(PYTHON) --version). To use another one, add to what you typed: PYTHON=python3.12" >&2; exit 1; }; \
+	  { echo "Ansible needs Python 3.11 or later, but found $$($(PYTHON) --version). Select another interpreter, for example with PYTHON=python3.12" >&2; exit 1; }; \
 	  $(PYTHON) -m venv $(VENV); }
 	@echo "Installing Ansible into $(VENV) …"
 	@$(PIP_INSTALL) -r requirements.txt
@@ -282,7 +285,7 @@ $(VENV)/controller: requirements.txt
 	@touch $@
 
 $(VENV)/drill: requirements-drill.txt $(VENV)/controller
-	@echo "Installing what draws plots into $(VENV) …"
+	@echo "Installing the plotting libraries into $(VENV) …"
 	@$(PIP_INSTALL) -r requirements-drill.txt
 	@touch $@
 

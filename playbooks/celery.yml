@@ -14,13 +14,13 @@
       when:
         - not __common_probe.ownership.deployed
         - not ansible_check_mode
-      tags: [celery_app, celery_worker, celery_beat]
+      tags: [celery_app, celery_worker, celery_beat, celery_worker_start, celery_beat_start]
 
     - name: Run the deploy commands
       ansible.builtin.import_role:
         name: celery_app
         tasks_from: migrate.yml
-      tags: [celery_app, celery_worker, celery_beat]
+      tags: [celery_app, celery_worker, celery_beat, celery_worker_start, celery_beat_start]
 
 # Before another host starts its own, or two would send each periodic task.
 - name: Stop beat on hosts outside the celery_beat group
@@ -33,7 +33,7 @@
         units:
           - {name: "celery-{{ celery_app_name }}-beat.service", state: stopped}
       when: celery_app_name is defined
-      tags: [celery_beat]
+      tags: [celery_beat, celery_beat_start]
 
 - name: Start the new revision, host by host
   hosts: celery_worker:celery_beat
@@ -46,14 +46,14 @@
       ansible.builtin.import_role:
         name: common
         tasks_from: turn.yml
-      tags: [celery_app, celery_worker, celery_beat]
+      tags: [celery_app, celery_worker, celery_beat, celery_worker_start, celery_beat_start]
 
     - name: Start the new revision
       ansible.builtin.import_role:
         name: celery_app
         tasks_from: activate.yml
       when: not ansible_check_mode or site_app_deployed
-      tags: [celery_app, celery_worker, celery_beat]
+      tags: [celery_app, celery_worker, celery_beat, celery_worker_start, celery_beat_start]
 
 - name: Restore tasks after an upgrade from 0.1.0
   hosts: celery_worker:celery_beat
@@ -64,4 +64,4 @@
       ansible.builtin.import_role:
         name: celery_app
         tasks_from: requeue_legacy.yml
-      tags: [celery_app, celery_worker, celery_beat]
+      tags: [celery_app, celery_worker, celery_beat, celery_worker_start, celery_beat_start]

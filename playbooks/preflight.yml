@@ -63,7 +63,7 @@
         __found: "{{ ansible_play_hosts | map('extract', hostvars)
           | map(attribute='ansible_facts.settings_problems', default=[]) | flatten | unique }}"
         # Without hosts, what needs a fact, a probe's result or an address cannot be judged yet.
-        __needs_hosts: '^(ansible_\w+ is not set|\S+ cannot be (judged: |validated: |read\.))'
+        __needs_hosts: '^(ansible_\w+ is not set|\S+ cannot be (validated: |read\.))'
       run_once: true
 
     - name: Check that all settings are valid

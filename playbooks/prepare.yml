@@ -9,15 +9,17 @@
     # Workers and beat need what it works out: the release, and what they are restarted for.
     - name: Install the application
       ansible.builtin.import_role: {name: celery_app, rolespec_validate: false}
-      tags: [celery_worker, celery_beat]
+      tags: [celery_worker, celery_beat, celery_worker_start, celery_beat_start]
 
     - name: Configure the workers
       ansible.builtin.import_role: {name: celery_worker, rolespec_validate: false}
       when: "'celery_worker' in group_names"
+      tags: [celery_worker_start]
 
     - name: Configure beat
       ansible.builtin.import_role: {name: celery_beat, rolespec_validate: false}
       when: "'celery_beat' in group_names"
+      tags: [celery_beat_start]
 
     # On a new site only once its brokers are there, which the application may look for when it is loaded.
     - name: Check that the application starts on previously deployed hosts
@@ -27,4 +29,4 @@
       when:
         - __common_probe.ownership.deployed
         - not ansible_check_mode or site_app_deployed
-      tags: [celery_app, celery_worker, celery_beat]
+      tags: [celery_app, celery_worker, celery_beat, celery_worker_start, celery_beat_start]

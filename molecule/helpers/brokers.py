@@ -57,7 +57,16 @@ def running_rabbitmq(folder: Path, settings: str) -> Iterator[Callable[..., str]
         "RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS": "+S 1:1 +sbwt none",
     }
 
+    def evaluate(expression: str) -> str:
+        # Unlike `rabbitmqctl eval`, erl_call starts no Erlang VM, which takes over half a second of CPU time.
+        command = ["erl_call", "-sname", environment["RABBITMQ_NODENAME"], "-R", "-e"]
+        output = subprocess.run(command, input=f"{expression}\n", env=environment, check=True, capture_output=True, text=True).stdout
+        assert output.startswith("{ok, "), output
+        return output.strip().removeprefix("{ok, ").removesuffix("}")
+
     def control(*arguments: str) -> str:
+        if arguments[0] == "eval":
+            return evaluate(arguments[1])
         command = ["/usr/lib/rabbitmq/bin/rabbitmqctl", "--quiet", *arguments]
         return subprocess.run(command, env=environment, check=True, capture_output=True, text=True).stdout
 
@@ -95,7 +104,8 @@ def rabbitmq(rabbitmq_node: tuple[str, Callable[..., str]]) -> Iterator[tuple[st
     """Return the address of an empty vhost of its own (amqp://guest@host:port/name; password `guest`), and rabbitmqctl for it."""
     url, control = rabbitmq_node
     name = f"test{time.monotonic_ns()}"
-    control("add_vhost", name)
-    control("set_permissions", "--vhost", name, "guest", ".*", ".*", ".*")
+    control("eval", f'ok = rabbit_vhost:add(<<"{name}">>, <<"test">>).')
+    permissions = f'<<"guest">>, <<"{name}">>, <<".*">>, <<".*">>, <<".*">>'
+    control("eval", f'ok = rabbit_auth_backend_internal:set_permissions({permissions}, <<"test">>).')
     yield f"{url}/{name}", lambda command, *arguments: control(command, "--vhost", name, *arguments)
-    control("delete_vhost", name)
+    control("eval", f'ok = rabbit_vhost:delete(<<"{name}">>, <<"test">>).')

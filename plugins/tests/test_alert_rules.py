@@ -134,8 +134,8 @@ def test_each_alert_has_a_runbook_and_each_runbook_an_alert(tmp_path: Path) -> N
     assert texts.keys() - operations == set(alerts(rendered(tmp_path)))
     for name, text in texts.items():
         headings = re.findall(r"^## (.+)$", text, re.MULTILINE)
-        first = "What it does" if name in operations else "What it means"
-        assert headings == [first, "What users notice", "Look", "Do", "It is over"], name
+        steps = ["Status checks", "Procedure"] if name in operations else ["Diagnosis", "Resolution"]
+        assert headings == ["Overview", "Impact", *steps, "Verification"], name
 
 
 def test_the_role_writes_all_rules() -> None:

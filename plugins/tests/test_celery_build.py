@@ -193,7 +193,7 @@ def test_pins_win_over_the_versions_that_the_runtime_package_is_tested_with(site
 
     # Those that are not in the way hold.
     assert (site.version("client"), site.version("queue")) == ("9.0", "5.5")
-    assert warnings[0].endswith("so pip chose others than client==8.0")
+    assert warnings[0].endswith("pip installed other versions instead of client==8.0")
 
 
 @pytest.mark.usefixtures("quick")
@@ -238,7 +238,7 @@ def remove_a_need(release: release_builder.Release) -> None:
 @pytest.mark.parametrize(
     ("change", "told"),
     [
-        (replace_with_another, "queue==5.5 (requirements.txt:1), installed is 5.7"),
+        (replace_with_another, "queue==5.5 is required (requirements.txt:1), but 5.7 is installed"),
         (remove_a_need, "runtime 1.0 requires client, which is not installed"),
     ],
 )
@@ -264,7 +264,9 @@ def test_what_is_installed_is_compared_with_the_pins(
 def test_a_folder_that_cannot_be_built_names_the_setting(site: Site) -> None:
     write(site.source, project("shop", "3.1") | {"backend.py": "raise SystemExit('not in package mode')\n"})
 
-    with pytest.raises(release_builder.BuildError, match=r"(?s)celery_app_install: false.*its build fails:.*not in package mode"):
+    with pytest.raises(
+        release_builder.BuildError, match=r"(?s)celery_app_install: false.*application's build failed:.*not in package mode"
+    ):
         site.build("queue==5.5\n")
 
     site.build("queue==5.5\n", install=False)
@@ -325,7 +327,7 @@ def test_a_second_login_for_a_host_stays_where_it_is_with_a_warning(tmp_path: Pa
 
     assert release.environment["PIP_INDEX_URL"] == "https://example.org/x"
     assert release.environment["PIP_EXTRA_INDEX_URL"] == "https://b:2@example.org/y https://example.org/z"
-    assert "more than one login for packages of example.org" in release.warnings[0]
+    assert "more than one login for example.org" in release.warnings[0]
     # pip would make an argument of its own variable.
     assert (release.environment.get("PIP_PROXY"), release.environment["https_proxy"]) == (None, "http://c:3@proxy:3128")
 
@@ -352,7 +354,7 @@ def test_what_pip_is_given_is_in_no_result(tmp_path: Path) -> None:
     environment = os.environ | {"ANSIBLE_CONFIG": str(REPOSITORY / "ansible.cfg")}
 
     told = subprocess.run([*ansible, *more], env=environment, capture_output=True, text=True, check=False)
-    assert "cannot build the release, and nothing was switched" in told.stdout
+    assert "Cannot build the release. The running services were not changed" in told.stdout
     assert "tok3n" not in told.stdout + told.stderr
     assert "python: tok\n" in told.stdout
     assert f"path: {tmp_path}/releases/one\n" in told.stdout
@@ -403,7 +405,7 @@ def test_uv_asks_for_hashes_too(site: Site) -> None:
 @only_in_test_all
 def test_what_uv_cannot_build_pip_does(site: Site, tmp_path: Path) -> None:
     (warning,) = site.build("queue==5.5\n", uv="/no/uv")
-    assert "pip has built the release, since uv could not: " in warning
+    assert "The release was built with pip, because uv failed: " in warning
     assert (site.version("queue"), (site.release / "venv/bin/pip").exists()) == ("5.5", True)
     shutil.rmtree(site.release)
 
@@ -509,7 +511,7 @@ def test_unreachable_index_is_reported_without_its_token(online: Site, closed_in
 def test_refused_login_stops_the_build(online: Site, variable: str) -> None:
     with serve(online.folder, {}) as public, serve(online.folder, {"/": "robot:right"}) as private:
         environment = {"PIP_INDEX_URL": public.url("/simple"), variable: private.url("/simple").replace("right", "expired")}
-        with pytest.raises(release_builder.HostError, match=rf"{private.server_port}/simple/\w+/ refused the login \(HTTP 401\)"):
+        with pytest.raises(release_builder.HostError, match=rf"{private.server_port}/simple/\w+/ rejected the credentials \(HTTP 401\)"):
             online.build("queue==5.5\n", environment=environment)
 
     assert "/simple/queue/" not in public.given
@@ -519,7 +521,10 @@ def test_refused_login_stops_the_build(online: Site, variable: str) -> None:
 @pytest.mark.usefixtures("quick")
 @pytest.mark.parametrize(
     ("wanted", "message"),
-    [("queue==5.6", r"matches no published version\. The newest are 5\.3, 5\.5, 5\.7\."), ("qeueu==5.5", "is on no package index")],
+    [
+        ("queue==5.6", r"matches no published version\. The newest are 5\.3, 5\.5, 5\.7\."),
+        ("qeueu==5.5", "was not found on any package index"),
+    ],
 )
 def test_unknown_version_and_unknown_project_are_told_apart(site: Site, wanted: str, message: str) -> None:
     with pytest.raises(release_builder.BuildError, match=rf"{wanted} \(requirements\.txt:1\) {message}"):
@@ -550,7 +555,7 @@ def test_temporary_files_of_a_build_are_in_the_release(site: Site) -> None:
 def test_pip_does_not_replace_the_private_index_of_uv(online: Site, closed_index: str) -> None:
     write(online.folder, {"xdg/uv/uv.toml": f'[[index]]\nurl = "{closed_index}"\ndefault = true\n'})
 
-    with pytest.raises(release_builder.HostError, match=r"(?s)uv could not.*pip does not read the package index in .*xdg/uv/uv\.toml"):
+    with pytest.raises(release_builder.HostError, match=r"(?s)uv failed.*pip ignores the package index configured in .*xdg/uv/uv\.toml"):
         online.build("queue==5.5\n", uv=UV, environment={"UV_HTTP_RETRIES": "0"})
 
 

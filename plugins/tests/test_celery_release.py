@@ -524,7 +524,7 @@ def test_the_module_writes_the_archive_and_says_what_it_is(tmp_path: Path, sourc
     assert archive == tmp_path / "cache" / "releases" / f"{checked[1]['id']}.tar.gz"
     assert checked[1]["unpinned"] == ["redis>=6 (requirements.txt:2)"]
     assert checked[1]["left_out"] == [".env"]
-    assert "has a [project], but no [build-system]" in checked[1]["told"]
+    assert "has [project] but no [build-system]" in checked[1]["told"]
     assert checked[1]["changed"] is False
     # Also a check can look at it.
     with tarfile.open(archive) as tar:
@@ -575,7 +575,7 @@ def test_the_module_says_what_is_missing(tmp_path: Path, source: Path, runtime: 
     code, result = run_module(tmp_path, {name: str(item) for name, item in arguments.items()} | {argument: value})
 
     assert code != 0
-    assert result["msg"].startswith("cannot pack the application")
+    assert result["msg"].startswith("Cannot package the application")
     assert told in result["msg"]
     assert not list((tmp_path / "cache").glob("[!.]*"))
 
@@ -587,7 +587,7 @@ def test_an_extra_index_without_hashes_is_warned_of(tmp_path: Path) -> None:
         (tmp_path / "requirements.txt").write_text(requirements)
         celery_release.required(tmp_path / "requirements.txt", tmp_path, warn=told.append)
     assert len(told) == 1
-    assert told[0].startswith("requirements.txt:1 names an extra index")
+    assert told[0].startswith("requirements.txt:1 adds an extra index")
 
 
 def test_the_module_says_that_the_source_is_missing(tmp_path: Path, runtime: Path) -> None:
@@ -602,10 +602,10 @@ def test_the_module_says_that_the_source_is_missing(tmp_path: Path, runtime: Pat
 @pytest.mark.parametrize(
     ("requirements", "told"),
     [
-        ("redis==8.1.0\nCelery==5.3.0\n", "Celery==5.3.0 (requirements.txt:2), but it takes celery<5.8,>=5.4"),
-        ("celery==5.7.0\n-c https://robot:tok3n@example.org/c.txt\n", "requirements.txt:2: an address"),
-        ("celery==5.7.0\n./lib\n", "requirements.txt:2: nothing of "),
-        ("celery\n-c pins.txt\n", "requirements.txt:1: celery has no hash, but pins.txt:1 asks for hashes"),
+        ("redis==8.1.0\nCelery==5.3.0\n", "Celery==5.3.0 (requirements.txt:2), but celery<5.8,>=5.4 is required"),
+        ("celery==5.7.0\n-c https://robot:tok3n@example.org/c.txt\n", "requirements.txt:2: including a URL is not supported"),
+        ("celery==5.7.0\n./lib\n", "requirements.txt:2: no file in "),
+        ("celery\n-c pins.txt\n", "requirements.txt:1: celery has no hash, but pins.txt:1 requires hashes"),
     ],
 )
 def test_what_cannot_be_deployed_is_refused_before_any_host_is_asked(

@@ -84,12 +84,12 @@ def test_units_name_the_image_of_the_release(host: Path) -> None:
 
 
 def test_what_is_not_there_or_runs_in_another_way_is_refused(host: Path) -> None:
-    with pytest.raises(UnitError, match=r"There is no release c\. This host has: b, a\."):
+    with pytest.raises(UnitError, match=r"There is no release c\. Releases on this host: b, a\."):
         work(host, "c")
     (host / "releases/a/image").write_text("localhost/shop:a")
     with pytest.raises(UnitError, match="celery_app_runtime"):
         work(host, "a")
     (host / "etc/shop/previous").unlink()
-    with pytest.raises(UnitError, match="No release ran before the current one"):
+    with pytest.raises(UnitError, match="There is no previous release"):
         work(host, "previous")
     assert os.listdir(host / "etc/shop/next") == ["left"]

@@ -214,4 +214,4 @@ def test_who_deploys_an_application_for_another_python_is_told_so(
     for path, content in ((release / "app" / name, text), (release / "venv/pyvenv.cfg", "home = /usr/bin\nversion = 3.13.5\n")):
         path.parent.mkdir(parents=True)
         path.write_text(content)
-    assert ("asks for Python 3.12" in failed_check(tmp_path, systemd, "ModuleNotFoundError: No module named 'cgi'\n")) == told
+    assert ("requires Python 3.12" in failed_check(tmp_path, systemd, "ModuleNotFoundError: No module named 'cgi'\n")) == told

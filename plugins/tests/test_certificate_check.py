@@ -70,7 +70,7 @@ def test_one_of_several_trusted_authorities_is_enough(files: Files) -> None:
 def test_names_and_addresses_that_are_missing_are_told(files: Files) -> None:
     problems, days_left = files.check(["data1", "data2", "192.0.2.2"])
 
-    assert problems == {"certificate": f"{files.certificate} lacks data2, 192.0.2.2"}
+    assert problems == {"certificate": f"{files.certificate} is not valid for data2, 192.0.2.2"}
     assert days_left == 30
 
 
@@ -99,7 +99,7 @@ def test_a_certificate_that_a_peer_would_refuse_is_told(files: Files, issued: Is
     problems, days_left = files.check()
 
     assert set(problems) == {"certificate"}
-    assert re.search(f"is refused: ({why})", problems["certificate"])
+    assert re.search(f"failed verification: ({why})", problems["certificate"])
     assert days_left is None
 
 
@@ -117,14 +117,14 @@ def test_a_certificate_for_clients_alone_passes_as_one(files: Files) -> None:
     ):
         files.write(issued)
         problems, days_left = told()
-        assert "is refused" in problems["certificate"]
+        assert "failed verification" in problems["certificate"]
         assert days_left is None
 
 
 def test_a_key_of_another_certificate_is_told(files: Files) -> None:
     files.key.write_bytes(AUTHORITY.issue(NAMES).key)
 
-    assert files.check() == ({"key": f"{files.key} is not the key of {files.certificate}"}, None)
+    assert files.check() == ({"key": f"{files.key} does not match the certificate {files.certificate}"}, None)
 
 
 @pytest.mark.parametrize("name", ["ca", "certificate", "key"])
@@ -147,7 +147,7 @@ def test_a_file_that_holds_something_else_is_told(files: Files, name: str) -> No
 def test_a_key_that_everyone_can_read_is_told(files: Files) -> None:
     files.key.chmod(0o644)
 
-    assert files.check() == ({"key": f"{files.key} is open to everyone on the host"}, 30)
+    assert files.check() == ({"key": f"{files.key} is accessible to all users of the host"}, 30)
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root can try what another group can read")
@@ -167,7 +167,7 @@ def test_a_key_that_the_group_cannot_read_is_told(open_files: Files) -> None:
 def test_a_group_that_does_not_exist_is_told(files: Files) -> None:
     problems, _ = files.check(group="no-such-group")
 
-    assert problems == {"key": "cannot be given to the group no-such-group, which the host does not have"}
+    assert problems == {"key": "the group no-such-group does not exist on the host"}
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root can give files away")

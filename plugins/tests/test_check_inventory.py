@@ -93,7 +93,7 @@ def test_an_inventory_as_it_comes_says_what_to_fill_in_and_contacts_no_host(envi
 
     assert code != 0
     assert "UNREACHABLE" not in output
-    assert lines[0] == f"{folder} is not ready; nothing was changed, and no host was contacted."
+    assert lines[0] == f"{folder} is not ready. Nothing was changed, and no host was contacted."
     told = {}
     for line in lines[1:]:
         if line.startswith("inventories/"):
@@ -140,12 +140,12 @@ def test_examples_are_found_however_deep_and_no_secret_is_shown(inventory: Path)
     assert "Zq8vT3nB6yH1kW5r" not in output
     assert message(output)[1:] == [
         "inventories/shop/group_vars/all/main.yml",
-        "line 2: a is an example (192.0.2.1); allowed: one of yours",
+        "line 2: a is a placeholder (192.0.2.1). Replace it with your own value.",
         "inventories/shop/group_vars/all/vault.yml",
-        "line 1: vault_hook is an example (hooks.example.org); allowed: one of yours",
+        "line 1: vault_hook is a placeholder (hooks.example.org). Replace it with your own value.",
         "inventories/shop/hosts.ini",
-        "the host two.example.org is an example; allowed: one of yours",
-        "line 3: ansible_host of three is an example (203.0.113.3); allowed: one of yours",
+        "The host two.example.org is a placeholder. Replace it with your own host.",
+        "line 3: ansible_host of three is a placeholder (203.0.113.3). Replace it with your own value.",
     ]
 
 
@@ -159,7 +159,7 @@ def test_a_vault_in_plain_text_that_git_knows_stops_the_run(inventory: Path) -> 
     output = preflight(inventory)[1]
     assert message(output)[1:] == [
         "inventories/shop/group_vars/all/vault.yml",
-        "in plain text, and in git; allowed: .venv/bin/ansible-vault encrypt inventories/shop/group_vars/all/vault.yml",
+        "This file has unencrypted secrets and is in Git. Run: .venv/bin/ansible-vault encrypt inventories/shop/group_vars/all/vault.yml",
     ]
 
     encrypt = [BIN / "ansible-vault", "encrypt", "--vault-password-file", inventory.parent / "password", vault]

@@ -80,14 +80,14 @@ def test_a_role_without_argument_specs_has_no_options() -> None:
         (None, "is empty"),
         ("", "is empty"),
         (GOOD_SECRET, ""),
-        (GOOD_SECRET[:23], "has 23 characters"),
+        (GOOD_SECRET[:23], "has only 23 characters"),
         ("$ANSIBLE_VAULT;1.1;AES256\n3338", "is still encrypted"),
-        ("changeme" + GOOD_SECRET, "looks like an example"),
-        (GOOD_SECRET + "-PassWord", "looks like an example"),
-        ("replace-this-" + GOOD_SECRET, "looks like an example"),
-        ("abcabcabcabcabcabcabcabcabc", "looks like an example"),
-        (GOOD_SECRET + "\n", "holds a line break or another control character"),
-        (GOOD_SECRET + "\u2028", "holds a line break or another control character"),
+        ("changeme" + GOOD_SECRET, "looks like a placeholder"),
+        (GOOD_SECRET + "-PassWord", "looks like a placeholder"),
+        ("replace-this-" + GOOD_SECRET, "looks like a placeholder"),
+        ("abcabcabcabcabcabcabcabcabc", "looks like a placeholder"),
+        (GOOD_SECRET + "\n", "contains a line break or another control character"),
+        (GOOD_SECRET + "\u2028", "contains a line break or another control character"),
     ],
 )
 def test_a_secret_is_judged(value: Any, problem: str) -> None:
@@ -363,50 +363,50 @@ def test_good_settings_pass(judge: Judge) -> None:
 
 WRONG = {
     "names, texts and numbers": [
-        Mistake({"redis_bindd": []}, "redis_bindd", "is not a variable of this project", "redis_bind, perhaps"),
-        Mistake({"redis_port": "abc"}, "redis_port", "is no whole number", "1 to 65535"),
+        Mistake({"redis_bindd": []}, "redis_bindd", "is not a Celery Platform variable", "Did you mean redis_bind?"),
+        Mistake({"redis_port": "abc"}, "redis_port", "is not an integer", "1 to 65535"),
         Mistake(
             {"celery_app_timezone": "UTC\nX=1"},
             "celery_app_timezone",
-            "holds a line break or another control character",
-            "text of one line",
+            "contains a line break or another control character",
+            "a single line of text",
         ),
         Mistake(
             {"celery_app_environment": {"DEBUG": False, "WORKERS": 8, "LEVEL": "8"}},
             "celery_app_environment",
             'has ["DEBUG", "WORKERS"]',
-            'text, in quotes where it looks like something else ("8", "false"): of no, 0644 and 1.10, YAML hands on false, 420 and 1.1',
+            'string values. Use quotes ("8", "false"), because YAML converts no, 0644 and 1.10 to false, 420 and 1.1',
         ),
         Mistake(
             {"redis_users": [{"name": "a", "password": GOOD_SECRET[::2] * 2, "prefix": "a*:"}]},
             "redis_users",
             'has ["a*:"]',
-            "prefixes without blanks and without * ? [ ] ^ ( ) and \\, which stand for other keys in Redis's rules",
+            "prefixes without whitespace or the characters * ? [ ] ^ ( ) \\, which have a special meaning in Redis ACL rules",
         ),
         Mistake(
             {"redis_settings": {"proc-title-template": '{title} "x'}},
             "redis_settings",
             'has ["proc-title-template"]',
-            "names and values as redis.conf has them: words, those with blanks in double quotes",
+            "names and values in redis.conf syntax. Put double quotes around an argument that contains spaces",
         ),
         Mistake(
             {"celery_app_queues": ["critical", "default", "orphan"]},
             "celery_app_queues",
             '"orphan"',
-            "queues that a worker of some host consumes (celery_worker_list)",
+            "queues that at least one worker consumes. Add the listed queues to a worker in celery_worker_list",
         ),
         Mistake(
             {"celery_worker_list": [CRITICAL, DEFAULT | {"name": "critical"}]},
             "celery_worker_list",
             'has ["critical", "critical"]',
-            "workers with different names",
+            "a unique name for each worker",
         ),
-        Mistake({"celery_app_soft_time_limit": 901}, "celery_app_soft_time_limit", "is 901", "less than celery_app_time_limit, 900"),
+        Mistake({"celery_app_soft_time_limit": 901}, "celery_app_soft_time_limit", "is 901", "less than celery_app_time_limit (900)"),
         Mistake(
             {"celery_app_routes": {"orders.*": {"queue": "nowhere"}}},
             "celery_app_routes",
             "sends orders.* to nowhere",
-            "one of celery_app_queues, critical, default",
+            "a queue in celery_app_queues (critical, default",
         ),
     ],
     "a worker's variable that Celery reads": [
@@ -414,7 +414,7 @@ WRONG = {
             {"celery_worker_list": [CRITICAL | {"environment": {"CELERY_BROKER_URL": "redis://x"}}, DEFAULT]},
             "celery_worker_list",
             'has ["CELERY_BROKER_URL"]',
-            "variables of the application. These are Celery's own",
+            "application variables only. These are Celery's own",
         ),
     ],
     "a worker's variable that is no text": [
@@ -422,7 +422,7 @@ WRONG = {
             {"celery_worker_list": [CRITICAL | {"environment": {"A": 1}}, DEFAULT | {"environment": {"A": "1"}}]},
             "celery_worker_list",
             'has ["A"]',
-            "text, in quotes",
+            "string values. Use quotes",
         ),
     ],
     "arguments of a worker": [
@@ -430,7 +430,7 @@ WRONG = {
             {"celery_worker_list": [CRITICAL | {"arguments": ["--loglevel=DEBUG", "--tenant=a", "-Qbatch"]}, DEFAULT]},
             "celery_worker_list",
             'has ["--loglevel=DEBUG", "-Qbatch"]',
-            "arguments as --name or --name=value",
+            "written as --name or --name=value",
         ),
     ],
     "other values": [
@@ -438,10 +438,10 @@ WRONG = {
             {"celery_app_environment": {"A": "a\tb\r\n\x1b", "B": "a\0"}},
             "celery_app_environment",
             'has ["B"]',
-            "text of any characters but NUL and what is none in Unicode (half of a pair)",
+            "values without NUL characters or unpaired Unicode surrogates",
         ),
         Mistake({"redis_port": 99999}, "redis_port", "is 99999", "a number from 1 to 65535"),
-        Mistake({"redis_cache_maxmemory": "0"}, "redis_cache_maxmemory", 'is "0"', "a size as redis.conf has it (512mb)"),
+        Mistake({"redis_cache_maxmemory": "0"}, "redis_cache_maxmemory", 'is "0"', "a size in redis.conf format (512mb)"),
         Mistake(
             {"celery_worker_list": [CRITICAL | {"concurrency": 0}, DEFAULT]}, "celery_worker_list", "has [0]", "a concurrency of 1 or more"
         ),
@@ -451,7 +451,7 @@ WRONG = {
             {"celery_worker_list": [CRITICAL | {"soft_time_limit": 900}, DEFAULT | {"time_limit": 600}, DEFAULT | {"name": "fine"}]},
             "celery_worker_list",
             'has ["critical", "default"]',
-            "workers whose soft limit is below their hard one",
+            "a soft_time_limit below the time_limit for each worker",
         ),
     ],
 }
@@ -474,9 +474,9 @@ def test_wrong_settings_stop_the_run(judge: Judge, mistakes: list[Mistake]) -> N
     ("value", "what"),
     [
         pytest.param(None, "is not set", id="missing", marks=only_in_test_all),
-        pytest.param("Zq8vT3nB6yH1kW5r", "has 16 characters", id="short"),
-        pytest.param("changeme".ljust(30, "Z"), "looks like an example", id="changeme", marks=only_in_test_all),
-        pytest.param("password-Zq8vT3nB6yH1kW5rL0pX7dF2", "looks like an example", id="password", marks=only_in_test_all),
+        pytest.param("Zq8vT3nB6yH1kW5r", "has only 16 characters", id="short"),
+        pytest.param("changeme".ljust(30, "Z"), "looks like a placeholder", id="changeme", marks=only_in_test_all),
+        pytest.param("password-Zq8vT3nB6yH1kW5rL0pX7dF2", "looks like a placeholder", id="password", marks=only_in_test_all),
         pytest.param("$ANSIBLE_VAULT;1.1;AES256\n62363836383634386165\n", "is still encrypted", id="encrypted"),
     ],
 )
@@ -492,17 +492,17 @@ def test_a_bad_secret_stops_the_run(judge: Judge, value: str | None, what: str) 
 
 def test_many_mistakes_are_told_at_once(judge: Judge) -> None:
     expected = [
-        ("redis_bindd", "redis_bind, perhaps"),
+        ("redis_bindd", "Did you mean redis_bind?"),
         ("vault_redis_requirepass", "at least 24 characters"),
         ("redis_port", "a number from 1 to 65535"),
-        ("celery_app_source", "an existing folder or wheel on this machine"),
+        ("celery_app_source", "an existing directory or wheel on the controller"),
         ("celery_app_soft_time_limit", "less than celery_app_time_limit"),
-        ("celery_app_routes", "one of celery_app_queues, critical, default, orphan"),
-        ("celery_app_queues", "queues that a worker of some host consumes"),
-        ("celery_worker_list", "queues that celery_app_queues names"),
+        ("celery_app_routes", "a queue in celery_app_queues (critical, default, orphan"),
+        ("celery_app_queues", "queues that at least one worker consumes"),
+        ("celery_worker_list", "queues that are listed in celery_app_queues"),
         ("celery_worker_list", "a concurrency of 1 or more"),
-        ("celery_beat_scheduler", "redbeat.RedBeatScheduler on several hosts (one, two)"),
-        ("group redis", "one host, or several and Sentinels"),
+        ("celery_beat_scheduler", "redbeat.RedBeatScheduler, because beat runs on several hosts (one, two)"),
+        ("group redis", "a single host. To use several hosts"),
         ("redis_replication_password", "at least 24 characters"),
         ("redis_sentinel_password", "at least 24 characters"),
     ]
@@ -525,7 +525,7 @@ def test_many_mistakes_are_told_at_once(judge: Judge) -> None:
     )
 
     assert result.code != 0
-    assert f"{len(expected)} settings are wrong; nothing was changed on any host." in result.message
+    assert f"{len(expected)} settings are invalid; nothing was changed on any host." in result.message
     assert len(result.problems) == len(expected)
     for variable, allowed in expected:
         assert any(problem.what.startswith(f"{variable} ") and allowed in problem.allowed for problem in result.problems), variable
@@ -537,11 +537,11 @@ def test_several_hosts_with_beat_share_a_lock(judge: Judge) -> None:
     assert judge(worker_hosts=hosts, beat_hosts=hosts).problems == []
 
     problem = judge({"celery_beat_max_interval": 60}, worker_hosts=hosts, beat_hosts=hosts).about("celery_beat_max_interval")
-    assert problem.allowed == "at most 10 seconds with RedBeat, whose lock runs out 30 seconds after a tick"
+    assert problem.allowed == "at most 10 seconds with RedBeat, because its lock expires 30 seconds after each tick"
 
     without_redis = {"celery_app_broker_url": "amqp://orders@rabbit:5672/orders", "celery_app_result_backend": ""}
     problem = judge(without_redis, worker_hosts=hosts, beat_hosts=hosts).about("celery_beat_scheduler")
-    assert "any other where neither broker nor result backend is Redis" in problem.allowed
+    assert "neither the broker nor the result backend is Redis" in problem.allowed
 
 
 THREE = ("one", "two", "three")
@@ -558,10 +558,10 @@ def test_three_redis_hosts_with_three_sentinels_pass(judge: Judge) -> None:
 @pytest.mark.parametrize(
     ("sentinels", "settings", "variable", "what", "file", "allowed"),
     [
-        pytest.param(THREE[:1], {}, "group redis_sentinel", '["one"]', HOSTS, "three hosts", id="one Sentinel"),
-        pytest.param(THREE[:2], {}, "group redis_sentinel", '["one", "two"]', HOSTS, "another odd number", id="two Sentinels"),
+        pytest.param(THREE[:1], {}, "group redis_sentinel", '["one"]', HOSTS, "at least three", id="one Sentinel"),
+        pytest.param(THREE[:2], {}, "group redis_sentinel", '["one", "two"]', HOSTS, "an odd number", id="two Sentinels"),
         pytest.param(
-            (*THREE, "four"), {}, "group redis_sentinel", '"four"', HOSTS, "another odd number", id="four Sentinels", marks=only_in_test_all
+            (*THREE, "four"), {}, "group redis_sentinel", '"four"', HOSTS, "an odd number", id="four Sentinels", marks=only_in_test_all
         ),
         pytest.param(
             THREE,
@@ -587,9 +587,9 @@ def test_three_redis_hosts_with_three_sentinels_pass(judge: Judge) -> None:
             THREE,
             {"redis_sentinel_password": "{{ vault_redis_requirepass }}'"},
             "redis_sentinel_password",
-            "a blank or a quote in the password of sentinel",
+            "the user sentinel) contains whitespace or a quote",
             MAIN,
-            "passwords without blanks and quotes",
+            "a password without whitespace or quotes",
             id="quote",
             marks=only_in_test_all,
         ),
@@ -619,16 +619,19 @@ def test_sentinels_that_cannot_decide_stop_the_run(
 
 
 @pytest.mark.parametrize(
-    ("address", "what"), [("no.such.host.invalid", "is unknown"), pytest.param("localhost", "is 127.0.0.1", marks=only_in_test_all)]
+    ("address", "what"),
+    [("no.such.host.invalid", "cannot be resolved"), pytest.param("localhost", "resolves to 127.0.0.1", marks=only_in_test_all)],
 )
 def test_an_address_that_hosts_cannot_use_stops_the_run(judge: Judge, address: str, what: str) -> None:
     result = judge(REPLICATED | {"redis_address": address}, redis_hosts=THREE, sentinel_hosts=THREE, by=judge_by_playbook)
 
-    assert "3 settings are wrong; nothing was changed on any host." in result.message
-    assert {problem.what for problem in result.problems} == {f'redis_address has "on {host}: {address} {what}"' for host in THREE}
+    assert "3 settings are invalid; nothing was changed on any host." in result.message
+    assert {problem.what for problem in result.problems} == {
+        f"redis_address does not resolve to a usable address on {host}: {address} {what}" for host in THREE
+    }
     assert result.message.count("Allowed: ") == 1
     assert result.problems[0].file == MAIN
-    assert "hosts reach" in result.problems[0].allowed
+    assert "hosts can reach" in result.problems[0].allowed
 
 
 @only_in_test_all
@@ -636,7 +639,7 @@ def test_a_redis_host_without_certificate_stops_the_run(judge: Judge) -> None:
     result = judge(worker_hosts=("one", "two"), pki_hosts=("two",))
 
     assert result.code != 0
-    assert "no certificate for one" in result.about("redis_tls").what
+    assert "one has no certificate" in result.about("redis_tls").what
 
 
 def test_a_mistake_of_one_host_names_its_file(judge: Judge) -> None:
@@ -660,14 +663,16 @@ def test_a_rule_shows_no_secret(judge: Judge) -> None:
     )
 
     assert result.code != 0
-    assert "3 settings are wrong" in result.message
+    assert "3 settings are invalid" in result.message
 
 
 def test_a_bad_secret_is_told_once_however_often_it_is_used(judge: Judge) -> None:
     result = judge(secrets={"vault_celery_app_redis_password": "Zq8vT3nB6yH1kW5r"})
 
     assert result.code != 0
-    assert [(problem.what, problem.file) for problem in result.problems] == [("vault_celery_app_redis_password has 16 characters", VAULT)]
+    assert [(problem.what, problem.file) for problem in result.problems] == [
+        ("vault_celery_app_redis_password has only 16 characters", VAULT)
+    ]
 
 
 @only_in_test_all
@@ -708,7 +713,7 @@ def test_a_site_with_a_host_for_monitoring_passes(judge: Judge, monitoring: str)
 
 
 UNMEASURED = [
-    Mistake({"exporters_redis_port": 9100}, "exporters_node_port", "9100", "a port of its own"),
+    Mistake({"exporters_redis_port": 9100}, "exporters_node_port", "9100", "a different port"),
     Mistake({"prometheus_scrape_interval": 90}, "prometheus_scrape_interval", "is 90", "5 to 60"),
     Mistake({"prometheus_retention_size": "10"}, "prometheus_retention_size", "10", "MB, GB"),
     Mistake({"alertmanager_repeat_ticket": 200}, "alertmanager_repeat_ticket", "200", "96"),
@@ -730,9 +735,9 @@ def test_monitoring_that_cannot_work_stops_the_run(judge: Judge) -> None:
     ("hosts", "pki", "variable", "what", "allowed"),
     [
         pytest.param(
-            ("one", "two"), ("one", "two"), "group monitoring", '["one", "two"]', "one host, since", id="two", marks=only_in_test_all
+            ("one", "two"), ("one", "two"), "group monitoring", '["one", "two"]', "exactly one host", id="two", marks=only_in_test_all
         ),
-        pytest.param(("two",), ("one",), "exporters_tls", "no certificate for two", "group pki", id="no certificate"),
+        pytest.param(("two",), ("one",), "exporters_tls", "two has no certificate", "group pki", id="no certificate"),
     ],
 )
 def test_hosts_that_cannot_monitor_stop_the_run(
@@ -750,7 +755,7 @@ def test_hosts_that_cannot_monitor_stop_the_run(
 def test_a_wrong_webhook_is_not_shown(judge: Judge) -> None:
     result = judge(MONITORED | {"alertmanager_webhook": "hooks.slack.com/T0/B0/Zq8vT3nB6yH1kW5r"}, monitoring_hosts=("one",))
 
-    assert "https://…" in result.about("alertmanager_webhook").allowed
+    assert "https:// URL" in result.about("alertmanager_webhook").allowed
     assert "Zq8vT3nB6yH1kW5r" not in result.output
 
 
@@ -770,7 +775,7 @@ def test_a_site_with_flower_alone_passes(judge: Judge, flower: str, settings: di
 
 UNUSABLE = {
     "nobody may use it": [
-        Mistake({"monitoring_proxy_users": []}, "monitoring_proxy_users", "is empty", "at least one person"),
+        Mistake({"monitoring_proxy_users": []}, "monitoring_proxy_users", "is empty", "at least one user"),
     ],
     "names, ports and options": [
         Mistake(
@@ -780,23 +785,25 @@ UNUSABLE = {
             "names of letters",
         ),
         Mistake({"monitoring_proxy_port": 0}, "monitoring_proxy_port", "is 0", "1 to 65535"),
-        Mistake({"celery_flower_users": []}, "celery_flower_users", "is empty", "would let everyone in"),
-        Mistake({"celery_flower_options": {"read_only": False}}, "celery_flower_options", 'has ["read_only"]', "no variable"),
-        Mistake({"celery_monitor_user": "orders"}, "celery_monitor_user", '"orders"', "neither the application nor another user"),
+        Mistake({"celery_flower_users": []}, "celery_flower_users", "is empty", "would not require a login"),
+        Mistake({"celery_flower_options": {"read_only": False}}, "celery_flower_options", 'has ["read_only"]', "does not manage"),
+        Mistake({"celery_monitor_user": "orders"}, "celery_monitor_user", '"orders"', "differs from the application's user"),
     ],
     "plain text": [
         Mistake(
             {"monitoring_proxy_users": MONITORED["monitoring_proxy_users"] * 2},
             "monitoring_proxy_users",
             'has ["operator", "operator"]',
-            "different names",
+            "a unique name",
         ),
-        Mistake({"monitoring_proxy_tls": False, "monitoring_proxy_bind": ["*"]}, "monitoring_proxy_bind", 'has ["*"]', "without TLS"),
+        Mistake(
+            {"monitoring_proxy_tls": False, "monitoring_proxy_bind": ["*"]}, "monitoring_proxy_bind", 'has ["*"]', "only loopback addresses"
+        ),
         Mistake(
             {"celery_monitor_broker_url": "redis://monitoring:x@one/0"},
             "celery_monitor_broker_url",
             "is 'redis://monitoring:********@one/0'",
-            "must hold no password",
+            "a URL without a password",
         ),
     ],
 }
@@ -815,7 +822,7 @@ def test_flower_that_cannot_work_stops_the_run(judge: Judge, mistakes: list[Mist
 def test_a_proxy_with_tls_needs_a_certificate(judge: Judge) -> None:
     result = judge(MONITORED | {"monitoring_proxy_tls": True}, flower_hosts=("one",), pki_hosts=())
 
-    assert "no certificate for one" in result.about("monitoring_proxy_tls").what
+    assert "one has no certificate" in result.about("monitoring_proxy_tls").what
 
 
 def test_missing_alert_receiver_is_accepted_as_in_the_first_release(judge: Judge) -> None:

@@ -72,7 +72,10 @@ def test_a_site_without_network_on_its_hosts_is_deployed(site: Site, tmp_path: P
 
     code, told = site.run("ansible-playbook", "-i", str(site.inventory), "site.yml")
     assert code == 2
-    assert 'packages_vendor has "no logrotate, python3-packaging, python3-venv, redis-server for quickstart"' in told
+    assert (
+        "packages_vendor is true, but these packages have not been vendored for quickstart: "
+        "logrotate, python3-packaging, python3-venv, redis-server"
+    ) in told
     assert "changed=0 " in told
 
     code, told = site.run("make", "vendor", f"INVENTORY={site.inventory}")

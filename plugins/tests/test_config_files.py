@@ -181,7 +181,7 @@ def test_a_folder_in_the_way_is_left(tmp_path: Path, state: str) -> None:
     (tmp_path / "taken").mkdir()
     result = run(file(tmp_path / "first", "x"), file(tmp_path / "taken", "x", state=state, target="y"))
     assert result["failed"]
-    assert result["msg"] == f"{tmp_path / 'taken'} is a folder"
+    assert result["msg"] == f"{tmp_path / 'taken'} is a directory"
     assert [path.name for path in tmp_path.iterdir()] == ["taken"]
 
 
@@ -192,7 +192,7 @@ def test_one_file_that_is_not_valid_leaves_all_as_they_were(tmp_path: Path) -> N
         file(tmp_path / "a", "new", validate="grep -q new %s"), file(tmp_path / "b", "new", validate="sh -c 'echo bad; exit 1' %s")
     )
     assert result["failed"]
-    assert f"{tmp_path / 'b'} would not be valid, so no file was changed.\nbad" in result["msg"]
+    assert f"The new {tmp_path / 'b'} failed validation, so no file was changed.\nbad" in result["msg"]
     assert {path.name: path.read_text() for path in tmp_path.iterdir()} == {"a": "old", "b": "old"}
 
 
@@ -308,10 +308,10 @@ def test_templates_are_rendered_and_secrets_are_shown_nowhere(tmp_path: Path) ->
 
 
 WRONG = {
-    "each of the files needs an absolute path": {"path": "etc/x", "content": ""},
-    "/x has owned, which is unknown": {"path": "/x", "content": "", "owned": "root"},
+    "each entry requires an absolute path": {"path": "etc/x", "content": ""},
+    "/x has unknown options: owned": {"path": "/x", "content": "", "owned": "root"},
     "when of /x must be true or false": {"path": "/x", "content": "", "when": "yes, please"},
-    "/x needs one of template": {"path": "/x", "content": "", "template": "plain.j2"},
+    "/x needs exactly one of template": {"path": "/x", "content": "", "template": "plain.j2"},
     "/x has no content": {"path": "/x", "state": "file"},
     'mode of /x must be octal digits in quotes, such as "0640"': {"path": "/x", "content": "", "mode": 420},
     "cannot have a file with the name '../x'": {"path": "/x", "contents": {"../x": ""}},
@@ -324,5 +324,5 @@ def test_what_is_wrong_with_an_entry_is_told(tmp_path: Path) -> None:
     assert "changed=0 " in result.stdout
     # Ansible wraps what it shows.
     shown = " ".join(result.stdout.split())
-    for message in (*WRONG, "more than one entry for /x", "takes files, at least one"):
+    for message in (*WRONG, "more than one entry for /x", "requires a non-empty `files` list"):
         assert " ".join(message.split()) in shown, message

@@ -67,7 +67,7 @@ def test_an_environment_of_ones_own_is_made_filled_in_and_passes(checkout: Path,
     (shop / "hosts.yml").write_text((shop / "hosts.yml").read_text() + "# mine\n")
     code, output = make(checkout, "environment", "ENV=shop")
     assert code != 0
-    assert "left as it is" in output
+    assert "was not changed" in output
     assert (shop / "hosts.yml").read_text().endswith("# mine\n")
 
     # As it is, it stops; filled in, it passes.
@@ -79,7 +79,7 @@ def test_an_environment_of_ones_own_is_made_filled_in_and_passes(checkout: Path,
     environment = os.environ | {"ANSIBLE_CONFIG": str(checkout / "ansible.cfg"), "ANSIBLE_NOCOLOR": "1", "HOME": str(checkout)}
     completed = subprocess.run(preflight, cwd=checkout, env=environment, capture_output=True, text=True, timeout=600)
     assert completed.returncode != 0
-    assert len(set(re.findall(r"ansible_host of (\w+) is an example", completed.stdout))) == min(hosts, 3)
+    assert len(set(re.findall(r"ansible_host of (\w+) is a placeholder", completed.stdout))) == min(hosts, 3)
 
     code, output = make(checkout, "secrets", "ENV=shop")
     assert code == 0, output
@@ -102,7 +102,7 @@ def test_an_environment_of_ones_own_is_made_filled_in_and_passes(checkout: Path,
     [
         (["ENV=../shop"], 'ENV is "../shop"'),
         ([], 'ENV is ""'),
-        (["ENV=lab"], "There is an inventories/lab already"),
+        (["ENV=lab"], "inventories/lab already exists"),
         (["ENV=shop", "FROM=lab"], 'FROM is "lab"'),
     ],
 )

@@ -96,7 +96,7 @@ def test_existing_rabbitmq_is_taken_over_without_loss(tmp_path: Path) -> None:
         add("group_vars/all/main.yml", "rabbitmq_host: localhost", "rabbitmq_node_name: bus")
         refused("transient messages", "billing/transient")
         controller.type("ssh", "rabbitmqctl purge_queue --vhost billing transient\n")
-        refused("user administrator, which the site did not create")
+        refused("user administrator, which Celery Platform did not create")
         controller.type("ssh", "rabbitmqctl delete_user administrator\n")
         before = definitions(controller)
 
@@ -108,7 +108,7 @@ def test_existing_rabbitmq_is_taken_over_without_loss(tmp_path: Path) -> None:
 
         # RabbitMQ's parser accepts this port, but the port mapper has it.
         add("group_vars/all/main.yml", "rabbitmq_plugins: [rabbitmq_stomp]", "rabbitmq_settings: {stomp.listeners.tcp.1: 4369}")
-        with pytest.raises(AssertionError, match="The node runs again"):
+        with pytest.raises(AssertionError, match="The node is running again"):
             controller.type("deploy")
         assert controller.type("ssh", CONSUME).split()[-7:] == ["123", *"012012"]
     finally:

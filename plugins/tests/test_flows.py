@@ -70,19 +70,19 @@ def test_a_flow_from_no_one_lets_no_one_in() -> None:
 @pytest.mark.parametrize(
     ("bad", "says"),
     [
-        (flow(**{"from": ["daat"]}), "daat is no group and no host"),
-        (flow(to=["daat"]), "daat is no group and no host"),
-        (flow(**{"from": ["192.0.2.1/24"]}), "192.0.2.1/24 is no group and no host"),
+        (flow(**{"from": ["daat"]}), "unknown inventory host or group: daat"),
+        (flow(to=["daat"]), "unknown inventory host or group: daat"),
+        (flow(**{"from": ["192.0.2.1/24"]}), "unknown inventory host or group: 192.0.2.1/24"),
         (flow(**{"from": "data"}), "from must be a list"),
-        (flow(**{"from": ["named"]}), "named has the address"),
+        (flow(**{"from": ["named"]}), "named has the loopback address"),
         (flow(port=0), "port 0 must be a number from 1 to 65535"),
         (flow(port=65536), "port 65536 must be"),
         (flow(port="http"), "port 'http' must be"),
         (flow(protocol="icmp"), "protocol 'icmp' must be tcp or udp"),
-        (flow(name='a" drop #'), "must have 1 to 60 letters"),
-        (flow(ports=[1]), "must have name, port and from"),
-        ({"name": "x", "port": 1}, "must have name, port and from"),
-        ("6379", "must have name, port and from"),
+        (flow(name='a" drop #'), "must consist of 1 to 60 letters"),
+        (flow(ports=[1]), "requires the keys name, port and from"),
+        ({"name": "x", "port": 1}, "requires the keys name, port and from"),
+        ("6379", "requires the keys name, port and from"),
     ],
 )
 def test_what_is_wrong_with_a_flow_is_said_with_its_variable(bad: Any, says: str) -> None:
@@ -127,4 +127,4 @@ def test_an_application_reaches_what_is_named_and_its_brokers() -> None:
         "problems": [],
     }
     assert resolve("everywhere", "nobody") == {"networks": [], "problems": []}
-    assert resolve("nobody")["problems"] == ["nobody is no group and no host of the inventory"]
+    assert resolve("nobody")["problems"] == ["unknown inventory host or group: nobody"]

@@ -22,7 +22,7 @@ def deploy(clone: Path, environment: dict[str, str], *arguments: str) -> str:
     print(shown)
     assert run.returncode == 0, shown
     assert re.search(r"^Deployed in \d+ min \d+ s\.", shown, re.MULTILINE)
-    assert "What to type next:" in shown
+    assert "Next steps:" in shown
     # Of Ansible and Python; what pip says is of this machine.
     assert not re.search(r"TASK \[|\[WARNING\]|\w+Warning: ", shown)
     return shown
@@ -35,7 +35,7 @@ def test_make_deploy_in_a_fresh_clone_on_a_terminal(tmp_path: Path) -> None:
     environment = {name: value for name, value in os.environ.items() if not name.startswith("ANSIBLE_")}
     try:
         shown = deploy(clone, environment)
-        assert "Install the application's wanted revision" in PART.findall(shown)
+        assert "Install the new application revision" in PART.findall(shown)
         assert re.findall(r"^│ (\w+) +│ 20 +│ 20 +│ 0 ", shown, re.MULTILINE) == ["critical", "default", "batch"]
         assert (clone / ".lab/inventories-quickstart/deploy.log").stat().st_mode & 0o777 == 0o600
 

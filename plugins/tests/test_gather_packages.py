@@ -99,8 +99,8 @@ def test_packages_without_a_signature_are_refused(mirror: Mirror, tmp_path: Path
     [
         ("nothing", "Unable to locate package nothing"),
         # What a host says becomes an argument of apt, on the controller.
-        ("-oAPT::Update::Pre-Invoke::=touch x", "no names of packages"),
-        ("./library.deb", "no names of packages"),
+        ("-oAPT::Update::Pre-Invoke::=touch x", "invalid package names"),
+        ("./library.deb", "invalid package names"),
     ],
 )
 def test_what_no_mirror_has_is_an_error_and_leaves_what_was_there(mirror: Mirror, tmp_path: Path, name: str, told: str) -> None:

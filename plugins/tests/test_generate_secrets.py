@@ -135,10 +135,10 @@ def test_an_encrypted_file_stays_encrypted_with_its_vault_id(inventory: Path, en
         (
             "prod@first",
             [],
-            'is encrypted with the vault ID prod: give its password with ARGS=--ask-vault-pass or ARGS="--vault-id prod@FILE"',
+            'is encrypted with the vault ID prod. Pass its password with ARGS=--ask-vault-pass or ARGS="--vault-id prod@FILE"',
         ),
-        ("first", [], 'is encrypted: give its password with ARGS=--ask-vault-pass or ARGS="--vault-password-file FILE"'),
-        ("prod@first", ["--vault-password-file", "{}/second"], "No vault password that was given opens"),
+        ("first", [], 'is encrypted. Pass its password with ARGS=--ask-vault-pass or ARGS="--vault-password-file FILE"'),
+        ("prod@first", ["--vault-password-file", "{}/second"], "None of the given vault passwords decrypts"),
     ],
 )
 def test_without_its_password_an_encrypted_file_is_left_as_it_is(inventory: Path, encrypted_with: str, given: list[str], told: str) -> None:
@@ -226,7 +226,7 @@ def test_a_value_is_written_as_what_it_is(value: str) -> None:
 
 @pytest.mark.parametrize("text", ["{vault_one: x}\n", "vault_one: x\n...\n", "--- {vault_one: x}\n"])
 def test_a_file_that_lines_cannot_be_added_to_is_left_as_it_is(text: str) -> None:
-    with pytest.raises(ValueError, match="add these yourself: vault_two"):
+    with pytest.raises(ValueError, match="Add these variables manually: vault_two"):
         generate_secrets.filled(text, {"vault_two": VALUE})
 
 
@@ -235,7 +235,7 @@ def test_an_error_in_the_file_does_not_show_its_secrets(inventory: Path) -> None
     code, output = make_secrets(inventory)
 
     assert code != 0
-    assert "is not YAML" in output
+    assert "is not valid YAML" in output
     assert "kept-as-it-is" not in output
 
 
@@ -320,5 +320,5 @@ def test_only_secrets_that_the_services_take_are_rotated() -> None:
 
 
 def test_a_value_that_is_encrypted_by_itself_is_not_written_in_plain_text() -> None:
-    with pytest.raises(ValueError, match="encrypts vault_one by itself"):
+    with pytest.raises(ValueError, match="encrypts vault_one inline"):
         generate_secrets.rewritten("vault_one: !vault |\n  $ANSIBLE_VAULT;1.1;AES256\n  6162\n", {"vault_one": "new"})

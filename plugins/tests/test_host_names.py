@@ -66,7 +66,7 @@ def test_an_address_that_a_host_does_not_have_is_told(tmp_path: Path, monkeypatc
     monkeypatch.setitem(PROBE["host"], "foreign_binds", [outside])
     main = {"ansible_host": outside, f"{role}_tls": True}
     problems = site(tmp_path / "outside", {role: ["one"], "monitoring": ["one"]}, **main).judge(role)
-    (told,) = [problem for problem in problems if "Where Ansible reaches it by another one" in problem]
+    (told,) = [problem for problem in problems if "at a different address than Ansible does" in problem]
     assert told.startswith(f"{role}_bind ")
     assert outside in told.partition("\n")[0]
 

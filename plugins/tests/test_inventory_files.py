@@ -17,7 +17,7 @@ SECRET = "Zq8vT3nB6yH1kW5r"
 MISTAKES = {
     "colon": (f"vault_a: x\nvault_b: {SECRET}: y\n", 2, "Colons in unquoted values"),
     "tag": (f"vault_a: !{SECRET}\n", 1, "Could not determine a constructor for the tag"),
-    "template": (f'vault_a:\n  - password: "{SECRET}{{{{ {SECRET}"\n', 2, "vault_a is no template"),
+    "template": (f'vault_a:\n  - password: "{SECRET}{{{{ {SECRET}"\n', 2, "vault_a is not a valid Jinja template"),
     "twice": (f"vault_a: {SECRET}\nvault_a: {SECRET}\n", 2, "Found duplicate mapping key 'vault_a'"),
     "rendering": (f'vault_a: "{SECRET}{{{{ 1 / 0 }}}}"\n', 1, "division by zero"),
 }
@@ -69,7 +69,9 @@ def test_a_vault_without_its_password_is_told_with_the_way_to_give_it(tmp_path: 
     vault = subprocess.run(command, input=f"vault_a: {SECRET}\n", check=True, capture_output=True, text=True).stdout
     output = said(tmp_path, vault, "playbooks/operations/status.yml", ANSIBLE_CONFIG=str(REPOSITORY / "ansible.cfg"))
 
-    assert "no vault secrets found. Give the password: --ask-vault-pass or --vault-id NAME@FILE, and with make ARGS=--ask" in output
+    assert (
+        "no vault secrets found. Pass the vault password with --ask-vault-pass or --vault-id NAME@FILE. With make, use ARGS=--ask" in output
+    )
     assert f"Origin: {tmp_path}/inventory/group_vars/all/vault.yml" in output
 
 
@@ -85,5 +87,5 @@ def test_a_run_from_the_middle_is_told_of_tags(tmp_path: Path) -> None:
     completed = subprocess.run(command, cwd=REPOSITORY, capture_output=True, text=True)
 
     assert completed.returncode != 0
-    assert "Run a part by its role instead: --tags redis" in completed.stderr
+    assert "Select a role with a tag instead, such as --tags redis" in completed.stderr
     assert "PLAY" not in completed.stdout

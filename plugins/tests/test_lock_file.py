@@ -120,17 +120,19 @@ def test_without_its_tool_a_lock_file_is_refused(source: Path, monkeypatch: pyte
     monkeypatch.setenv("UV_OFFLINE", "1")
     monkeypatch.setenv("UV_CACHE_DIR", str(source / "cache"))
 
-    with pytest.raises(BadRequirements, match=r"poetry\.lock: poetry, which exports it, is not on .*, and uv cannot install it: .*network"):
+    with pytest.raises(
+        BadRequirements, match=r"poetry\.lock: exporting this file requires poetry, .*, and uv cannot install it: .*network"
+    ):
         celery_release.required(source / "poetry.lock", source)
 
 
 def test_another_lock_file_is_refused_and_one_that_is_there_is_named(source: Path) -> None:
     (source / "pdm.lock").write_text("")
 
-    with pytest.raises(BadRequirements, match=r"pdm\.lock: allowed are uv\.lock and poetry\.lock"):
+    with pytest.raises(BadRequirements, match=r"pdm\.lock: only uv\.lock and poetry\.lock are supported"):
         celery_release.required(source / "pdm.lock", source)
     lock(source)
-    with pytest.raises(BadRequirements, match=r"there is no \S+/requirements\.txt, but uv\.lock \(celery_app_requirements\)"):
+    with pytest.raises(BadRequirements, match=r"\S+/requirements\.txt does not exist, but uv\.lock does\. Set celery_app_requirements"):
         celery_release.required(source / "requirements.txt", source)
 
 

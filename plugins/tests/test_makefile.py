@@ -103,9 +103,9 @@ def test_hosts_file_is_joined_by_the_generated_lab_file(checkout, first_line, so
 @pytest.mark.parametrize(
     ("arguments", "environment", "message"),
     [
-        (["secrets", "INVENTORY=nowhere"], {}, "There is no nowhere."),
-        (["deploy", "ENV=nowhere"], {}, "There is no inventories/nowhere."),
-        (["secrets"], {"INVENTORY": "inventories/shop"}, "INVENTORY is set in the environment"),
+        (["secrets", "INVENTORY=nowhere"], {}, "The inventory nowhere does not exist."),
+        (["deploy", "ENV=nowhere"], {}, "The inventory inventories/nowhere does not exist."),
+        (["secrets"], {"INVENTORY": "inventories/shop"}, "The INVENTORY environment variable has no effect"),
         (["environment", "INVENTORY=new"], {}, "Use ENV=<name>"),
     ],
 )

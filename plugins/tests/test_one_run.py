@@ -44,7 +44,7 @@ def test_one_run_at_a_time_changes_a_site(site: Path) -> None:
         second = start(site, "second", 0)
         told = " ".join(second.communicate()[0].split())
         assert second.returncode == 1
-        assert f"Another run changes this site: process {long.pid} of root, since " in told
+        assert f"Another run is changing this environment: process {long.pid} of user root, running since " in told
         assert not (site / "second").exists()
         assert start(site, "checks", 0, "--check").wait() == 0
         # Its task goes on.
@@ -78,7 +78,7 @@ def test_lock_applies_from_any_folder_and_to_the_hosts_file(site, source, playbo
         os.close(lock)
 
     assert code == 1
-    assert "Another run changes this site" in output
+    assert "Another run is changing this environment" in output
 
 
 def test_one_command_runs_several_playbooks_and_sources(site):

@@ -17,7 +17,7 @@ def test_foreign_folder_is_neither_claimed_nor_removed(tmp_path):
     (tmp_path / "compose.yml").write_text("# Ansible managed\n")
     signatures = {"compose.yml": "generated"}
 
-    assert "Set compose_directory to a new or empty folder" in run(tmp_path, signatures=signatures, setting="compose_directory")["msg"]
+    assert "Set compose_directory to a new or empty directory" in run(tmp_path, signatures=signatures, setting="compose_directory")["msg"]
     assert not run(tmp_path, signatures=signatures, state="absent", files=["*"])["changed"]
     assert [path.name for path in tmp_path.iterdir()] == ["compose.yml"]
 

@@ -219,7 +219,7 @@ def test_upgrade_that_would_make_encrypted_tasks_unreadable_is_refused(tmp_path,
 
     (problem,) = preflight.site(tmp_path / "on", celery_app_settings={"encryption": "on"}, **keys).judge()
 
-    assert "encryption: migrate for the upgrade" in problem
+    assert "encryption: migrate during the upgrade" in problem
     assert preflight.site(tmp_path / "migrate", celery_app_settings={"encryption": "migrate"}, **keys).judge() == []
 
 

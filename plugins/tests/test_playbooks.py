@@ -112,7 +112,7 @@ def test_no_host_is_changed_after_one_was_lost_in_its_turn(tmp_path: Path) -> No
 
     (tmp_path / "play.yml").write_text(IN_TURNS)
     done = run([ANSIBLE_PLAYBOOK, "-i", "one,two,", "play.yml"], tmp_path, ANSIBLE_CONFIG=str(REPOSITORY / "ansible.cfg"))
-    assert "one was lost in this run, so all hosts that follow stay as they are." in done.stdout
+    assert "one became unreachable during its update, so the remaining hosts were not updated." in done.stdout
     assert "changed: [two]" not in done.stdout
 
 
@@ -125,7 +125,7 @@ def test_an_operation_that_needs_all_hosts_stops_if_a_limit_leaves_one_out(tmp_p
     command: list[str | Path] = [ANSIBLE_PLAYBOOK, "-i", "one,two,", "play.yml"]
 
     assert run(command, tmp_path).returncode == 0
-    assert "two did not get the new secrets." in run([*command, "--limit=one"], tmp_path).stdout
+    assert "two did not receive the new secrets." in run([*command, "--limit=one"], tmp_path).stdout
 
 
 def judged(inventory: Path, folder: Path, *lines: str) -> str:
@@ -143,7 +143,7 @@ def test_wrong_settings_are_told_before_a_host_is_started(inventory: Path, tmp_p
     """From another folder, so that our plugins must be found there, too."""
     passwords = "redis_requirepass: short\ncelery_app_redis_password: '{{ vault_nothing }}'"
     told = judged(inventory, tmp_path, "redis_bindd: [127.0.0.1]", passwords)
-    for problem in ("redis_bindd is not a variable of", "redis_requirepass has 5 characters", "vault_nothing is not set"):
+    for problem in ("redis_bindd is not a Celery Platform variable", "redis_requirepass has only 5 characters", "vault_nothing is not set"):
         assert problem in told
 
 
@@ -152,7 +152,7 @@ def test_an_application_that_is_not_there_is_told_before_a_host_is_started(tmp_p
     """In the lab of six hosts, whose settings pass although no host has an address yet."""
     told = judged(cloned("lab", tmp_path), REPOSITORY, "celery_app_source: examples/none")
     assert "examples/none" in told
-    assert "1 setting is wrong" in told, told
+    assert "1 setting is invalid" in told, told
 
 
 @only_in_test_all

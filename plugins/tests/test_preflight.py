@@ -54,42 +54,46 @@ def told(problems: list[str]) -> list[str]:
         (
             {"celery_app_settings": {"retry_tasks": ["orders.*"], "redis_transport": "kombu"}, "celery_app_visibility_timeout": 1000},
             "celery_app_settings.retry_backoff_max is 300",
-            "less than 100, the seconds that celery_app_visibility_timeout leaves beyond celery_app_time_limit",
+            "less than 100 (celery_app_visibility_timeout minus celery_app_time_limit)",
         ),
         ({"celery_app_settings": {"max_runs": 0}}, "celery_app_settings.max_runs is '0'", "1 or more"),
-        ({"celery_app_settings": {"rate_limits": {"x": "10/d"}}}, "celery_app_settings.rate_limits[x] is '10/d'", "10/s, 10/m, 10/h"),
+        ({"celery_app_settings": {"rate_limits": {"x": "10/d"}}}, "celery_app_settings.rate_limits[x] is '10/d'", "10/s, 10/m or 10/h"),
         (
             {"celery_app_settings": {"encryption": "on"}},
             "celery_app_settings.encryption is on",
             "unless there is celery_app_encryption_keys",
         ),
         ({"celery_app_encryption_keys": ["x"]}, "celery_app_encryption_keys is ********", "32 bytes in base64url"),
-        ({"celery_app_alert_webhook": "hook"}, "celery_app_alert_webhook is ********", "a URL, http:// or https://"),
-        ({"celery_app_default_queue": "x"}, "celery_app_default_queue is x", "one of celery_app_queues, default"),
+        ({"celery_app_alert_webhook": "hook"}, "celery_app_alert_webhook is ********", "an http:// or https:// URL"),
+        ({"celery_app_default_queue": "x"}, "celery_app_default_queue is x", "a queue in celery_app_queues (default"),
         (
             {"celery_app_broker_url": "redis://orders:pw@a:6379/0"},
             "celery_app_broker_url is 'redis://orders:********@a:6379/0'",
-            "no password",
+            "without a password",
         ),
         (
             {"celery_app_broker_url": "redis://orders@::1:6379/0"},
             "celery_app_broker_url is 'redis://orders@::1:6379/0'",
-            "in brackets: [::1]:6379",
+            "in brackets, such as [::1]:6379",
         ),
         (
             {"celery_app_broker_url": "amqp://orders@a/orders", "celery_app_queues": ["default", "eu.default"]},
-            "celery_app_queues has",
-            "after a dot",
+            "celery_app_queues contains",
+            "end with a dot and another queue's name",
         ),
         ({"celery_app_settings": {"log_format": "xml"}}, "celery_app_settings.log_format is 'xml'", "one of text, json"),
-        ({"celery_app_settings": {"foo": 1}}, "celery_app_settings.foo is no setting", "runtime/README.md"),
+        ({"celery_app_settings": {"foo": 1}}, "celery_app_settings.foo is not a known setting", "runtime/README.md"),
         (
             {"celery_app_settings": {"log_levl": "INFO"}},
-            "celery_app_settings.log_levl is no setting",
-            "celery_app_settings.log_level, perhaps",
+            "celery_app_settings.log_levl is not a known setting",
+            "such as celery_app_settings.log_level",
         ),
         ({"celery_app_settings": {"time_limit": 5}}, "celery_app_settings.time_limit is set by celery_app_time_limit", "README.md"),
-        ({"celery_app_settings": {"declare_queues": False}}, "celery_app_settings.declare_queues is set by the roles", "README.md"),
+        (
+            {"celery_app_settings": {"declare_queues": False}},
+            "celery_app_settings.declare_queues cannot be set here, because it is set by the roles",
+            "README.md",
+        ),
     ],
 )
 def test_what_the_runtime_refuses_is_said_of_the_roles_variable(tmp_path: Path, main: dict[str, Any], problem: str, allowed: str) -> None:
@@ -259,7 +263,7 @@ def test_rules_are_judged_beside_a_missing_variable(tmp_path: Path) -> None:
 def test_nothing_is_laid_on_what_depends_on_a_wrong_value(tmp_path: Path) -> None:
     problems = site(tmp_path, celery_app_queues="default", celery_app_time_limit="soon", celery_app_default_queue="x").judge()
 
-    assert sorted(told(problems)) == ["celery_app_queues is text, not a list", "celery_app_time_limit is no whole number"]
+    assert sorted(told(problems)) == ["celery_app_queues is a string, not a list", "celery_app_time_limit is not an integer"]
 
 
 def test_what_is_missing_is_told_once_for_all_hosts_and_roles(tmp_path: Path) -> None:
@@ -296,7 +300,7 @@ def test_the_settings_that_a_readme_shows_are_taken(tmp_path: Path, role: str, t
     problems = site(tmp_path, groups, **secrets, **shop | shown).judge(judged, *next(iter(hosts.values()), [])[:1])
     # An example with hosts has all that its role needs. What only they could tell is not judged.
     names = (*shown, *(f"group {group}" for group in hosts), *([role] if hosts else []))
-    assert [problem for problem in problems if problem.startswith(names) and " cannot be judged: " not in problem] == []
+    assert [problem for problem in problems if problem.startswith(names) and " cannot be validated: " not in problem] == []
 
 
 def test_sentinels_speak_tls_if_rabbitmq_does(tmp_path: Path) -> None:
@@ -330,11 +334,11 @@ def test_a_missing_secret_belongs_into_the_vault(tmp_path: Path, example: bool) 
         ({"celery_app_environment": {"A-B": "1"}}, 'celery_app_environment has ["A-B"]'),
         ({"celery_app_credentials": {"api key": SECRET}}, 'celery_app_credentials has ["api key"]'),
         ({"celery_app_credentials": {"api": ""}}, 'celery_app_credentials has ["api"]'),
-        ({"celery_app_log_days": "x"}, "celery_app_log_days is no whole number"),
-        ({"redis_port": True}, "redis_port is no number"),
-        ({"firewall_closed_ports": [True]}, "firewall_closed_ports has an entry, which is no number"),
+        ({"celery_app_log_days": "x"}, "celery_app_log_days is not an integer"),
+        ({"redis_port": True}, "redis_port is not a number"),
+        ({"firewall_closed_ports": [True]}, "firewall_closed_ports has an entry, which is not a number"),
         ({"celery_app_sandbox_allow": ["jit", "x"]}, "celery_app_sandbox_allow is x"),
-        ({"celery_app_environment": "A=1 b"}, "celery_app_environment is text, not a mapping"),
+        ({"celery_app_environment": "A=1 b"}, "celery_app_environment is a string, not a mapping"),
         ({"celery_broker": "kafka"}, "celery_broker is kafka"),
     ],
 )
@@ -487,7 +491,7 @@ def test_a_producer_whose_python_lacks_what_sending_takes_is_refused(tmp_path: P
     monkeypatch.setitem(PROBE["host"], "units", [unit | {"lacks": ["cryptography"]}])
     [problem] = here.judge("celery_producer")
     assert told([problem]) == ['celery_producer_units has ["gunicorn.service"]']
-    assert "with its pip: cryptography" in problem
+    assert "with the service's pip: cryptography" in problem
 
 
 def test_the_python_of_a_service_is_asked_for_modules(tmp_path: Path) -> None:
@@ -530,7 +534,7 @@ def test_a_producer_keeps_the_folders_of_its_modules(tmp_path: Path, monkeypatch
         main = {"celery_producer_redis_password": SECRET, "celery_producer_python_path": list(folders)}
         return told(site(tmp_path, {**ONE_HOST, "celery_producer": ["one"]}, **main).judge("celery_producer"))
 
-    assert judge("/srv/shared") == ['celery_producer_python_path has "no /srv/shop/src"']
+    assert judge("/srv/shared") == ["celery_producer_python_path is missing /srv/shop/src"]
     assert judge("/srv/shop/src", "/srv/shared", "/srv/more") == []
 
 
@@ -699,8 +703,8 @@ def test_a_password_of_our_own_brokers_is_long_though_it_comes_by_another_name(t
     [
         ({"name": "a"}, "celery_worker_list has an entry without queues"),
         ({"name": "a", "queues": []}, 'celery_worker_list has ["a"]'),
-        ({"name": "a", "queues": ["default"], "concurrency": "x"}, "celery_worker_list has concurrency, which is no whole number"),
-        ({"name": "a", "queues": ["default"], "concurrency": True}, "celery_worker_list has concurrency, which is no number"),
+        ({"name": "a", "queues": ["default"], "concurrency": "x"}, "celery_worker_list has concurrency, which is not an integer"),
+        ({"name": "a", "queues": ["default"], "concurrency": True}, "celery_worker_list has concurrency, which is not a number"),
         ({"name": "a", "queues": ["default"], "pool": "gevent"}, "celery_worker_list has pool gevent"),
         ({"name": "a", "queues": ["default"], "conc": 1}, "celery_worker_list has conc, which is unknown"),
         ({"name": "a", "queues": ["default"], "cpu_weight": 0}, "celery_worker_list has [0]"),
@@ -723,8 +727,8 @@ def test_a_worker_may_have_a_weight(tmp_path: Path, weight: Any) -> None:
 def test_the_names_of_groups_are_fixed(tmp_path: Path, group: str) -> None:
     (problem,) = site(tmp_path, **{f"{group}_group": "cache"}).judge()
 
-    assert told([problem]) == [f"{group}_group is not a variable of this project"]
-    assert "the names of groups are fixed" in problem
+    assert told([problem]) == [f"{group}_group is not a Celery Platform variable"]
+    assert "group names cannot be changed" in problem
 
 
 def test_redbeat_needs_a_redis_not_a_name_like_it(tmp_path: Path) -> None:
@@ -853,7 +857,7 @@ def test_a_ca_that_ends_soon_is_refused_unless_it_is_being_replaced(tmp_path: Pa
     (tmp_path / "pki").mkdir()
     subprocess.run(["openssl", "req", "-x509", "-newkey", "rsa:2048", "-subj", "/CN=CA", "-days", "20", *files], check=True)
 
-    assert judge() == ['pki_ca_directory has "a CA with 19 days left"']
+    assert judge() == ["pki_ca_directory contains a CA with 19 days left"]
     assert judge(pki_next_ca=True) == []
 
 
@@ -865,7 +869,7 @@ def test_no_second_ca_is_made_for_hosts_that_have_certificates(tmp_path: Path, m
 
     assert judge() == []
     monkeypatch.setitem(PROBE["host"], "paths", ["/etc/ssl/celery-platform/client.key"])
-    assert judge() == ['pki_ca_directory has "without the CA whose certificate one has"']
+    assert judge() == ["pki_ca_directory does not contain the CA that issued the certificate of one"]
     assert judge(pki_replace=True) == []
 
 
@@ -893,9 +897,9 @@ def test_what_others_know_a_redis_by_stays(tmp_path: Path, monkeypatch: pytest.M
     assert site(tmp_path).judge("redis") == []
     assert told(site(tmp_path, redis_port=6400).judge("redis")) == ["redis_port is 6400"]
 
-    monkeypatch.setitem(PROBE["redis"], "redis", "8.0.2, replica of 10.0.0.2, in touch, 2 MB")
+    monkeypatch.setitem(PROBE["redis"], "redis", "8.0.2, replica of 10.0.0.2, connected, 2 MB")
     (text,) = site(tmp_path).judge("redis")
-    assert "the present master. one is replica of 10.0.0.2." in text
+    assert "the current master, but one is a replica of 10.0.0.2." in text
 
 
 def test_the_firewall_closes_no_port_that_somebody_may_use(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -903,7 +907,10 @@ def test_the_firewall_closes_no_port_that_somebody_may_use(tmp_path: Path, monke
         return told(site(tmp_path, firewall_state="present", **main).judge("firewall"))
 
     monkeypatch.setitem(PROBE["host"], "listening", {"tcp": [22, 80, 443, 6379], "udp": [443, 51820]})
-    assert judge() == ['firewall_flows has "nothing for ports on which one has services: 80/tcp, 443/tcp, 443/udp, 51820/udp"']
+    assert judge() == [
+        "firewall_flows does not cover ports on which one has services, so the firewall would block them: "
+        "80/tcp, 443/tcp, 443/udp, 51820/udp"
+    ]
     web = {"name": "web", "port": 443, "from": ["everywhere"]}
     assert judge(firewall_flows=[web, web | {"protocol": "udp"}], firewall_closed_ports=[80, 51820]) == []
     monkeypatch.setitem(PROBE["host"], "paths", ["/etc/systemd/system/nftables-celery.service"])
@@ -963,7 +970,7 @@ def test_packages_that_were_not_gathered_are_named_with_their_host(tmp_path: Pat
     probed = {"__common_probe": {"host": {"missing_packages": ["redis-server", "nftables"]}}}
     here = site(tmp_path, packages_vendor=True, **probed)
     (problem,) = here.judge("packages")
-    assert problem.startswith('packages_vendor has "no nftables, redis-server for one"')
+    assert problem.startswith("packages_vendor is true, but these packages have not been vendored for one: nftables, redis-server")
     assert f"make vendor ENV={tmp_path.name}" in problem
 
     # Of another release of Debian.
@@ -977,7 +984,7 @@ def test_packages_that_were_not_gathered_are_named_with_their_host(tmp_path: Pat
 @pytest.mark.parametrize(
     ("main", "problem"),
     [
-        ({"packages_proxy": "robot:tok3n@proxy:3128"}, 'packages_proxy has "another form"'),
+        ({"packages_proxy": "robot:tok3n@proxy:3128"}, "packages_proxy is not a valid proxy URL"),
         (
             {"packages_sources": ["https://robot:tok3n@mirror.example.org/debian trixie main"]},
             'packages_sources has ["https://mirror.example.org/debian trixie main"]',
@@ -1000,7 +1007,7 @@ def test_good_sources_of_packages_are_taken(tmp_path: Path) -> None:
 
 def test_where_an_application_may_connect_to_is_judged(tmp_path: Path) -> None:
     assert site(tmp_path / "good", celery_app_egress=["redis", "192.0.2.0/24"]).judge() == []
-    problem = 'celery_app_egress has ["nobody is no group and no host of the inventory"]'
+    problem = 'celery_app_egress has ["unknown inventory host or group: nobody"]'
     assert told(site(tmp_path / "bad", celery_app_egress=["nobody"]).judge()) == [problem]
 
 

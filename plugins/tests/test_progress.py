@@ -127,7 +127,7 @@ def test_a_failure_names_host_task_message_and_the_log(tmp_path: Path, task: str
     for text in expected:
         assert text in run.shown
     assert re.search(r"Break something +\d+ s   failed", run.shown)
-    assert f"All that Ansible said: {os.path.relpath(tmp_path / 'ansible.log', REPOSITORY)}" in run.shown
+    assert f"Full Ansible log: {os.path.relpath(tmp_path / 'ansible.log', REPOSITORY)}" in run.shown
 
 
 def test_a_part_that_went_well_after_a_host_was_lost_is_not_called_failed(tmp_path: Path) -> None:
@@ -155,7 +155,7 @@ def test_a_host_without_an_answer_is_named(tmp_path: Path) -> None:
     play = "- name: Reach it\n  hosts: all\n  gather_facts: false\n  tasks: [{name: Ask, ping: {}}]\n"
     run = Run(tmp_path, play, "-i", "away,", "-e", "ansible_host=127.0.0.1 ansible_port=1 ansible_connection=ssh")
     assert run.code == 4
-    assert "away: no answer: Ask\n" in run.shown
+    assert "away: unreachable: Ask\n" in run.shown
     assert "Connection refused" in run.shown
 
 

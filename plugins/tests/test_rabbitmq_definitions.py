@@ -227,7 +227,7 @@ def test_a_queue_that_is_no_longer_wanted_goes_once_no_task_is_for_it(
         sent(one, "tasks:celery_delayed_27", delayed(30, "old"))
         reduced = define(*fewer)
         assert {change.split()[0] for change in reduced["changes"]} <= {"add", "change"}
-        assert reduced["left"] == ["queue retired/old: no message, 0 consumers, running"]
+        assert reduced["left"] == ["queue retired/old: no messages, 0 consumers, running"]
 
         wait_for("the delayed task", lambda: Queue("old")(one).get(no_ack=True), seconds=60)
         wait_for("the end of the queue", lambda: define(*fewer)["changes"], seconds=60)
@@ -247,7 +247,9 @@ def test_foreign_objects_in_an_application_vhost_are_kept(define: Define, contro
         one.queue_bind("audit", "celeryev", "#")
         one.queue_bind("default", "audit", "late")
     assert define(USERS, {"shared": ["default"]})["changes"] == []
-    assert define(USERS, {"shared": ["default", "audit"]}, "--check")["clashes"] == ["queue shared/audit, which the site did not create"]
+    assert define(USERS, {"shared": ["default", "audit"]}, "--check")["clashes"] == [
+        "queue shared/audit, which Celery Platform did not create"
+    ]
 
 
 @only_in_test_all
@@ -257,7 +259,7 @@ def test_foreign_user_and_vhost_are_not_taken_over(define: Define, control: Cont
     control("set_permissions", "--vhost=billing", "billing", ".*", ".*", ".*")
     before = definitions(control)
     message = define([*USERS, {"name": "billing"}], {"billing": ["default"]})["msg"]
-    assert "user billing, which the site did not create; vhost billing, which" in message
+    assert "user billing, which Celery Platform did not create; vhost billing, which" in message
     assert definitions(control) == before
     control("delete_user", "billing")
     control("delete_vhost", "billing")
@@ -283,7 +285,7 @@ def test_what_cannot_be_changed_stops_all_else(define: Define, control: Control)
     assert define(*arguments, "--check")["conflicts"] == [told]
 
     failed = define(*arguments)
-    assert failed["msg"] == f"RabbitMQ cannot change what exists, and nothing was changed: {told}"
+    assert failed["msg"] == f"Nothing was changed, because RabbitMQ cannot modify these existing objects: {told}"
     assert "new" not in names(control, "users")
 
 

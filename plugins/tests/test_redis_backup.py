@@ -88,7 +88,7 @@ def test_a_redis_with_tasks_is_refused_unless_a_run_was_interrupted_there(
     new.hset("h", "a", "new")
     new.zadd("z", {"a": 2})
     path = saved(servers[0], tmp_path / "dump.rdb")
-    with pytest.raises(redis_load.RedisError, match=r"it holds tasks already, such as '[hqz]'"):
+    with pytest.raises(redis_load.RedisError, match=r"Redis already contains tasks, for example in the key '[hqz]'"):
         redis_load.work(servers[1], path, "one")
     assert Path(path).exists()
 
@@ -102,7 +102,7 @@ def test_a_redis_with_tasks_is_refused_unless_a_run_was_interrupted_there(
     new.delete("q")
     assert redis_load.work(servers[1], path, "one") == 0
     assert not new.exists("q")
-    with pytest.raises(redis_load.RedisError, match="it holds tasks already"):
+    with pytest.raises(redis_load.RedisError, match="Redis already contains tasks"):
         redis_load.work(servers[1], path, "two")
     new.delete("h", "z")
     assert redis_load.work(servers[1], path, "two", check=True) == 0
@@ -110,7 +110,7 @@ def test_a_redis_with_tasks_is_refused_unless_a_run_was_interrupted_there(
 
 def test_a_file_that_is_none_of_redis_is_told(servers: list[dict[str, Any]], tmp_path: Path) -> None:
     (tmp_path / "dump.rdb").write_text("nothing of Redis")
-    with pytest.raises(OSError, match="the file cannot be read"):
+    with pytest.raises(OSError, match="the backup file cannot be read"):
         redis_load.work(servers[1], str(tmp_path / "dump.rdb"), "one")
 
 

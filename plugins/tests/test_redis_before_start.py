@@ -72,7 +72,7 @@ def test_tail_before_an_empty_file_is_cut_and_shown_in_the_status(crashed):
     assert broker_status.last_repair(servers.folder) == ""
     before_start(servers, port)
     assert servers.client(servers.redis(port=port)).llen("queue") == 5
-    assert "append-only file cut on" in broker_status.last_repair(servers.folder)
+    assert "append-only file truncated on" in broker_status.last_repair(servers.folder)
 
 
 def test_only_the_newest_copies_are_kept(crashed):

@@ -25,7 +25,7 @@ def test_no_password_is_sent_to_a_user_who_holds_the_port() -> None:
     with subprocess.Popen(["/usr/bin/python3", "-c", LISTEN], stdout=subprocess.PIPE, text=True, user="nobody", cwd="/") as other:
         assert other.stdout
         port = int(other.stdout.readline())
-        with pytest.raises(PermissionError, match=f"port {port} is held by"):
+        with pytest.raises(PermissionError, match=f"port {port} is in use by"):
             Client("127.0.0.1", port, {"user": "redis", "passwords": ["secret"], "tls": {}})
         assert other.stdout.readline() == "b''\n"
 

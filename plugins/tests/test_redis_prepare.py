@@ -160,7 +160,7 @@ def test_only_managed_users_are_deleted(host):
 
     host.prepare(users="")
     assert host.client().acl_users() == ["bob", "default"]
-    assert host.warnings == ["Removed users of redis-server.service that have left the inventory: shop"]
+    assert host.warnings == ["Removed users of redis-server.service that are no longer in the inventory: shop"]
     host.deploy(users="")
     assert host.client().acl_users() == ["bob", "default"]
 
@@ -230,7 +230,7 @@ def test_invalid_live_value_fails_and_immutable_one_needs_a_restart(host):
 @pytest.mark.parametrize(
     ("lines", "command", "params", "message"),
     [
-        ([], "CONFIG SET requirepass unknown", {}, "belongs to an administrator"),
+        ([], "CONFIG SET requirepass unknown", {}, "grants administrator access"),
         ([], "REPLICAOF 127.0.0.1 {unused}", {}, "Redis is a replica"),
         ([], "ACL SETUSER shop", {}, "inventory uses: shop"),
         ([], "SET key 1", {"replicated": True}, "would lose as a replica"),

@@ -36,7 +36,7 @@ def test_no_server_is_restarted_while_another_is_down(tmp_path: Path, monkeypatc
         redis_restart.wait_for_others(arguments)
 
         servers.running[ports[1]].kill()
-        with pytest.raises(TimeoutError, match=f"127.0.0.1:{ports[1]} in service"):
+        with pytest.raises(TimeoutError, match=f"127.0.0.1:{ports[1]} to respond"):
             redis_restart.wait_for_others(arguments)
 
 

@@ -47,23 +47,23 @@ def test_debian_is_taken_without_a_word(tmp_path: Path, monkeypatch: pytest.Monk
 def test_other_releases_are_refused_with_what_lets_them_in(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, release: str) -> None:
     problems, _ = judge(tmp_path, monkeypatch, release, ONE_HOST)
 
-    assert f'one has "{release}".\n    File: {tmp_path}/hosts.yml\n    Allowed: hosts with Debian 12 or Debian 13;' in problems
-    assert "with site_allow_untested_releases: true also with Ubuntu 24.04 or Ubuntu 22.04, which are not tested" in problems
+    assert f"one runs {release}, which is not supported.\n    File: {tmp_path}/hosts.yml\n    Allowed: Debian 12 or Debian 13." in problems
+    assert "Set site_allow_untested_releases: true to also allow Ubuntu 24.04 or Ubuntu 22.04, which are not tested" in problems
 
 
 def test_ubuntu_24_04_is_taken_with_a_warning_where_the_site_wants_it(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     taken = judge(tmp_path, monkeypatch, "Ubuntu 24.04", ONE_HOST, site_allow_untested_releases=True)
 
-    assert taken == ("", ["Not tested: hosts with Ubuntu 24.04."])
+    assert taken == ("", ["Celery Platform is not tested on Ubuntu 24.04."])
 
 
 def test_ubuntu_22_04_is_refused_for_what_its_packages_are_too_old_for(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     problems, _ = judge(tmp_path, monkeypatch, "Ubuntu 22.04", ONE_HOST, site_allow_untested_releases=True)
 
-    assert 'one has "Ubuntu 22.04 for redis"' in problems
-    assert "Redis 6.0 has no rules for channels" in problems
+    assert "one runs Ubuntu 22.04, which is too old for redis" in problems
+    assert "Redis 6.0 has no ACL rules for channels" in problems
     assert 'celery_app_python is "python3"' in problems
-    assert "python3 is 3.10.12 there" in problems
+    assert "python3 is version 3.10.12" in problems
 
 
 def test_ubuntu_22_04_runs_workers_with_a_python_of_their_own(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -71,7 +71,7 @@ def test_ubuntu_22_04_runs_workers_with_a_python_of_their_own(tmp_path: Path, mo
     settings = OF_OTHERS | {"celery_app_python": PYTHON, "site_allow_untested_releases": True}
     taken = judge(tmp_path, monkeypatch, "Ubuntu 22.04", {"celery_worker": ["one"]}, **settings)
 
-    assert taken == ("", ["Not tested: hosts with Ubuntu 22.04."])
+    assert taken == ("", ["Celery Platform is not tested on Ubuntu 22.04."])
 
 
 # --- Valkey ---
@@ -81,7 +81,7 @@ def test_valkey_is_for_releases_that_have_it(tmp_path: Path, monkeypatch: pytest
     problems, _ = judge(tmp_path, monkeypatch, "Debian 12", ONE_HOST, redis_implementation="valkey")
 
     assert 'redis_implementation is "valkey"' in problems
-    assert "Allowed: what Debian 12 has packages of, redis" in problems
+    assert "Allowed: an implementation that is packaged for Debian 12: redis" in problems
 
 
 @pytest.mark.parametrize(("implementation", "knows"), [("redis", False), ("valkey", True)])
@@ -97,7 +97,7 @@ def test_rules_of_users_name_only_commands_that_the_version_knows(
 @pytest.mark.parametrize(
     ("role", "state", "advice"),
     [
-        ("redis", "state.conf", "whose data cannot be taken over"),
+        ("redis", "state.conf", "its data cannot be migrated"),
         ("redis_sentinel", "sentinel-state.conf", "systemctl disable --now redis-sentinel"),
     ],
 )

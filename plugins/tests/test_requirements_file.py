@@ -88,20 +88,20 @@ def test_what_is_written_is_read_as_the_same_again(tmp_path: Path, monkeypatch: 
 @pytest.mark.parametrize(
     ("line", "told"),
     [
-        ("-r no.txt", "there is no file"),
-        ("-c https://robot:tok3n@example.org/c.txt", "an address"),
+        ("-r no.txt", "no.txt does not exist"),
+        ("-c https://robot:tok3n@example.org/c.txt", "including a URL is not supported"),
         ("-r requirements.txt", "includes itself"),
-        ("celery=5.7.0", "no requirement: celery=5.7.0"),
+        ("celery=5.7.0", "invalid requirement: celery=5.7.0"),
         ("--no-such-option", "no such option"),
-        ("six==1.0 -r other.txt", "line of its own"),
+        ("six==1.0 -r other.txt", "must be on its own line"),
         ("-r other.txt -c other.txt", "more than one file"),
-        ("-e ../elsewhere", "outside of the application's source"),
-        ("/opt/kit", "outside of the application's source"),
-        ("./nothing", "there is no"),
-        ("kit @ file:///opt/kit", "outside of the application's source"),
+        ("-e ../elsewhere", "outside the application's source"),
+        ("/opt/kit", "outside the application's source"),
+        ("./nothing", "nothing does not exist"),
+        ("kit @ file:///opt/kit", "outside the application's source"),
         ("six @ https://${UNSET_TOKEN}@example.org/x.whl", "UNSET_TOKEN is not set"),
-        ("six==1.0 'x", "no requirement"),
-        ("kit @ svn+https://robot:tok3n@example.org/kit@7", "a login that svn would show"),
+        ("six==1.0 'x", "invalid requirement"),
+        ("kit @ svn+https://robot:tok3n@example.org/kit@7", "svn would expose the credentials"),
         ("--find-links 'x", "No closing quotation"),
         (b"six==1.0 # \xff\xfe".decode("latin-1"), None),
     ],
@@ -123,7 +123,7 @@ def test_what_a_host_cannot_do_is_refused_with_file_and_line(tmp_path: Path, lin
 
 def test_files_beside_the_source_are_packed_too(tmp_path: Path) -> None:
     write(tmp_path, {"shop/requirements.txt": "-c ../site.txt\ncelery\n", "site.txt": "celery==5.7.0\n"})
-    with pytest.raises(BadRequirements, match=r"requirements.txt:1: .*site.txt is outside of .*shop"):
+    with pytest.raises(BadRequirements, match=r"requirements.txt:1: .*site.txt is outside the application's source tree, .*shop"):
         read(tmp_path / "shop/requirements.txt", tmp_path / "shop")
     (tmp_path / ".git").mkdir()
 
@@ -196,6 +196,6 @@ def test_a_pin_that_another_package_does_not_take(tmp_path: Path) -> None:
     found = requirements_file.conflicts(read(tmp_path / "requirements.txt", tmp_path), ["celery>=5.4,<5.8", "kombu>=5.4", "redis>=5"])
 
     assert found == [
-        "Celery==5.3.0 (requirements.txt:1), but it takes celery<5.8,>=5.4",
-        "redis==4.0 (c.txt:1), but it takes redis>=5",
+        "Celery==5.3.0 (requirements.txt:1), but celery<5.8,>=5.4 is required",
+        "redis==4.0 (c.txt:1), but redis>=5 is required",
     ]

@@ -143,6 +143,8 @@ def test_rules_of_lists_and_mappings_say_what_is_wrong_in_them(role: str) -> Non
     specs = [yaml.safe_load(path.read_text())["argument_specs"] for path in (REPOSITORY / "roles").glob("*/meta/argument_specs.yml")]
     options = {name: option for spec in specs for entry in spec.values() for name, option in entry.get("options", {}).items()}
     rules = yaml.safe_load((REPOSITORY / "roles" / role / "meta/rules.yml").read_text())["rules"]
-    silent = [rule for rule in rules if "found" not in rule and options.get(rule["variable"], {}).get("type") in ("list", "dict")]
+    silent = [
+        rule for rule in rules if not {"found", "problem"} & set(rule) and options.get(rule["variable"], {}).get("type") in ("list", "dict")
+    ]
 
     assert [rule for rule in silent if rule["that"] != f"{rule['variable']} | length > 0"] == []

@@ -18,12 +18,12 @@ WORKER = {"name": "a", "queues": ["default"]}
 @pytest.mark.parametrize(
     ("keys", "message"),
     [
-        ({"queues": "default"}, "has queues, which is text, not a list"),
-        ({"arguments": "--include=a"}, "has arguments, which is text, not a list"),
-        ({"environment": "A=b"}, "has environment, which is text, not a mapping"),
+        ({"queues": "default"}, "has queues, which is a string, not a list"),
+        ({"arguments": "--include=a"}, "has arguments, which is a string, not a list"),
+        ({"environment": "A=b"}, "has environment, which is a string, not a mapping"),
         ({"name": "a" * 240}, "at most 100 characters"),
         ({"memory_max": 512}, "at least 32M"),
-        ({"cpu_quota": "99999999%"}, "a cpu_quota in percent"),
+        ({"cpu_quota": "99999999%"}, "a cpu_quota as a percentage"),
         ({"max_memory_per_child": -1}, "from 0 to"),
         ({"arguments": ["--prefetch-multiplier=x", "--includes"]}, 'has ["--prefetch-multiplier=x"]'),
     ],
@@ -54,7 +54,7 @@ def test_invalid_setting_is_refused(tmp_path, role, variable, value):
     (problem,) = site(tmp_path, **{variable: value}).judge(role)
 
     assert problem.startswith(f"{variable} ")
-    assert "cannot be judged" not in problem
+    assert "cannot be validated" not in problem
 
 
 def test_numbers_are_written_as_integers_and_empty_keys_are_unset():
@@ -127,4 +127,4 @@ def test_shell_syntax_without_a_shell_is_reported(tmp_path):
     here = site(tmp_path, celery_app_deploy_commands=["psql ${URL} && b"], celery_app_environment={"URL": "x"})
 
     assert here.judge() == []
-    assert [warning for warning in here.warnings if "plain text: $URL &&" in warning]
+    assert [warning for warning in here.warnings if "literal text: $URL &&" in warning]

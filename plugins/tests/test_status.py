@@ -104,7 +104,7 @@ def test_a_site_in_order_is_a_table_without_problems() -> None:
     status = site_status(hostvars, ["app1", "data1"], ["app1", "data1"])
     assert status["problems"] == []
     assert [line.split() for line in status_table(status).splitlines()] == [
-        ["HOST", "SERVICE", "STATE", "WHAT"],
+        ["HOST", "SERVICE", "STATE", "DETAILS"],
         ["app1", "celery-orders-beat", "running", "Next", "task", "in", "10", "s"],
         ["app1", "certificate", "valid", "9", "days", "left"],
         ["data1", "redis-server", "running", "8.0.2,", "master", "of", "2", "replicas,", "3", "MB"],
@@ -146,9 +146,9 @@ def test_each_thing_that_is_wrong_stands_out() -> None:
         "certificate on app1 is refused",
         "certificate on app2 is refused",
         "queue default has 3 tasks and no consumer",
-        "data1 does not answer",
+        "data1 is unreachable",
     ]
-    for row in (r"FAILED     exit-code; no money", "REFUSED    has expired", "NO CONSUMER", "NO ANSWER", "dead-letters list"):
+    for row in (r"FAILED     exit-code; no money", "REFUSED    has expired", "NO CONSUMER", "UNREACHABLE", "dead-letters list"):
         assert row in status_table(status)
     red = [line for line in status_table(status, coloured=True).splitlines() if line.startswith("\x1b[31m") and line.endswith("\x1b[0m")]
     assert len(red) == 5
@@ -167,7 +167,7 @@ def test_hosts_with_different_releases_are_told() -> None:
 
     hosts = ["app1", "app2"]
     assert site_status({"app1": runs("new-py3.13"), "app2": runs("old-py3.13")}, hosts, hosts)["problems"] == [
-        "hosts differ in the release of orders: new on app1; old on app2"
+        "hosts run different releases of orders: new on app1; old on app2"
     ]
     # The same one, for the Python of each.
     assert site_status({"app1": runs("new-py3.13"), "app2": runs("new-py3.11")}, hosts, hosts)["problems"] == []
@@ -177,7 +177,7 @@ def test_hosts_with_different_releases_are_told() -> None:
     ("result", "reason"),
     [
         ({"rc": 78, "stdout": "", "stderr": "Settings are wrong:\nCELERY_PLATFORM_\x1bX"}, "CELERY_PLATFORM_X"),
-        ({"rc": 124, "stdout": "", "stderr": ""}, "no answer"),
+        ({"rc": 124, "stdout": "", "stderr": ""}, "no response"),
         ({"rc": 2, "failed": True, "msg": "No such file: timeout"}, "No such file: timeout"),
     ],
 )
@@ -191,7 +191,7 @@ def test_columns_stand_below_each_other_whatever_hosts_are_called() -> None:
     name = "web-01.shop.internal"
     first, *rows = status_table(site_status({}, [name, "b"], [])).splitlines()
 
-    assert {row.index("NO ANSWER") for row in rows} == {first.index("STATE")}
+    assert {row.index("UNREACHABLE") for row in rows} == {first.index("STATE")}
 
 
 def test_running_tasks_are_told_by_their_time() -> None:

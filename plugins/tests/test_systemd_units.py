@@ -136,7 +136,7 @@ def test_what_answers_is_ready(answering: Callable[..., dict[str, Any]], tmp_pat
     assert wrong(answering(b"HTTP/1.1 503 Service Unavailable\r\n\r\n", path="/-/ready")) == (
         "/-/ready answers HTTP/1.1 503 Service Unavailable"
     )
-    assert wrong(answering(b"", path="/-/ready")) == "/-/ready answers nothing"
+    assert wrong(answering(b"", path="/-/ready")) == "/-/ready returned no response"
     assert "refused" in wrong({"host": "127.0.0.1", "port": 1, "socket": None, "path": None})
     assert "No such file" in wrong({"host": "127.0.0.1", "port": None, "socket": str(tmp_path / "none"), "path": None})
 
@@ -149,7 +149,7 @@ def test_a_service_that_does_not_answer_fails_with_its_journal(answering: Callab
 
     systemd = systemd_units.Systemd(Module)
     systemd.wait_until_ready("a.service", answering(b""))
-    with pytest.raises(systemd_units.UnitError, match=r"(?s)not ready after 1 s: /x answers nothing.*the journal of a.service"):
+    with pytest.raises(systemd_units.UnitError, match=r"(?s)not ready after 1 s: /x returned no response.*the journal of a.service"):
         systemd.wait_until_ready("a.service", answering(b"", path="/x"))
 
 
@@ -179,7 +179,7 @@ def test_a_web_server_must_stay_up_after_its_restart(tmp_path: Path, monkeypatch
 
     assert bring("active", "active") == {"gunicorn.service": "restarted"}
     for after in ("failed", "inactive", "activating 1", "active 1"):
-        with pytest.raises(systemd_units.UnitError, match=r"gunicorn.service does not stay up .*journalctl -u gunicorn.service"):
+        with pytest.raises(systemd_units.UnitError, match=r"gunicorn.service did not stay running .*journalctl -u gunicorn.service"):
             bring("active", after)
     # The next run does not pass over it.
     assert bring("failed", "active") == {"gunicorn.service": "started"}

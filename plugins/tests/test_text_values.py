@@ -41,19 +41,19 @@ def test_numbers_may_be_text(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("variable", "value", "what", "example"),
     [
-        ("redis_tls", "false", "text, not true or false", "True"),
-        ("celery_app_queues", "critical,default", "text, not a list", '["a"]'),
-        ("celery_app_environment", "{A: b}", "text, not a mapping", '{"a": "b"}'),
+        ("redis_tls", "false", "a string, not true or false", "True"),
+        ("celery_app_queues", "critical,default", "a string, not a list", '["a"]'),
+        ("celery_app_environment", "{A: b}", "a string, not a mapping", '{"a": "b"}'),
     ],
 )
 def test_what_no_role_takes_as_text_is_told(tmp_path: Path, variable: str, value: str, what: str, example: str) -> None:
     (problem,) = site(tmp_path, **{variable: value}).judge_hosts()
 
     assert problem.startswith(f"{variable} is {what}.\n")
-    assert f"; in an INI file as Python writes it ({example}), with -e as JSON" in problem
+    assert f". In an INI inventory, use Python syntax ({example}). With -e, use JSON" in problem
 
 
 def test_switches_of_the_command_line_may_be_text(tmp_path: Path) -> None:
     here = site(tmp_path, GROUPS, **REQUIRED, rabbitmq_upgrade="false", pki_replace="false", pki_next_ca="false")
 
-    assert not [problem for problem in here.judge_hosts() if "is text" in problem]
+    assert not [problem for problem in here.judge_hosts() if "is a string" in problem]

@@ -82,7 +82,7 @@ def test_each_runs_its_tasks(first: Node) -> None:
         told = first.host.check_output(f"celery-exec --application {application} celery-platform round-trip")
         assert all(queue in told for queue in queues), told
     told = first.host.run("celery-exec celery-platform queues")
-    assert (told.rc, "Say which" in told.stderr) == (2, True), told
+    assert (told.rc, "Choose one with --application" in told.stderr) == (2, True), told
 
 
 @pytest.mark.parametrize(("name", "application"), [("app2", "orders"), ("app1", "library")])

@@ -48,6 +48,6 @@ def test_an_image_that_does_not_run_changes_nothing(node: Node, name: str, chang
     before = node.show(UNIT, "MainPID"), node.host.check_output("readlink /etc/celery/orders/current")
     refused = node.run_playbook("-e", f"celery_app_image={image}", playbook=CONVERGE)
     assert refused.returncode != 0
-    assert "nothing was changed in what runs" in refused.stdout
+    assert "The running services were not changed" in refused.stdout
     assert message in re.sub(r"\s+", " ", refused.stdout)
     assert (node.show(UNIT, "MainPID"), node.host.check_output("readlink /etc/celery/orders/current")) == before

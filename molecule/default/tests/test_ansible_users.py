@@ -88,7 +88,7 @@ def site(node: Node, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterato
 @only_in_test_all
 def test_a_site_that_is_reached_otherwise_is_deployed(site: Node) -> None:
     without = site.run_playbook("-e", '{"ansible_pipelining": true}', playbook="playbooks/preflight.yml")
-    assert "sudo wants a terminal here (requiretty)" in without.stdout
+    assert "sudo requires a terminal on this host (requiretty)" in without.stdout
 
     site.converge()
     assert site.host.check_output("stat -c %a /etc/celery/orders/current/") == "755"

@@ -22,16 +22,16 @@ testinfra_hosts = ["ansible://celery_worker"]
 UNITS = ["celery-orders-beat", "celery-orders-worker@batch", "celery-orders-worker@critical", "celery-orders-worker@default"]
 #: When it is killed: so many seconds after a task has begun.
 MOMENTS = [
-    ("Create the folder for releases", 0.5),
-    ("Copy the packed release", 0.5),
+    ("Create the releases directory", 0.5),
+    ("Copy the release archive", 0.5),
     ("Create the release", 3),
     ("Create the release", 10),
-    ("Configure the wanted revision, log rotation and celery-exec", 0.5),
-    ("Configure the wanted revision, log rotation and celery-exec", 0.2),
-    ("Configure the workers' units", 0.5),
+    ("Configure the new revision, log rotation and celery-exec", 0.5),
+    ("Configure the new revision, log rotation and celery-exec", 0.2),
+    ("Configure the worker units", 0.5),
     ("Check that the application starts with its settings", 1),
-    ("Start the services with the wanted revision", 0.5),
-    ("Start the services with the wanted revision", 1.5),
+    ("Start the services with the new revision", 0.5),
+    ("Start the services with the new revision", 1.5),
 ]
 
 
@@ -55,7 +55,7 @@ def kill_a_run(node: Node, settings: dict[str, object], task: str, seconds: floa
     lines = []
     for line in run.stdout:
         lines.append(line)
-        if line.startswith("TASK [") and task in line:
+        if line.startswith("TASK [") and f"{task}]" in line:
             break
     else:
         pytest.fail(f"{task} was not reached:\n{''.join(lines[-40:])}")

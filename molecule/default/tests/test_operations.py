@@ -41,7 +41,7 @@ def test_an_earlier_release_runs_again(node: Node, orders: Celery) -> None:
 
     shown, code = node.type_make("rollback TO=nothing")
     assert code != 0
-    assert "There is no release nothing. This host has: " in shown
+    assert "There is no release nothing. Releases on this host: " in shown
     assert runs() == (second, "second")
 
     shown, code = node.type_make("rollback")
@@ -63,7 +63,7 @@ def taken_again(node: Node) -> Iterator[None]:
 def test_a_drained_host_finishes_its_tasks_and_takes_no_more(node: Node, orders: Celery) -> None:
     shown, code = node.type_make("drain")
     assert code != 0
-    assert "Say which host (HOST=…): quickstart" in shown
+    assert "No host was specified. Set HOST to one of: quickstart" in shown
 
     # One after the other, so that one runs whenever the host is asked.
     log = node.host.file("/var/log/celery/orders/batch.log")
@@ -71,9 +71,9 @@ def test_a_drained_host_finishes_its_tasks_and_takes_no_more(node: Node, orders:
     wait_for("the first task's start", lambda: f"{imports[0].id} #1] import started" in log.content_string)
     shown, code = node.type_make("drain HOST=quickstart")
     assert code == 0, shown
-    assert "quickstart finishes 1 task" in shown
+    assert "quickstart is finishing 1 task" in shown
     assert re.search(r"orders\.tasks\.batch_import for \d+ s \(celery@batch\.quickstart\)", shown), shown
-    assert "No other host serves critical, default, batch" in shown
+    assert "No other host consumes from critical, default, batch" in shown
     text = log.content_string
     started, finished = ({task.id for task in imports if f"{task.id} #1] import {what}" in text} for what in ("started", "finished"))
     assert started == finished != set()
@@ -92,7 +92,7 @@ def test_a_drained_host_finishes_its_tasks_and_takes_no_more(node: Node, orders:
 
     shown, code = node.type_make("undrain HOST=quickstart")
     assert code == 0, shown
-    assert "quickstart takes tasks again." in shown
+    assert "quickstart accepts tasks again." in shown
     assert waiting.get(timeout=20) is not None
 
 
@@ -121,7 +121,7 @@ def test_what_redis_held_is_brought_back_and_runs(node: Node, orders: Celery, tm
 
         shown, code = node.type_make(f"restore {extra}")
         assert code != 0
-        assert "it holds tasks already" in shown
+        assert "Redis already contains tasks" in shown
         node.host.check_output("systemctl stop 'celery-orders-*'")
         redis.flushall()
         half = tmp_path / "half.age"

@@ -70,7 +70,7 @@ def test_nobody_is_restarted_while_the_broker_is_away(node: Node) -> None:
     node.host.check_output("systemctl stop redis-server")
     try:
         time.sleep(3 * WATCHDOG)
-        assert node.show(UNIT, "StatusText") == {"StatusText": "Looking for the broker"}
+        assert node.show(UNIT, "StatusText") == {"StatusText": "Reconnecting to the broker"}
     finally:
         node.host.check_output("systemctl start redis-server")
     assert node.celery_python("print(app.send_task('orders.tasks.batch_report', ('2026-11-20', 10)).get(timeout=90)['total'])") == "45"

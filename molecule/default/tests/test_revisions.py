@@ -41,8 +41,8 @@ def test_a_run_that_fails_leaves_settings_and_services_as_they_were(node: Node) 
     before = state(node)
     run = node.run_playbook("-e", json.dumps({"celery_app_application": "orders.app:nothing"}))
     assert run.returncode != 0
-    assert "The application does not start with its settings; nothing was changed in what runs." in run.stdout
-    assert "nothing" in run.stdout.split("does not start with its settings", 1)[1]
+    assert "The application failed to start with the new settings. The running services were not changed." in run.stdout
+    assert "nothing" in run.stdout.split("failed to start with the new settings", 1)[1]
     assert state(node) == before
     assert 'CELERY_PLATFORM_APPLICATION="orders.app:app"' in node.host.file("/etc/celery/orders/celery.env").content_string
     node.host.run_expect([0], "celery-exec true")
@@ -56,8 +56,8 @@ def test_a_revision_whose_workers_run_no_task_is_put_back(node: Node) -> None:
     node.host.check_output("sed -i s/celery@default/celery@other/ /etc/celery/orders/next/units/celery-orders-worker@default.service")
     run = activate(node)
     assert run.returncode != 0
-    assert "The new revision does not run; the earlier one runs again." in run.stdout + run.stderr
-    assert "celery@default.quickstart: no answer in 30 s" in run.stdout + run.stderr
+    assert "The new revision failed to start. Rolled back to the previous revision." in run.stdout + run.stderr
+    assert "celery@default.quickstart: no reply within 30 s" in run.stdout + run.stderr
     assert node.host.check_output("readlink /etc/celery/orders/current") == before
 
 
@@ -70,7 +70,7 @@ def test_a_revision_that_does_not_come_up_is_put_back(node: Node, orders: Celery
     node.host.check_output(f"cd /etc/celery/orders/next && printf '{broken}' >> {worker} && echo X=1 >> celery.env")
     run = activate(node)
     assert run.returncode != 0
-    assert "The new revision does not run; the earlier one runs again." in run.stdout + run.stderr
+    assert "The new revision failed to start. Rolled back to the previous revision." in run.stdout + run.stderr
     assert "out of order" in run.stdout + run.stderr
     after = state(node)
     assert after["revision"] == before["revision"]

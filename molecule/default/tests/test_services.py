@@ -95,7 +95,10 @@ def test_celery_exec_is_told_the_application_where_there_are_several(node: Node)
     node.host.check_output("mkdir -p /etc/celery/shop/current/release")
     try:
         refused = node.host.run("celery-exec true")
-        assert (refused.rc, refused.stderr.strip()) == (2, "This host has several applications. Say which, by --application: orders shop.")
+        assert (refused.rc, refused.stderr.strip()) == (
+            2,
+            "This host has several applications. Choose one with --application: orders shop.",
+        )
         assert node.host.check_output("celery-exec --application orders sh -c %s", folder) == "orders"
         assert node.host.run("celery-exec --application order true").rc == 2
     finally:

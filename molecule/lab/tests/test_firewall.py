@@ -217,7 +217,7 @@ def test_rules_that_shut_ssh_out_are_taken_back_and_the_run_fails(lab: Lab, app:
     before = node.host.check_output(TABLE), node.host.file("/etc/nftables.d/celery_platform.nft").content_string
     shut = {"firewall_extra_rules": ["tcp dport 22 drop"], "firewall_rollback_seconds": 10}
 
-    with pytest.raises(AssertionError, match=rf"{app} has its former rules again and can be reached; the new ones shut out ssh"):
+    with pytest.raises(AssertionError, match=rf"{app} rolled back to its previous firewall rules and is reachable\. The new rules"):
         lab.converge(app, **shut)
 
     assert (node.host.check_output(TABLE), node.host.file("/etc/nftables.d/celery_platform.nft").content_string) == before
@@ -277,8 +277,8 @@ def test_absent_opens_the_host_and_leaves_nothing(lab: Lab, app: str) -> None:
 @pytest.mark.parametrize(
     ("rule", "message"),
     [
-        ('include "/root/rules.nft"', "would not load at boot"),
-        ("}\n}\nflush ruleset\ntable inet celery_platform {\nchain input {", "would change other tables"),
+        ('include "/root/rules.nft"', "would fail to load at boot"),
+        ("}\n}\nflush ruleset\ntable inet celery_platform {\nchain input {", "would change tables other than"),
     ],
 )
 def test_rules_that_fail_at_boot_or_affect_other_tables_are_refused(lab: Lab, app: str, rule: str, message: str) -> None:
@@ -300,11 +300,11 @@ def test_settings_that_cannot_work_are_refused_before_a_host_is_touched(lab: Lab
     with pytest.raises(AssertionError) as refused:
         lab.nodes[app].converge("-e", json.dumps({"firewall_flows": flows}))
     assert "web: the port 80443 must be a number from 1 to 65535" in str(refused.value)
-    assert "celery_wroker is no group and no host of the inventory" in str(refused.value)
+    assert "unknown inventory host or group: celery_wroker" in str(refused.value)
     with pytest.raises(AssertionError) as refused:
         lab.converge(app, firewall_ssh_sources=["192.0.2.0/24", app])
     assert "firewall_ssh_sources has" in str(refused.value)
-    assert "from which this run reaches" in str(refused.value)
+    assert "the address from which Ansible connects to" in str(refused.value)
     assert lab.nodes[app].host.check_output(TABLE) == before
 
 

@@ -212,11 +212,17 @@ PLACEHOLDERS = {
 }
 
 
+#: The heading that runbooks of operations have in place of each heading of an alert's runbook.
+OPERATION_HEADINGS = {"Diagnosis": "Status checks", "Resolution": "Procedure"}
+
+
 def runbook_commands(section: str) -> dict[str, set[str]]:
     """Return the commands in a section of all runbooks, by the host that has what they are about."""
     found: dict[str, set[str]] = {}
     for runbook in (REPOSITORY / "docs/runbooks").glob("*.md"):
-        text = runbook.read_text().partition(f"\n## {section}\n")[2].partition("\n## ")[0]
+        source = runbook.read_text()
+        heading = OPERATION_HEADINGS[section] if "\nSeverity: operation. " in source else section
+        text = source.partition(f"\n## {heading}\n")[2].partition("\n## ")[0]
         for command in re.findall(r"`([^`]+)`", text):
             command = " ".join(command.split())
             host = next((host for word, host in HOSTS_OF_COMMANDS.items() if re.match(word, command)), None)
@@ -230,7 +236,7 @@ def runbook_commands(section: str) -> dict[str, set[str]]:
 
 
 @only_in_test_all
-@pytest.mark.parametrize(("section", "least"), [("Look", 40), ("Do", 25)])
+@pytest.mark.parametrize(("section", "least"), [("Diagnosis", 40), ("Resolution", 25)])
 def test_the_commands_of_runbooks_work(cluster: Cluster, node: Node, section: str, least: int) -> None:
     define = (REPOSITORY / "docs/runbooks/README.md").read_text().split("```")[1]
     password = cluster.secrets["vault_redis_operator_password"]
@@ -249,9 +255,11 @@ def test_the_commands_of_runbooks_work(cluster: Cluster, node: Node, section: st
                 cluster.application.host.check_output("celery-exec celery -A celery_platform.worker:app call orders.nobody")
             with suppress(AssertionError):
                 # One that restarts a service, or lets another one take over, is in the way of the next.
-                wait_for(command, lambda host=host, command=command: works(host, command), seconds=60 if section == "Do" else 1, every=5)
+                wait_for(
+                    command, lambda host=host, command=command: works(host, command), seconds=60 if section == "Resolution" else 1, every=5
+                )
                 del failed[command]
-    if section == "Do":
+    if section == "Resolution":
         # As runbooks say: this brings all into its state again.
         node.converge()
     assert not failed, json.dumps(failed, indent=2)

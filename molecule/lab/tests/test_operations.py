@@ -65,7 +65,7 @@ def test_all_secrets_are_rotated(cluster: Cluster) -> None:
         rotated = node.run_playbook(playbook="playbooks/operations/rotate_secrets.yml")
     assert rotated.returncode == 0, rotated.stdout[-3000:]
     cluster.log_in()
-    assert "Going on with the rotation that was interrupted" in rotated.stdout
+    assert "Resuming the interrupted rotation" in rotated.stdout
     after = yaml.safe_load(vault.read_text())
     assert after.keys() == before.keys()
     assert {name for name in after if after[name] == before[name]} == KEPT
@@ -137,7 +137,7 @@ def test_a_drill_tells_what_became_of_the_tasks(cluster: Cluster, fault: str) ->
 def test_no_drill_fills_the_disk_that_all_share(cluster: Cluster) -> None:
     shown, code = cluster.application.type_make("drill FAULT=broker_disk_full")
     assert code != 0
-    assert "The hosts of a lab share the disk of this machine" in shown
+    assert "FAULT=broker_disk_full cannot run in a lab" in shown
 
 
 @only_in_test_all
@@ -145,9 +145,7 @@ def test_no_task_waits_while_a_release_is_deployed(cluster: Cluster) -> None:
     tags = "--tags=celery_app,celery_worker,celery_beat"
     deploy = [tags, "-e", json.dumps({"celery_app_environment": {"DEPLOYED": str(time.time())}})]
     try:
-        report = drill(
-            "a release is deployed", cluster.workers, lambda: str(cluster.application.converge(*deploy)), lambda: None, rate=20
-        )
+        report = drill("a release is deployed", cluster.workers, lambda: str(cluster.application.converge(*deploy)), lambda: None, rate=20)
         assert (report.lost, report.refused, report.duplicated) == ([], [], 0)
         # Each queue had a consumer throughout.
         assert cluster.restarted_in_turn()

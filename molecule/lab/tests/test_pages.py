@@ -108,7 +108,7 @@ urllib.request.urlopen(urllib.request.Request(address, sys.argv[1].encode(), {"C
         browser.shows("#state li", "silenced")
         silences = "amtool --alertmanager.url=http://127.0.0.1:9093/alertmanager/ silence query -q alertname=RedisDown 2>/dev/null"
         assert len(node.host.check_output(silences).split()) == 1
-        browser.shows(button, "End the silence").click()
+        browser.shows(button, "Expire silence").click()
         browser.shows(button, "Silence for 4 hours")
         assert node.host.check_output(silences) == ""
         browser.shows("#state li a", "RedisDown").click()

@@ -26,7 +26,7 @@ pytestmark = [pytest.mark.lab_rabbitmq, pytest.mark.broker("rabbitmq")]
 ONLY = "--tags=rabbitmq"
 QUEUE = "critical"
 NODES = ["rabbit@data1", "rabbit@data2", "rabbit@data3"]
-RESTARTED = "rabbitmq : Restart nodes for what cannot be changed while they run"
+RESTARTED = "rabbitmq : Restart nodes whose changes require a restart"
 
 
 def pids(cluster: RabbitCluster) -> dict[str, str]:
@@ -235,7 +235,7 @@ def test_a_node_whose_disk_was_replaced_joins_again(cluster: RabbitCluster, kept
     # The first one, which the others once joined.
     cluster.nodes["data1"].host.check_output(f"systemctl stop {SERVICE} && find /var/lib/rabbitmq -mindepth 1 -delete")
     changed = cluster.application.converge(ONLY)["changed"]
-    assert "rabbitmq : Configure the node's cluster" in changed
+    assert "rabbitmq : Configure cluster membership" in changed
     cluster.whole()
     assert {name: pid for name, pid in pids(cluster).items() if name != "data1"} == {n: p for n, p in processes.items() if n != "data1"}
     assert cluster.application.converge(ONLY)["changed"] == []
@@ -258,13 +258,13 @@ def test_a_node_leaves_and_comes_with_the_inventory(
     assert left.service(SERVICE).is_enabled
     assert left.check_output("find /var/lib/rabbitmq/mnesia -name cluster_nodes.config")
     changed = fewer.converge("-e", "rabbitmq_minimum_nodes=2")["changed"]
-    assert {"rabbitmq : Remove nodes that left the inventory", "rabbitmq : Remove a node that its cluster has forgotten"} <= {*changed}
+    assert {"rabbitmq : Remove nodes that left the inventory", "rabbitmq : Remove a node that is no longer a cluster member"} <= {*changed}
     assert (left.service(SERVICE).is_running, left.service(SERVICE).is_enabled) == (False, False)
     assert cluster.running("data1") == {"data1", "data2"}
     assert all(set(queue["members"]) == set(NODES[:2]) for queue in cluster.queues("data1"))
 
     changed = cluster.application.converge()["changed"]
-    assert "rabbitmq : Configure the node's cluster" in changed
+    assert "rabbitmq : Configure cluster membership" in changed
     cluster.whole()
     assert cluster.application.converge()["changed"] == []
     assert kept() == 0
@@ -278,7 +278,7 @@ def test_a_rolling_restart_waits_for_a_majority_and_goes_on_where_it_stopped(clu
     try:
         output = cluster.application.run_playbook(ONLY, "--limit=data1,data2", "-e", settings)
         assert output.returncode == 2
-        assert "rabbit@data1 is not restarted, since quorum queues still need it" in output.stdout
+        assert "rabbit@data1 was not restarted, because quorum queues would lose their majority" in output.stdout
     finally:
         cluster.nodes["data3"].host.check_output(f"systemctl start {SERVICE}")
     cluster.whole()
@@ -299,7 +299,7 @@ def test_failed_restart_is_rolled_back_and_leaves_other_nodes_untouched(cluster:
     settings = {"rabbitmq_plugins": ["rabbitmq_stomp"], "rabbitmq_settings": {"stomp.listeners.tcp.1": 4369}}
     output = cluster.application.run_playbook(ONLY, "-e", json.dumps(settings))
     assert output.returncode == 2
-    assert "The node runs again" in output.stdout
+    assert "The node is running again" in output.stdout
     cluster.whole()
     assert [name for name, pid in pids(cluster).items() if pid != before[name]] == ["data1"]
     assert not any(node.host.file("/etc/rabbitmq/rabbitmq.conf").contains("stomp") for node in cluster.nodes.values())
@@ -340,19 +340,19 @@ def test_an_upgrade_takes_one_node_after_the_other(cluster: RabbitCluster) -> No
                 "__rabbitmq_disk_needed_mb": 10**9,
             },
             [
-                "rabbitmq_cookie .*other than the cookie .* runs on data1",
-                "rabbitmq_host .*on data1: data2 is unknown",
+                "rabbitmq_cookie .*differs from the cookie .* running on data1",
+                "rabbitmq_host .*on data1: data2 cannot be resolved",
                 "rabbitmq_settings .*listeners.tcp.1",
-                "rabbitmq_users .*guest.*users with different names",
-                "rabbitmq_users .*guest.*any name but guest",
-                "rabbitmq_administrator_password .*user who may do everything",
-                "rabbitmq_users .*elsewhere.*users of applications that",
-                "rabbitmq_upgrade .* in the cluster, and 9.9 for data1",
-                "/var/lib/rabbitmq .*MB free.*File: none, it is / of data1",
+                "rabbitmq_users .*guest.*a unique name for each user",
+                "rabbitmq_users .*guest.*any name except guest",
+                "rabbitmq_administrator_password .*for the RabbitMQ administrator",
+                "rabbitmq_users .*elsewhere.*applications that are listed in",
+                "rabbitmq_upgrade .*9.9 on data1 with .* in the cluster",
+                "/var/lib/rabbitmq .*MB free.*File: none, this is the file system / on data1",
             ],
             id="much",
         ),
-        pytest.param({"rabbitmq_host": "Data"}, ["rabbitmq_host .*Data.*a short name for each host"], id="name"),
+        pytest.param({"rabbitmq_host": "Data"}, ["rabbitmq_host .*Data.*a unique short name for each host"], id="name"),
     ],
 )
 def test_bad_input_stops_the_run(cluster: RabbitCluster, settings: dict[str, Any], messages: list[str]) -> None:
@@ -377,4 +377,4 @@ def test_a_queue_that_would_have_to_change_stops_the_run(cluster: RabbitCluster)
 @only_in_test_all
 def test_an_even_number_of_nodes_is_warned_of(cluster: RabbitCluster, other_inventory: Callable[[list[str]], Node]) -> None:
     output = other_inventory(["data1", "data2", "data3", "app1"]).run_playbook("--tags=none", "--check")
-    assert "4 nodes of RabbitMQ survive the loss of no more of them than 3 would" in output.stdout + output.stderr
+    assert "cluster of 4 nodes tolerates no more failures than a cluster of 3" in output.stdout + output.stderr

@@ -107,7 +107,7 @@ def test_a_host_that_is_down_is_left_out_and_one_that_was_rebuilt_joins_the_mast
         master = cluster.master()
         output = cluster.application.run_playbook(ONLY_REDIS, *wanted)
         assert output.returncode == 4, output.stdout
-        assert f"No answer from {lost}: left as it is. All other hosts are served." in output.stdout
+        assert f"Skipping unreachable hosts: {lost}. The run continues on the other hosts." in output.stdout
         for name in others:
             assert cluster.client(name).config_get("slowlog-max-len")["slowlog-max-len"] == "256"
         assert cluster.client(others[0], SENTINEL).sentinel_master("celery")["down-after-milliseconds"] == 4000
@@ -178,8 +178,8 @@ def test_passwords_change_and_redis_restarts_while_tasks_flow(cluster: Cluster) 
             changed = cluster.application.converge("-e", json.dumps(changing))["changed"]
             stream.goes_on()
             report = stream.report()
-        assert "redis : Restart replicas for what cannot be changed while they run" in changed
-        assert "redis : Restart the master for what cannot be changed while it runs" in changed
+        assert "redis : Restart replicas whose changes require a restart" in changed
+        assert "redis : Restart the master if its changes require a restart" in changed
         assert nothing_went_wrong(report)
         assert report.longest_publish < 15
         assert cluster.master() != before
@@ -239,7 +239,7 @@ def test_a_full_or_read_only_disk_stops_the_run(cluster: Cluster, data1: Node) -
     assert full.returncode == 2
     # The Sentinel may have written its state there meanwhile.
     assert re.search("has (1?[0-9]|20) MB free", full.stdout)
-    assert "File: none, it is /var/lib/redis of data1" in full.stdout
+    assert "File: none, this is the file system /var/lib/redis on data1" in full.stdout
     data1.host.check_output("mount -o remount,ro /var/lib/redis")
     read_only = cluster.application.run_playbook()
     assert "is on a read-only disk" in read_only.stdout

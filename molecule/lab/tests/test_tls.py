@@ -161,7 +161,7 @@ def test_a_certificate_is_renewed_when_it_is_due_and_its_key_is_kept(node: Node)
     left = (old.not_valid_after_utc - datetime.now(UTC)).days
     changed = run(node, f"--limit={name_of(node)}", "-e", f"pki_renew_days={left + 1}", "-e", f"pki_certificate_days={left + 3}")
     assert set(changed) == {
-        "pki : Create the certificate, if it is new, due, or not as it should be",
+        "pki : Create the certificate if it is missing, expiring or invalid",
         "pki : Install the certificate",
     }
     new = certificate_of(node)
@@ -173,7 +173,7 @@ def test_a_certificate_is_renewed_when_it_is_due_and_its_key_is_kept(node: Node)
     # One that is as it should be is not even asked for.
     again = node.run_playbook("--tags=pki", f"--limit={name_of(node)}")
     assert again.returncode == 0, again.stdout
-    assert "pki : Check the certificates that are there" in again.stdout
+    assert "pki : Check the existing certificates" in again.stdout
     assert "pki : Create the certificate signing request" not in again.stdout
 
 
@@ -220,7 +220,7 @@ def test_a_host_gets_a_new_key_and_no_secret_is_seen_on_the_way(node: Node, peer
     assert play.wait() == 0, output.decode()
     secrets += [line for text in keys() for line in text.splitlines()[1:-1]]
     assert seen == set()
-    assert b"pki : Create the key" in output
+    assert b"pki : Create the private key" in output
     assert [secret for secret in secrets if secret in output] == []
 
     assert public_key(certificate_of(node)) != public_key(old)
@@ -242,8 +242,8 @@ def test_a_host_gets_a_new_key_and_no_secret_is_seen_on_the_way(node: Node, peer
 def test_a_service_that_still_has_another_authority_is_told_of(node: Node) -> None:
     output = node.run_playbook("--tags=redis", f"--limit={name_of(node)}")
     assert output.returncode == 2
-    assert "on this host does not talk to it" in output.stdout
-    assert "restart it on all hosts: systemctl restart" in output.stdout
+    assert "Cannot verify the TLS certificate of" in output.stdout
+    assert "restart the service on all hosts: systemctl restart" in output.stdout
 
 
 @only_in_test_all
@@ -313,7 +313,7 @@ def test_a_certificate_of_the_site_for_clients_must_be_one(node: Node) -> None:
     issued = AUTHORITY.issue([name_of(node)], usages=[ExtendedKeyUsageOID.SERVER_AUTH])
     put(node, {f"{SITE}/client.crt": issued.certificate, f"{SITE}/client.key": issued.key})
     settings = {f"pki_client_{name}_file": f"{SITE}/{file}" for name, file in {"certificate": "client.crt", "key": "client.key"}.items()}
-    with pytest.raises(AssertionError, match=r"(?s)nothing was changed on any host.*pki_client_certificate_file .* is refused: "):
+    with pytest.raises(AssertionError, match=r"(?s)nothing was changed on any host.*pki_client_certificate_file .* failed verification: "):
         of_site(node, good(node), "-e", json.dumps(settings))
 
 
@@ -324,18 +324,18 @@ def test_a_certificate_of_the_site_for_clients_must_be_one(node: Node) -> None:
         pytest.param(lambda node: good(node, days=-1), "pki_certificate_file .*certificate has expired.*File: .*Allowed: ", id="expired"),
         pytest.param(
             lambda node: AUTHORITY.issue(["data9", "rabbitmq.internal", node.address]),
-            "pki_certificate_file .*host.crt lacks data1.*File: .*Allowed: .*data1",
+            "pki_certificate_file .*host.crt is not valid for data1.*File: .*Allowed: .*data1",
             id="another name",
         ),
         # What clients of Redis call the host.
         pytest.param(
             lambda node: AUTHORITY.issue([name_of(node), "rabbitmq.internal"]),
-            r"pki_certificate_file .*host.crt lacks 10\..*File: .*Allowed: .*data1",
+            r"pki_certificate_file .*host.crt is not valid for 10\..*File: .*Allowed: .*data1",
             id="no address",
         ),
         pytest.param(
             lambda node: Issued(good(node).certificate, good(node).key),
-            "pki_key_file .*is not the key of",
+            "pki_key_file .*does not match the certificate",
             id="another key",
         ),
         pytest.param(

@@ -73,7 +73,7 @@ def test_a_request_fails_in_time_and_the_site_lives(web: Node) -> None:
     before = web.show("web-flask", "MainPID")
     assert ask(web, "flask", "/order/lamp")["error"] == "status 500"
     journal = web.host.check_output("journalctl --unit=web-flask --output=cat --since=-2min")
-    assert "The broker did not take the task" in journal
+    assert "The broker did not accept the task" in journal
     assert web.show("web-flask", "MainPID") == before
 
 

@@ -33,7 +33,10 @@ def test_immutable_setting_restarts_redis_and_keeps_other_users(node):
 
 @pytest.mark.parametrize(
     ("settings", "message"),
-    [({"timeout": "soon"}, "would not start with the new configuration"), ({"unixsocket": "/missing/socket"}, "runs with it again")],
+    [
+        ({"timeout": "soon"}, "would not start with the new configuration"),
+        ({"unixsocket": "/missing/socket"}, "is running with the previous configuration"),
+    ],
     ids=["invalid", "fails at the start"],
 )
 def test_bad_setting_leaves_a_configuration_that_starts(node, settings, message):

@@ -127,7 +127,7 @@ def test_nginx_prometheus_and_a_used_port_are_refused(node, assert_unharmed):
     message = refusal(node)
 
     assert "site_takeover: [nginx, exporters, prometheus]" in message
-    assert 'monitoring_proxy_port has "port 8080, on which nginx.service listens"' in message
+    assert "monitoring_proxy_port is set to port 8080, which is in use by nginx.service" in message
     assert_unharmed()
 
 
@@ -154,7 +154,7 @@ def test_proxy_and_flower_run_beside_those_of_the_team(node, assert_unharmed):
     [
         ({"celery_flower_options": {"inspect_timeout": "soon"}}, "celery_flower", "The previous configuration was restored"),
         ({"prometheus_retention_days": 10**12}, "prometheus", "The previous configuration was restored"),
-        ({"monitoring_proxy_bind": ["127.0.0.999"]}, "monitoring_proxy", "would not be valid, so no file was changed"),
+        ({"monitoring_proxy_bind": ["127.0.0.999"]}, "monitoring_proxy", "failed validation, so no file was changed"),
     ],
 )
 def test_rejected_setting_leaves_the_service_running(node, setting, tag, message):

@@ -13,7 +13,7 @@
 # A check on a bare host ends here: what follows needs the package's user and folders.
 - name: Configure and run Alertmanager
   when: not ansible_check_mode or 'prometheus-alertmanager' not in __common_probe.host.missing_packages
-  tags: [alertmanager]
+  tags: [alertmanager, alertmanager_configure]
   block:
     - name: Configure Alertmanager
       config_files:
@@ -40,3 +40,4 @@
             files: ["{{ __alertmanager_webhook_file }}"]
             reload_files: ["{{ __alertmanager_config }}"]
             ready: {port: "{{ alertmanager_port }}", path: /alertmanager/-/ready}
+      tags: [alertmanager_start]

@@ -13,7 +13,7 @@
 # A check on a bare host ends here: what follows needs celery_monitor.
 - name: Start Flower
   when: not ansible_check_mode or site_monitor_deployed
-  tags: [celery_flower]
+  tags: [celery_flower, celery_flower_configure]
   block:
     - name: Configure Flower
       config_files:
@@ -24,3 +24,4 @@
       systemd_units:
         transaction: [celery_monitor]
         units: "{{ query('for_applications', '__celery_flower_unit') + __celery_flower_gone }}"
+      tags: [celery_flower_start]

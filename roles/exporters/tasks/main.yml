@@ -13,7 +13,7 @@
 # A check on a bare host ends here: what follows needs the packages' user and units.
 - name: Configure and run the exporters
   when: not ansible_check_mode or 'prometheus-node-exporter' not in __common_probe.host.missing_packages
-  tags: [exporters]
+  tags: [exporters, exporters_configure]
   block:
     - name: Configure the exporters
       config_files:
@@ -37,3 +37,4 @@
       vars:
         # One may run since its package is there for another; of one that ran before, files are left.
         __exporters_others: "{{ __exporters_known | rejectattr('here') | map(attribute='unit') }}"
+      tags: [exporters_start]

@@ -13,7 +13,7 @@
 # A check on a bare host ends here: what follows needs the package's folders.
 - name: Configure and run the proxy
   when: not ansible_check_mode or __monitoring_proxy_package not in __common_probe.host.missing_packages
-  tags: [monitoring_proxy]
+  tags: [monitoring_proxy, monitoring_proxy_configure]
   block:
     - name: Create the proxy's account
       ansible.builtin.include_role:
@@ -51,3 +51,4 @@
           - name: "{{ __monitoring_proxy_service }}"
             reload_files: "{{ [__monitoring_proxy_config] + ([pki_certificate_file, pki_key_file] if monitoring_proxy_tls else []) }}"
             ready: {host: "{{ __monitoring_proxy_local_address }}", port: "{{ monitoring_proxy_port }}", timeout: 15}
+      tags: [monitoring_proxy_start]

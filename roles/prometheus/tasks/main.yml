@@ -13,7 +13,7 @@
 # A check on a bare host ends here: what follows needs the package's user and folders.
 - name: Configure and run Prometheus
   when: not ansible_check_mode or 'prometheus' not in __common_probe.host.missing_packages
-  tags: [prometheus]
+  tags: [prometheus, prometheus_configure]
   block:
     - name: Configure Prometheus
       config_files:
@@ -61,3 +61,4 @@
           - name: prometheus.service
             reload_files: ["{{ __prometheus_config }}", "{{ __prometheus_rules }}"]
             ready: {port: "{{ prometheus_port }}", path: /prometheus/-/ready}
+      tags: [prometheus_start]

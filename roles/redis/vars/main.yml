@@ -92,7 +92,7 @@ __redis_wrong_names: "{{ __redis_group_addresses | unique | map('extract', __com
 __redis_newer_commands: "{{ ['+client|setinfo'] if site_release[redis_implementation] is version('7.2', '>=') else [] }}"
 # All that a Celery producer, worker, beat (also RedBeat), `inspect` and the result backend use, with kombu 5.7.0 and the
 # runtime package's transport; also what only an option calls (LRANGE: `result_chord_ordered`), or only RedBeat's interface
-# (ZRANK): runtime/tests/test_redis_transport.py reads it from their sources. The scripting and transaction commands are
+# (ZRANK): runtime/tests/integration/test_redis_transport.py reads it from their sources. The scripting and transaction commands are
 # kombu's and redis-py's.
 __redis_celery_commands:
   - -@all

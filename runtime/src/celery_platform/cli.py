@@ -21,7 +21,7 @@ from celery import Celery
 from celery.exceptions import BackendError
 from kombu.exceptions import KombuError
 
-from celery_platform import application, broker, configuration
+from celery_platform import application, broker, configuration, deprecated
 from celery_platform.broker_state import ANSWER_TIMEOUT
 from celery_platform.console import open_site, print_table, printable, read_settings, shown
 from celery_platform.dead_letter_commands import dead_letters
@@ -33,6 +33,8 @@ from celery_platform.queue_status import queues
 from celery_platform.scheduled import scheduled
 from celery_platform.settings import FIELDS, MASK, PREFIX, BadSettings, Settings, as_written, is_secret
 from celery_platform.stream import command as stream
+
+deprecated.forward(__name__)
 
 
 @click.group()

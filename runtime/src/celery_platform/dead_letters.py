@@ -29,7 +29,7 @@ from kombu.exceptions import SerializationError, SerializerNotInstalled
 from kombu.utils import json
 from kombu.utils.encoding import str_to_bytes
 
-from celery_platform import letter_parts, redis_transport
+from celery_platform import deprecated, letter_parts, redis_transport
 from celery_platform.lua import KEEP_LETTER, REPLAY_LETTER, pieces
 from celery_platform.messages import BROKER_HISTORY, LONGEST_ERROR, LONGEST_TRACEBACK, MOST, check_form, is_plain, shortened
 from celery_platform.messages import OF_FORM as OF_FORM
@@ -38,6 +38,8 @@ from celery_platform.refusals import is_permanent, is_too_large, within_redis_li
 from celery_platform.serialization import DEAD_LETTER, belonging_to
 from celery_platform.settings import Settings
 from celery_platform.versions import MAX_LEVEL, calculate_routing_key, level_name
+
+deprecated.forward(__name__)
 
 logger = logging.getLogger(__name__)
 

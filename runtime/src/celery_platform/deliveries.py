@@ -592,6 +592,16 @@ class CountingConsumer(Consumer):  # type: ignore[misc]
             where = {"name": letter.task, "queue": letter.original.queue}
             self.event_dispatcher.send("task-dead-lettered", uuid=letter.id, reason=letter.reason, **where)
 
+    def insist(self, store: Callable[[], Any], settle: Callable[[], Any]) -> None:
+        """Call `store` until it succeeds, then call `settle`. Deprecated: `keep` and `send` also handle permanent errors."""
+        try:
+            store()
+        except Exception as error:
+            logger.error("Cannot write to the broker, retrying in %d s: %s: %s", RETRY_INTERVAL, type(error).__name__, error)
+            self.timer.call_after(RETRY_INTERVAL, self.insist, (store, settle))
+        else:
+            settle()
+
     def _park(self, letter: DeadLetter) -> bool:
         """Let the message of a dead letter wait in the broker; return whether the broker took it."""
         if self.store.least_delay == math.inf:

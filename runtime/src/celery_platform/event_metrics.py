@@ -187,6 +187,11 @@ class Events:
                 del self.workers[name]
         return self.workers.copy()
 
+    def longest_running(self) -> float:
+        """Return the seconds since the oldest running task started, or 0 if no task is running."""
+        self.still_running()
+        return max((time.time() - start for _, start, _ in list(self.running.values())), default=0)
+
     def still_running(self) -> dict[str, int]:
         """Return how many tasks run, by queue, and forget those whose end was not told."""
         found = dict.fromkeys(self.queues, 0)

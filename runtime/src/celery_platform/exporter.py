@@ -26,11 +26,13 @@ from prometheus_client import CollectorRegistry, ProcessCollector, disable_creat
 from prometheus_client.exposition import CONTENT_TYPE_PLAIN_0_0_4
 from prometheus_client.metrics_core import GaugeMetricFamily, Metric
 
-from celery_platform import broker_state
+from celery_platform import broker_state, deprecated
 from celery_platform.broker_state import Look
 from celery_platform.event_metrics import Events, receive
 from celery_platform.settings import Settings
 from celery_platform.systemd import notify
+
+deprecated.forward(__name__)
 
 logger = logging.getLogger(__name__)
 
@@ -84,6 +86,8 @@ class Collector:
             ended = time.time() - look.first_lease if look.first_lease else 0
             text = "Seconds since the oldest lease expired without its tasks being requeued."
             yield _gauge("celery_ended_lease_seconds", text, [], [((), max(0, ended))])
+            text = "Seconds since the oldest running task started, or since the oldest lease expired if that is longer."
+            yield _gauge("celery_oldest_unacknowledged_seconds", text, [], [((), max(0, ended, self.events.longest_running()))])
             yield _gauge("celery_scheduled", "Number of scheduled tasks that are not yet due.", ["queue"], _by_name(look.scheduled))
             text = "Unix time at which the next scheduled task is due."
             yield _gauge("celery_next_scheduled_timestamp_seconds", text, ["queue"], _by_name(look.next_scheduled))

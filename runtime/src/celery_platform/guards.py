@@ -22,8 +22,11 @@ from celery.worker.request import Request
 from redis._parsers.base import BaseParser
 from redis.exceptions import BusyLoadingError
 
+from celery_platform import deprecated
 from celery_platform.refusals import is_permanent
 from celery_platform.settings import Settings
+
+deprecated.forward(__name__)
 
 logger = logging.getLogger(__name__)
 

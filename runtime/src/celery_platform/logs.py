@@ -31,10 +31,12 @@ from celery.exceptions import SoftTimeLimitExceeded
 from celery.utils.log import ColorFormatter, LoggingProxy, get_multiprocessing_logger
 from celery.worker.consumer import consumer as celery_consumer
 
-from celery_platform import systemd
+from celery_platform import deprecated, systemd
 from celery_platform.masking import Mask, masker
 from celery_platform.queues import DELAY
 from celery_platform.settings import MASK, Settings
+
+deprecated.forward(__name__)
 
 logger = logging.getLogger(__name__)
 

@@ -11,8 +11,10 @@ import sys
 
 from celery import Celery
 
-from celery_platform import loading
+from celery_platform import deprecated, loading
 from celery_platform.settings import BadSettings
+
+deprecated.forward(__name__)
 
 bare = Celery("monitor")
 

@@ -11,8 +11,11 @@ from typing import Any
 from celery.app import routes
 from kombu.entity import Exchange, Queue
 
+from celery_platform import deprecated
 from celery_platform.settings import PREFIX, Settings, as_written
 from celery_platform.versions import CELERY_DELAYED_DELIVERY_EXCHANGE, MAX_LEVEL, MAX_NUMBER_OF_BITS_TO_USE, level_name
+
+deprecated.forward(__name__)
 
 logger = logging.getLogger(__name__)
 

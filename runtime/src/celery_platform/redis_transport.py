@@ -41,13 +41,15 @@ from kombu.utils.json import dumps, loads
 from redis import exceptions
 from redis.client import Pipeline
 
+from celery_platform import deprecated, mailbox
 from celery_platform import kombu_redis as base
-from celery_platform import mailbox
 from celery_platform.leases import TELL_INTERVAL, Leases, passes
 from celery_platform.lua import CLAIM, RELEASE, RESTORE, SCHEDULE, pieces
 from celery_platform.messages import MOST_NESTED, OF_FORM, UNREADABLE, is_plain
 from celery_platform.refusals import is_protocol_error, within_redis_limits
 from celery_platform.settings import PREFIX, BadSettings, Settings
+
+deprecated.forward(__name__)
 
 logger = logging.getLogger(__name__)
 

@@ -33,12 +33,15 @@ from celery import Celery, signals
 from celery.app.task import Task
 from celery.exceptions import Retry
 
+from celery_platform import deprecated
 from celery_platform.application import BUILT_IN
 from celery_platform.queues import DELAY
 from celery_platform.rate_limits import RateLimit
 from celery_platform.refusals import NotSentAgain, TooLarge, is_permanent
 from celery_platform.settings import Settings
 from celery_platform.shared_store import PutOff, Store, store_of
+
+deprecated.forward(__name__)
 
 if TYPE_CHECKING:
     from celery_platform.circuits import CircuitBreaker

@@ -575,9 +575,10 @@ REQUIRED = ("application", "broker_url")
 FILES = ("tls_ca_file", "tls_cert_file", "tls_key_file")
 
 
-def is_secret(name: str) -> bool:
+def is_secret(name: str = "", *, field: str = "") -> bool:
     """Tell whether a setting is a secret, which comes as a credential and is never shown."""
-    return "SecretStr" in str(FIELDS[name])
+    # The parameter was called `field` in 0.1.0.
+    return "SecretStr" in str(FIELDS[name or field])
 
 
 def as_written(value: Any) -> Any:

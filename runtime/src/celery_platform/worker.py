@@ -5,7 +5,9 @@ It is the user's own application, named by CELERY_PLATFORM_APPLICATION, with thi
 
 from __future__ import annotations
 
-from celery_platform import application, loading
+from celery_platform import application, deprecated, loading
+
+deprecated.forward(__name__)
 
 # The units do not restart a service that ends with EX_CONFIG.
 with application.explained():
