@@ -16,7 +16,6 @@ from pathlib import Path
 import pytest
 
 from helpers import REPOSITORY
-from helpers.targets import only_in_test_all
 
 #: As a host that was installed from a disc: it has neither lists nor files of packages, and no way out of its network.
 CUT_OFF = """
@@ -64,7 +63,6 @@ def site(tmp_path: Path) -> Iterator[Site]:
         site.run("make", "destroy", f"INVENTORY={site.inventory}")
 
 
-@only_in_test_all
 def test_a_site_without_network_on_its_hosts_is_deployed(site: Site, tmp_path: Path) -> None:
     site.play("playbooks/lab.yml")
     network = re.search(r"ansible_host: (.*)\.\d+$", (site.inventory / "lab.yml").read_text(), re.MULTILINE)[1]  # type: ignore[index]

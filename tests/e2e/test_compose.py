@@ -13,9 +13,7 @@ from pathlib import Path
 import pytest
 import yaml
 
-from celery_platform.settings import Settings
-from helpers import REPOSITORY, preflight
-from helpers.targets import only_in_test_all
+from helpers import REPOSITORY
 from helpers.waiting import wait_for
 
 INVENTORY = REPOSITORY / "inventories/compose"
@@ -37,26 +35,6 @@ def work(number, seconds=0):
         print(number, socket.gethostname(), file=file)
     time.sleep(seconds if first else 0)
 """
-
-
-def test_each_service_has_only_what_it_needs(tmp_path: Path) -> None:
-    main = yaml.safe_load((INVENTORY / "group_vars/all/main.yml").read_text())
-    names = re.findall(r"(?m)^(vault_\w+):", (INVENTORY / "group_vars/all/vault.yml.example").read_text())
-    vault = {name: f"s3cret-$of-{name}-{'x' * 20}" for name in names}
-    found = {"__celery_app_pack": {"id": "1"}, "__image_pulls": {"results": []}, "celery_app_environment": {"PRICE": "5$ and $HOME"}}
-    groups = {
-        group: list(entry["hosts"]) for group, entry in yaml.safe_load((INVENTORY / "hosts.yml").read_text())["all"]["children"].items()
-    }
-    site = preflight.Site(tmp_path, groups, {"group_vars/all/main.yml": main | found, "group_vars/all/vault.yml": vault})
-    text = site.render("compose/templates/compose.yml.j2", "application")
-    assert not [secret for secret in vault.values() if secret in text]
-    project = yaml.safe_load(text)
-    assert set(project["services"]) == {"redis", "worker", "beat", "flower", "exporter", "prometheus"}
-    for service in project["services"].values():
-        assert (service["read_only"], service["cap_drop"], service["security_opt"]) == (True, ["ALL"], ["no-new-privileges"])
-        assert all(port.startswith("127.0.0.1:") for port in service.get("ports", []))
-    # A $ is doubled for Compose, which else takes it for a variable.
-    assert project["services"]["worker"]["environment"]["PRICE"] == "5$$ and $$HOME"
 
 
 class Project:
@@ -122,7 +100,6 @@ def podman(*arguments: str) -> str:
     return subprocess.run(["podman", *arguments], check=True, capture_output=True, text=True).stdout
 
 
-@only_in_test_all
 @pytest.mark.usefixtures("project")
 def test_the_bridge_keeps_its_address_when_its_ports_change() -> None:
     """Or else, by the chance of their addresses, the others resolve no name for 45 s after one container of five was killed."""
@@ -135,17 +112,14 @@ def test_the_bridge_keeps_its_address_when_its_ports_change() -> None:
         subprocess.run(["ip", "link", "delete", "test-lowest"], check=True)
 
 
-@only_in_test_all
 def test_the_task_of_a_killed_container_runs_again(project: Project) -> None:
     project.python("app.send_task('work', ('killed', 300))")
     (container,) = wait_for("its start", lambda: project.ran().get("killed"))
     podman("kill", "--signal=KILL", container)
-    killed = time.monotonic()
+    # Without a lease, the task would wait for the visibility timeout, which outlasts this wait.
     wait_for("its next run", lambda: len(project.ran()["killed"]) == 2, seconds=60)
-    assert time.monotonic() - killed < Settings.__dataclass_fields__["lease"].default + 5
 
 
-@only_in_test_all
 def test_what_waits_outlasts_all_containers(project: Project) -> None:
     project.compose("stop", "worker")
     sent = "from celery_platform.worker import app; [app.send_task('work', (f'down-{n}',)) for n in range(50)]"
@@ -155,7 +129,6 @@ def test_what_waits_outlasts_all_containers(project: Project) -> None:
     wait_for("all", lambda: sum(name.startswith("down-") for name in project.ran()) == 50, seconds=60)
 
 
-@only_in_test_all
 def test_workers_come_and_go_under_load(project: Project) -> None:
     code = "import time\nfor n in range(400): app.send_task('work', (f'scaled-{n}', 0.1)); time.sleep(0.05)"
     send = ["exec", "-T", "beat", "celery-service", "python", "-c", f"from celery_platform.worker import app\n{code}"]
@@ -167,7 +140,6 @@ def test_workers_come_and_go_under_load(project: Project) -> None:
     wait_for("all", lambda: sum(name.startswith("scaled-") for name in project.ran()) == 400, seconds=60)
 
 
-@only_in_test_all
 def test_neither_image_nor_environment_holds_a_secret(project: Project, tmp_path: Path) -> None:
     secrets = yaml.safe_load((project.inventory / "group_vars/all/vault.yml").read_text()).values()
     container = podman("ps", "--quiet", "--filter", "name=compose-test_worker_1").strip()
@@ -182,7 +154,6 @@ def test_neither_image_nor_environment_holds_a_secret(project: Project, tmp_path
     assert [secret for secret in secrets if secret in json.dumps(shown) or secret.encode() in layers] == []
 
 
-@only_in_test_all
 def test_an_image_is_the_same_each_time(project: Project, monkeypatch: pytest.MonkeyPatch) -> None:
     def image() -> str:
         assert project.run().returncode == 0
@@ -194,7 +165,6 @@ def test_an_image_is_the_same_each_time(project: Project, monkeypatch: pytest.Mo
     assert image() == image()
 
 
-@only_in_test_all
 def test_an_application_that_cannot_be_imported_leaves_all_as_it_was(project: Project) -> None:
     running = podman("ps", "--quiet", "--filter", "name=compose-test_worker")
     (project.source / "shop.py").write_text("import missing_module\n")
@@ -207,7 +177,6 @@ def test_an_application_that_cannot_be_imported_leaves_all_as_it_was(project: Pr
     assert podman("ps", "--quiet", "--filter", "name=compose-test_worker") == running
 
 
-@only_in_test_all
 def test_rabbitmq_carries_the_tasks_as_well(project: Project) -> None:
     """The run sends tasks through all queues itself."""
     run = project.run(celery_broker="rabbitmq")

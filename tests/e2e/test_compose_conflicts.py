@@ -9,7 +9,6 @@ import uuid
 import pytest
 
 from helpers import REPOSITORY
-from helpers.targets import only_in_test_all
 
 LABEL = "--label=com.docker.compose.project"
 
@@ -37,7 +36,6 @@ def name(tmp_path):
     podman("network", "rm", "--force", f"{name}_default")
 
 
-@only_in_test_all
 def test_volumes_and_networks_are_ours_only_if_declared_by_an_established_project(name, tmp_path):
     assert conflicts(name, tmp_path, established=False) == []
     podman("volume", "create", f"{LABEL}={name}", f"{name}_redis")
@@ -51,7 +49,6 @@ def test_volumes_and_networks_are_ours_only_if_declared_by_an_established_projec
     assert conflicts(name, tmp_path, established=True) == [f"volume {name}_postgres", f"volume {name}_state"]
 
 
-@only_in_test_all
 def test_containers_are_ours_only_if_started_from_the_project_folder(name, tmp_path):
     for container, labels in {
         "worker_1": [f"{LABEL}={name}", f"{LABEL}.working_dir={tmp_path}"],

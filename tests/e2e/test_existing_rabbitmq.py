@@ -8,7 +8,6 @@ from pathlib import Path
 import pytest
 
 from helpers.controller import Controller
-from helpers.targets import only_in_test_all
 
 #: Debian's package, configured as its users do. The default listener on port 5672 is implicit.
 INSTALL = r"""set -e
@@ -69,7 +68,6 @@ def definitions(controller: Controller) -> set[str]:
     return {json.dumps([kind, item], sort_keys=True) for kind in kinds for item in exported[kind]}
 
 
-@only_in_test_all
 def test_existing_rabbitmq_is_taken_over_without_loss(tmp_path: Path) -> None:
     controller = Controller(tmp_path / "site")
     inventory = controller.folder / "inventories/quickstart"

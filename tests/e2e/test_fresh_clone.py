@@ -8,7 +8,6 @@ import subprocess
 from pathlib import Path
 
 from helpers import REPOSITORY
-from helpers.targets import only_in_test_all
 
 PART = re.compile(r"^(\S.*?\S) +(?:\d+ min )?\d+ s(?:   \d+ changed)?$", re.MULTILINE)
 
@@ -28,7 +27,6 @@ def deploy(clone: Path, environment: dict[str, str], *arguments: str) -> str:
     return shown
 
 
-@only_in_test_all
 def test_make_deploy_in_a_fresh_clone_on_a_terminal(tmp_path: Path) -> None:
     clone = tmp_path / "clone"
     subprocess.run(["git", "clone", "--quiet", REPOSITORY, clone], check=True)

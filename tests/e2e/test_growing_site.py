@@ -5,7 +5,6 @@ from __future__ import annotations
 from pathlib import Path
 
 from helpers.controller import Controller
-from helpers.targets import only_in_test_all
 
 #: What docs/application.md says under "From one host to several".
 SECRETS = ("pki_ca_passphrase", "redis_replication_password", "redis_sentinel_password")
@@ -25,7 +24,6 @@ all:
 """
 
 
-@only_in_test_all
 def test_a_site_of_one_host_grows_to_three(tmp_path: Path) -> None:
     controller = Controller(tmp_path / "site")
     inventory = controller.folder / "inventories/quickstart"

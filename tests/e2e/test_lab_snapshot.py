@@ -6,10 +6,8 @@ import re
 from pathlib import Path
 
 from helpers.controller import Controller
-from helpers.targets import only_in_test_all
 
 
-@only_in_test_all
 def test_a_broken_lab_is_restored_with_the_tasks_that_waited(tmp_path: Path) -> None:
     controller = Controller(tmp_path / "clone")
     try:

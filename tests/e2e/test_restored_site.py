@@ -8,10 +8,8 @@ import subprocess
 from pathlib import Path
 
 from helpers.controller import Controller
-from helpers.targets import only_in_test_all
 
 
-@only_in_test_all
 def test_a_lost_site_is_restored_from_the_repository_and_a_backup(tmp_path: Path) -> None:
     identity, settings, backups = tmp_path / "key", tmp_path / "settings.json", tmp_path / "backups"
     subprocess.run(["age-keygen", "-o", identity], check=True, capture_output=True)

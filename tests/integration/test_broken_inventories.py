@@ -2,19 +2,23 @@
 
 from __future__ import annotations
 
+import os
 import random
 import re
-from collections import Counter
+from datetime import date
 from pathlib import Path
 from typing import Any
 
+import pytest
 from ansible.errors import AnsibleError
 
 from action import check_settings
 from helpers import REPOSITORY
 from helpers.preflight import SECRET, Site, site
-from helpers.targets import ALL
+from helpers.targets import only_in_test_all
 
+#: Changes daily. The test ids show it; set SEED to repeat a sample.
+SEED = os.environ.get("SEED") or date.today().isoformat()
 HOSTS = {group: ["one"] for group in ("redis", "celery_worker", "celery_beat", "celery_flower", "monitoring", "pki")}
 MAIN: dict[str, Any] = {
     "alertmanager_webhook": "https://hooks.example/x",
@@ -103,11 +107,24 @@ def outcome(here: Site, name: str, files: set[str]) -> str:
     return "taken"
 
 
-def test_a_broken_value_is_refused_by_name_or_written_right(tmp_path: Path) -> None:
-    files = templates(site(tmp_path / "whole", HOSTS, **MAIN))
-    assert len(files) > 30
-    outcomes = Counter[str]()
-    for number, (name, value) in enumerate(random.Random(20).sample(CASES, 200 if ALL else 12)):
-        found = outcome(site(tmp_path / str(number), HOSTS, **MAIN | {name: value}), name, files)
-        outcomes[found if found in ("refused", "taken") else f"{name}: {value!r:.60} {found}"] += 1
-    assert outcomes.keys() == {"refused", "taken"}, "\n".join(outcomes)
+@pytest.fixture(scope="module")
+def files(tmp_path_factory: pytest.TempPathFactory) -> set[str]:
+    found = templates(site(tmp_path_factory.mktemp("whole"), HOSTS, **MAIN))
+    assert len(found) > 30
+    return found
+
+
+@pytest.mark.parametrize(("value", "expected"), [("soon", "refused"), (6380, "taken")])
+def test_outcome_distinguishes_refused_from_accepted_values(tmp_path, files, value, expected):
+    assert outcome(site(tmp_path, HOSTS, **MAIN | {"redis_port": value}), "redis_port", files) == expected
+
+
+@pytest.mark.parametrize(
+    ("name", "value"),
+    [
+        *(pytest.param(*case, id=case[0]) for case in random.Random(20).sample(CASES, 4)),
+        *(pytest.param(*case, id=f"SEED={SEED}-{case[0]}", marks=only_in_test_all) for case in random.Random(SEED).sample(CASES, 40)),
+    ],
+)
+def test_a_broken_value_is_refused_by_name_or_written_right(tmp_path: Path, files: set[str], name: str, value: Any) -> None:
+    assert outcome(site(tmp_path, HOSTS, **MAIN | {name: value}), name, files) in ("refused", "taken")

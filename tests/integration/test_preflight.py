@@ -18,7 +18,7 @@ import pytest
 import yaml
 from ansible.inventory.manager import InventoryManager
 from ansible.parsing.dataloader import DataLoader
-from hypothesis import HealthCheck, event, given, settings
+from hypothesis import HealthCheck, event, example, given, settings
 from hypothesis import strategies as st
 
 from action import check_settings
@@ -171,7 +171,6 @@ VALUES: dict[str, st.SearchStrategy[Any]] = {
         },
     ),
 }
-outcomes: set[str] = set()
 
 
 @given(
@@ -183,12 +182,14 @@ outcomes: set[str] = set()
     derandomize=True,
     suppress_health_check=[HealthCheck.too_slow, HealthCheck.function_scoped_fixture],
 )
+# The defaults are accepted, so the second half of the test runs at least once.
+@example(main={})
 def test_whatever_the_preflight_takes_the_runtime_takes(tmp_path_factory: pytest.TempPathFactory, main: dict[str, Any]) -> None:
     folder = tmp_path_factory.mktemp("site")
     here = site(folder, **main)
     problems = here.judge()
-    outcomes.add("refused" if problems else "taken")
     event("refused" if problems else "taken")
+    assert main or not problems
     if problems:
         return
     (folder / "credentials").mkdir()
@@ -202,10 +203,6 @@ def test_whatever_the_preflight_takes_the_runtime_takes(tmp_path_factory: pytest
             broker.celery_config(load_settings())
         except BadSettings as error:
             raise AssertionError(f"{main}: {error}") from error
-
-
-def test_some_of_these_were_taken_and_some_refused() -> None:
-    assert outcomes == {"taken", "refused"}
 
 
 @pytest.mark.parametrize(

@@ -94,7 +94,7 @@ def test_troubleshooting_quotes_existing_messages() -> None:
 
 
 def test_testing_page_names_existing_tests() -> None:
-    paths = re.findall(r"`((?:molecule|plugins|runtime)/[\w/.]+)`", (DOCS / "testing.md").read_text())
+    paths = re.findall(r"`((?:molecule|plugins|runtime|tests)/[\w/.]+)`", (DOCS / "testing.md").read_text())
     assert len(paths) > 30
 
     assert [path for path in paths if not (REPOSITORY / path).exists()] == []

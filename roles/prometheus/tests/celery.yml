@@ -1,5 +1,5 @@
 ---
-# What the alerts fire on, and what they leave alone; promtool reads it (plugins/tests/test_alert_rules.py).
+# What the alerts fire on, and what they leave alone; promtool reads it (tests/integration/test_alert_rules.py).
 rule_files: [celery.yml]
 evaluation_interval: 30s
 tests:
@@ -267,7 +267,7 @@ tests:
       - {series: 'celery_queue_last_success_timestamp_seconds{application="library", queue="default"}', values: "0x40"}
       - {series: 'celery_worker_up{application="orders", worker="celery@default.app1"}', values: "1x40"}
       - {series: 'celery_worker_up{application="library", worker="celery@default.app1"}', values: "0x40"}
-      # It has given up its beat: only orders has one (plugins/tests/test_alert_rules.py).
+      # It has given up its beat: only orders has one (tests/integration/test_alert_rules.py).
       - {series: 'celery_beat_last_tick_timestamp_seconds{application="library"}', values: "0x40"}
       - {series: 'celery_exporter_last_event_timestamp_seconds{application="orders"}', values: "0+60x40"}
       - {series: 'celery_exporter_last_event_timestamp_seconds{application="library"}', values: "0x40"}
