@@ -1,6 +1,26 @@
 ---
+include:
+  - local: .ci/gitlab-job.yml
+
+# Create a pipeline schedule to run the parts every night, or start them with "New pipeline".
+.nightly:
+  rules:
+    - if: $CI_PIPELINE_SOURCE == "schedule" || $CI_PIPELINE_SOURCE == "web"
+
 test:
-  # A runner that is a Debian machine (executor: shell) and runs as root: the lab's hosts are containers with systemd.
-  tags: [debian-root]
-  timeout: 90 minutes
+  extends: .job
   script: [.ci/run]
+
+list-parts:
+  extends: [.job, .nightly]
+  stage: build
+  script: [.ci/gitlab-parts > parts.yml]
+  artifacts:
+    paths: [parts.yml]
+
+parts:
+  extends: .nightly
+  trigger:
+    include:
+      - {artifact: parts.yml, job: list-parts}
+    strategy: depend
