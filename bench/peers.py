@@ -29,7 +29,7 @@ from helpers.sites import free_port, wait_for
 
 PAGE = """# Task throughput
 
-`make bench` runs a nearly empty task with Celery Platform ("this package"), plain Celery ("bare Celery"), Dramatiq, RQ and Taskiq. Each
+`make bench` runs a nearly empty task with Celery Platform, plain Celery, Dramatiq, RQ and Taskiq. Each
 library uses two worker processes. The producer, broker and workers share one machine with two CPU cores.
 
 - Redis syncs its append-only file every second, and RabbitMQ confirms every message.
@@ -45,7 +45,7 @@ Rates vary between rounds, so a ratio can differ from the quotient of two rates,
 SETTINGS_PAGE = """
 ## Effect of settings
 
-Each row changes one setting from the defaults ("as shipped"). The default configuration appears in both tables, and the difference between
+Each row changes one setting from the defaults. The default configuration appears in both tables, and the difference between
 its two rates shows the measurement noise. Treat differences of that size as noise, too.
 """
 #: Bytes of a task's argument, by what the table calls them.
@@ -128,15 +128,15 @@ def contenders() -> list[Contender]:
     dramatiq_rabbitmq = 'dramatiq.brokers.rabbitmq.RabbitmqBroker(url=os.environ["BROKER"], confirm_delivery=True)'
     taskiq_worker = ("taskiq", "worker", "tasks:broker", "--workers=2", "--max-threadpool-threads=1", "--ack-type=when_executed")
     return [
-        Contender("this package", "Redis", CELERY, OUR_WORKER, {}),
-        Contender("bare Celery", "Redis", CELERY + LATE, CELERY_WORKER),
-        Contender("bare Celery, early acknowledgement", "Redis", CELERY, CELERY_WORKER),
+        Contender("Celery Platform", "Redis", CELERY, OUR_WORKER, {}),
+        Contender("plain Celery", "Redis", CELERY + LATE, CELERY_WORKER),
+        Contender("plain Celery, early acknowledgement", "Redis", CELERY, CELERY_WORKER),
         Contender("Dramatiq", "Redis", "import dramatiq.brokers.redis\n" + DRAMATIQ.format(broker=dramatiq_redis), DRAMATIQ_WORKER),
         Contender("RQ", "Redis", RQ, ("rq", "worker-pool", "default", "--num-workers=2", "--logging-level=WARNING", "--url=$BROKER")),
         Contender("Taskiq", "Redis", TASKIQ, taskiq_worker),
-        Contender("this package", "RabbitMQ", CELERY, OUR_WORKER, {}),
-        Contender("bare Celery", "RabbitMQ", CELERY + LATE + QUORUM, CELERY_WORKER),
-        Contender("bare Celery, classic queue", "RabbitMQ", CELERY + LATE, CELERY_WORKER),
+        Contender("Celery Platform", "RabbitMQ", CELERY, OUR_WORKER, {}),
+        Contender("plain Celery", "RabbitMQ", CELERY + LATE + QUORUM, CELERY_WORKER),
+        Contender("plain Celery, classic queue", "RabbitMQ", CELERY + LATE, CELERY_WORKER),
         Contender(
             "Dramatiq, classic queue",
             "RabbitMQ",
@@ -150,13 +150,13 @@ def variants(key: str) -> list[Contender]:
     """Return this package as it is shipped, and with one setting changed; `key` encrypts."""
     with_results = CELERY.replace(", ignore_result=True", "")
     return [
-        Contender("as shipped", "Redis", CELERY, OUR_WORKER, {}),
+        Contender("defaults", "Redis", CELERY, OUR_WORKER, {}),
         Contender("prefetch of 4 for each process", "Redis", CELERY, OUR_WORKER, {"prefetch_multiplier": "4"}),
         Contender("results stored", "Redis", with_results, OUR_WORKER, {"result_backend": "$BROKER"}),
         Contender("encrypted", "Redis", CELERY, OUR_WORKER, {"encryption": "on", "encryption_keys": key}),
         Contender("TLS", "Redis", CELERY, OUR_WORKER, {"tls_ca_file": "$CA"}, tls=True),
-        Contender("written to disk at once", "Redis", CELERY, OUR_WORKER, {}, appendfsync="always"),
-        Contender("as shipped", "RabbitMQ", CELERY, OUR_WORKER, {}),
+        Contender("appendfsync always", "Redis", CELERY, OUR_WORKER, {}, appendfsync="always"),
+        Contender("defaults", "RabbitMQ", CELERY, OUR_WORKER, {}),
         Contender("prefetch of 4 for each process", "RabbitMQ", CELERY, OUR_WORKER, {"prefetch_multiplier": "4"}),
     ]
 
@@ -277,13 +277,13 @@ def draw(results: dict[Contender, dict[str, Measured]], file: Path) -> None:
 
     names = [f"{contender.name} ({contender.broker})" for contender in results]
     measured = [sizes["1 KiB"] for sizes in results.values()]
-    colours = ["#2b6cb0" if name.startswith("this") else "#a0aec0" for name in names]
+    colours = ["#2b6cb0" if name.startswith("Celery Platform") else "#a0aec0" for name in names]
     figure, (left, right) = plt.subplots(1, 2, figsize=(11, 4), sharey=True, layout="constrained")
     left.barh(names, [statistics.median(one.rates) for one in measured], color=colours)
-    left.set(title="Tasks a second, two processes", xlabel="more is better")
+    left.set(title="Tasks per second with two processes", xlabel="higher is better")
     left.invert_yaxis()
     right.barh(names, [statistics.quantiles(one.latencies, n=100)[98] for one in measured], color=colours)
-    right.set(title="From sending to running, 99 of 100 within", xlabel="milliseconds; less is better")
+    right.set(title="p99 latency from publish to start", xlabel="milliseconds; lower is better")
     figure.savefig(file, metadata={"Date": None})
 
 
@@ -311,7 +311,7 @@ def main() -> None:
                         bench.turn(contender, size, measured)
                         shown = f"{contender.name}, {contender.broker}, {size}"
                         print(f"{shown:<50} {measured.rates[-1]:6.0f} tasks/s", flush=True)
-    text = f"{PAGE}\n{table(libraries, 'bare Celery')}\n{SETTINGS_PAGE}\n{table(settings, 'as shipped')}\n"
+    text = f"{PAGE}\n{table(libraries, 'plain Celery')}\n{SETTINGS_PAGE}\n{table(settings, 'defaults')}\n"
     print(text)
     draw(libraries, REPOSITORY / "docs/peers.svg")
     (REPOSITORY / "docs/peers.md").write_text(text)

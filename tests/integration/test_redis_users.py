@@ -1,4 +1,4 @@
-"""What users of Redis may do besides Celery's own, by the role's rules and a real Redis; producers: runtime/tests/integration/test_producer.py."""
+"""What users of Redis may do besides Celery's own, by the role's rules and a real Redis; producers: see test_producer.py."""
 
 from __future__ import annotations
 

@@ -45,7 +45,9 @@ def test_names_that_differ_in_capitals_alone_are_told(tmp_path: Path) -> None:
     for name in ("web", "Web"):
         files[f"host_vars/{name}.yml"] = {"ansible_host": name}
     problems = Site(tmp_path / "names", groups, files).judge_hosts()
-    assert any(re.match(r'group celery_alias has \["web", "Web"\]', problem, re.IGNORECASE) for problem in problems), problems
+    assert any(re.match(r'group celery_alias .* share one address: \["web", "Web"\]', problem, re.IGNORECASE) for problem in problems), (
+        problems
+    )
 
 
 def test_hosts_of_several_inventories_have_one_ca(tmp_path: Path) -> None:

@@ -134,7 +134,7 @@ def test_what_answers_is_ready(answering: Callable[..., dict[str, Any]], tmp_pat
     assert wrong(answering(b"", unix=tmp_path / "socket")) == ""
     assert wrong(answering(b"HTTP/1.1 200 OK\r\n\r\n", path="/-/ready")) == ""
     assert wrong(answering(b"HTTP/1.1 503 Service Unavailable\r\n\r\n", path="/-/ready")) == (
-        "/-/ready answers HTTP/1.1 503 Service Unavailable"
+        "/-/ready returned HTTP/1.1 503 Service Unavailable"
     )
     assert wrong(answering(b"", path="/-/ready")) == "/-/ready returned no response"
     assert "refused" in wrong({"host": "127.0.0.1", "port": 1, "socket": None, "path": None})

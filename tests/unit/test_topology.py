@@ -19,6 +19,7 @@ APPLICATIONS = {
     "billing": {"celery_app_redis_password": SECRET[1:] + "2", "celery_app_rabbitmq_password": SECRET[1:] + "3"},
 }
 QUEUES = {"orders": ["default", "critical"], "billing": ["default", {"name": "invoices", "priority": 3}]}
+ALIASES = "group celery_alias does not match the inventory names that share one address"
 GROUPS = {
     "redis": ["data"],
     "orders": ["one", "two"],
@@ -120,13 +121,13 @@ def told(problems: list[str]) -> list[str]:
     ("changes", "problem"),
     [
         ({"billing": {"celery_app_name": "orders"}}, 'celery_app_name has ["orders", "orders"].'),
-        ({"three": {"celery_app_source": "examples/orders"}}, "celery_app_source has ["),
+        ({"three": {"celery_app_source": "examples/orders"}}, "celery_app_source differs between hosts: ["),
         ({"all": {"celery_app_user": "celery"}}, 'celery_app_user is "celery".'),
         ({"all": {"celery_app_home": "/opt/app"}}, 'celery_app_home is "/opt/app".'),
-        ({"billing": {"celery_app_redis_password": SECRET[1:] + "0"}}, "celery_app_redis_password has "),
-        ({"billing": {"celery_producer_redis_password": SECRET[1:] + "1"}}, "celery_producer_redis_password has "),
-        ({"billing-one": {"ansible_host": "10.0.0.9"}}, 'group celery_alias has ["billing-one"].'),
-        ({"two": {"ansible_host": "10.0.0.2"}}, 'group celery_alias has ["one", "two", "billing-one"].'),
+        ({"billing": {"celery_app_redis_password": SECRET[1:] + "0"}}, "celery_app_redis_password is shared with another"),
+        ({"billing": {"celery_producer_redis_password": SECRET[1:] + "1"}}, "celery_producer_redis_password is shared with another"),
+        ({"billing-one": {"ansible_host": "10.0.0.9"}}, f'{ALIASES}: ["billing-one"].'),
+        ({"two": {"ansible_host": "10.0.0.2"}}, f'{ALIASES}: ["one", "two", "billing-one"].'),
     ],
     ids=lambda value: " ".join(value) if isinstance(value, dict) else "",
 )
@@ -138,7 +139,7 @@ def test_what_would_let_applications_meet_is_refused(tmp_path: Path, changes: di
 
 def test_an_alias_has_no_part_of_the_machine(tmp_path: Path) -> None:
     found = told(site(tmp_path, GROUPS | {"redis": ["data", "billing-one"]}).judge("celery_app", "billing-one"))
-    assert found == ['group celery_alias has ["redis"].']
+    assert found == ['group celery_alias has a host that is also in ["redis"].']
 
 
 def test_every_group_that_is_measured_gets_its_exporters(tmp_path: Path) -> None:
