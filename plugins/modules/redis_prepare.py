@@ -131,7 +131,10 @@ class Preparation:
             # Earlier releases overwrote these users in every run.
             others = {name: rules for name, rules in others.items() if name not in wanted}
         if taken := ", ".join(sorted(set(others) & set(wanted))):
-            raise Refused(f"It has users that Celery Platform did not create: {taken}. Use other names, or delete them with ACL DELUSER.")
+            raise Refused(
+                f"Redis has users that Celery Platform did not create, but whose names the inventory needs: {taken}. "
+                "Change the names in the inventory, or delete those users with ACL DELUSER."
+            )
         return managed, others
 
     def inherit_password(self, live: Users | None, own: list[str]) -> list[str]:
@@ -165,7 +168,7 @@ class Preparation:
         before, after = aof_manifest(old), aof_manifest(new)
         if before.exists() and before.resolve() != after.resolve() and (self.client or not after.exists()):
             fix = "Restore dir, appenddirname and appendfilename, or stop Redis and move the files first."
-            raise Refused(f"It would start empty: its data is listed in {before}, but it would read {after}. {fix}")
+            raise Refused(f"Redis would start empty, because it would read {after} instead of {before}. {fix}")
         if self.client and int(new["databases"]) < int(old["databases"]):
             needed = max((int(name.removeprefix("db")) + 1 for name in self.client.info("keyspace")), default=0)
             if needed > int(new["databases"]):

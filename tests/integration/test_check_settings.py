@@ -627,7 +627,7 @@ def test_an_address_that_hosts_cannot_use_stops_the_run(judge: Judge, address: s
 
     assert "3 settings are invalid; nothing was changed on any host." in result.message
     assert {problem.what for problem in result.problems} == {
-        f"redis_address does not resolve to a usable address on {host}: {address} {what}" for host in THREE
+        f"redis_address is unusable when resolved on {host}: {address} {what}" for host in THREE
     }
     assert result.message.count("Allowed: ") == 1
     assert result.problems[0].file == MAIN

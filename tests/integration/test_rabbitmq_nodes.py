@@ -64,7 +64,7 @@ def test_nodes_find_each_other(tmp_path: Path, address: str, tls: bool) -> None:
 
 def test_a_node_whose_name_has_no_ipv4_address_is_told(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setitem(PROBE["host"], "without_ipv4", ["b"])
-    told = "rabbitmq_host does not resolve to a usable address on a: b has no IPv4 address."
+    told = "rabbitmq_host is unusable when resolved on a: b has no IPv4 address."
     for number, (address, refused) in enumerate({"node-b.example": True, "fd00::2": True, "127.0.0.2": False}.items()):
         problems = rabbits(tmp_path / str(number), {"a": "127.0.0.1", "b": address}).judge("rabbitmq", "a")
         assert any(problem.startswith(told) for problem in problems) is refused, address

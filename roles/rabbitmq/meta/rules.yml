@@ -46,9 +46,9 @@ rules:
   - variable: rabbitmq_host
     that: __rabbitmq_wrong_names | length == 0
     problem: >-
-      does not resolve to a usable address on {{ inventory_hostname }}: {{ __rabbitmq_wrong_names | join(', ') }}
+      is unusable when resolved on {{ inventory_hostname }}: {{ __rabbitmq_wrong_names | join(', ') }}
     allowed: >-
-      names that resolve to an IPv4 address that all nodes can reach (check /etc/hosts). Alternatively, set rabbitmq_address on every host,
+      names with an IPv4 address that every node can reach (check /etc/hosts). Alternatively, set rabbitmq_address on every host,
       using either only IPv4 or only IPv6 addresses
   - variable: rabbitmq_node_name
     that: rabbitmq_node_name is match('^[A-Za-z0-9_-]+$')

@@ -166,5 +166,5 @@ rules:
   - variable: redis_address
     that: __redis_wrong_names | length == 0
     problem: >-
-      does not resolve to a usable address on {{ inventory_hostname }}: {{ __redis_wrong_names | join(', ') }}
+      is unusable when resolved on {{ inventory_hostname }}: {{ __redis_wrong_names | join(', ') }}
     allowed: an IP address, or a name that resolves to an address that all hosts can reach (check /etc/hosts)

@@ -573,7 +573,9 @@ class CountingConsumer(Consumer):  # type: ignore[misc]
             problem = f"{type(error).__name__}: {error}"
             refused = is_permanent(error) or tries >= TRIES_BEFORE_PARKING
             if refused and time.time() - letter.failed > self.store.expire:
-                logger.critical("Dropped task %s[%s]: its dead letter expired before it could be stored: %s", task, id, problem)
+                logger.critical(
+                    "Dropped task %s[%s]: the broker refused its dead letter for longer than dead_letters_expire: %s", task, id, problem
+                )
                 settle()
             elif refused and self._park(letter):
                 logger.error(

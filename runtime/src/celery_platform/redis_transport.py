@@ -660,7 +660,7 @@ def install(app: Celery, settings: Settings) -> None:
     if (found := version("kombu")) not in PROVEN:
         told = f"the atomic transport supports kombu {', '.join(PROVEN)}, but {found} is installed"
         if "redis_transport" in settings.given:
-            raise BadSettings(f"{PREFIX}REDIS_TRANSPORT is atomic; allowed: kombu, since {told}")
+            raise BadSettings(f"{PREFIX}REDIS_TRANSPORT cannot be atomic, because {told}. Set it to kombu.")
         # That one has rules of its own.
         install(app, replace(settings, redis_transport="kombu", confirm_replicas=0))
         logger.warning(

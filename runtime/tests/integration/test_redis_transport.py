@@ -939,7 +939,7 @@ def test_an_unknown_kombu_is_refused_with_the_way_back(shop: Site, monkeypatch: 
         monkeypatch.setenv(name, value)
     monkeypatch.setenv("CELERY_PLATFORM_REDIS_TRANSPORT", "atomic")
     monkeypatch.setattr(redis_transport, "version", lambda _: "5.99.0")
-    with pytest.raises(BadSettings, match=r"CELERY_PLATFORM_REDIS_TRANSPORT is atomic; allowed: kombu, since .* but 5\.99\.0 is installed"):
+    with pytest.raises(BadSettings, match=r"CELERY_PLATFORM_REDIS_TRANSPORT cannot be atomic, because .* but 5\.99\.0 is installed"):
         redis_transport.install(shop.producer(), load_settings())
     monkeypatch.setenv("CELERY_PLATFORM_REDIS_TRANSPORT", "kombu")
     redis_transport.install(shop.producer(), load_settings())
