@@ -254,7 +254,7 @@ def test_a_name_that_stands_for_the_host_itself_only_stops_the_run(cluster: Clus
     try:
         output = cluster.application.run_playbook("-e", json.dumps({"redis_address": "{{ inventory_hostname }}"}))
         assert output.returncode == 2
-        assert "data2 is 127.0.1.1" in output.stdout
+        assert "data2 resolves to 127.0.1.1" in output.stdout
         assert "nothing was changed on any host" in output.stdout
     finally:
         node.host.check_output("cat /tmp/hosts > /etc/hosts")
