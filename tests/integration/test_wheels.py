@@ -106,8 +106,8 @@ def test_requirements_with_hashes_are_gathered(index: Index, tmp_path: Path) -> 
         ("queue==5.6\n", r"celery_app_vendor\): [\s\S]*queue==5\.6"),
         ("native==2.0\n", r"celery_app_vendor\): [\s\S]*native"),
         ("./lib\n", r"requirements\.txt:1: \./source/lib must be built from source, but celery_app_vendor requires wheels"),
-        ("kit @ git+https://t0ken@127.0.0.1:9/kit@v1\n", r"txt:1: kit @ git\+https://127\.0\.0\.1:9/kit@v1 is built from source"),
-        ("git+https://t0ken@127.0.0.1:9/kit@v1#egg=kit\n", r"txt:1: git\+https://127\.0\.0\.1:9/kit@v1#egg=kit is built from source"),
+        ("kit @ git+https://t0ken@127.0.0.1:9/kit@v1\n", r"txt:1: kit @ git\+https://127\.0\.0\.1:9/kit@v1 must be built from source"),
+        ("git+https://t0ken@127.0.0.1:9/kit@v1#egg=kit\n", r"txt:1: git\+https://127\.0\.0\.1:9/kit@v1#egg=kit must be built from source"),
     ],
 )
 def test_what_has_no_wheel_is_refused(index: Index, tmp_path: Path, text: str, told: str) -> None:
