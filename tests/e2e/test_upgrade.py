@@ -3,71 +3,255 @@
 from __future__ import annotations
 
 import json
-import shlex
-import subprocess
+import time
+import uuid
+from dataclasses import dataclass, field
 
 import pytest
 
-from helpers import REPOSITORY
-from helpers.controller import Controller
+from helpers.released_site import ReleasedSite
 from helpers.targets import only_in_test_all
 from helpers.waiting import wait_for
 
-RELEASES = {"33998d3": "celery-worker@batch", "ce70bec": "celery-orders-worker@batch"}
-#: Longer than the upgrade takes on an idle machine, much shorter than the visibility timeout.
-COUNTDOWN = 240
-STORE = f"""
-import json
-from celery_platform.worker import app
-import orders.tasks as tasks
-done, failed = tasks.update_stock.delay("done", 1), tasks.decline_payment.delay(1)
-done.get(60), failed.get(60, propagate=False)
-queued = [tasks.batch_report.delay("monday").id for _ in range(20)]
-countdowns = [tasks.update_stock.apply_async(("later", number), countdown={COUNTDOWN}).id for number in range(5)]
-print(json.dumps({{"tasks": [done.id, *queued, *countdowns], "dead_letter": failed.id}}))
-"""
-STATES = "from celery_platform.worker import app; import sys; print(*{app.AsyncResult(id).state for id in sys.argv[1:]})"
+#: Seconds from now at which countdowns are due. However long the upgrade takes, some are due during it and one soon after it.
+#: The last is due before version 0.1.0's visibility timeout of one hour, which would redeliver an abandoned task by itself.
+COUNTDOWNS = range(20, 3001, 20)
+#: Seconds between two looks at a host. Each starts a Python process there.
+POLL = 3
+#: The example application's entry that beat sends every ten seconds.
+FREQUENT = "expire-carts"
 FOREIGN_UNIT = r"printf '[Service]\nExecStart=/bin/sleep infinity\n' > /etc/systemd/system/celery-orders-report.service"
+
+ONE_HOST = {group: ["host1"] for group in ("redis", "celery_worker", "celery_beat")}
+THREE_HOSTS = ONE_HOST | {group: ["host1", "host2", "host3"] for group in ("redis", "redis_sentinel", "rabbitmq", "pki")}
+
+
+@dataclass(frozen=True)
+class Case:
+    release: str
+    batch_worker: str
+    example: str = "quickstart"
+    groups: dict = field(default_factory=ONE_HOST.copy)
+    broker: str = "redis"
+    redbeat: bool = False
+
+
+CASES = {
+    "33998d3-redis": Case("33998d3", "celery-worker@batch"),
+    "ce70bec-redis": Case("ce70bec", "celery-orders-worker@batch"),
+    # The lab example turns on TLS, encryption and the firewall.
+    "ce70bec-sentinel-rabbitmq": Case("ce70bec", "celery-orders-worker@batch", "lab", THREE_HOSTS, "rabbitmq", redbeat=True),
+}
+
+
+@dataclass(frozen=True)
+class Stored:
+    """The data that the released version stored. Each task's value is its id."""
+
+    runtime: str
+    #: Results of successful and of failed tasks, by id.
+    results: dict
+    dead_letters: dict
+    schedule: dict
+    queued: list
+    #: The time when each is due, by id.
+    countdowns: dict
+
+
+@pytest.fixture(params=CASES.values(), ids=CASES.keys())
+def case(request):
+    return request.param
+
+
+@pytest.fixture
+def site(case, tmp_path):
+    variables = {"celery_broker": case.broker} if case.broker != "redis" else {}
+    variables |= {"celery_beat_scheduler": "redbeat.RedBeatScheduler"} if case.redbeat else {}
+    site = ReleasedSite(tmp_path, case.release, case.example, case.groups, variables)
+    try:
+        site.set_lab("started")
+        yield site
+    finally:
+        site.set_lab("absent")
 
 
 @only_in_test_all
-@pytest.mark.parametrize(("release", "batch_worker"), RELEASES.items())
-def test_released_deployment_upgrades(tmp_path, release, batch_worker):
-    controller = Controller(tmp_path / "site")
+def test_released_deployment_upgrades(case, site):
+    site.make("secrets")
+    site.deploy()
+    site.ssh(f"{FOREIGN_UNIT}; systemctl daemon-reload")
+    inventory = site.inventory_digests()
+    assert "group_vars/all/vault.yml" in inventory
+    assert ("pki/ca.key" in inventory) == ("pki" in case.groups)
+    stored = store(case, site)
+    # Only the first release lacks it.
+    assert site.offers_backup == (case.release != "33998d3")
+    if site.offers_backup:
+        site.make("backup")
 
-    def git(*arguments):
-        subprocess.run(["git", *arguments], cwd=controller.folder, check=True)
+    # The steps of docs/upgrading.md.
+    site.check_out(site.head)
+    site.make("secrets")
+    site.deploy("--check", "--diff")
+    finished_before = site.client("results", [*stored.queued, *stored.countdowns])
+    assert not finished_before.keys() & stored.queued
+    site.deploy()
+    upgraded = time.time()
 
-    def on_host(command):
-        ssh = ["ssh", "-n", "-F", controller.folder / ".lab/inventories-quickstart/ssh_config", "quickstart", command]
-        return subprocess.run(ssh, check=True, text=True, stdout=subprocess.PIPE).stdout.strip()
+    assert site.deploy() == dict.fromkeys(case.groups["redis"], 0), site.last_output
+    assert site.ssh("systemctl show --property=DropInPaths --value celery-orders-report") == ""
+    assert site.client("results", list(stored.results)) == stored.results
+    check_queued(site, stored)
+    on_time = check_countdowns_run_on_time(site, stored, upgraded)
+    run_remaining_countdowns(case, site, stored)
+    check_dead_letters(site, stored)
+    check_schedule(case, site, stored)
+    waiting = stored.countdowns.keys() - finished_before.keys()
+    outlasted = {task for task in on_time if stored.countdowns[task] > upgraded}
+    print(
+        f"Upgraded {case.release} to {site.head[:7]} on {case.broker}: {len(stored.results)} results read,",
+        f"{len(stored.queued)} queued tasks run, {len(stored.dead_letters)} dead letters replayed,",
+        f"{len(stored.schedule)} beat entries kept, {len(stored.countdowns)} countdowns run",
+        f"({len(finished_before)} due before the upgrade, {len(waiting & on_time - outlasted)} during it, {len(outlasted)} after it,",
+        f"{len(waiting - on_time)} brought forward)",
+    )
 
-    def site(*arguments):
-        command = [".venv/bin/ansible-playbook", "site.yml", *arguments]
-        run = subprocess.run(command, cwd=controller.folder, stdin=subprocess.DEVNULL, text=True, capture_output=True)
-        assert run.returncode == 0, run.stdout + run.stderr
-        return run.stdout
+    if site.offers_backup:
+        check_restore(case, site, stored)
+    site.make("status")
+    assert site.inventory_digests() == inventory
 
-    head = subprocess.check_output(["git", "rev-parse", "HEAD"], cwd=REPOSITORY, text=True).strip()
-    git("checkout", "--quiet", release)
-    try:
-        controller.type("deploy")
-        on_host(f"systemctl stop {batch_worker}; {FOREIGN_UNIT}; systemctl daemon-reload")
-        stored = json.loads(on_host(f"celery-exec python -c {shlex.quote(STORE)}").splitlines()[-1])
-        schedule = on_host("stat -c %i $(find /var/lib/celery-beat -name 'schedule' -o -name schedule.db)")
 
-        git("checkout", "--quiet", head)
-        git("checkout", "--quiet", release, "--", "inventories/quickstart")
-        controller.type(".venv/controller")
-        site("--check", "--diff")
-        site()
+def new_ids(count):
+    return [str(uuid.uuid4()) for _ in range(count)]
 
-        assert "changed=0" in site()
-        assert stored["dead_letter"] in on_host("celery-exec celery-platform dead-letters list")
-        assert on_host("stat -c %i $(find /var/lib/celery-beat/orders -name 'schedule' -o -name schedule.db)") == schedule
-        assert on_host("systemctl show --property=DropInPaths --value celery-orders-report") == ""
-        states = f"celery-exec python -c {shlex.quote(STATES)} {' '.join(stored['tasks'])}"
-        wait_for("all stored tasks", lambda: on_host(states) == "SUCCESS", seconds=COUNTDOWN + 60)
-        controller.type("status")
-    finally:
-        controller.type("destroy")
+
+def finished(site, ids):
+    """Wait until all these tasks have finished, and return their results."""
+    found = {}
+
+    def all_finished():
+        found.update(site.client("results", [task for task in ids if task not in found]))
+        return len(found) == len(ids)
+
+    wait_for("the tasks to finish", all_finished, seconds=60, every=POLL, why=lambda: sorted(set(ids) - found.keys()))
+    return found
+
+
+def assert_values(results):
+    assert {task: result["state"] for task, result in results.items()} == dict.fromkeys(results, "SUCCESS"), results
+    assert [result["result"]["value"] for result in results.values()] == list(results)
+
+
+def dead_letters(site):
+    letters = json.loads(site.ssh("celery-exec celery-platform dead-letters list --arguments --json"))
+    return {letter["id"]: letter for letter in letters}
+
+
+def schedule_after_run(case, site, runs):
+    """Wait until beat has sent the frequent entry more often than `runs`, and return the stored schedule."""
+
+    def read():
+        schedule = site.client("schedule", case.redbeat)
+        return schedule if schedule.get(FREQUENT, {}).get("runs", 0) > runs else None
+
+    return wait_for("beat to send a task", read, seconds=60, every=POLL)
+
+
+def store(case, site):
+    succeeding, failing, queued = new_ids(10), new_ids(5), new_ids(20)
+    site.client("send", dict.fromkeys(succeeding), "critical")
+    site.client("send", dict.fromkeys(failing), "default", True)
+    results = finished(site, succeeding + failing)
+    assert_values({task: results[task] for task in succeeding})
+    assert [results[task]["result"] for task in failing] == [repr(ValueError(task)) for task in failing]
+    wait_for("the dead letters", lambda: dead_letters(site).keys() == set(failing), every=POLL)
+
+    if case.redbeat:
+        site.client("add_redbeat_entry")
+    schedule = schedule_after_run(case, site, 0)
+    assert schedule.keys() >= {"weekly", *(["leap-day"] if case.redbeat else [])}
+
+    # The upgrade starts this worker again. The countdowns go to a running worker, because version 0.1.0 holds them in its memory.
+    site.ssh(f"systemctl stop {case.batch_worker}")
+    site.client("send", dict.fromkeys(queued), "batch")
+    runtime, letters = site.client("runtime"), dead_letters(site)
+    countdowns = {str(uuid.uuid4()): time.time() + seconds for seconds in COUNTDOWNS}
+    site.client("send", countdowns, "default")
+    return Stored(runtime, results, letters, schedule, queued, countdowns)
+
+
+def check_queued(site, stored):
+    results = finished(site, stored.queued)
+    assert_values(results)
+    assert stored.runtime not in {result["result"]["runtime"] for result in results.values()}
+
+
+def check_countdowns_run_on_time(site, stored, upgraded):
+    """Wait for all countdowns up to the first that outlasts the upgrade, and return the ids of those that have run by themselves."""
+    later = [due for due in stored.countdowns.values() if due > upgraded]
+    assert later, "The upgrade took longer than the longest countdown."
+    until = max(min(later), time.time())
+    finished(site, [task for task, due in stored.countdowns.items() if due <= until])
+    results = site.client("results", list(stored.countdowns))
+    assert [task for task, result in results.items() if result["finished"] < stored.countdowns[task]] == []
+    return set(results)
+
+
+def run_remaining_countdowns(case, site, stored):
+    """Bring forward the countdowns that are not due yet, and check the values of all."""
+
+    def run_now():
+        if case.broker == "redis":
+            site.ssh("celery-exec celery-platform scheduled run-now --all --yes")
+        else:
+            site.client("run_rabbitmq_countdowns_now", site.secret("rabbitmq_administrator_password"))
+        results = site.client("results", list(stored.countdowns))
+        return results if len(results) == len(stored.countdowns) else None
+
+    # Repeated, because a message can be on its way between two queues.
+    assert_values(wait_for("the remaining countdowns", run_now, seconds=60, every=POLL))
+
+
+def check_dead_letters(site, stored):
+    assert_same_letters(dead_letters(site), stored.dead_letters)
+    ids = list(stored.dead_letters)
+    site.ssh(f"celery-exec celery-platform dead-letters replay {' '.join(ids)}")
+    wait_for("the replayed tasks", lambda: {result["state"] for result in site.client("results", ids).values()} == {"SUCCESS"}, every=POLL)
+    assert_values(finished(site, ids))
+    assert dead_letters(site) == {}
+
+
+def assert_same_letters(found, expected):
+    assert found.keys() == expected.keys()
+    # A later version may list more fields.
+    assert {task: {name: found[task][name] for name in letter} for task, letter in expected.items()} == expected
+
+
+def check_schedule(case, site, stored):
+    """Check that beat continues with the old entries. A schedule that it had created anew would have other last run times."""
+    runs = site.client("schedule", case.redbeat)[FREQUENT]["runs"]
+    assert runs >= stored.schedule[FREQUENT]["runs"]
+    schedule = schedule_after_run(case, site, runs)
+    advanced = {name: schedule[FREQUENT][name] for name in ("runs", "last_run_at")}
+    assert schedule == stored.schedule | {FREQUENT: stored.schedule[FREQUENT] | advanced}
+
+
+def check_restore(case, site, stored):
+    """Erase Redis and restore the old version's backup, which holds neither RabbitMQ's messages nor beat's schedule file."""
+    site.ssh("systemctl stop 'celery-orders-worker@*' celery-orders-beat")
+    site.erase_redis()
+    assert site.client("results", [*stored.results, *stored.queued, *stored.countdowns]) == {}
+    site.make("restore")
+
+    assert site.client("results", list(stored.results)) == stored.results
+    counts = [f"{len(stored.results)} results"]
+    if case.broker == "redis":
+        check_queued(site, stored)
+        run_remaining_countdowns(case, site, stored)
+        check_dead_letters(site, stored)
+        counts += [f"{len(stored.queued)} queued tasks, {len(stored.dead_letters)} dead letters, {len(stored.countdowns)} countdowns"]
+    if case.redbeat:
+        check_schedule(case, site, stored)
+        counts += [f"{len(stored.schedule)} beat entries"]
+    print(f"Restored from the backup of {case.release}: {', '.join(counts)}")
