@@ -20,7 +20,7 @@ def test_prepared_job_container_starts_a_host_and_clones_the_checkout(idle_vm):
     container = yaml.safe_load((REPOSITORY / ".github/workflows/job.yml").read_text())["jobs"]["run"]["container"]
     volumes = " ".join(f"--volume={volume}" for volume in container["volumes"])
     # The machine cannot download packages or images, so the job uses the machine's programs and the lab's image.
-    offline = f"--volume=/usr:/usr:ro --mount=type=image,source={vm.image.lab_image},target=/image"
+    offline = f"--volume=/usr:/usr:ro --volume=$(podman image mount {vm.image.lab_image}):/image:ro"
 
     def step(script):
         return vm.run(f"podman exec job sh -c {shlex.quote(script)}")
@@ -40,4 +40,4 @@ def test_prepared_job_container_starts_a_host_and_clones_the_checkout(idle_vm):
         assert state() == "running", step("podman logs --tail=20 host")
         step("bash -c 'echo > /dev/tcp/$(podman inspect --format={{.NetworkSettings.Networks.lab.IPAddress}} host)/22'")
     finally:
-        vm.run("podman rm --force --volumes --time=0 job")
+        vm.run("podman rm --force --volumes --time=0 job && podman image unmount --all")
