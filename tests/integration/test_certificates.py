@@ -86,4 +86,4 @@ def test_a_wrong_passphrase_is_reported_with_the_file_that_it_does_not_open(tmp_
 
     (problem,) = hosts.judge("pki")
 
-    assert f"Allowed: the passphrase that was used to create {tmp_path}/ca.key" in problem
+    assert f"Allowed: the passphrase of {tmp_path}/ca.key" in problem

@@ -45,8 +45,8 @@ rules:
   - variable: celery_app_name
     that: celery_app_name is match('^[a-z][a-z0-9_-]{0,24}$') and celery_app_name not in __celery_app_taken_names
     allowed: >-
-      at most 25 lower-case letters, digits, _ and -, beginning with a letter. These names are reserved for Celery Platform's directories
-      and users: {{ __celery_app_taken_names | join(', ') }}
+      at most 25 lower-case letters, digits, _ and -, beginning with a letter. The following names are reserved for Celery Platform's
+      own directories and users: {{ __celery_app_taken_names | join(', ') }}
   - variable: celery_app_source
     that: __celery_app_is_git or __celery_app_source is exists
     allowed: >-
@@ -195,8 +195,8 @@ rules:
   - variable: celery_app_time_limit
     that: celery_broker != 'rabbitmq' or site_time_limit | int * 2 < rabbitmq_consumer_timeout
     allowed: >-
-      less than half of rabbitmq_consumer_timeout ({{ rabbitmq_consumer_timeout }}). A prefetched task also waits in the worker, so with a
-      longer limit RabbitMQ could redeliver tasks that are still running
+      less than half of rabbitmq_consumer_timeout ({{ rabbitmq_consumer_timeout }}). That timeout also counts the time that a prefetched task
+      waits for the previous task. With a longer limit, RabbitMQ could redeliver tasks that are still running
   - variable: celery_app_credentials
     that: celery_app_credentials | reject('match', '^(?![.][.]?$)[A-Za-z0-9_.-]{1,200}$') | length == 0
     found: celery_app_credentials | reject('match', '^(?![.][.]?$)[A-Za-z0-9_.-]{1,200}$')

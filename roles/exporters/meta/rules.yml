@@ -18,7 +18,7 @@ rules:
       exporters_address
   - variable: redis_exporter_password
     that: not (__exporters_has_redis or __exporters_has_sentinel) or __exporters_redis_user is truthy
-    allowed: a password for the Redis and Sentinel exporters. It is required because the group monitoring has a host
+    allowed: a password for the Redis and Sentinel exporters. It is required when the inventory has a monitoring host
   - variable: exporters_node_port
     that: __exporters_ports | map('int') | unique | length == __exporters_ports | length
     found: __exporters_ports

@@ -89,8 +89,8 @@ rules:
       pki_replace=true to create a new CA, then restart the services
   - variable: pki_ca_passphrase
     that: not pki_private_ca or __pki_ca_file is not file or __pki_ca_key is not file or __pki_ca_public_key == __pki_ca.public_key
-    problem: decrypts a ca.key that does not match ca.crt
-    allowed: the passphrase that was used to create {{ __pki_ca_key }}. Check that ca.key and ca.crt belong to the same CA
+    problem: is correct, but ca.key and ca.crt belong to different CAs
+    allowed: the passphrase of {{ __pki_ca_key }}. If the passphrase is correct, restore the ca.key that belongs to ca.crt
   - variable: pki_ca_directory
     that: >-
       not pki_private_ca or __pki_ca_file is not file

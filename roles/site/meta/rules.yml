@@ -29,7 +29,7 @@ rules:
       does not match the inventory names that share one address: {{ site_machine_names | to_json }}
     file: hosts.yml
     allowed: >-
-      exactly one name per machine outside celery_alias. Put each additional name, which runs an additional application, in celery_alias
+      a group that lists every additional inventory name of a machine. Leave exactly one name of each machine out of celery_alias
   - variable: group celery_alias
     that: "'celery_alias' not in group_names or __site_machine_groups | select('in', group_names) | length == 0"
     problem: has a host that is also in {{ __site_machine_groups | select('in', group_names) | to_json }}
