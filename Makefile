@@ -185,6 +185,7 @@ check-python: $(VENV)/test
 lint: check-python ## Run linters and type checks
 	$(BIN)/yamllint --strict .
 	$(BIN)/ansible-lint --offline
+	@if command -v actionlint >/dev/null; then actionlint; else echo "The GitHub workflows were not linted: actionlint is not installed."; fi
 
 # Debian's packages that tests need on this machine: servers and tools that they start, among them openssl for certificates and
 # promtool for alert rules, and a browser, which is told the lab's authority (certutil). Installed as if systemd were away, so that

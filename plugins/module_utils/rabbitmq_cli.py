@@ -18,6 +18,10 @@ START_TIME = 360
 #: Address of Erlang's port mapper, and the request for its names (erlang.org/doc/apps/erts/erl_dist_protocol).
 PORT_MAPPER = ("127.0.0.1", 4369)
 NAMES_REQUEST = b"\x00\x01n"
+#: On a busy host, the tools can time out while they connect. Their diagnostics then reach the node and print this, so another attempt
+#: is worthwhile. Otherwise a guard would take a running node for a stopped one.
+REACHABLE = "up, 'rabbit' application running"
+ATTEMPTS = 4
 
 
 class RabbitError(Exception):
@@ -40,7 +44,10 @@ class Rabbit:
         long_names = ["--longnames"] if "." in self.node else []
         line = [tool, "--silent", *long_names, "--node", self.node, "--timeout", str(seconds), command, *arguments]
         # Names that clients chose may have any character; with another locale, the commands print these so that it is no JSON.
-        code, out, errors = self.module.run_command(line, environ_update={"LC_ALL": "C.UTF-8"})
+        for _ in range(ATTEMPTS):
+            code, out, errors = self.module.run_command(line, environ_update={"LC_ALL": "C.UTF-8"})
+            if not code or REACHABLE not in out + errors:
+                break
         if code:
             raise RabbitError(f"{tool} {command} on {self.node}: {(errors or out).strip()}")
         return str(out)

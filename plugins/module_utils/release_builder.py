@@ -318,9 +318,7 @@ class Release:
         output = self.masked(completed)
         # Named where the sandbox does not look, such as in a constraints file of the host.
         if self.sandbox and (hidden := [path for path in IGNORED_LOCATION.findall(output) if os.path.exists(path)]):
-            raise HostError(
-                f"the build cannot read {hidden[0]}. Name that path in /etc/pip.conf, or move it out of /home, /root and /tmp"
-            )
+            raise HostError(f"the build cannot read {hidden[0]}. Name that path in /etc/pip.conf, or move it out of /home, /root and /tmp")
         if not completed.returncode:
             return completed.stdout
         tail = "\n".join(output.strip().splitlines()[-TOLD:]) or f"exit status {completed.returncode}; see the host's journal"

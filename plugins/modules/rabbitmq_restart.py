@@ -39,8 +39,6 @@ SHOWN = 1500
 DECORATION = re.compile(r"\x1b\[[0-9;]*m|\d{4}-\d\d-\d\d \S+ \[\w+\] <[\d.]+>")
 #: Seconds within which a running node registers with a new port mapper.
 REGISTRATION_TIME = 70
-#: Attempts for a command that prepares a restart.
-ATTEMPTS = 3
 
 
 class StartError(RabbitError):
@@ -74,22 +72,6 @@ def bring_up(module: AnsibleModule, verb: str) -> None:
         raise StartError(f"{module.params['node']} failed to start: {error}\n{reason[:SHOWN] if found else ''}".strip()) from error
 
 
-def drain(rabbit: Rabbit) -> None:
-    """Move clients and queue leaders to the other nodes.
-
-    Raises:
-        RabbitError: if every attempt fails.
-    """
-    for attempt in range(1, ATTEMPTS + 1):
-        try:
-            rabbit("drain", tool="rabbitmq-upgrade")
-        except RabbitError:
-            if attempt == ATTEMPTS:
-                raise
-        else:
-            return
-
-
 def restart(module: AnsibleModule, transaction: Transaction, upgrade: bool) -> None:
     """Restart the node, or upgrade its packages in between.
 
@@ -104,8 +86,7 @@ def restart(module: AnsibleModule, transaction: Transaction, upgrade: bool) -> N
     deadline = time.monotonic() + REGISTRATION_TIME
     while not registered_names() and time.monotonic() < deadline:
         time.sleep(1)
-    # On a busy host, a command can time out while it connects. One failure must not switch off the quorum check.
-    status = next(filter(None, (rabbit.status() for _ in range(ATTEMPTS))), None)
+    status = rabbit.status()
     can_do_without = status is not None and len(status["nodes"]) > 2
     if can_do_without:
         try:
@@ -115,7 +96,7 @@ def restart(module: AnsibleModule, transaction: Transaction, upgrade: bool) -> N
             restore(module, transaction)
             told = f"{rabbit.node} was not restarted, because quorum queues would lose their majority. Start or replace the other nodes"
             raise RabbitError(f"{told} (--tags rabbitmq_preflight,rabbitmq_cluster).\n{error}") from error
-        drain(rabbit)
+        rabbit("drain", tool="rabbitmq-upgrade")
     if upgrade:
         module.run_command(["systemctl", "stop", service], check_rc=True)
         try:

@@ -114,7 +114,7 @@ def files(tmp_path_factory: pytest.TempPathFactory) -> set[str]:
     return found
 
 
-@pytest.mark.parametrize(("value", "expected"), [("soon", "refused"), (6380, "taken")])
+@pytest.mark.parametrize(("value", "expected"), [("soon", "refused"), (6379, "taken")])
 def test_outcome_distinguishes_refused_from_accepted_values(tmp_path, files, value, expected):
     assert outcome(site(tmp_path, HOSTS, **MAIN | {"redis_port": value}), "redis_port", files) == expected
 

@@ -199,7 +199,7 @@ def test_a_version_of_a_private_repository_is_checked_out_and_no_process_shows_t
         write(tmp_path, {"git/shop/new.py": ""})
         commit(tmp_path / "git/shop")
         assert "new.py" in files(git(tmp_path / "git/shop", "branch", "--show-current"))
-        with pytest.raises(OSError, match=r"no branch, tag or commit v2 in http://127\.0\.0\.1:\d+/git/shop$"):
+        with pytest.raises(OSError, match=r"^http://127\.0\.0\.1:\d+/git/shop has no branch, tag or commit named v2$"):
             files("v2")
 
     assert server.shown == set()

@@ -110,7 +110,7 @@ def test_an_inventory_as_it_comes_says_what_to_fill_in_and_contacts_no_host(envi
     # All that vault.yml.example names, and nothing else.
     example = (REPOSITORY / folder / "group_vars/all/vault.yml.example").read_text().splitlines()
     (line,) = told[f"{folder}/group_vars/all/vault.yml"]
-    names = line.removeprefix("not set: ").partition(";")[0].split(", ")
+    names = line.removeprefix("These secrets are not set: ").partition(".")[0].split(", ")
     assert names == sorted(line.partition(":")[0] for line in example if line.startswith("vault_"))
     assert "make secrets" in line
 

@@ -315,7 +315,7 @@ WRONG = {
     "/x has no content": {"path": "/x", "state": "file"},
     'mode of /x must be octal digits in quotes, such as "0640"': {"path": "/x", "content": "", "mode": 420},
     "cannot have a file with the name '../x'": {"path": "/x", "contents": {"../x": ""}},
-    "broken.j2, for /x: ": {"path": "/x", "template": "broken.j2"},
+    "Cannot render broken.j2 for /x: ": {"path": "/x", "template": "broken.j2"},
 }
 
 

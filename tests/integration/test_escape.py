@@ -14,6 +14,7 @@ import re
 import socket
 import string
 import subprocess
+import urllib.error
 import urllib.request
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
@@ -418,8 +419,11 @@ def test_prometheus_reads_back_texts(tmp_path: Path) -> None:
         url = f"http://127.0.0.1:{port}/api/v1/targets"
 
         def targets_found() -> list[dict[str, str]]:
-            with urllib.request.urlopen(url) as answer:
-                return [target["discoveredLabels"] for target in json.load(answer)["data"]["activeTargets"]]
+            try:
+                with urllib.request.urlopen(url) as answer:
+                    return [target["discoveredLabels"] for target in json.load(answer)["data"]["activeTargets"]]
+            except urllib.error.HTTPError:
+                return []  # Prometheus listens before it is ready.
 
         wait_for("all targets", lambda: listens(port) and len(targets_found()) == len(texts), seconds=120, every=1)
         assert {int(labels["number"]): labels["text"] for labels in targets_found()} == dict(enumerate(texts))

@@ -88,7 +88,11 @@ def told(problems: list[str]) -> list[str]:
             "celery_app_settings.log_levl is not a known setting",
             "such as celery_app_settings.log_level",
         ),
-        ({"celery_app_settings": {"time_limit": 5}}, "celery_app_settings.time_limit is set by celery_app_time_limit", "README.md"),
+        (
+            {"celery_app_settings": {"time_limit": 5}},
+            "celery_app_settings.time_limit cannot be set here, because it is set by celery_app_time_limit",
+            "README.md",
+        ),
         (
             {"celery_app_settings": {"declare_queues": False}},
             "celery_app_settings.declare_queues cannot be set here, because it is set by the roles",
@@ -596,7 +600,7 @@ def test_variables_of_celery_itself_are_refused_with_what_to_set_instead(tmp_pat
     for variable in ("celery_app_environment", "celery_app_secret_environment"):
         (problem,) = site(tmp_path / variable, **{variable: named}).judge()
         assert told([problem]) == [f'{variable} has ["CELERY_BROKER_URL", "CELERY_LOADER"]']
-        assert "celery_broker chooses the broker" in problem
+        assert "Use celery_broker to choose the broker" in problem
 
 
 @pytest.mark.parametrize(
@@ -607,11 +611,11 @@ def test_variables_of_celery_itself_are_refused_with_what_to_set_instead(tmp_pat
         ({"celery_producer_units": ["celery-orders-beat.service"]}, ['celery_producer_units has ["celery-orders-beat.service"]']),
         ({"celery_producer_user": "orders"}, ['celery_producer_user is "orders"']),
         ({"celery_producer_python_path": ["lib"]}, ['celery_producer_python_path has ["lib"]']),
-        ({"celery_producer_redis_password": "short"}, ["celery_producer_redis_password has 5 characters"]),
+        ({"celery_producer_redis_password": "short"}, ["celery_producer_redis_password has only 5 characters"]),
         ({"celery_producer_settings": {"publish_timeout": "soon"}}, ["celery_producer_settings.publish_timeout is 'soon'"]),
         (
             {"celery_producer_settings": {"broker_password": SECRET}},
-            ["celery_producer_settings.broker_password is set by celery_producer_broker_password"],
+            ["celery_producer_settings.broker_password cannot be set here, because it is set by celery_producer_broker_password"],
         ),
         ({"celery_producer_broker_url": "redis//x"}, ["celery_producer_broker_url is 'redis//x'"]),
     ],
@@ -692,7 +696,7 @@ def test_a_secret_that_others_have_chosen_is_as_long_as_it_is(tmp_path: Path, ro
 def test_a_password_of_our_own_brokers_is_long_though_it_comes_by_another_name(tmp_path: Path) -> None:
     here = site(tmp_path, vault=VAULT | {"vault_celery_app_redis_password": "Zq8vT3nB6yH1kW5r"})
 
-    assert told(here.judge()) == ["vault_celery_app_redis_password has 16 characters"]
+    assert told(here.judge()) == ["vault_celery_app_redis_password has only 16 characters"]
 
 
 @pytest.mark.parametrize(

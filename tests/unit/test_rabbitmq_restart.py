@@ -18,7 +18,7 @@ def restart(monkeypatch, failing, done):
     def run_command(command, **_):
         if failed := next((word for word in command if word in failing), None):
             failing.remove(failed)
-            return 69, "", "unable to perform an operation on node"
+            return 69, "", "Error: unable to perform an operation on node\n  * node rabbit@a up, 'rabbit' application running"
         done.extend(word for word in command if word in STEPS)
         return 0, STATUS, ""
 
@@ -27,7 +27,7 @@ def restart(monkeypatch, failing, done):
     rabbitmq_restart.restart(module, Mock(), upgrade=False)
 
 
-@pytest.mark.parametrize("command", ["cluster_status", "drain"])
+@pytest.mark.parametrize("command", ["cluster_status", "await_online_quorum_plus_one", "drain"])
 def test_transient_failure_skips_no_step(monkeypatch, command):
     done = []
     restart(monkeypatch, [command], done)

@@ -195,8 +195,8 @@ rules:
   - variable: celery_app_time_limit
     that: celery_broker != 'rabbitmq' or site_time_limit | int * 2 < rabbitmq_consumer_timeout
     allowed: >-
-      less than half of rabbitmq_consumer_timeout ({{ rabbitmq_consumer_timeout }}). That timeout also counts the time that a prefetched task
-      waits for the previous task. With a longer limit, RabbitMQ could redeliver tasks that are still running
+      less than half of rabbitmq_consumer_timeout ({{ rabbitmq_consumer_timeout }}). That timeout also counts the time that a
+      prefetched task waits for the previous task. With a longer limit, RabbitMQ could redeliver tasks that are still running
   - variable: celery_app_credentials
     that: celery_app_credentials | reject('match', '^(?![.][.]?$)[A-Za-z0-9_.-]{1,200}$') | length == 0
     found: celery_app_credentials | reject('match', '^(?![.][.]?$)[A-Za-z0-9_.-]{1,200}$')

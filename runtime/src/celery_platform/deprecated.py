@@ -53,7 +53,8 @@ def _resolve(location: str) -> Any:
 
 def forward(module: str) -> None:
     """Let a module answer for its former names."""
-    moved = MOVED[module.removeprefix("celery_platform.")]
+    # With `python -m`, the module is called __main__.
+    moved = MOVED.get(module.removeprefix("celery_platform."), {})
 
     def former_name(name: str) -> Any:
         if name not in moved:
