@@ -155,7 +155,7 @@ def test_only_managed_users_are_deleted(host):
     host.deploy()
     host.client().execute_command("ACL SETUSER bob on >builder +ping")
     host.client().execute_command("ACL SAVE")
-    with pytest.raises(redis_prepare.Refused, match="did not create, .*: bob"):
+    with pytest.raises(redis_prepare.Refused, match=r"did not create, .*: bob"):
         host.prepare(users=SHOP.replace("shop", "bob"))
 
     host.prepare(users="")
