@@ -28,7 +28,7 @@ class _Poller(redis.MultiChannelPoller):
             sock = getattr(channel._in_poll, "_sock", None)
             waited = time.monotonic() - channel._brpop_sent_at if sock else 0
             if waited > channel.brpop_timeout + channel.health_check_interval and not _is_readable(sock):
-                logger.warning("Redis did not reply to a poll for %d seconds. Closing the connection", waited)
+                logger.warning("A Redis poll got no reply for %d seconds. Closing the connection", waited)
                 channel._in_poll.disconnect()
 
 

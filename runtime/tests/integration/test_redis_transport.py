@@ -654,7 +654,7 @@ def test_a_half_open_connection_is_dropped(
             taker.look = lambda _: hub.run_once()  # type: ignore[method-assign]
 
         def thaw(record: logging.LogRecord) -> bool:
-            if "did not reply to a poll" in record.getMessage():
+            if "got no reply" in record.getMessage():
                 servers.running[port].send_signal(signal.SIGCONT)
             return True
 
@@ -662,7 +662,7 @@ def test_a_half_open_connection_is_dropped(
         monkeypatch.setattr(caplog.handler, "filters", [thaw])
         taker.look(0.5)
         servers.running[port].send_signal(signal.SIGSTOP)
-        wait_for("a dropped connection", lambda: taker.look(0.5) or "did not reply to a poll" in caplog.text, every=0)
+        wait_for("a dropped connection", lambda: taker.look(0.5) or "got no reply" in caplog.text, every=0)
         send(connection, "task")
         assert taker.take(1) == ["task"]
 
@@ -675,7 +675,7 @@ def test_a_connection_that_waits_is_not_taken_for_half_open(
         taker = Taker(connection)
         for _ in range(8):
             taker.look(0.5)
-    assert "did not reply to a poll" not in caplog.text
+    assert "got no reply" not in caplog.text
 
 
 def test_a_lost_connection_does_not_keep_its_channel_from_closing(servers: Servers) -> None:
