@@ -26,7 +26,7 @@ def test_the_transport_for_redis_is_kombus_own_where_ours_is_not_proven(
     assert before == redis_transport.transports.TRANSPORT_ALIASES
     assert f"supports kombu 0.1, but {version('kombu')} is installed" in caplog.text
 
-    with pytest.raises(BadSettings, match="allowed: kombu"):
+    with pytest.raises(BadSettings, match="Set it to kombu"):
         redis_transport.install(Celery("shop", set_as_current=False), settings("redis://h/0", redis_transport="atomic"))
 
 
