@@ -96,7 +96,7 @@ class ReleasedSite:
             (venv / "controller").touch()
 
     def set_lab(self, state: str) -> None:
-        """Start or remove the hosts with the current lab role. That of the releases cannot boot a host under AppArmor."""
+        """Start or remove the hosts with the current lab role. The released roles cannot boot a host under AppArmor."""
         run(BIN / "ansible", "localhost", "-i", self.inventory, "-m", "include_role", "-a", "name=lab", "-e", f"lab_state={state}")
 
     def make(self, target: str) -> str:

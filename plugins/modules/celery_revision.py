@@ -92,7 +92,7 @@ revision:
   returned: when state is not absent
   type: str
 new_release:
-  description: Whether its release differs from that of the current revision.
+  description: Whether its release differs from the current revision's release.
   returned: when state is not absent
   type: bool
 removed:

@@ -20,7 +20,7 @@ from ansible.template import Templar
 from ansible.vars.hostvars import HostVars
 from ansible.vars.manager import VariableManager
 
-#: Plugins whose name is that of their file, by directory. A task can name either a module or an action.
+#: Plugins that are named after their file, by directory. A task can name either a module or an action.
 PLUGINS = {"modules": "module", "action": "module", "lookup": "lookup", "callback": "callback"}
 
 

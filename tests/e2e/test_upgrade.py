@@ -229,7 +229,7 @@ def assert_same_letters(found, expected):
 
 
 def check_schedule(case, site, stored):
-    """Check that beat continues with the old entries. A schedule that it had created anew would have other last run times."""
+    """Check that beat continues with the old entries. A recreated schedule would have different last run times."""
     runs = site.client("schedule", case.redbeat)[FREQUENT]["runs"]
     assert runs >= stored.schedule[FREQUENT]["runs"]
     schedule = schedule_after_run(case, site, runs)

@@ -51,7 +51,7 @@ def test_the_time_a_task_waits(events: event_metrics.Events) -> None:
     events.take(event("task-succeeded", uuid="2", runtime=1))
     events.take(event("task-sent", uuid="2", name="works", timestamp=1000.1))
     assert waits(events) == (2, 3)
-    # Due later; then sent again by the task itself, which is told before the retry.
+    # A countdown, then a retry: the second task-sent event arrives before task-retried.
     events.take(event("task-sent", uuid="3", name="works", eta="1970-01-01T00:16:50+00:00"))
     events.take(event("task-started", uuid="3", timestamp=1012.0))
     assert waits(events) == (3, 5)
