@@ -3,13 +3,20 @@ ENV  ?= quickstart
 ARGS ?=
 
 # Make would expand a $ in these values. They are used as typed.
-$(foreach name,ARGS APP DO FAULT FILE FORMAT FROM HOST SECRETS SURE TO,$(eval override $(name) := $$(value $(name))))
+$(foreach name,ABANDON ARGS APP DO FAULT FILE FORMAT FROM HOST KEEP_RELEASE MERGE PAUSE SECRETS SURE TO,$(eval override $(name) := $$(value $(name))))
 space := $() $()
 tab   := $()	$()
+comma := ,
 # $(call quote,text): one word for the shell.
 quote    = '$(subst ','\'',$(1))'
-# $(call extra,name,text): an Ansible variable that is not split, converted or templated; nothing if the text is empty.
-extra    = $(if $(2),-e $(call quote,{"$(1)": {"__ansible_unsafe": "$(subst $(tab),\t,$(subst ",\",$(subst \,\\,$(2))))"}}))
+# $(call literal,text): JSON for a string that Ansible does not split, convert or template.
+literal  = {"__ansible_unsafe":"$(subst $(tab),\t,$(subst ",\",$(subst \,\\,$(1))))"}
+# $(call extra,name,text): an Ansible variable with that string; nothing if the text is empty.
+extra    = $(if $(2),-e $(call quote,{"$(1)": $(call literal,$(2))}))
+# $(call list,name,text): the same for a comma-separated list.
+list     = $(if $(2),-e $(call quote,{"$(1)": [$(subst $(space),$(comma),$(foreach item,$(subst $(comma), ,$(2)),$(call literal,$(item))))]}))
+# $(call switch,name,OPTION): the same for a boolean. A typo must not count as "no".
+switch   = $(if $($(2)),-e '{"$(1)": $(if $(filter yes true,$($(2))),true,$(if $(filter no false,$($(2))),false,$(error $(2) must be yes or no)))}')
 # $(call path,text): expands a leading ~/, which not every shell does in NAME=~/x.
 path     = $(subst <start>,,$(subst <start>~/,$(HOME)/,<start>$(1)))
 # $(call absolute,path): abspath for a path that may contain spaces.
@@ -51,14 +58,14 @@ STARTED := $(shell date +%s)
 part    = printf '%-52s %10s s\n' '$(1)' $$(($$(date +%s) - $(2)))
 
 .DEFAULT_GOAL := help
-.PHONY: help inventory lab-hosts deploy demo status dead-letters releases rollback drain undrain backup restore rotate replace-ca upgrade drill compose ssh environment secrets vendor destroy lab-snapshot lab-restore check check-unit check-python test parts test-vm redises packages debian-packages lint unit coverage molecule test-all drills bench bench-converge bench-scale docs docs-site clean
+.PHONY: help inventory lab-hosts deploy demo status dead-letters discard releases rollback drain undrain backup restore rotate replace-ca upgrade drill compose ssh environment secrets vendor destroy lab-snapshot lab-restore check check-unit check-python test parts test-vm redises packages debian-packages lint unit coverage molecule test-all drills bench bench-converge bench-scale docs docs-site clean
 
 help: ## List the targets
 	@awk -F ':.*## ' '/^##@ / {print "\n" substr($$0, 5)} /^[a-z-]+:.*## / {printf "  make %-15s%s\n", $$1, $$2}' Makefile
 	@printf '\nENV=<name> selects inventories/<name>. INVENTORY=<path> selects any directory or hosts file (current: %s).\n' $(call quote,$(INVENTORY))
 	@echo 'ARGS=… is passed to ansible-playbook.'
 
-secrets lab-hosts demo compose vendor status dead-letters releases rollback drain undrain backup restore rotate replace-ca upgrade drill \
+secrets lab-hosts demo compose vendor status dead-letters discard releases rollback drain undrain backup restore rotate replace-ca upgrade drill \
   lab-snapshot lab-restore ssh destroy: inventory
 # A lab can be destroyed after its inventory was deleted.
 inventory:
@@ -83,8 +90,8 @@ lab-hosts: $(VENV)/controller
 	@$(DEPLOY) playbooks/lab.yml $(ARGS)
 
 # What was deployed is shown also if it does not work.
-deploy: lab-hosts ## Deploy all services to ENV, starting its lab hosts if it has any
-	@$(DEPLOY) site.yml $(ARGS)
+deploy: lab-hosts ## Deploy all services to ENV, starting its lab hosts if it has any (KEEP_RELEASE=yes, ABANDON=<application>,…)
+	@$(DEPLOY) site.yml $(call switch,site_keep_release,KEEP_RELEASE) $(call list,site_abandon_data,$(ABANDON)) $(ARGS)
 	@wrong=0; site=$(call quote,$(SITE)); echo; \
 	  if [ -f $(LAB)/ssh_config ]; then $(ASK) playbooks/operations/demo.yml $(ARGS) || wrong=1; echo; fi; \
 	  $(ASK) playbooks/operations/status.yml $(ARGS) || wrong=1; \
@@ -123,11 +130,15 @@ status: $(VENV)/controller ## Show services, queues and problems; fail if there 
 dead-letters: $(VENV)/controller ## List permanently failed tasks (DO='replay ID', show, purge; APP=)
 	@$(ASK) playbooks/operations/dead_letters.yml $(call extra,dead_letters_do,$(DO)) $(call extra,dead_letters_application,$(APP)) $(ARGS)
 
+discard: $(VENV)/controller ## Delete tasks that no worker will read (SURE=yes)
+	@$(ASK) playbooks/operations/discard.yml $(call extra,discard_sure,$(SURE)) $(ARGS)
+
 releases: $(VENV)/controller ## List the releases installed on the hosts
 	@$(ASK) playbooks/operations/releases.yml $(ARGS)
 
-rollback: $(VENV)/controller ## Switch to the previous release (TO=<release>, APP=)
-	@$(SHOW) $(PLAY) playbooks/operations/rollback.yml $(call extra,rollback_to,$(TO)) $(call extra,rollback_application,$(APP)) $(ARGS)
+rollback: $(VENV)/controller ## Switch to the previous release (TO=<release>, APP=, ABANDON=<application>,…)
+	@$(SHOW) $(PLAY) playbooks/operations/rollback.yml $(call extra,rollback_to,$(TO)) $(call extra,rollback_application,$(APP)) \
+	  $(call list,site_abandon_data,$(ABANDON)) $(ARGS)
 
 drain: $(VENV)/controller ## Let HOST finish its active tasks and stop accepting new tasks
 	@$(ASK) playbooks/operations/drain.yml $(if $(HOST),--limit=$(call quote,$(HOST))) $(ARGS)
@@ -138,11 +149,12 @@ undrain: $(VENV)/controller ## Let HOST accept tasks again
 backup: $(VENV)/controller ## Write an encrypted Redis backup to backups/<ENV>
 	@$(ASK) playbooks/operations/backup.yml $(ARGS)
 
-restore: $(VENV)/controller ## Restore the latest backup into an empty Redis (FILE=)
-	@$(SHOW) $(PLAY) playbooks/operations/restore.yml $(call extra,redis_restore_file,$(call absolute,$(call path,$(FILE)))) $(ARGS)
+restore: $(VENV)/controller ## Restore the latest backup (FILE=; MERGE=yes if Redis already has tasks)
+	@$(SHOW) $(PLAY) playbooks/operations/restore.yml $(call extra,redis_restore_file,$(call absolute,$(call path,$(FILE)))) \
+	  $(call switch,redis_restore_merge,MERGE) $(ARGS)
 
-rotate: $(VENV)/controller ## Replace passwords and keys without downtime (SECRETS=<glob>,…)
-	@$(SHOW) $(PLAY) playbooks/operations/rotate_secrets.yml $(call extra,rotate_names,$(SECRETS)) $(ARGS)
+rotate: $(VENV)/controller ## Replace passwords and keys without downtime (SECRETS=<glob>,…, PAUSE=yes)
+	@$(SHOW) $(PLAY) playbooks/operations/rotate_secrets.yml $(call extra,rotate_names,$(SECRETS)) $(call switch,rotate_pause,PAUSE) $(ARGS)
 
 replace-ca: $(VENV)/controller ## Replace the private CA and all certificates without downtime
 	@$(SHOW) $(PLAY) playbooks/operations/replace_ca.yml $(ARGS)

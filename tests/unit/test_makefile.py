@@ -49,7 +49,8 @@ def make(checkout, *arguments, **environment):
 
 def extra_variable(checkout, name, *arguments):
     """Return a variable as Ansible evaluates it."""
-    (option,) = (word for word in json.loads(make(checkout, *arguments).stdout) if name in word)
+    runs = [json.loads(line) for line in make(checkout, *arguments).stdout.splitlines() if line.startswith("[")]
+    (option,) = (word for run in runs for word in run if name in word)
     loader = DataLoader()
     return Templar(loader).template(loader.load(trust_as_template(option))[name])
 
@@ -60,6 +61,7 @@ def extra_variable(checkout, name, *arguments):
     [
         ("dead-letters", "DO", "dead_letters_do"),
         ("dead-letters", "APP", "dead_letters_application"),
+        ("discard", "SURE", "discard_sure"),
         ("rollback", "TO", "rollback_to"),
         ("rollback", "APP", "rollback_application"),
         ("rotate", "SECRETS", "rotate_names"),
@@ -68,6 +70,21 @@ def extra_variable(checkout, name, *arguments):
 )
 def test_values_reach_ansible_unchanged(checkout, target, given, name, text):
     assert extra_variable(checkout, name, target, f"{given}={text}") == text
+
+
+@pytest.mark.parametrize(
+    ("target", "given", "name"),
+    [("deploy", "KEEP_RELEASE", "site_keep_release"), ("restore", "MERGE", "redis_restore_merge"), ("rotate", "PAUSE", "rotate_pause")],
+)
+def test_switches_reach_ansible_as_booleans(checkout, target, given, name):
+    assert extra_variable(checkout, name, target, f"{given}=yes") is True
+    assert extra_variable(checkout, name, target, f"{given}=no") is False
+    assert f"{given} must be yes or no" in make(checkout, target, f"{given}=yse").stderr
+
+
+@pytest.mark.parametrize("target", ["deploy", "rollback"])
+def test_abandon_reaches_ansible_as_a_list_of_strings(checkout, target):
+    assert extra_variable(checkout, "site_abandon_data", target, 'ABANDON=shop,012, {{"no"}}') == ["shop", "012", '{{"no"}}']
 
 
 def test_file_is_made_absolute(checkout):
