@@ -1,5 +1,5 @@
 ---
-# Lists the releases of the applications that their first hosts keep, which `make rollback` can go back to.
+# Lists the releases of each application with their history. Hosts of one application that differ from its first host are listed too.
 - name: Show the releases
   hosts: celery_worker:celery_beat
   become: true
@@ -12,14 +12,14 @@
       ansible.builtin.import_role:
         name: site
 
-    - name: Show the releases
+    - name: Read the releases
       celery_releases:
         application: "{{ celery_app_name }}"
         releases: "{{ celery_app_home }}/releases"
       register: __releases
-      when: inventory_hostname == site_app_first_host
 
     - name: Show the releases
       ansible.builtin.debug:
-        msg: "{{ celery_app_name }} on {{ inventory_hostname }}:\n{{ __releases.releases | release_table }}"
+        msg: "{{ celery_app_name }} on {{ inventory_hostname }}:\n{{ (__releases.releases + __releases.removed) | release_table }}"
       when: inventory_hostname == site_app_first_host
+        or __releases.releases | release_states != hostvars[site_app_first_host].__releases.releases | release_states

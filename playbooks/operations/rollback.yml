@@ -1,7 +1,7 @@
 ---
-# Lets the services of an application run a release that its hosts have kept, in seconds; settings and secrets stay. What the newer
-# release has changed in a database is the application's own: celery_app_rollback_commands.
-#   -e rollback_to=<release>           one of those that playbooks/operations/releases.yml lists; without, the one before
+# Switches an application to a release that its hosts have kept. Settings and secrets stay as they are. Each run goes one release further
+# back, unless it completes an interrupted rollback (docs/runbooks/GoBack.md).
+#   -e rollback_to=<release>           a release that playbooks/operations/releases.yml lists; by default, the previous one
 #   -e rollback_application=<name>     where the site has several
 - name: Check the release on all hosts
   hosts: celery_worker:celery_beat
@@ -33,13 +33,28 @@
       register: __rollback_kept
       when: rollback_application | default(celery_app_name) == celery_app_name
 
-    - name: Configure the release to roll back to
-      celery_releases:
-        <<: *releases
-        choose: "{{ rollback_to | default(ansible_play_hosts | map('extract', hostvars, ['__rollback_kept', 'releases'])
-          | select('defined') | rollback_target) }}"
-      register: __rollback
-      when: rollback_application | default(celery_app_name) == celery_app_name
+    - name: Configure the rollback
+      when: __rollback_kept is not skipped
+      block:
+        - name: Read the target from the release histories
+          ansible.builtin.set_fact:
+            __rollback_plan: "{{ site_app_hosts | select('in', ansible_play_hosts) | list
+              | rollback_plan(hostvars, '__rollback_kept', rollback_to | default('') | string) }}"
+
+        - name: Check that there is a release to roll back to
+          ansible.builtin.assert:
+            that: __rollback_plan.releases | length > 0
+            fail_msg: |-
+              There is no previous release of {{ celery_app_name }} that is known to have worked. Nothing was changed.
+              To run another release, name it with TO=<release>.
+              {{ __rollback_kept.releases | release_table }}
+            quiet: true
+
+        - name: Configure the release to roll back to
+          celery_releases:
+            <<: *releases
+            choose: "{{ __rollback_plan.releases[inventory_hostname] }}"
+          register: __rollback
 
     - name: Check that the release starts with the current settings
       ansible.builtin.import_role:
@@ -47,20 +62,26 @@
         tasks_from: check.yml
       vars:
         __celery_app_revision_contents: ["*"]
-        __celery_app_knows_waiting_tasks: false
+        __celery_app_rollback: "{{ __rollback_plan.direction }}"
       when:
-        - __rollback is changed
+        - __rollback is not skipped
         - not ansible_check_mode
 
+- name: Run the rollback commands
+  hosts: celery_worker:celery_beat
+  become: true
+  gather_facts: false
+  any_errors_fatal: true
+  tasks:
     - name: Run the rollback commands
-      ansible.builtin.command:
-        cmd: celery-exec --application {{ celery_app_name }} {{ item }}
-        expand_argument_vars: false
-      loop: "{{ celery_app_rollback_commands }}"
-      changed_when: true
+      ansible.builtin.import_role:
+        name: celery_app
+        tasks_from: commands.yml
+      vars:
+        __celery_app_commands: {kind: rollback, revision: current, list: "{{ celery_app_rollback_commands }}"}
       when:
         - __rollback is changed
-        - inventory_hostname == site_app_first_host
+        - inventory_hostname == __rollback_plan.command_host
 
 - name: Start the release, host by host
   hosts: celery_worker:celery_beat
@@ -78,23 +99,61 @@
       ansible.builtin.import_role:
         name: celery_app
         tasks_from: activate.yml
+      vars:
+        __celery_app_rollback: "{{ __rollback_plan.direction }}"
       when:
         - __rollback is not skipped
         - not ansible_check_mode
 
 - name: Show the active release
   hosts: celery_worker:celery_beat
+  become: true
   gather_facts: false
+  any_errors_fatal: true
   tasks:
     - name: Read the shared variables
       ansible.builtin.import_role:
         name: site
 
+    - name: Check that all hosts were rolled back
+      vars:
+        __rollback_missed: "{{ site_app_hosts | select('in', ansible_play_hosts_all) | reject('in', ansible_play_hosts) }}"
+      ansible.builtin.assert:
+        that: __rollback_missed | length == 0
+        fail_msg: >-
+          The rollback of {{ celery_app_name }} is incomplete, because these hosts are unreachable: {{ __rollback_missed | join(', ') }}.
+          The other hosts {{ 'would run' if ansible_check_mode else 'run' }} {{ __rollback.chosen.id }}. Repeat the command when all hosts
+          are reachable. It completes this rollback, and does not go further back.
+        quiet: true
+      when:
+        - __rollback is not skipped
+        - inventory_hostname == site_app_first_host
+
+    - name: Configure the next rollback to go further back
+      celery_releases:
+        <<: *releases
+        finish: true
+      when: __rollback is not skipped
+
     - name: Show the active release
       ansible.builtin.debug:
-        msg: >-
-          {{ celery_app_name }} {{ 'would run' if ansible_check_mode else 'runs' }} {{ __rollback.chosen.name }}, built
-          {{ __rollback.chosen.built }} UTC from {{ __rollback.chosen.source }}. The next `make deploy` deploys celery_app_source again.
+        msg: |-
+          {{ celery_app_name }} {{ 'would run' if ansible_check_mode else 'runs' }} {{ __rollback.chosen.name }}, built {{
+            __rollback.chosen.built }} UTC from {{ __rollback.chosen.source }}. The next `make deploy` deploys celery_app_source again.
+          {%- if __rollback_plan.resumed %}
+
+          This run completes an interrupted rollback. To go further back, run `make rollback` again.
+          {%- endif %}
+          {%- if __rollback_plan.commands_done and celery_app_rollback_commands %}
+
+          The rollback commands were not run again, because an earlier rollback had run them.
+          {%- endif %}
+          {%- if __rollback_plan.direction == 'forward' and __rollback is changed
+            and (celery_app_deploy_commands or celery_app_rollback_commands) %}
+
+          This is a step forward, so neither rollback nor deploy commands were run. If the release needs its deploy commands, run them with
+          celery-exec.
+          {%- endif %}
       when:
         - __rollback is not skipped
         - inventory_hostname == site_app_first_host

@@ -101,6 +101,12 @@ id:
   description: The first 12 hexadecimal digits of the SHA-256 of the packaged content.
   returned: always
   type: str
+commit:
+  description: >-
+    The first 12 digits of the source's Git commit, followed by C(-dirty) if the packaged files differ from it. Empty if Git tracks none of
+    them. It does not affect I(id).
+  returned: always
+  type: str
 archive:
   description: Path of the archive.
   returned: always
@@ -303,6 +309,33 @@ def chosen_files(source: Path, exclude: tuple[str, ...] = (), include: tuple[str
     return sorted(files, key=lambda path: path.parts)
 
 
+def commit_of(source: Path, files: list[Path]) -> str:
+    """Return the abbreviated commit of a directory, with `-dirty` if the files differ from it; '' if the commit has none of the files."""
+    try:
+        commit = git(source, "rev-parse", "--verify", "--quiet", "HEAD")[0].strip()
+        entries = [entry.partition("\t") for entry in git(source, "ls-tree", "-r", "-z", "HEAD")]
+    except OSError:
+        return ""
+    tracked = {source / name: about.split()[2] for about, _, name in entries}
+    submodules = {source / name for about, _, name in entries if about.split()[1] == "commit"}
+    own = [path for path in files if submodules.isdisjoint(path.parents)]
+    if tracked.keys().isdisjoint(own):
+        return ""
+
+    # `git status` would run the clean filters that the repository's configuration names.
+    def blob(path: Path) -> str:
+        content = os.fsencode(os.readlink(path)) if path.is_symlink() else path.read_bytes()
+        return hashlib.new("sha1" if len(commit) == 40 else "sha256", b"blob %d\0%s" % (len(content), content)).hexdigest()
+
+    packed = {module: [path for path in files if path.is_relative_to(module)] for module in submodules}
+    clean = (
+        all(map(os.path.lexists, tracked))
+        and all(tracked.get(path) == blob(path) for path in own)
+        and all(commit_of(module, inside) == tracked[module][:12] for module, inside in packed.items() if inside)
+    )
+    return commit[:12] if clean else f"{commit[:12]}-dirty"
+
+
 def required(
     path: Path, source: Path, extras: Iterable[str] = (), groups: Iterable[str] = (), warn: Callable[[str], None] = print
 ) -> list[Line]:
@@ -497,6 +530,7 @@ def work(module: AnsibleModule, dest: Path) -> None:
         # A login is no part of the name: that of a job in CI is another one each time.
         plain = [replace(line, text=without_logins(line.text)) for line in lines]
         release = hashlib.sha256(pack(contents(source, plain, runtime, files, **options))).hexdigest()[:12]
+        commit = commit_of(source, files) if files else ""
     except (BadRequirements, OSError, tomllib.TOMLDecodeError) as error:
         module.fail_json(msg=f"Cannot package the application: {error}")
 
@@ -522,7 +556,7 @@ def work(module: AnsibleModule, dest: Path) -> None:
             f"These files in {source} were not deployed, because they usually contain secrets: {', '.join(left_out)}. Move their values "
             "to celery_app_environment or celery_app_credentials, or list the files in celery_app_include to deploy them."
         )
-    module.exit_json(changed=False, id=release, archive=str(archive), unpinned=unpinned(lines), left_out=left_out)
+    module.exit_json(changed=False, id=release, commit=commit, archive=str(archive), unpinned=unpinned(lines), left_out=left_out)
 
 
 if __name__ == "__main__":

@@ -14,7 +14,9 @@ options:
   path: {description: "The directory with one subdirectory per application, as in C(celery_revision).", type: path,
     default: /etc/celery}
   releases: {description: Directory of the application's releases., type: path, required: true}
-  choose: {description: "Name or id of the release to run, or C(previous) for the one that ran before the current one.", type: str}
+  choose: {description: "Name or id of the release to run, or C(previous) for the default target of a rollback.", type: str}
+  finish: {description: "Record that the rollback is complete on all hosts, so that the next one goes further back.", type: bool,
+    default: false}
 author: Celery Platform
 """
 
@@ -22,9 +24,19 @@ RETURN = r"""
 releases:
   description: >-
     The releases, newest first. Each has a C(name), an C(id) (the name without the Python version), the UTC time when it was C(built), its
-    C(source), and a C(state) that marks the C(current) and C(previous) releases.
+    C(source), and a C(state) that marks the C(current) and C(previous) releases. The history adds the Git C(commit), when it was last
+    C(deployed), whether it ever C(ran) and when it last C(started), its C(outcome) (why it does not run) with the C(outcome_time), and
+    C(steps_back), the number of rollbacks that lead to it (0 if none does). Unknown values are empty.
   returned: always
   type: list
+removed:
+  description: The most recent releases that are no longer on the host, in the same form, with the state C(removed).
+  returned: always
+  type: list
+rollback:
+  description: The unfinished rollback, with the names of its C(origin) and C(target) and whether it goes C(forward), or null.
+  returned: always
+  type: dict
 chosen:
   description: The release that was chosen.
   returned: when I(choose) is given
@@ -32,15 +44,14 @@ chosen:
 """
 
 import os
-from datetime import datetime, timezone
+from contextlib import nullcontext
+from dataclasses import asdict
 from typing import Any
 
 from ansible.module_utils.basic import AnsibleModule
-from ansible.module_utils.systemd_units import UnitError, remove_files, replace_link, result_of
-
-#: What a revision links its release by, and what links the release that ran before the current one.
-RELEASE = "release"
-PREVIOUS = "previous"
+from ansible.module_utils.release_history import History
+from ansible.module_utils.revisions import PREVIOUS, RELEASE, locked
+from ansible.module_utils.systemd_units import Systemd, UnitError, remove_files, replace_link, result_of
 
 
 def text_of(path: str) -> str:
@@ -51,29 +62,20 @@ def text_of(path: str) -> str:
         return file.read().strip()
 
 
-def found(top: str, folder: str) -> list[dict[str, str]]:
-    """Return the complete releases in a folder, the newest first.
-
-    Args:
-        top: folder of the application's revisions.
-        folder: folder of its releases.
-    """
-    links = {"previous": os.path.join(top, PREVIOUS), "current": os.path.join(top, "current", RELEASE)}
-    states = {os.path.realpath(path): state for state, path in links.items()}
-    releases = []
-    for name in os.listdir(folder) if os.path.isdir(folder) else []:
-        path = os.path.realpath(os.path.join(folder, name))
-        mark = os.path.join(path, ".complete")
-        if os.path.exists(mark):
-            built = datetime.fromtimestamp(os.stat(mark).st_mtime, timezone.utc)  # noqa: UP017 (Python 3.10 of Ubuntu 22.04)
-            about = {
-                "name": name,
-                "id": name.rpartition("-")[0] or name,
-                "built": f"{built:%Y-%m-%d %H:%M:%S}",
-                "source": text_of(mark),
-                "state": states.get(path, ""),
-            }
-            releases.append(about)
+def found(history: History) -> list[dict[str, Any]]:
+    """Return all releases in a history, the newest first."""
+    earlier = history.earlier()
+    states = dict.fromkeys(earlier[:1], "previous") | {history.current: "current"}
+    releases = [
+        {
+            "name": name,
+            "id": name.rpartition("-")[0] or name,
+            "state": states.get(name, "") if history.is_kept(name) else "removed",
+            "steps_back": earlier.index(name) + 1 if name in earlier else 0,
+            **asdict(record),
+        }
+        for name, record in history.records.items()
+    ]
     return sorted(releases, key=lambda release: release["built"], reverse=True)
 
 
@@ -81,7 +83,7 @@ def choice(releases: list[dict[str, str]], name: str) -> dict[str, str]:
     """Return the release of a name or an id, or the `previous` one.
 
     Raises:
-        UnitError: if there is none, with those that there are, or if it runs already.
+        UnitError: if there is none, with those that there are.
     """
     wanted = [release for release in releases if name in (release["name"], release["id"], release["state"] if name == PREVIOUS else None)]
     if not wanted:
@@ -132,14 +134,25 @@ def work(module: AnsibleModule) -> dict[str, Any]:
         OSError: if it cannot be written.
     """
     top = os.path.join(module.params["path"], module.params["application"])
-    releases = found(top, module.params["releases"])
+    history = History(top, module.params["releases"], Systemd(module))
+    finished = module.params["finish"] and history.rollback is not None
+    if finished and not module.check_mode:
+        history.rollback = None
+        history.save()
+    known = found(history)
+    result = {
+        "changed": finished,
+        "releases": [release for release in known if release["state"] != "removed"],
+        "removed": [release for release in known if release["state"] == "removed"],
+        "rollback": asdict(history.rollback) if history.rollback else None,
+    }
     if not module.params["choose"]:
-        return {"changed": False, "releases": releases}
-    chosen = choice(releases, module.params["choose"])
-    changed = chosen["state"] != "current"
-    if changed and not module.check_mode:
+        return result
+    chosen = choice(result["releases"], module.params["choose"])
+    # Also for the current release: `next` may hold a revision that failed here, which the rollback would activate.
+    if not module.check_mode:
         prepare(module, top, os.path.join(module.params["releases"], chosen["name"]))
-    return {"changed": changed, "releases": releases, "chosen": chosen}
+    return result | {"changed": chosen["state"] != "current", "chosen": chosen}
 
 
 def main() -> None:
@@ -150,10 +163,13 @@ def main() -> None:
             "path": {"type": "path", "default": "/etc/celery"},
             "releases": {"type": "path", "required": True},
             "choose": {"type": "str"},
+            "finish": {"type": "bool", "default": False},
         },
         supports_check_mode=True,
     )
-    result_of(module, lambda: work(module))
+    # A listing does not wait for a deploy.
+    with locked() if module.params["choose"] or module.params["finish"] else nullcontext():
+        result_of(module, lambda: work(module))
 
 
 if __name__ == "__main__":

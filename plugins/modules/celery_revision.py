@@ -11,6 +11,8 @@ description:
     directory C(next). The link C(current) points to the active revision.
   - Activation copies the revision to C(revisions/<digest>), switches C(current) atomically, and restarts outdated services one at a time.
     If a service fails to start, the module rolls back to the previous revision.
+  - Checks and activations are recorded in the release history, which C(celery_releases) reads. Both remove releases that are no longer
+    needed.
   - A host that version 0.1.0 deployed is migrated when its first revision is activated. Its services finish their tasks; beat's
     schedule, the logs and the state are moved.
 options:
@@ -49,18 +51,33 @@ options:
     default: []
   try_command:
     description: >-
-      For C(active), a command that tests the services after the revision has changed. Exit status 1 means that the revision has failed. It
-      is skipped on a drained host.
+      For C(active), a command that tests the services after the revision has changed. Exit status 1 rolls the host back. Any other failure
+      means that the test could not run, so the module fails but keeps the new revision. Each run repeats the test until it has passed. It
+      is skipped on a drained host, with a warning.
     type: list
     elements: str
     default: []
   releases:
-    description: For C(active), the directory of all releases.
+    description: The directory of all releases, which also holds their history. Required for C(active).
     type: path
   keep_releases:
-    description: The number of recent releases to keep for rollbacks, in addition to those that retained revisions use.
+    description: The number of earlier releases to keep for rollbacks. Builds that never ran do not count.
     type: int
     default: 3
+  commit:
+    description: For C(checked), the Git commit to record for a new release.
+    type: str
+    default: ""
+  rollback:
+    description: >-
+      Marks the revision as a rollback. C(back) removes the current release from the stack of releases that ran. C(forward) adds the desired
+      release to it, as a deploy does. C(checked) leaves the history unchanged in both cases.
+    type: str
+    choices: [back, forward]
+  failure_note:
+    description: For C(active), text to append to the message if the activation fails.
+    type: str
+    default: ""
   writable_paths:
     description: For C(active), directories that the services may write to. Files that the legacy layout's user owns are given to I(user).
     type: list
@@ -95,6 +112,10 @@ new_release:
   description: Whether its release differs from the current revision's release.
   returned: when state is not absent
   type: bool
+new_revision:
+  description: Whether the desired revision differs from the current one.
+  returned: when state is not absent
+  type: bool
 removed:
   description: >-
     Obsolete entries that were removed from the desired revision. For C(absent), the removed applications, with a note on those that had
@@ -107,33 +128,39 @@ done:
   type: dict
 """
 
-import fcntl
-import fnmatch
 import glob
-import hashlib
 import os
 import re
 import shutil
+import socket
+import time
 from collections.abc import Iterator
 from contextlib import contextmanager
+from copy import deepcopy
 from typing import Any
 
+from ansible.module_utils.application_removal import remove_others, remove_producers
 from ansible.module_utils.basic import AnsibleModule
-from ansible.module_utils.legacy_layout import LOGROTATE_SIGNATURE, LegacyLayout
-from ansible.module_utils.ownership import CONTAINERS, UNITS, container_of, contains, is_own_release, links_to_revision, remove_if_empty
-from ansible.module_utils.systemd_units import DRAINED, Systemd, UnitError, digest, remove_files, replace_link, result_of
+from ansible.module_utils.legacy_layout import LegacyLayout
+from ansible.module_utils.ownership import UNITS
+from ansible.module_utils.release_history import FAILED_CHECK, FAILED_START, History
+from ansible.module_utils.release_pruning import prune
+from ansible.module_utils.revisions import (
+    PLATFORM,
+    RELEASE,
+    contents_of,
+    identity,
+    link_unit,
+    linked_units,
+    locked,
+    prefixes_of,
+    remove_drop_ins,
+    remove_unit,
+    shared_digest,
+    units_of,
+)
+from ansible.module_utils.systemd_units import DRAINED, Systemd, UnitError, replace_link, result_of
 
-#: What a release is linked by in a revision.
-RELEASE = "release"
-#: What links the release that ran before the current one, which can be gone back to.
-PREVIOUS = "previous"
-#: The drop-in with an application's account, settings and sandbox, in a revision and for each unit.
-PLATFORM = "platform.conf"
-#: Folders with what services need that send tasks, in which each application has its own, and what runs a command like them.
-PRODUCERS = ("/etc/celery-producer", "/opt/celery-producer")
-PRODUCER_EXEC = "/usr/local/sbin/celery-producer-exec"
-#: Held while this host's applications are changed: a run whose controller was killed may go on here.
-LOCK = "/run/celery-revision.lock"
 #: Lines of a failed check that are shown.
 CHECK_LINES = 20
 #: What is said to who deploys an application that writes where it may not.
@@ -145,29 +172,10 @@ WRITABLE = (
 PYTHONS = {".python-version": r"^(3\.\d+)", "Dockerfile": r"^FROM \S*\bpython:(3\.\d+)"}
 #: Seconds that a check may take.
 CHECK_TIME = 300
-
-
-def contents_of(folder: str, patterns: list[str]) -> Iterator[str]:
-    """Yield the relative paths of the files and links below a folder that match a pattern, in a fixed order."""
-    for top, folders, files in os.walk(folder):
-        for name in sorted(files + [name for name in folders if os.path.islink(os.path.join(top, name))]):
-            path = os.path.relpath(os.path.join(top, name), folder)
-            if any(fnmatch.fnmatch(path, pattern) for pattern in patterns):
-                yield path
-
-
-def identity(folder: str, paths: list[str]) -> str:
-    """Return a digest of files: their names, contents, modes and, of links, targets."""
-    parts: list[str | bytes] = []
-    for path in sorted(paths):
-        full = os.path.join(folder, path)
-        parts.append(path)
-        if os.path.islink(full):
-            parts.append(os.readlink(full))
-        else:
-            with open(full, "rb") as file:
-                parts += [f"{os.fstat(file.fileno()).st_mode:o}", file.read()]
-    return digest(*parts)
+#: Seconds to wait before each further attempt of a test task that found the broker unreachable, as it is during a failover.
+RETRY_DELAYS = (5, 10)
+#: The exit status of `timeout` when it has ended a command.
+TIMED_OUT = 124
 
 
 @contextmanager
@@ -208,59 +216,6 @@ def copy(source: str, paths: list[str], target: str) -> None:
     os.rename(partial, target)
 
 
-def linked_units(application: str) -> list[str]:
-    """Return the names of an application's units. Units of others may have similar names, but are no links into a revision."""
-    prefix = f"celery-{glob.escape(application)}-"
-    files = [f"{UNITS}/{prefix}%s.service", f"{CONTAINERS}/{prefix}%s.container"]
-    found = [path for kind in ("worker@*", "beat") for file in files for path in glob.glob(file % kind)]
-    return sorted({unit_of(path) for path in found if links_to_revision(path)})
-
-
-def unit_of(path: str) -> str:
-    """Return the name of the service that systemd has by a file, which is a unit or a container."""
-    return f"{os.path.splitext(os.path.basename(path))[0]}.service"
-
-
-def link_unit(path: str) -> None:
-    """Let systemd have a service by a file of a revision, now and at boot."""
-    unit = unit_of(path)
-    enabled = f"{UNITS}/multi-user.target.wants/{unit}"
-    # First: without it the service would run as root.
-    replace_link(f"{UNITS}/{unit}.d/{PLATFORM}", os.path.join(os.path.dirname(os.path.dirname(path)), PLATFORM))
-    if path.endswith(".container"):
-        # A unit of the same name would hide it.
-        remove_files(f"{UNITS}/{unit}", enabled)
-        replace_link(container_of(unit), path)
-    else:
-        remove_files(container_of(unit))
-        replace_link(f"{UNITS}/{unit}", path)
-        # As `systemctl enable` does it, which follows links to the end and so would name this one revision.
-        replace_link(enabled, f"{UNITS}/{unit}")
-
-
-def remove_unit(systemd: Systemd, unit: str) -> bool:
-    """Stop a service and remove all that systemd has of it; False if there was nothing.
-
-    Raises:
-        UnitError: if it does not stop.
-    """
-    return systemd.remove(unit, files=[f"{UNITS}/{unit}.d/{PLATFORM}", container_of(unit)])
-
-
-def remove_drop_ins(systemd: Systemd, top: str, *names: str) -> None:
-    """Remove an application's drop-in for the given unit names. `top` is the application's directory."""
-    for name in names:
-        path = f"{UNITS}/{name}.service.d/{PLATFORM}"
-        if os.readlink(path).startswith(f"{top}/") if os.path.islink(path) else contains(path, f"EnvironmentFile={top}/"):
-            systemd.discard(path)
-            remove_if_empty(os.path.dirname(path))
-
-
-def prefixes_of(application: str) -> tuple[str, str]:
-    """Return the name prefixes for which version 0.2.0 wrote drop-ins, which also reached units of others."""
-    return f"celery-{application}-", f"celery-{application}-next-"
-
-
 def other_python(release: str) -> list[str]:
     """Return a line for each file of an application's source that names another Python than the one its release runs on."""
     used = "".join(matches_of(os.path.join(release, "venv", "pyvenv.cfg"), r"^version = (3\.\d+)")[:1])
@@ -280,6 +235,12 @@ def matches_of(path: str, pattern: str) -> list[str]:
         return re.findall(pattern, file.read(), re.MULTILINE)
 
 
+def rollback_hint(history: History) -> str:
+    """Return a line that suggests a rollback, if one would undo the deploy of an untested release."""
+    helps = history.untested == "release" and history.earlier() and not history.rollback
+    return "\nTo return to the previous release, run `make rollback`." if helps else ""
+
+
 class Site:
     """The revisions of an application on this host."""
 
@@ -289,7 +250,6 @@ class Site:
         self.application = module.params["application"]
         self._top = os.path.join(module.params["path"], self.application)
         self._current = os.path.join(self._top, "current")
-        self._previous = os.path.join(self._top, PREVIOUS)
         self._next = os.path.join(self._top, "next")
         self._paths = list(contents_of(self._next, module.params["contents"]))
         #: What an earlier run wrote, and this one does not want.
@@ -312,9 +272,7 @@ class Site:
 
     def units(self, revision: str) -> dict[str, str]:
         """Return the names of the files of a revision's units, by unit: workers before beat, which sends to them."""
-        folder = os.path.join(self.folder(revision), "units")
-        names = os.listdir(folder) if revision and os.path.isdir(folder) else []
-        return {unit_of(name): name for name in sorted(names, key=lambda name: (unit_of(name).endswith("-beat.service"), name))}
+        return units_of(self.folder(revision))
 
     def check(self) -> None:
         """Run the check of the wanted revision.
@@ -334,31 +292,54 @@ class Site:
                 "The application failed to start with the new settings. The running services were not changed.\n" + "\n".join(lines)
             )
 
-    def _try(self) -> None:
-        """Let the services show that they do their work.
+    def check_and_record(self) -> None:
+        """Check the wanted revision, record the result for a new release, and prune, so that failed builds do not accumulate.
 
         Raises:
-            UnitError: if they do not. That a broker is away says nothing of them.
+            UnitError: if the check fails.
+        """
+        history = self._history()
+        name = history.name_at(os.path.join(self._next, RELEASE)) if self.new_release() else ""
+        try:
+            self.check()
+        except UnitError:
+            history.set_outcome(name, FAILED_CHECK)
+            raise
+        else:
+            if name and history.records[name].outcome == FAILED_CHECK:
+                history.set_outcome(name, "")
+        finally:
+            if name and self._module.params["commit"]:
+                history.records[name].commit = self._module.params["commit"]
+            self._prune_releases(history)
+
+    def _try(self) -> str:
+        """Run the test task; return why it could not be run, or '' if it passed.
+
+        Raises:
+            UnitError: if the broker was reachable and the services did not run the task.
         """
         command = self._module.params["try_command"]
-        if command and not os.path.exists(DRAINED):
+        if not command:
+            return ""
+        for delay in (*RETRY_DELAYS, None):
             code, out, error = self._module.run_command(["timeout", str(CHECK_TIME), *command])
-            if code == 1:
-                raise UnitError(
-                    "The services started, but did not run a test task.\n" + "\n".join((out + error).strip().splitlines()[-CHECK_LINES:])
-                )
+            if code != os.EX_UNAVAILABLE or delay is None:
+                break
+            time.sleep(delay)
+        output = "\n".join((out + error).strip().splitlines()[-CHECK_LINES:])
+        if code == 1:
+            raise UnitError(f"The services started, but did not run a test task.\n{output}")
+        reason = f"The test did not finish within {CHECK_TIME} s." if code == TIMED_OUT else f"The test ended with exit status {code}."
+        return f"{reason}\n{output}".strip() if code else ""
 
     def link(self) -> None:
         """Point the names by which all is known outside to the current revision."""
         for link in self._module.params["links"]:
             replace_link(link["path"], os.path.join(self._current, link["to"]))
 
-    def switch(self, revision: str, previous: str) -> dict[str, str]:
+    def switch(self, revision: str) -> dict[str, str]:
         """Make a revision the current one, and let all services run with it; return what was done, by unit.
-
-        Args:
-            revision: its name.
-            previous: the release that a rollback leads to from then on; '' if there is none.
 
         Raises:
             UnitError: if a unit does not come up.
@@ -369,11 +350,6 @@ class Site:
             # It is stopped last, by which time others take its tasks, and as its own file wants it.
             for path in sorted(glob.glob(f"{self.folder('*')}/units/{glob.escape(os.path.splitext(unit)[0])}.*")):
                 link_unit(path)
-        # First, so that a run that is killed after the switch has noted it, too.
-        if previous:
-            replace_link(self._previous, previous)
-        else:
-            remove_files(self._previous)
         replace_link(self._current, f"revisions/{revision}")
         self.link()
         for name in units.values():
@@ -382,7 +358,7 @@ class Site:
         if os.path.islink(f"{UNITS}/celery-{self.application}-exec@.service.d/{PLATFORM}"):
             remove_drop_ins(self._systemd, self._top, *prefixes_of(self.application))
         self._systemd("daemon-reload")
-        shared = self._shared(revision)
+        shared = shared_digest(self.folder(revision))
         drained = os.path.exists(DRAINED)
         done = {unit: self._systemd.bring(unit, shared, kept=drained) for unit in units}
         done |= {unit: "removed" for unit in gone if remove_unit(self._systemd, unit)}
@@ -392,126 +368,93 @@ class Site:
         """Make the wanted revision the current one; if it does not run, the services run as before.
 
         Raises:
-            UnitError: if a unit does not come up.
+            UnitError: if a unit does not come up, or the test task fails or cannot be run.
         """
-        before = self.running()
+        before, history = self.running(), self._history()
         if self.wanted != before and not os.path.isdir(self.folder(self.wanted)):
             copy(self._next, self._paths, self.folder(self.wanted))
-        previous = os.path.realpath(self._previous) if os.path.islink(self._previous) else ""
-        ran, runs = (os.path.realpath(os.path.join(self.folder(revision), RELEASE)) for revision in (before, self.wanted))
+        original, new_release = deepcopy(history), self.new_release()
+        release = history.name_at(os.path.join(self._next, RELEASE))
+        history.begin(release, self.wanted != before, self._module.params["rollback"])
+        history.save()
+        drained = os.path.exists(DRAINED)
         try:
-            done = self.switch(self.wanted, ran if before and ran != runs else previous)
-            if before and self.wanted != before:
-                self._try()
+            done = self.switch(self.wanted)
+            obstacle = self._try() if before and history.untested and not drained else ""
         except UnitError as error:
-            if not before or before == self.wanted:
+            if before and before != self.wanted:
+                original.set_outcome(release if new_release else "", FAILED_START)
+                if self._module.params["rollback"]:
+                    # Its commands have run, and a repeated rollback must not run them again.
+                    original.rollback = history.rollback
+                raise self._switch_back(before, original, error) from error
+            if history.untested != "release":
                 raise
-            try:
-                self.switch(before, previous)
-            except UnitError as second:
-                raise UnitError(
-                    f"The new revision failed to start. Rolled back to the previous revision, which also failed to start.\n{second}"
-                ) from error
-            raise UnitError(f"The new revision failed to start. Rolled back to the previous revision.\n{error}") from error
+            history.set_outcome(release, FAILED_START)
+            history.stack = [name for name in history.stack if name != release]
+            # Otherwise the next rollback would try to complete one that led here.
+            history.rollback = None
+            history.save()
+            raise UnitError(f"{error}{rollback_hint(history)}") from error
+        history.switched(started=not drained)
+        if drained and history.untested:
+            self._warn_untried(release if history.untested == "release" else "")
+        elif not obstacle:
+            history.untested = ""
         if self.wanted != before:
-            self._prune({self.wanted, before})
+            self._remove_revisions(set(os.listdir(self.folder(""))) - {self.wanted, before})
+        self._prune_releases(history)
+        if obstacle:
+            raise UnitError(
+                "The services started, but the test task could not be run. This host keeps the new revision, because the cause may be "
+                "outside it. Check the broker, the result backend and their settings, then repeat the command.\n"
+                f"{obstacle}{rollback_hint(history)}"
+            )
         return done
+
+    def _switch_back(self, revision: str, history: History, error: UnitError) -> UnitError:
+        """Return to a revision after the wanted one has failed; return the error to report."""
+        try:
+            self.switch(revision)
+        except UnitError as second:
+            return UnitError(
+                f"The new revision failed to start. Rolled back to the previous revision, which also failed to start.\n{second}"
+            )
+        finally:
+            history.save()
+        # It would keep its release from being pruned.
+        self._remove_revisions({self.wanted})
+        return UnitError(f"The new revision failed to start. Rolled back to the previous revision.\n{error}")
+
+    def _warn_untried(self, release: str) -> None:
+        subject = f"release {release}" if release else "new revision"
+        remedy = "run `make rollback`" if release else "correct the settings and deploy again"
+        self._module.warn(
+            f"The {subject} of {self.application} was not tried on {socket.gethostname()}, because the host is drained. `make undrain` "
+            f"starts its workers. If they fail, {remedy}."
+        )
 
     def would_do(self) -> dict[str, str]:
         """Return what activating the wanted revision would do with units."""
         running = self.running()
         if not running:
             return {}
-        shared = self._shared(running)
+        shared = shared_digest(self.folder(running))
         drained = os.path.exists(DRAINED)
         done = {unit: self._systemd.bring(unit, shared, check=True, kept=drained) for unit in self.units(running)}
         return {unit: what for unit, what in done.items() if what}
 
-    def _prune(self, keep: set[str]) -> None:
-        """Remove the revisions that are not to be kept, since they hold secrets, and releases that nobody will go back to."""
-        top = os.path.join(self._top, "revisions")
-        for name in set(os.listdir(top)) - keep:
-            shutil.rmtree(os.path.join(top, name), ignore_errors=True)
-        releases = self._module.params["releases"]
-        if os.path.isdir(releases):
-            links = [*glob.glob(f"{top}/*/{RELEASE}"), self._previous]
-            used = {os.path.realpath(path) for path in links}
-            others = {path for path in glob.glob(f"{os.path.realpath(releases)}/*") if is_own_release(path)} - used
-            for path in sorted(others, key=os.path.getmtime, reverse=True)[self._module.params["keep_releases"] :]:
-                if os.path.exists(f"{path}/image"):
-                    self._module.run_command(["podman", "image", "rm", "--ignore", *image_names(path)])
-                shutil.rmtree(path, ignore_errors=True)
-                self._systemd.removed.append(path)
+    def _history(self) -> History:
+        return History(self._top, self._module.params["releases"], self._systemd)
 
-    def _shared(self, revision: str) -> str:
-        """Return a digest of what all services of a revision share: all but their units."""
-        folder = self.folder(revision)
-        return identity(folder, [path for path in contents_of(folder, ["*"]) if not path.startswith("units/")])
+    def _remove_revisions(self, names: set[str]) -> None:
+        """Remove revisions, which hold secrets."""
+        for name in names:
+            shutil.rmtree(self.folder(name), ignore_errors=True)
 
-
-def image_names(release: str) -> list[str]:
-    """Return the names of a release's image, with the registry's if it was pulled: Podman keeps an image that has a name left."""
-    with open(f"{release}/image", encoding="utf-8") as file:
-        names = [file.read()]
-    if os.path.exists(f"{release}/.complete"):
-        with open(f"{release}/.complete", encoding="utf-8") as file:
-            origin = file.read().strip()
-        # Ours ends with a digest of the registry's (site_image). An image that was built has its source there.
-        if names[0].endswith(":" + hashlib.sha1(origin.encode(), usedforsecurity=False).hexdigest()[:12]):
-            names.append(origin)
-    return names
-
-
-def remove_others(top: str, keep: list[str], systemd: Systemd, check: bool) -> list[str]:
-    """Stop and remove all applications of this host but some; return their names. Their state and their logs stay.
-
-    Raises:
-        UnitError: if a unit does not stop.
-        OSError: if something cannot be removed.
-    """
-    names = sorted(os.path.basename(os.path.dirname(path)) for path in glob.glob(f"{top}/*/next"))
-    gone = [name for name in names if name not in keep and contains(f"{top}/{name}/next/{PLATFORM}", f"EnvironmentFile={top}/{name}/")]
-    for name in [] if check else gone:
-        own = os.path.join(top, name)
-        for unit in linked_units(name):
-            remove_unit(systemd, unit)
-        remove_drop_ins(systemd, own, *prefixes_of(name), f"celery-{name}-exec@", f"celery-{name}-exec.next@")
-        home = os.path.dirname(os.path.dirname(os.path.realpath(os.path.join(own, "next", RELEASE))))
-        links = [f"{home}/current", f"{own}/celery.env", f"{own}/credentials"]
-        systemd.discard(*(path for path in links if os.path.islink(path) and os.readlink(path).startswith(f"{own}/")))
-        files = {
-            f"/etc/logrotate.d/celery-{name}": LOGROTATE_SIGNATURE,
-            f"/etc/tmpfiles.d/celery-{name}.conf": f"e /var/lib/celery/{name}/",
-        }
-        systemd.discard(*(path for path, signature in files.items() if contains(path, signature)))
-        # The proof comes last, so that the next run finishes an interrupted removal.
-        systemd.discard(*(os.path.join(own, part) for part in (PREVIOUS, "current", "revisions", "next")))
-        remove_if_empty(own)
-    return gone
-
-
-def remove_producers(keep: list[str], systemd: Systemd, check: bool) -> list[str]:
-    """Remove what services of this host were given to send tasks of applications, but of some; return the applications' names.
-
-    The services are restarted without it, also where `celery_producer_restart` is false: a process that is forked later, or reloads,
-    would look for the package that is gone.
-
-    Raises:
-        UnitError: if a service does not run without it.
-        OSError: if something cannot be removed.
-    """
-    # The runtime package proves that a role wrote both directories of an application.
-    gone = sorted({path.split("/")[-2] for path in glob.glob(f"{PRODUCERS[1]}/*/celery_platform")} - set(keep))
-    for name in [] if check else gone:
-        for path in sorted(glob.glob(f"{UNITS}/*.d/celery-producer-{name}.conf")):
-            systemd.discard(path)
-            systemd("daemon-reload")
-            systemd.restart(os.path.basename(os.path.dirname(path)).removesuffix(".d"))
-        systemd.discard(*(os.path.join(folder, name) for folder in PRODUCERS))
-    if gone and not check and not keep:
-        systemd.discard(PRODUCER_EXEC)
-        remove_if_empty(*PRODUCERS)
-    return gone
+    def _prune_releases(self, history: History) -> None:
+        """Save the history, and remove the releases that are no longer needed."""
+        self._systemd.removed += prune(self._module, history, self._module.params["keep_releases"])
 
 
 def work(module: AnsibleModule, systemd: Systemd) -> dict[str, Any]:
@@ -530,13 +473,17 @@ def work(module: AnsibleModule, systemd: Systemd) -> dict[str, Any]:
             gone += [f"{name} (producers)" for name in remove_producers(module.params["keep_producers"], systemd, module.check_mode)]
         return {"changed": bool(gone), "removed": gone}
     site, legacy = Site(module, systemd), LegacyLayout(module.params["path"])
-    result = {"revision": site.wanted, "new_release": site.new_release()}
+    result = {"revision": site.wanted, "new_release": site.new_release(), "new_revision": site.wanted != site.running()}
     if state == "checked":
         if not module.check_mode:
             if legacy.is_here():
                 legacy.open_directories()
-            site.check()
-        return {"changed": bool(site.stale), "removed": site.stale, **result}
+            # No revision protects the running release of the legacy layout from pruning.
+            if legacy.is_here() or module.params["rollback"] or not module.params["releases"]:
+                site.check()
+            else:
+                site.check_and_record()
+        return {"changed": bool(site.stale or systemd.removed), "removed": site.stale, **result}
     earlier = legacy.is_here()
     if module.check_mode:
         done = site.would_do()
@@ -549,8 +496,11 @@ def work(module: AnsibleModule, systemd: Systemd) -> dict[str, Any]:
             )
         legacy.migrate(systemd, *(module.params[name] for name in ("application", "user", "releases", "writable_paths")))
     changed = earlier or site.wanted != site.running()
-    done = site.activate()
-    return {"changed": changed or bool(done), "done": done, **result}
+    try:
+        done = site.activate()
+    except UnitError as error:
+        raise UnitError(f"{str(error).rstrip()}\n{module.params['failure_note']}".rstrip()) from error
+    return {"changed": changed or bool(done or systemd.removed), "done": done, **result}
 
 
 def main() -> None:
@@ -567,6 +517,9 @@ def main() -> None:
             "try_command": {"type": "list", "elements": "str", "default": []},
             "releases": {"type": "path"},
             "keep_releases": {"type": "int", "default": 3},
+            "commit": {"type": "str", "default": ""},
+            "rollback": {"type": "str", "choices": ["back", "forward"]},
+            "failure_note": {"type": "str", "default": ""},
             "user": {"type": "str"},
             "writable_paths": {"type": "list", "elements": "path", "default": []},
             "links": {
@@ -579,8 +532,7 @@ def main() -> None:
         required_if=[("state", "checked", ["application"]), ("state", "active", ["application", "releases", "user"])],
         supports_check_mode=True,
     )
-    with open(LOCK, "w") as lock:
-        fcntl.flock(lock, fcntl.LOCK_EX)
+    with locked():
         systemd = Systemd(module)
         result_of(module, lambda: work(module, systemd), systemd.removed)
 

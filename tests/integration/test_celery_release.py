@@ -335,6 +335,27 @@ def test_a_repository_of_another_user(source: Path, runtime: Path) -> None:
     assert "app/dump.sql" not in opened(packed(source, runtime))
 
 
+def test_commit_is_reported_and_marked_if_the_files_differ(tmp_path: Path, source: Path) -> None:
+    def reported(folder: Path = source) -> str:
+        return celery_release.commit_of(folder, celery_release.chosen_files(folder))
+
+    assert reported() == ""
+    write(source, {".gitignore": "/build\n"})
+    (source / "link").symlink_to("shop")
+    commit(source)
+    write(source, {"build/app.py": ""})
+    head = subprocess.check_output(["git", "-C", source, "rev-parse", "HEAD"], text=True)[:12]
+    assert (reported(), reported(source / "shop"), reported(source / "build")) == (head, head, "")
+
+    write(source, {"new.py": ""})
+    assert (reported(), reported(source / "shop")) == (f"{head}-dirty", head)
+    (source / "new.py").unlink()
+    write(source, {"shop/tasks.py": "rate = 2\n"})
+    assert reported() == f"{head}-dirty"
+    (source / "shop/tasks.py").unlink()
+    assert reported() == f"{head}-dirty"
+
+
 # --- The same input is the same release ---
 
 

@@ -38,18 +38,18 @@ def work(host: Path, choose: str | None = None, check: bool = False) -> dict[str
     def run(command: list[str], check_rc: bool) -> None:
         subprocess.run(command, check=check_rc)
 
-    params = {"application": "shop", "path": f"{host}/etc", "releases": f"{host}/releases", "choose": choose}
+    params = {"application": "shop", "path": f"{host}/etc", "releases": f"{host}/releases", "choose": choose, "finish": False}
     return celery_releases.work(SimpleNamespace(params=params, check_mode=check, run_command=run))  # type: ignore[arg-type]
 
 
 def test_the_newest_release_is_listed_first(host: Path) -> None:
-    assert work(host) == {
-        "changed": False,
-        "releases": [
-            {"name": "b", "id": "b", "built": "1970-01-01 00:00:01", "source": "source of b", "state": "current"},
-            {"name": "a", "id": "a", "built": "1970-01-01 00:00:00", "source": "source of a", "state": "previous"},
-        ],
-    }
+    result = work(host)
+    assert not result["changed"]
+    assert [{key: release[key] for key in ("name", "id", "built", "source", "state")} for release in result["releases"]] == [
+        {"name": "b", "id": "b", "built": "1970-01-01 00:00:01", "source": "source of b", "state": "current"},
+        {"name": "a", "id": "a", "built": "1970-01-01 00:00:00", "source": "source of a", "state": "previous"},
+    ]
+    assert sorted(os.listdir(host / "releases")) == ["a", "b", "c"]
 
 
 @pytest.mark.parametrize("name", ["a", "previous"])

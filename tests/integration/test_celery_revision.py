@@ -5,13 +5,12 @@ With real files and users; systemd does not run here.
 
 from __future__ import annotations
 
-import contextlib
 import os
 from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
-from ansible.module_utils import ownership, systemd_units
+from ansible.module_utils import application_removal, ownership, revisions, systemd_units
 
 from helpers import preflight
 from modules import celery_revision
@@ -40,8 +39,9 @@ class Systemd(systemd_units.Systemd):
 def systemd(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Systemd:
     """Return a host's systemd, whose units are below the test's own folder."""
     monkeypatch.setattr(ownership, "CONTAINERS", str(tmp_path / "containers"))
-    monkeypatch.setattr(celery_revision, "UNITS", str(tmp_path / "units"))
-    monkeypatch.setattr(celery_revision, "CONTAINERS", str(tmp_path / "containers"))
+    for module in (application_removal, celery_revision, revisions):
+        monkeypatch.setattr(module, "UNITS", str(tmp_path / "units"))
+    monkeypatch.setattr(revisions, "CONTAINERS", str(tmp_path / "containers"))
     (tmp_path / "units").mkdir()
     return Systemd(tmp_path / "units")
 
@@ -52,11 +52,11 @@ def test_a_service_becomes_a_container_and_back(tmp_path: Path, systemd: Systemd
     unit, enabled = tmp_path / f"units/{name}.service", tmp_path / f"units/multi-user.target.wants/{name}.service"
     container = tmp_path / f"containers/{name}.container"
     for file, there, gone in (("service", [unit, enabled], [container]), ("container", [container], [unit, enabled])) * 2:
-        celery_revision.link_unit(f"/etc/celery/orders/current/units/{name}.{file}")
+        revisions.link_unit(f"/etc/celery/orders/current/units/{name}.{file}")
         assert [path.is_symlink() for path in there + gone] == [True] * len(there) + [False] * len(gone)
-        assert celery_revision.linked_units("orders") == [f"{name}.service"]
-    celery_revision.remove_unit(systemd, f"{name}.service")  # type: ignore[arg-type]
-    assert celery_revision.linked_units("orders") == []
+        assert revisions.linked_units("orders") == [f"{name}.service"]
+    revisions.remove_unit(systemd, f"{name}.service")  # type: ignore[arg-type]
+    assert revisions.linked_units("orders") == []
 
 
 def test_applications_that_are_not_kept_are_removed(tmp_path: Path, systemd: Systemd) -> None:
@@ -77,7 +77,7 @@ def test_applications_that_are_not_kept_are_removed(tmp_path: Path, systemd: Sys
     (tmp_path / "units/celery-shop-worker@mail.service").touch()
 
     def gone(check: bool) -> list[str]:
-        return celery_revision.remove_others(str(tmp_path / "etc"), ["orders"], systemd, check)  # type: ignore[arg-type]
+        return application_removal.remove_others(str(tmp_path / "etc"), ["orders"], systemd, check)  # type: ignore[arg-type]
 
     assert gone(check=True) == ["shop"]
     assert systemd.calls == []
@@ -93,8 +93,8 @@ def test_applications_that_are_not_kept_are_removed(tmp_path: Path, systemd: Sys
 
 
 def test_what_producers_had_is_removed_with_their_group(tmp_path: Path, systemd: Systemd, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(celery_revision, "PRODUCERS", (f"{tmp_path}/etc", f"{tmp_path}/opt"))
-    monkeypatch.setattr(celery_revision, "PRODUCER_EXEC", f"{tmp_path}/exec")
+    monkeypatch.setattr(application_removal, "PRODUCERS", (f"{tmp_path}/etc", f"{tmp_path}/opt"))
+    monkeypatch.setattr(application_removal, "PRODUCER_EXEC", f"{tmp_path}/exec")
     (tmp_path / "exec").touch()
     (tmp_path / "units/gunicorn.service.d").mkdir()
     for name in ("orders", "shop"):
@@ -110,7 +110,7 @@ def test_what_producers_had_is_removed_with_their_group(tmp_path: Path, systemd:
     monkeypatch.setattr(systemd, "restart", restart, raising=False)
 
     def gone(*keep: str, check: bool = False) -> list[str]:
-        return celery_revision.remove_producers(list(keep), systemd, check)  # type: ignore[arg-type]
+        return application_removal.remove_producers(list(keep), systemd, check)  # type: ignore[arg-type]
 
     assert gone("orders", "shop") == []
     assert gone("orders", check=True) == ["shop"]
@@ -126,42 +126,6 @@ def test_what_producers_had_is_removed_with_their_group(tmp_path: Path, systemd:
     assert gone() == []
 
 
-def test_a_rollback_leads_to_the_release_that_ran_before_also_after_an_interrupted_switch(
-    tmp_path: Path, systemd: Systemd, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    parameters = {"path": str(tmp_path), "application": "orders", "contents": ["*"], "state": "active", "releases": f"{tmp_path}/releases"}
-    parameters |= {"links": [], "try_command": [], "keep_releases": 3}
-    module = SimpleNamespace(params=parameters, check_mode=False)
-    outcome: dict[str, BaseException] = {}
-
-    def bring(unit: str, *arguments: object, **options: object) -> str:
-        if error := outcome.pop("error", None):
-            raise error
-        return "restarted"
-
-    monkeypatch.setattr(systemd, "bring", bring, raising=False)
-
-    def deploy(release: str) -> str:
-        """Return what a rollback leads to then."""
-        (tmp_path / "releases" / release).mkdir(parents=True, exist_ok=True)
-        (tmp_path / "orders/next/units").mkdir(parents=True, exist_ok=True)
-        (tmp_path / "orders/next/units/celery-orders-beat.service").write_text("[Service]\n")
-        celery_revision.replace_link(f"{tmp_path}/orders/next/release", f"{tmp_path}/releases/{release}")
-        site = celery_revision.Site(module, systemd)  # type: ignore[arg-type]
-        with contextlib.suppress(KeyboardInterrupt, celery_revision.UnitError):
-            site.activate()
-        previous = tmp_path / "orders/previous"
-        return previous.resolve().name if previous.is_symlink() else ""
-
-    assert [deploy("a"), deploy("b")] == ["", "a"]
-    # It is killed while a worker finishes its tasks, and the next run goes on.
-    outcome["error"] = KeyboardInterrupt()
-    assert [deploy("c"), deploy("c")] == ["b", "b"]
-    outcome["error"] = celery_revision.UnitError("does not come up")
-    assert deploy("d") == "b"
-    assert (tmp_path / "orders/current/release").resolve().name == "c"
-
-
 def test_the_image_of_an_old_release_goes_with_all_its_names(tmp_path: Path, systemd: Systemd) -> None:
     """That of the registry, too, by which it was pulled, but nothing that is called as the source of one that was built."""
     site = preflight.site(tmp_path / "site", celery_app_image="registry.example.org/shop:1.4")
@@ -172,16 +136,20 @@ def test_the_image_of_an_old_release_goes_with_all_its_names(tmp_path: Path, sys
         (tmp_path / "releases" / name / "image").write_text(image)
         if origin:
             (tmp_path / "releases" / name / ".complete").write_text(origin)
-    (tmp_path / "orders/revisions").mkdir(parents=True)
+    # The newest build that never ran is kept.
+    (tmp_path / "releases/dddddddddddd-py3.13").mkdir()
+    (tmp_path / "releases/dddddddddddd-py3.13/.complete").touch()
     (tmp_path / "releases/20260101-of-another-tool").mkdir()
     commands: list[list[str]] = []
     parameters = {"path": str(tmp_path), "application": "orders", "contents": [], "releases": f"{tmp_path}/releases", "keep_releases": 0}
-    module = SimpleNamespace(params=parameters | {"state": "active"}, check_mode=False, run_command=commands.append)
-    celery_revision.Site(module, systemd)._prune(set())  # type: ignore[arg-type]
+    module = SimpleNamespace(
+        params=parameters | {"state": "checked", "check_command": [], "commit": ""}, check_mode=False, run_command=commands.append
+    )
+    celery_revision.Site(module, systemd).check_and_record()  # type: ignore[arg-type]
 
     remove = ["podman", "image", "rm", "--ignore"]
     assert sorted(commands) == sorted([[*remove, pulled, "registry.example.org/shop:1.4"], [*remove, built], [*remove, built]])
-    assert os.listdir(tmp_path / "releases") == ["20260101-of-another-tool"]
+    assert sorted(os.listdir(tmp_path / "releases")) == [".history.json", "20260101-of-another-tool", "dddddddddddd-py3.13"]
 
 
 def failed_check(folder: Path, systemd: Systemd, error: str) -> str:

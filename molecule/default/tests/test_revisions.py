@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 import subprocess
 from collections.abc import Iterator
 
@@ -46,6 +47,14 @@ def test_a_run_that_fails_leaves_settings_and_services_as_they_were(node: Node) 
     assert state(node) == before
     assert 'CELERY_PLATFORM_APPLICATION="orders.app:app"' in node.host.file("/etc/celery/orders/celery.env").content_string
     node.host.run_expect([0], "celery-exec true")
+
+
+@only_in_test_all
+def test_history_records_the_running_release(node: Node) -> None:
+    release = node.host.check_output("basename $(readlink -f /etc/celery/orders/current/release)")
+    shown, code = node.type_make("releases")
+    assert code == 0, shown
+    assert re.search(rf"^{re.escape(release)} [0-9: -]+ current .* started [0-9: -]+", shown, re.MULTILINE), shown
 
 
 @only_in_test_all

@@ -8,4 +8,14 @@
     links: "{{ __celery_app_links }}"
     releases: "{{ celery_app_home }}/releases"
     keep_releases: "{{ celery_app_keep_releases }}"
+    rollback: "{{ __celery_app_rollback | default(omit) }}"
+    failure_note: "{{ __celery_app_command_results | commands_report('rollback' if __celery_app_rollback is defined else 'deploy')
+      or (__celery_app_earlier_commands if __celery_app_ran_commands_earlier else '') }}"
     state: active
+  vars:
+    # They ran on one host, which may not be this one.
+    __celery_app_command_results: "{{ site_app_hosts | map('extract', hostvars) | map(attribute='__celery_app_commands_run', default={})
+      | map(attribute='results', default=[]) | flatten }}"
+    __celery_app_ran_commands_earlier: "{{ __celery_app_rollback is not defined and celery_app_deploy_commands | length > 0
+      and __celery_app_checked.new_release | default(false) }}"
+    __celery_app_earlier_commands: An earlier run executed the deploy commands of this release, and their changes were not reverted.

@@ -5,5 +5,9 @@
     application: "{{ celery_app_name }}"
     contents: "{{ __celery_app_revision_contents }}"
     check_command: "{{ ['env', 'CELERY_REVISION=next'] + __celery_app_cli + ['check'] + __celery_app_check_options | select }}"
+    releases: "{{ celery_app_home }}/releases"
+    keep_releases: "{{ celery_app_keep_releases }}"
+    commit: "{{ site_app_packed.commit | default('') }}"
+    rollback: "{{ __celery_app_rollback | default(omit) }}"
     state: checked
   register: __celery_app_checked

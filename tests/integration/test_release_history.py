@@ -1,0 +1,438 @@
+"""Sequences of deploys and rollbacks, with the real modules and filters on real files. Only systemctl and the application are simulated."""
+
+from __future__ import annotations
+
+import itertools
+import os
+import random
+import re
+import subprocess
+from types import SimpleNamespace
+
+import pytest
+from ansible.module_utils import ownership, release_history, revisions
+from ansible.module_utils.systemd_units import DROP_IN, Systemd, UnitError, replace_link
+
+from filter.releases import release_table, rollback_plan
+from modules import celery_releases, celery_revision
+
+UNIT = "celery-shop-worker@default.service"
+
+
+class Killed(BaseException):
+    pass
+
+
+def name_of(letter):
+    return f"{letter * 12}-py3.13"
+
+
+class Host:
+    """A host with one worker. Releases are named by one hexadecimal digit."""
+
+    def __init__(self, folder, monkeypatch, clock):
+        self.folder, self.monkeypatch, self.clock = folder, monkeypatch, clock
+        self.top, self.releases = folder / "etc/shop", folder / "releases"
+        self.keep, self.active, self.warnings = 3, False, []
+        #: How a release fails, by letter: "check", "start", "kill", or the exit status of the test task.
+        self.faults = {}
+        self.tests_run = 0
+        (folder / "run").mkdir(parents=True)
+        (self.top / "next/units").mkdir(parents=True)
+
+    def letter(self, revision="current"):
+        return (self.top / revision / "release").resolve().name[0]
+
+    def run_command(self, command, check_rc=False):
+        if command[0] == "cp":
+            subprocess.run(command, check=True)
+        elif command[-1] == "check":
+            return int(self.faults.get(self.letter("next")) == "check"), "", "ImportError"
+        elif command[-1] == "round-trip":
+            self.tests_run += 1
+            fault = self.faults.get(self.letter())
+            return fault if isinstance(fault, int) else 0, "", ""
+        elif command[:2] == ["systemctl", "show"]:
+            state = "active" if self.active else "inactive"
+            return 0, f"ActiveState={state}\nSubState=\nUnitFileState=enabled\nDropInPaths=\nFragmentPath=", ""
+        elif command[:2] == ["systemctl", "restart"]:
+            return int(not self.start()), "", ""
+        return 0, "", ""
+
+    def start(self):
+        if self.faults.get(self.letter()) == "kill":
+            del self.faults[self.letter()]
+            raise Killed
+        self.active = self.faults.get(self.letter()) != "start"
+        if self.active:
+            mark = re.search(r"ln -sfT (\S+)", (self.folder / f"units/{UNIT}.d/{DROP_IN}").read_text())[1]
+            replace_link(f"{self.folder}/run/{UNIT}.fingerprint", mark)
+        return self.active
+
+    def module(self, **params):
+        for module in (celery_revision, revisions):
+            self.monkeypatch.setattr(module, "UNITS", f"{self.folder}/units")
+        for module in (ownership, revisions):
+            self.monkeypatch.setattr(module, "CONTAINERS", f"{self.folder}/containers")
+        self.monkeypatch.setattr(celery_revision, "DRAINED", f"{self.folder}/drained")
+        self.monkeypatch.setattr(celery_releases, "Systemd", self.systemd)
+        params = {"application": "shop", "path": f"{self.folder}/etc", "releases": str(self.releases), **params}
+        return SimpleNamespace(params=params, check_mode=False, run_command=self.run_command, warn=self.warnings.append)
+
+    def systemd(self, module):
+        return Systemd(module, f"{self.folder}/units", f"{self.folder}/run")
+
+    def revision(self, state, **params):
+        defaults = {"contents": ["*"], "check_command": ["check"], "try_command": ["round-trip"], "links": [], "commit": ""}
+        module = self.module(**defaults | {"state": state, "keep_releases": self.keep, "rollback": None, "failure_note": ""} | params)
+        return celery_revision.work(module, self.systemd(module))
+
+    def listing(self, choose=None, finish=False):
+        return celery_releases.work(self.module(choose=choose, finish=finish))
+
+    def build(self, letter):
+        mark = self.releases / name_of(letter) / ".complete"
+        if not mark.exists():
+            mark.parent.mkdir(parents=True)
+            mark.write_text("examples/shop\n")
+            os.utime(mark, (next(self.clock),) * 2)
+
+    def deploy(self, letter, settings="", commit="", **params):
+        self.build(letter)
+        (self.top / "next/units" / UNIT).write_text("[Service]\n")
+        (self.top / "next/celery.env").write_text(settings)
+        replace_link(f"{self.top}/next/release", f"{self.releases}/{name_of(letter)}")
+        self.revision("checked", commit=commit)
+        return self.revision("active", **params)
+
+    def fail_to_deploy(self, letter, fault, **params):
+        self.faults[letter] = fault
+        with pytest.raises((UnitError, Killed)) as raised:
+            self.deploy(letter, **params)
+        return str(raised.value)
+
+    def drain(self):
+        (self.folder / "drained").touch()
+        self.active = False
+
+    def undrain(self):
+        (self.folder / "drained").unlink()
+        self.start()
+
+    def kept(self):
+        return "".join(sorted(path.name[0] for path in self.releases.glob("*-py3.13")))
+
+    def row(self, letter):
+        listing = self.listing()
+        return next(row for row in release_table(listing["releases"] + listing["removed"]).splitlines() if row.startswith(letter * 12))
+
+
+@pytest.fixture
+def hosts(tmp_path, monkeypatch):
+    clock = itertools.count(1_700_000_000, 10)
+    monkeypatch.setattr(release_history, "now", lambda: release_history.utc(next(clock)))
+    monkeypatch.setattr(celery_revision, "RETRY_DELAYS", (0, 0))
+    monkeypatch.setattr(os, "sync", lambda: None)
+    monkeypatch.setattr(os, "fsync", lambda descriptor: None)
+    return [Host(tmp_path / name, monkeypatch, clock) for name in ("one", "two")]
+
+
+@pytest.fixture
+def host(hosts):
+    return hosts[0]
+
+
+def deploy(letters, *hosts):
+    for letter, host in itertools.product(letters, hosts):
+        host.deploy(letter)
+
+
+def roll_back(*hosts, to="", stop_after=None):
+    """Take the steps of rollback.yml. Return the releases that run, with a `!` if the commands ran, or "refused"."""
+    named = {host.folder.name: host for host in hosts}
+    plan = rollback_plan(list(named), {name: {"kept": host.listing()} for name, host in named.items()}, "kept", to and to * 12)
+    if not plan["releases"]:
+        return "refused"
+    for name, host in named.items():
+        host.listing(choose=plan["releases"][name])
+        host.revision("checked", rollback=plan["direction"])
+    for host in hosts[:stop_after]:
+        host.revision("active", rollback=plan["direction"])
+    for host in hosts if stop_after is None else ():
+        host.listing(finish=True)
+    return "".join(host.letter() for host in hosts) + "!" * bool(plan["command_host"])
+
+
+def test_each_rollback_goes_further_back(host):
+    deploy("abc", host)
+    assert [roll_back(host) for _ in range(3)] == ["b!", "a!", "refused"]
+
+
+def test_rolled_back_release_is_not_a_default_target(host):
+    deploy("ab", host)
+    roll_back(host)
+    deploy("c", host)
+    assert (host.top / "previous").resolve().name == name_of("a")
+    assert roll_back(host) == "a!"
+
+
+def test_settings_do_not_change_the_stack(host):
+    deploy("ab", host)
+    result = host.deploy("b", settings="A=1")
+    assert (result["new_revision"], result["new_release"]) == (True, False)
+    result = host.deploy("b", settings="A=1")
+    assert (result["new_revision"], result["changed"]) == (False, False)
+    assert roll_back(host) == "a!"
+
+
+@pytest.mark.parametrize("fault", ["check", "start", 1])
+def test_failed_builds_neither_displace_working_releases_nor_accumulate(host, fault):
+    deploy("abcd", host)
+    for letter in "12345":
+        host.fail_to_deploy(letter, fault)
+    assert host.kept() == "5abcd"
+    assert [roll_back(host) for _ in range(4)] == ["c!", "b!", "a!", "refused"]
+
+
+def test_lower_limit_applies_without_a_new_revision(host):
+    deploy("abcde", host)
+    assert host.kept() == "bcde"
+    host.keep = 1
+    host.deploy("e")
+    assert host.kept() == "de"
+
+
+def test_release_that_another_application_runs_is_not_pruned(host):
+    host.build("f")
+    replace_link(f"{host.folder}/etc/former/revisions/1/release", f"{host.releases}/{name_of('f')}")
+    host.fail_to_deploy("1", "check")
+    assert host.kept() == "1f"
+
+
+def test_going_forward_runs_no_commands(host):
+    deploy("abc", host)
+    assert [roll_back(host, to=letter) for letter in "acc"] == ["a!", "c", "c"]
+    assert [roll_back(host), roll_back(host)] == ["a!", "refused"]
+
+
+def test_rollback_to_an_older_release_outside_the_stack(host):
+    deploy("ab", host)
+    roll_back(host)
+    deploy("cd", host)
+    assert [roll_back(host, to="b"), roll_back(host)] == ["b!", "a!"]
+
+
+def test_failed_check_of_a_rollback_leaves_the_history_unchanged(host):
+    deploy("ab", host)
+    before = (host.releases / release_history.HISTORY_FILE).read_text()
+    host.faults["a"] = "check"
+    with pytest.raises(UnitError, match="ImportError"):
+        roll_back(host)
+    assert (host.releases / release_history.HISTORY_FILE).read_text() == before
+
+
+def test_commands_are_not_repeated_after_the_target_failed_to_start(host):
+    deploy("abc", host)
+    host.faults["b"] = "start"
+    with pytest.raises(UnitError, match="Rolled back to the previous revision"):
+        roll_back(host)
+    host.faults.clear()
+    assert [roll_back(host), roll_back(host)] == ["b", "a!"]
+
+
+def test_table_shows_the_history(host):
+    host.keep = 1
+    deploy("ab", host)
+    host.deploy("c", commit="0123456789ab-dirty")
+    host.fail_to_deploy("d", "check")
+    host.fail_to_deploy("e", "start")
+    time = r"2023-11-14 \d\d:\d\d:\d\d"
+    assert re.fullmatch(rf"\S+ {time} previous examples/shop +1 +started {time}", host.row("b"))
+    roll_back(host)
+    assert re.search(rf"removed +examples/shop +started {time}$", host.row("a"))
+    assert re.search(rf"0123456789ab-dirty started {time}; rolled back {time}$", host.row("c"))
+    assert re.search(rf"removed .* never ran; failed its check {time}$", host.row("d"))
+    assert re.search(rf"never ran; failed to start {time}$", host.row("e"))
+
+
+def test_damaged_history_is_reported(host):
+    deploy("a", host)
+    (host.releases / release_history.HISTORY_FILE).write_text("{}")
+    with pytest.raises(UnitError, match=r"\.history\.json is damaged"):
+        host.listing()
+
+
+# --- Drained hosts ---
+
+
+def test_release_on_a_drained_host_is_reported_and_does_not_count(host):
+    deploy("a", host)
+    host.drain()
+    deploy("bc", host)
+    assert f"The release {name_of('c')} of shop was not tried" in host.warnings[-1]
+    assert host.row("c").endswith("not started yet")
+    assert [roll_back(host), roll_back(host)] == ["a!", "refused"]
+
+
+@pytest.mark.parametrize(("fault", "target"), [(None, "b!"), ("start", "a!")])
+def test_release_counts_once_its_workers_have_started(host, fault, target):
+    deploy("a", host)
+    host.drain()
+    host.faults["b"] = fault
+    deploy("b", host)
+    host.undrain()
+    host.drain()
+    deploy("c", host)
+    assert roll_back(host) == target
+
+
+def test_recorded_start_survives_a_reboot(host):
+    deploy("a", host)
+    host.drain()
+    deploy("b", host)
+    host.undrain()
+    release_history.record_starts(host.systemd(host.module()), f"{host.folder}/etc")
+    host.drain()
+    (host.folder / f"run/{UNIT}.fingerprint").unlink()
+    deploy("c", host)
+    assert "started 2023" in host.row("b")
+    assert roll_back(host) == "b!"
+
+
+# --- The test task ---
+
+
+@pytest.mark.parametrize(("status", "attempts"), [(69, 3), (124, 1), (2, 1)])
+def test_inconclusive_test_fails_without_a_rollback_until_it_passes(host, status, attempts):
+    deploy("a", host)
+    for _ in range(2):
+        message = host.fail_to_deploy("b", status)
+        assert "the test task could not be run" in message
+        assert "make rollback" in message
+    assert (host.letter(), host.tests_run) == ("b", 2 * attempts)
+    host.faults.clear()
+    deploy("bb", host)
+    assert host.tests_run == 2 * attempts + 1
+
+
+def test_automatic_rollback_includes_the_note(host):
+    deploy("a", host)
+    message = host.fail_to_deploy("b", "start", failure_note="These commands had run.")
+    assert message.startswith("The new revision failed to start. Rolled back to the previous revision.")
+    assert message.endswith("\nThese commands had run.")
+
+
+# --- Interruptions, and hosts that differ ---
+
+
+@pytest.mark.parametrize(("fault", "target"), [(None, "b!"), (1, "a!")])
+def test_repeated_deploy_tests_the_release_of_an_interrupted_one(host, fault, target):
+    deploy("a", host)
+    host.fail_to_deploy("b", "kill")
+    host.start()
+    if fault:
+        assert "make rollback" in host.fail_to_deploy("b", fault)
+    else:
+        deploy("b", host)
+    deploy("c", host)
+    assert roll_back(host) == target
+
+
+def test_rollback_that_was_killed_during_the_switch_is_completed(host):
+    deploy("abc", host)
+    host.faults["b"] = "kill"
+    with pytest.raises(Killed):
+        roll_back(host)
+    assert [roll_back(host), roll_back(host)] == ["b", "a!"]
+
+
+@pytest.mark.parametrize("switched", [1, 2])
+def test_rollback_whose_controller_was_killed_is_completed(hosts, switched):
+    deploy("abc", *hosts)
+    roll_back(*hosts, stop_after=switched)
+    assert [roll_back(*hosts), roll_back(*hosts)] == ["bb", "aa!"]
+
+
+def test_rollback_of_one_host_is_completed_on_the_other(hosts):
+    deploy("abc", *hosts)
+    assert [roll_back(hosts[0]), roll_back(*hosts)] == ["b!", "bb"]
+
+
+@pytest.mark.parametrize("partial", ["a", "c"])
+@pytest.mark.parametrize("reached", [0, 1])
+def test_rollback_undoes_a_partial_deploy(hosts, partial, reached):
+    deploy("ab", *hosts)
+    deploy(partial, hosts[reached])
+    assert roll_back(*hosts) == "bb!"
+
+
+def test_revision_that_failed_on_a_host_is_not_activated_by_a_rollback(hosts):
+    deploy("a", *hosts)
+    deploy("b", hosts[0])
+    hosts[1].fail_to_deploy("b", "start")
+    assert roll_back(*hosts) == "aa!"
+
+
+def test_release_that_failed_on_one_host_is_skipped_on_all(hosts):
+    deploy("a", *hosts)
+    deploy("b", hosts[0])
+    hosts[1].fail_to_deploy("b", "start")
+    deploy("c", *hosts)
+    assert [roll_back(*hosts), roll_back(*hosts)] == ["aa!", "refused"]
+
+
+def test_host_that_was_drained_during_a_release_follows_the_others(hosts):
+    deploy("a", *hosts)
+    hosts[0].drain()
+    deploy("bc", *hosts)
+    hosts[0].undrain()
+    assert [roll_back(*hosts), roll_back(*hosts)] == ["bb!", "aa!"]
+
+
+# --- Hosts that version 0.2.0 deployed ---
+
+
+@pytest.mark.parametrize(
+    ("current", "previous", "expected"), [("c", "b", ["c!", "b!", "refused"]), ("b", "c", ["b!", "refused", "refused"])]
+)
+def test_history_is_derived_from_the_previous_link(host, current, previous, expected):
+    deploy("abc" + current, host)
+    (host.releases / release_history.HISTORY_FILE).unlink()
+    replace_link(f"{host.top}/previous", f"{host.releases}/{name_of(previous)}")
+    os.utime(host.top / "current", (next(host.clock),) * 2, follow_symlinks=False)
+    host.fail_to_deploy("1", "check")
+    deploy("d", host)
+    assert host.row("a").endswith("not recorded")
+    assert [roll_back(host) for _ in range(3)] == expected
+    assert roll_back(host, to="a") == "a!"
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", range(4))
+def test_random_sequences_follow_the_stack_model(host, seed):
+    choose = random.Random(seed).choice
+    host.keep = seed
+    deploy("a", host)
+    stack, current, drained = ["a"], "a", False
+    for step in range(80):
+        action = choose(["deploy", "deploy", "fail", "roll back", "roll back", "settings", "drain"])
+        if action == "deploy":
+            current = choose("abcdef")
+            host.deploy(current)
+        elif action == "fail":
+            host.fail_to_deploy(choose("123"), "check" if drained else choose(["check", "start", 1]))
+        elif action == "settings":
+            host.deploy(current, settings=str(step))
+        elif action == "drain":
+            drained = not drained
+            host.drain() if drained else host.undrain()
+        elif earlier := [letter for letter in stack if letter != current]:
+            stack, current = earlier, earlier[-1]
+            assert roll_back(host) == f"{current}!"
+        else:
+            assert roll_back(host) == "refused"
+        if not drained:
+            stack = [*(letter for letter in stack if letter != current), current][-host.keep - 1 :]
+        assert host.letter() == current
+        assert set(stack) <= set(host.kept())
+        assert len(host.kept()) <= 2 * host.keep + 4

@@ -1,0 +1,149 @@
+"""rollback.yml, releases.yml and the deploy's last steps, on two hosts that are directories. Their revisions have no units."""
+
+from __future__ import annotations
+
+import os
+import socket
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+import yaml
+from ansible.module_utils.systemd_units import replace_link
+
+from helpers import REPOSITORY
+
+pytestmark = [pytest.mark.slow, pytest.mark.skipif(os.geteuid() != 0, reason="the modules lock a file in /run")]
+
+#: Logs the application's commands. The command `fail` fails, and so does the test task on a host that has the file `broken`.
+CELERY_EXEC = """#!/bin/sh
+shift 2
+case $1 in
+    celery-platform) [ "$2" != round-trip ] || [ ! -e "$HOST_DIRECTORY/broken" ] ;;
+    fail) echo "no such table" >&2; exit 3 ;;
+    *) echo "$CELERY_REVISION $*" >> "$HOST_DIRECTORY/../log" ;;
+esac
+"""
+STEPS = [{"import_role": {"name": "celery_app", "tasks_from": name}} for name in ("check.yml", "migrate.yml", "activate.yml")]
+DEPLOY = [
+    {"hosts": "all", "gather_facts": False, "any_errors_fatal": True, "tasks": STEPS[:2]},
+    {"hosts": "all", "gather_facts": False, "any_errors_fatal": True, "serial": 1, "tasks": STEPS[2:]},
+]
+
+
+class Site:
+    def __init__(self, folder):
+        self.folder = folder
+        (folder / "bin").mkdir()
+        (folder / "log").touch()
+        for name, text in {"celery-exec": CELERY_EXEC, "systemctl": "#!/bin/sh\n"}.items():
+            (folder / "bin" / name).write_text(text)
+            (folder / "bin" / name).chmod(0o755)
+        self.hosts = {"one": {}, "two": {}}
+        self.variables = {
+            "ansible_connection": "local",
+            "ansible_python_interpreter": sys.executable,
+            "host_directory": f"{folder}/{{{{ inventory_hostname }}}}",
+            "celery_app_name": "shop",
+            "celery_app_home": "{{ host_directory }}/opt",
+            "celery_app_deploy_commands": ["migrate up"],
+            "celery_app_rollback_commands": ["migrate down"],
+        }
+
+    def run(self, plays, *arguments):
+        path = {"path": "{{ host_directory }}/etc"}
+        local = {
+            "become": False,
+            "module_defaults": {"celery_revision": path, "celery_releases": path},
+            "environment": {"PATH": f"{self.folder}/bin:{os.environ['PATH']}", "HOST_DIRECTORY": "{{ host_directory }}"},
+        }
+        (self.folder / "play.yml").write_text(yaml.safe_dump([play | local for play in plays if "hosts" in play]))
+        (self.folder / "hosts.yml").write_text(yaml.safe_dump({"celery_worker": {"hosts": self.hosts, "vars": self.variables}}))
+        extra = '{"__celery_app_links": [], "__celery_app_revision_contents": ["*"]}'
+        done = subprocess.run(
+            [Path(sys.executable).with_name("ansible-playbook"), "-i", "hosts.yml", "play.yml", "-e", extra, *arguments],
+            cwd=self.folder,
+            env=os.environ | {"ANSIBLE_CONFIG": str(REPOSITORY / "ansible.cfg"), "ANSIBLE_STDOUT_CALLBACK": "progress"},
+            stdin=subprocess.DEVNULL,
+            text=True,
+            capture_output=True,
+        )
+        return done.returncode, " ".join((done.stdout + done.stderr).split())
+
+    def operate(self, name, *arguments):
+        return self.run(yaml.safe_load((REPOSITORY / f"playbooks/operations/{name}.yml").read_text()), *arguments)
+
+    def deploy(self, name):
+        for host in self.hosts:
+            (self.folder / host / "opt/releases" / name).mkdir(parents=True, exist_ok=True)
+            (self.folder / host / "opt/releases" / name / ".complete").write_text("examples/shop\n")
+            replace_link(f"{self.folder}/{host}/etc/shop/next/release", f"{self.folder}/{host}/opt/releases/{name}")
+        return self.run(DEPLOY)
+
+    def state(self):
+        """Return the running releases, and the commands that ran since the last call."""
+        commands = (self.folder / "log").read_text().splitlines()
+        (self.folder / "log").write_text("")
+        return "".join((self.folder / host / "etc/shop/current/release").resolve().name for host in self.hosts), commands
+
+
+def test_failed_deploys_and_rollbacks_on_two_hosts(tmp_path):
+    site = Site(tmp_path)
+    for name in "ab":
+        code, shown = site.deploy(name)
+        assert code == 0, shown
+    assert site.state() == ("bb", ["next migrate up"] * 2)
+
+    site.variables["celery_app_deploy_commands"] = ["migrate up", "fail now", "load fixtures"]
+    code, shown = site.deploy("c")
+    assert code != 0
+    assert "A deploy command failed with exit status 3: fail now no such table" in shown
+    assert "These deploy commands had already run, and their changes were not reverted: migrate up" in shown
+    assert site.state() == ("bb", ["next migrate up"])
+
+    site.variables["celery_app_deploy_commands"] = ["migrate up"]
+    (tmp_path / "two/broken").touch()
+    code, shown = site.deploy("c")
+    assert code != 0
+    assert "Rolled back to the previous revision." in shown
+    assert "These deploy commands had already run, and their changes were not reverted: migrate up" in shown
+    assert site.state() == ("cb", ["next migrate up"])
+    (tmp_path / "two/broken").unlink()
+
+    code, shown = site.operate("releases")
+    assert code == 0, shown
+    assert "never ran; failed to start" in shown.partition("shop on two:")[2]
+
+    code, shown = site.operate("rollback")
+    assert code == 0, shown
+    assert "shop runs b, built" in shown
+    assert site.state() == ("bb", ["current migrate down"])
+
+    code, shown = site.operate("rollback", "--check")
+    assert code == 0, shown
+    assert site.state() == ("bb", [])
+
+    with socket.socket() as closed:
+        closed.bind(("127.0.0.1", 0))
+        site.hosts["one"] = {"ansible_connection": "ssh", "ansible_host": "127.0.0.1", "ansible_port": closed.getsockname()[1]}
+        code, shown = site.operate("rollback")
+    assert code != 0
+    assert "incomplete, because these hosts are unreachable: one." in shown
+    assert site.state() == ("ba", ["current migrate down"])
+
+    site.hosts["one"] = {}
+    code, shown = site.operate("rollback")
+    assert code == 0, shown
+    assert "completes an interrupted rollback" in shown
+    assert site.state() == ("aa", [])
+
+    code, shown = site.operate("rollback")
+    assert code != 0
+    assert "There is no previous release of shop" in shown
+    assert site.state() == ("aa", [])
+
+    code, shown = site.operate("rollback", "-e", "rollback_to=b")
+    assert code == 0, shown
+    assert "neither rollback nor deploy commands were run" in shown
+    assert site.state() == ("bb", [])
