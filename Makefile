@@ -89,18 +89,26 @@ lab-hosts: $(VENV)/controller
 	@umask 077 && mkdir -p $(LAB) && : > $(LOG)
 	@$(DEPLOY) playbooks/lab.yml $(ARGS)
 
+# A deploy runs several playbooks, and each would ask for the passwords again. The script asks once, then repeats this target.
+PROMPTS := $(filter --ask-% %@prompt --vault-id=prompt prompt,$(subst ',,$(subst ",,$(ARGS)))) \
+  $(foreach flag,J K k,$(findstring $(flag),$(filter-out --%,$(filter -%,$(ARGS)))))
+ifneq ($(strip $(PROMPTS)),)
+deploy: $(VENV)/controller inventory
+	@$(BIN)/python scripts/ask_once.py $(MAKE) deploy $(ARGS)
+else
 # What was deployed is shown also if it does not work.
 deploy: lab-hosts ## Deploy all services to ENV, starting its lab hosts if it has any (KEEP_RELEASE=yes, ABANDON=<application>,…)
 	@$(DEPLOY) site.yml $(call switch,site_keep_release,KEEP_RELEASE) $(call list,site_abandon_data,$(ABANDON)) $(ARGS)
 	@wrong=0; site=$(call quote,$(SITE)); echo; \
 	  if [ -f $(LAB)/ssh_config ]; then $(ASK) playbooks/operations/demo.yml $(ARGS) || wrong=1; echo; fi; \
-	  $(ASK) playbooks/operations/status.yml $(ARGS) || wrong=1; \
+	  $(ASK) playbooks/operations/web_pages.yml playbooks/operations/status.yml $(ARGS) || wrong=1; \
 	  echo; echo "Next steps:"; \
 	  if [ -f $(LAB)/ssh_config ]; then echo "  make ssh $$site          open a shell on $(WORKER), then try: celery-exec celery inspect active"; fi; \
 	  echo "  make deploy $$site       redeploy after you edit "$(call quote,$(INVENTORY)); \
 	  if [ -f $(LAB)/ssh_config ]; then echo "  make destroy $$site      remove the lab hosts"; fi; \
 	  seconds=$$(($$(date +%s) - $(STARTED))); echo; \
 	  echo "Deployed in $$((seconds / 60)) min $$((seconds % 60)) s. Full Ansible log: "$(LOG); exit $$wrong
+endif
 
 demo: $(VENV)/controller ## Send tasks through all queues and show their results
 	@$(ASK) playbooks/operations/demo.yml $(ARGS)
@@ -127,7 +135,7 @@ destroy: $(VENV)/controller ## Remove the lab hosts of ENV
 status: $(VENV)/controller ## Show services, queues and problems; fail if there are any (FORMAT=json)
 	@$(ASK) playbooks/operations/status.yml $(call extra,status_format,$(FORMAT)) $(ARGS)
 
-dead-letters: $(VENV)/controller ## List permanently failed tasks (DO='replay ID', show, purge; APP=)
+dead-letters: $(VENV)/controller ## List permanently failed tasks (DO='show ID', 'replay ID' or 'purge ID'; APP=)
 	@$(ASK) playbooks/operations/dead_letters.yml $(call extra,dead_letters_do,$(DO)) $(call extra,dead_letters_application,$(APP)) $(ARGS)
 
 discard: $(VENV)/controller ## Delete tasks that no worker will read (SURE=yes)
@@ -282,7 +290,8 @@ clean: $(VENV)/controller ## Remove labs, images, virtual environment and caches
 	      $(MAKE) --no-print-directory destroy INVENTORY="$$inventory" </dev/null || exit;; esac; done || exit; \
 	  for image in $$(podman images --quiet --filter label=celery-lab-built-by=$(call quote,$(CURDIR)) | sort -u); do \
 	    podman image rm $$image >/dev/null 2>&1 || echo "Kept the image $$image, which another checkout's lab uses."; done; fi
-	@for project in .lab/compose/*/compose; do [ ! -x "$$project" ] || "$$project" down --volumes; done
+	@for project in .lab/compose/*; do [ ! -x "$$project/compose" ] || COMPOSE_DIRECTORY="$$PWD/$$project" $(SHOW) \
+	  $(BIN)/ansible-playbook -i localhost, playbooks/operations/remove_compose.yml || exit; done
 	rm -rf $(VENV) .lab .ansible .pytest_cache .ruff_cache .mypy_cache
 
 # --no-compile: Python compiles a module when it is first used. To compile all of Ansible took two thirds of the time. But where Python

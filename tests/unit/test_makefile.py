@@ -13,6 +13,7 @@ from ansible.parsing.dataloader import DataLoader
 from ansible.template import Templar, trust_as_template
 
 from helpers import REPOSITORY
+from helpers.terminal import typed
 
 
 @pytest.mark.parametrize(("forbidden", "option"), [("1", "--compile"), ("", "--no-compile")])
@@ -85,6 +86,42 @@ def test_switches_reach_ansible_as_booleans(checkout, target, given, name):
 @pytest.mark.parametrize("target", ["deploy", "rollback"])
 def test_abandon_reaches_ansible_as_a_list_of_strings(checkout, target):
     assert extra_variable(checkout, "site_abandon_data", target, 'ABANDON=shop,012, {{"no"}}') == ["shop", "012", '{{"no"}}']
+
+
+PASSWORD_READER = f"""#!{sys.executable}
+import json, os, re, sys
+paths = re.findall(r"(?m)^--(?:vault-id=.*@|[a-z]+-password-file=)(.*)", "\\n".join(sys.argv))
+print(json.dumps([sys.argv[1:], dict(os.environ), {{path: open(path).read()[::-1] for path in paths}}]))
+"""
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("options", "answers"),
+    [
+        ("--ask-vault-pass", {"Vault password: ": "v4ult $x"}),
+        ("--ask-vault-password --ask-become-pass", {"BECOME password: ": "b3come", "Vault password: ": "v4ult"}),
+        ("-kJ", {"SSH password: ": "l0gin", "Vault password: ": "v4ult"}),
+        ("--vault-id a@prompt --vault-id='b@prompt'", {"Vault password (a): ": "f1rst", "Vault password (b): ": "s3cond"}),
+    ],
+)
+def test_deploy_asks_for_each_password_once(checkout, options, answers):
+    shutil.copytree(REPOSITORY / "scripts", checkout / "scripts")
+    (checkout / ".venv/bin/python").symlink_to(sys.executable)
+    (checkout / ".venv/bin/ansible-playbook").write_text(PASSWORD_READER)
+    command = ["env", "-u", "MAKEFLAGS", "make", "-s", "-C", checkout, "deploy", "INVENTORY=../my site", "KEEP_RELEASE=yes"]
+
+    code, shown = typed([*command, f"ARGS=-e 'x=a$b c' {options}"], answers)
+
+    runs = [json.loads(line) for line in shown.splitlines() if line.startswith("[")]
+    assert (code, len(runs)) == (0, 3), shown
+    assert [shown.count(prompt) for prompt in answers] == [1] * len(answers)
+    assert '{"site_keep_release": true}' in runs[1][0]
+    assert not any(password in shown for password in answers.values())
+    for arguments, _, read in runs:
+        assert {"../my site", "x=a$b c"} <= set(arguments)
+        assert [text[::-1] for text in read.values()] == list(answers.values())
+        assert not any(os.path.exists(os.path.dirname(path)) for path in read)
 
 
 def test_file_is_made_absolute(checkout):
