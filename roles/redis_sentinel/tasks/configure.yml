@@ -7,5 +7,13 @@
         template: celery-platform-sentinel.conf.j2
         group: "{{ redis_implementation }}"
         mode: "0640"
+        # Earlier releases stored the password here, and a diff would show it.
         secret: true
+      - path: "{{ __redis_sentinel_secrets }}"
+        template: celery-platform-sentinel-secrets.conf.j2
+        group: "{{ redis_implementation }}"
+        mode: "0640"
+        secret: true
+        # It must match the users, which are not rolled back either.
+        rollback: false
       - {path: "{{ __redis_sentinel_drop_in_file }}", template: override.conf.j2}

@@ -18,7 +18,8 @@
     - name: Check the new Sentinel configuration and write the ACL file
       redis_prepare:
         server: "{{ __redis_sentinel_server }}"
-        settings: "{{ lookup('ansible.builtin.template', 'celery-platform-sentinel.conf.j2') }}"
+        settings: "{{ query('ansible.builtin.template', 'celery-platform-sentinel.conf.j2', 'celery-platform-sentinel-secrets.conf.j2')
+          | join('\n') }}"
         users: "{{ lookup('ansible.builtin.template', 'sentinel-users.acl.j2') }}"
         config: "{{ __redis_sentinel_config }}"
         acl: "{{ __redis_sentinel_acl }}"

@@ -14,7 +14,7 @@
   redis_live:
     transaction: redis-sentinel
     server: "{{ __redis_sentinel_server }}"
-    settings: ["{{ __redis_sentinel_config }}"]
+    settings: ["{{ __redis_sentinel_config }}", "{{ __redis_sentinel_secrets }}"]
     acl: "{{ __redis_sentinel_acl }}"
     unit_files: ["{{ __redis_sentinel_drop_in_file }}"]
     sentinel:

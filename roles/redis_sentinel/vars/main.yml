@@ -2,6 +2,7 @@
 __redis_sentinel_service: "{{ site_redis_sentinel }}.service"
 __redis_sentinel_drop_in_file: /etc/systemd/system/{{ __redis_sentinel_service }}.d/celery-platform.conf
 __redis_sentinel_config: "{{ site_redis_etc }}/celery-platform-sentinel.conf"
+__redis_sentinel_secrets: "{{ site_redis_etc }}/celery-platform-sentinel-secrets.conf"
 __redis_sentinel_acl: "{{ site_redis_etc }}/sentinel-users.acl"
 # What Sentinel itself writes: the master, the replicas and the other Sentinels.
 __redis_sentinel_state: "{{ site_redis_data }}/sentinel-state.conf"
