@@ -1,6 +1,13 @@
 ---
 # Saves what Redis holds, encrypted, into a folder on this machine: tasks that wait or are scheduled, dead letters, results. A replica is
 # asked, if there is one. What RabbitMQ holds cannot be read without taking it: its quorum queues keep each message on three hosts.
+- name: Check the inventory
+  hosts: "{{ 'all' if groups['all'] else 'localhost' }}"
+  gather_facts: false
+  tasks:
+    - name: Check that the run includes a Redis host
+      ansible.builtin.import_tasks: tasks/redis_host.yml
+
 - name: Create a Redis backup on the controller
   hosts: redis
   become: true

@@ -26,6 +26,14 @@ replicas:
   description: The number of replicas. A former master that has just restarted also reports itself as master, but has none.
   returned: always
   type: int
+can_encrypt:
+  description: Whether C(age) is installed.
+  returned: always
+  type: bool
+saved:
+  description: The numbers of tasks, dead letters and results by application, counted just before the snapshot.
+  returned: when I(dest) is given
+  type: dict
 bytes:
   description: Size of the file.
   returned: when I(dest) is given
@@ -40,6 +48,7 @@ from typing import Any
 
 from ansible.module_utils.basic import AnsibleModule
 from ansible.module_utils.redis_client import SERVER, Client, RedisError, connect, locked
+from ansible.module_utils.redis_contents import counts
 
 
 def rank(role: list[Any]) -> int:
@@ -93,11 +102,15 @@ def main() -> None:
         client = connect(server)
         role = client("ROLE")
         result = {"rank": rank(role), "replicas": len(role[2]) if role[0] == "master" else 0}
+        result["can_encrypt"] = bool(shutil.which("age"))
         if dest and not module.check_mode:
             with locked(os.path.dirname(dest)):
+                counter = connect(server, timeout=60)
+                counter.raw = True
+                result["saved"] = counts(counter)
                 result["bytes"] = dump(server, client, dest, module.params["recipients"])
     except (OSError, RedisError) as error:
-        module.fail_json(msg=f"The Redis backup failed: {error}")
+        module.fail_json(msg=f"The Redis backup failed: {error}" if dest else f"Cannot reach Redis: {error}")
     module.exit_json(changed=bool(dest), **result)
 
 

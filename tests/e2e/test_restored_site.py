@@ -27,8 +27,18 @@ def test_a_lost_site_is_restored_from_the_repository_and_a_backup(tmp_path: Path
 
         new = Controller(tmp_path / "new")
         new.type("deploy")
-        new.type(f"restore ARGS=-e@{settings}")
+        # The cron job saves the new, empty site before anybody restores it.
+        (earlier,) = backups.glob("redis-*")
+        new.type(f"backup ARGS=-e@{settings}")
+        assert str(earlier) in new.type(f"restore ARGS=-e@{settings}").partition("no tasks and no dead letters")[2]
+
+        new.type("drain HOST=quickstart")
+        new_ids = new.send_tasks()
+        settings.write_text(json.dumps(given | {"redis_restore_file": str(earlier), "redis_restore_merge": True}))
+        assert "quickstart stays drained" in new.type(f"restore ARGS=-e@{settings}")
+        new.type("undrain HOST=quickstart")
         new.see_their_results(ids)
+        new.see_their_results(new_ids)
     finally:
         for controller in (new, lost):
             if controller and controller.folder.exists():

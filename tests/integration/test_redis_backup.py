@@ -2,18 +2,26 @@
 
 from __future__ import annotations
 
+import itertools
+import json
+import multiprocessing
 import os
 import shutil
 import subprocess
 from collections.abc import Iterator
 from contextlib import ExitStack
+from datetime import UTC, datetime
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
+from uuid import uuid4
 
 import pytest
 import redis
+from kombu.transport.redis import Channel
 
+from celery_platform import dead_letters
+from celery_platform.redis_transport import tasks_key, times_key
 from helpers.sites import free_port, wait_for
 from modules import redis_dump, redis_load
 
@@ -67,45 +75,154 @@ def test_all_kinds_of_keys_are_brought_with_their_times_to_live(servers: list[di
     new.set("orders:celery-task-meta-1", "result")
     path = saved(servers[0], tmp_path / "dump.rdb")
 
-    assert redis_load.work(servers[1], path, "one") == 5
+    assert redis_load.work(servers[1], path, "one")["keys"] == 5
     assert new.lrange("q", 0, -1) == [binary, b"second", b"first"]
     assert (new.hgetall("h"), new.zrange("z", 0, -1, withscores=True), new.get("s")) == ({b"a": binary}, [(b"a", 1.5)], binary)
     assert 0 < new.pttl("s") <= 100_000
     assert client_of(servers[1]["port"], 1).get("other") == b"1"
-    assert sorted(os.listdir(tmp_path)) == ["0", "1"]
+    assert sorted(os.listdir(tmp_path)) == ["0", "1", "dump.rdb"]
 
 
-def test_a_redis_with_tasks_is_refused_unless_a_run_was_interrupted_there(
-    servers: list[dict[str, Any]], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def message(task, **headers):
+    return json.dumps({"body": "", "headers": {"id": task, **headers}, "properties": {}})
+
+
+def put(client, kind, task, application="shop"):
+    """Store a task in the form that the runtime package uses for this kind."""
+    if kind == "queued":
+        client.lpush(f"{application}:default", message(task, copy=uuid4().hex))
+        return
+    key, index, field, value = {
+        "scheduled": (tasks_key("default"), times_key("default"), uuid4().hex, message(task)),
+        "unacknowledged": (Channel.unacked_key, Channel.unacked_index_key, uuid4().hex, f'[{message(task)},"","default"]'),
+        "dead_letters": (dead_letters.NAME, dead_letters.INDEX, f"{task}~{uuid4().hex}", "{}"),
+    }[kind]
+    client.hset(f"{application}:{key}", field, value)
+    client.zadd(f"{application}:{index}", {field: 1.5})
+
+
+def finish(server, task, status, when=None):
+    result = json.dumps({"status": status, "date_done": (when or datetime.now(UTC)).isoformat()})
+    client_of(server["port"], 1).set(f"shop:celery-task-meta-{task}", result)
+    return result.encode()
+
+
+def queued(client):
+    """Return the IDs in the order in which they run."""
+    return [json.loads(text)["headers"]["id"] for text in reversed(client.lrange("shop:default", 0, -1))]
+
+
+TASK_KINDS = ("queued", "scheduled", "unacknowledged", "dead_letters")
+
+
+def test_check_mode_counts_by_application_and_refuses_without_merge(servers, tmp_path, monkeypatch):
     monkeypatch.setattr(redis_load, "PATIENCE", 0)
     old, new = (client_of(server["port"]) for server in servers)
-    old.rpush("q", "c", "b", "a")
+    for number, kind in enumerate(TASK_KINDS, 1):
+        for copy in range(number):
+            put(old, kind, f"{kind}{copy}")
+    old.lpush("library:default\x06\x163", message("priority"))
+    old.lpush("shop:1.reply.celery.pidbox", message("reply"))
+    old.lpush("shop:list-of-the-application", "x")
+    finish(servers[0], "done", "SUCCESS")
+    put(new, "scheduled", "new")
+    path = saved(servers[0], tmp_path / "dump.rdb")
+
+    result = redis_load.work(servers[1], path, "one", check=True)
+
+    assert result["saved"] == {
+        "shop": {"queued": 1, "scheduled": 2, "unacknowledged": 3, "dead_letters": 4, "results": 1},
+        "library": {"queued": 1, "scheduled": 0, "unacknowledged": 0, "dead_letters": 0, "results": 0},
+    }
+    assert result["created"] == pytest.approx(os.path.getmtime(path), abs=60)
+    assert "MERGE=yes" in result["refusal"]
+    with pytest.raises(redis_load.RedisError, match=r"Redis already contains tasks.*redis_restore_merge"):
+        redis_load.work(servers[1], path, "one")
+    assert new.dbsize() == 2
+
+
+def test_merge_keeps_one_copy_of_a_task_in_any_two_states(servers, tmp_path):
+    old, new = (client_of(server["port"]) for server in servers)
+    for before, after in itertools.product(TASK_KINDS, repeat=2):
+        put(old, before, f"{before}-{after}")
+        put(new, after, f"{before}-{after}")
+    for kind in TASK_KINDS:
+        put(old, kind, f"old-{kind}")
+        put(new, kind, f"new-{kind}")
+        put(new, kind, f"old-{kind}", application="library")
+    order = queued(new)
+
+    result = redis_load.work(servers[1], saved(servers[0], tmp_path / "dump.rdb"), "one", merge=True)
+
+    assert (result["added"], result["omitted"]) == (dict.fromkeys(TASK_KINDS, 1), {"present": 16})
+    assert queued(new) == ["old-queued", *order]
+    for key, index in [
+        ("scheduled-tasks:default", "scheduled:default"),
+        ("unacked", "unacked_index"),
+        ("dead-letters", dead_letters.INDEX),
+    ]:
+        assert new.hlen(f"shop:{key}") == 6
+        assert dict(new.zrange(f"shop:{index}", 0, -1, withscores=True)) == dict.fromkeys(new.hkeys(f"shop:{key}"), 1.5)
+
+
+def test_merge_keeps_live_values_and_skips_finished_tasks(servers, tmp_path):
+    old, new = (client_of(server["port"]) for server in servers)
+    for task in ("ran", "retrying", "ran-long-ago", "twice", "twice"):
+        put(old, "queued", task)
+    put(old, "dead_letters", "replayed")
+    finish(servers[0], "replayed", "FAILURE")
     old.hset("h", mapping={"a": "old", "b": "old"})
     old.zadd("z", {"a": 1, "b": 1})
-    # What was sent since comes first in the list, since workers take from its end.
-    new.rpush("q", "new", "c")
+    path = saved(servers[0], tmp_path / "dump.rdb")
+    put(new, "queued", "twice")
     new.hset("h", "a", "new")
     new.zadd("z", {"a": 2})
-    path = saved(servers[0], tmp_path / "dump.rdb")
-    with pytest.raises(redis_load.RedisError, match=r"Redis already contains tasks, for example in the key '[hqz]'"):
-        redis_load.work(servers[1], path, "one")
-    assert Path(path).exists()
+    finish(servers[1], "ran", "SUCCESS")
+    finish(servers[1], "retrying", "RETRY")
+    finish(servers[1], "ran-long-ago", "FAILURE", datetime(2020, 1, 1, tzinfo=UTC))
+    newer = finish(servers[1], "replayed", "SUCCESS")
 
-    new.set(redis_load.MARK, "")
-    redis_load.work(servers[1], path, "one")
-    assert new.lrange("q", 0, -1) == [b"new", b"c", b"b", b"a"]
+    result = redis_load.work(servers[1], path, "one", merge=True)
+
+    assert result["omitted"] == {"finished": 2, "present": 1}
+    assert queued(new) == ["retrying", "ran-long-ago", "twice", "twice"]
+    assert client_of(servers[1]["port"], 1).get("shop:celery-task-meta-replayed") == newer
     assert new.hgetall("h") == {b"a": b"new", b"b": b"old"}
     assert new.zrange("z", 0, -1, withscores=True) == [(b"b", 1), (b"a", 2)]
 
-    # Once it is loaded, a run that was interrupted later goes on, and no other.
-    new.delete("q")
-    assert redis_load.work(servers[1], path, "one") == 0
-    assert not new.exists("q")
-    with pytest.raises(redis_load.RedisError, match="Redis already contains tasks"):
-        redis_load.work(servers[1], path, "two")
-    new.delete("h", "z")
-    assert redis_load.work(servers[1], path, "two", check=True) == 0
+
+def test_repeated_restore_brings_back_dead_letters_but_requeues_only_on_request(servers, tmp_path):
+    old, new = (client_of(server["port"]) for server in servers)
+    for kind in ("queued", "scheduled", "dead_letters"):
+        put(old, kind, kind)
+    path = saved(servers[0], tmp_path / "dump.rdb")
+    assert redis_load.work(servers[1], path, "one")["keys"] == 3
+    assert redis_load.work(servers[1], path, "one")["keys"] == 0
+
+    new.delete("shop:default", "shop:dead-letters", "shop:dead-letters-by-time")
+    result = redis_load.work(servers[1], path, "one")
+    assert (result["added"], result["omitted"]) == ({"dead_letters": 1}, {"present": 1, "restored_before": 1})
+    assert redis_load.work(servers[1], path, "one", again=True)["added"] == {"queued": 1}
+
+
+@pytest.mark.slow
+def test_killed_merge_is_finished_by_the_next_run(servers, tmp_path):
+    old, new = (client_of(server["port"]) for server in servers)
+    tasks = [str(number) for number in range(30_000)]
+    old.lpush("shop:default", *map(message, tasks))
+    put(new, "queued", "new")
+    path = saved(servers[0], tmp_path / "dump.rdb")
+    restore = multiprocessing.get_context("fork").Process(target=redis_load.work, args=(servers[1], path, "one"), kwargs={"merge": True})
+    restore.start()
+    while restore.is_alive() and new.llen("shop:default") == 1:
+        pass
+    restore.kill()
+    restore.join()
+    assert 1 < new.llen("shop:default") < len(tasks)
+
+    redis_load.work(servers[1], path, "one")
+
+    assert queued(new) == [*tasks, "new"]
 
 
 def test_a_file_that_is_none_of_redis_is_told(servers: list[dict[str, Any]], tmp_path: Path) -> None:

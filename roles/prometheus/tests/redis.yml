@@ -264,3 +264,43 @@ tests:
               runbook_url: https://ops1/prometheus/user/runbooks/RedisDiskFull.html
       - {eval_time: 20m, alertname: RedisMemoryHigh, exp_alerts: []}
       - {eval_time: 20m, alertname: RedisMemoryFull, exp_alerts: []}
+
+  - name: A backup becomes overdue and is taken again; one host missed the earlier backup
+    interval: 1m
+    input_series:
+      - {series: 'celery_redis_backup_max_age_seconds{instance="data1"}', values: "600x40"}
+      - {series: 'celery_redis_backup_max_age_seconds{instance="data2"}', values: "600x40"}
+      - {series: 'celery_redis_deployed_timestamp_seconds{instance="data1"}', values: "0x40"}
+      - {series: 'celery_redis_deployed_timestamp_seconds{instance="data2"}', values: "0x40"}
+      - {series: 'celery_redis_backup_last_timestamp_seconds{instance="data1"}', values: "0x8 540x20 1800x10"}
+      - {series: 'celery_redis_backup_last_timestamp_seconds{instance="data2"}', values: "0x40"}
+    alert_rule_test:
+      - {eval_time: 23m, alertname: RedisBackupOverdue, exp_alerts: []}
+      - eval_time: 26m
+        alertname: RedisBackupOverdue
+        exp_alerts: &overdue
+          - exp_labels: {severity: ticket}
+            exp_annotations:
+              summary: The Redis backup is overdue
+              description: No backup of Redis has been completed within redis_backup_max_age.
+              runbook_url: https://ops1/prometheus/user/runbooks/RedisBackupOverdue.html
+      - {eval_time: 31m, alertname: RedisBackupOverdue, exp_alerts: []}
+
+  - name: A new site never takes a backup
+    interval: 1m
+    input_series:
+      - {series: 'celery_redis_backup_max_age_seconds{instance="data1"}', values: "_x20 600x20"}
+      - {series: 'celery_redis_deployed_timestamp_seconds{instance="data1"}', values: "_x20 1200x20"}
+      - {series: 'celery_redis_backup_last_timestamp_seconds{instance="data1"}', values: "_x20 0x20"}
+    alert_rule_test:
+      - {eval_time: 30m, alertname: RedisBackupOverdue, exp_alerts: []}
+      - {eval_time: 37m, alertname: RedisBackupOverdue, exp_alerts: *overdue}
+
+  - name: The backup check is disabled
+    interval: 1m
+    input_series:
+      - {series: 'celery_redis_backup_max_age_seconds{instance="data1"}', values: "0x20"}
+      - {series: 'celery_redis_deployed_timestamp_seconds{instance="data1"}', values: "0x20"}
+      - {series: 'celery_redis_backup_last_timestamp_seconds{instance="data1"}', values: "0x20"}
+    alert_rule_test:
+      - {eval_time: 20m, alertname: RedisBackupOverdue, exp_alerts: []}

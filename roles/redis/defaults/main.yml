@@ -23,6 +23,8 @@ redis_previous_requirepass: "{{ site_previous_secrets[redis_requirepass] | defau
 # sentinel, exporter, operator, monitoring); for an application and a cache also prefix (of its keys and channels), for an
 # application databases and commands; for monitoring and producer prefix and databases of another application.
 redis_users: []
+# The user that replicas log in as, if several have the purpose replication. If unset, the first by name.
+redis_replication_user: ""
 # Most memory for data, as redis.conf writes sizes. Half of the host's memory if unset.
 redis_maxmemory: "{{ ansible_facts['memtotal_mb'] // 2 }}mb"
 # Most memory of a second Redis, a cache, which drops what was not used for long when that is full. None if unset. Set it for the one
@@ -48,6 +50,8 @@ redis_backup_recipients: []
 # Folder on the controller for it, and how many files are kept there.
 redis_backup_directory: "{{ inventory_dir | dirname | dirname }}/backups/{{ inventory_dir | basename }}"
 redis_backup_keep: 14
+# Seconds after which a backup is overdue: a day, and two hours for the cron job to finish. 0 disables the check and the alert.
+redis_backup_max_age: 93600
 # The private key on the controller that `make restore` decrypts with.
 redis_backup_identity: ~/.ssh/id_ed25519
 # Any other redis.conf setting, as name: value; wins over everything above. One that is taken out again goes back to

@@ -44,6 +44,10 @@ argument_specs:
       redis_replication_password:
         description: Password of the Redis user C(replication), at least 24 characters. Required if Redis runs on several hosts.
         type: str
+      redis_replication_user:
+        description: Name of the user that replicas log in as. Defaults to the first user, by name, with the purpose C(replication).
+        type: str
+        default: ""
       redis_sentinel_password:
         description: Password of the Redis user C(sentinel), at least 24 characters. Required if Sentinel is deployed.
         type: str
@@ -153,9 +157,17 @@ argument_specs:
         description: Directory on the controller for backups. Defaults to C(backups/) followed by the inventory name.
         type: path
       redis_backup_keep:
-        description: Number of backup files to keep.
+        description: >-
+          Number of backup files to keep. If none of them holds tasks, the newest older backup that does is kept as well. The same applies
+          to results.
         type: int
         default: 14
+      redis_backup_max_age:
+        description: >-
+          Seconds after which a backup is overdue, so that C(make status) fails and the alert RedisBackupOverdue fires. The default is 26
+          hours, for daily backups. 0 disables both. Applies only if C(redis_backup_recipients) is set.
+        type: int
+        default: 93600
       redis_backup_identity:
         description: Path on the controller of the private key that C(make restore) uses to decrypt a backup.
         type: path

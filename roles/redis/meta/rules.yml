@@ -12,7 +12,7 @@ probes:
       names: "{{ __redis_group_addresses | unique if redis_tls else [] }}"
       # For `make backup`, which hosts without a network could not install then.
       packages: "{{ [site_redis_server] + (['age'] if redis_backup_recipients else []) }}"
-      paths: ["{{ __redis_state }}", "{{ __redis_state_of_other }}"]
+      paths: ["{{ __redis_state }}", "{{ __redis_state_of_other }}", "{{ __redis_backup_record }}"]
       ports: ["{{ __redis_config }}"]
   - name: redis
     module: broker_status
@@ -131,8 +131,26 @@ rules:
       | map('first')
     allowed: a password for each listed user. Set it in the user's entry, or in its dedicated variable, such as redis_exporter_password
   - variable: redis_replication_password
-    that: not __redis_replicated or __redis_replication_user is truthy
+    that: not __redis_replicated or __redis_replication_users is truthy
     allowed: a password for the replicas. It is required because the group redis has several hosts
+  - variable: redis_replication_user
+    that: not __redis_replicated or __redis_replication_users is falsy or __redis_replication_user is truthy
+    allowed: "a user with the purpose replication: {{ __redis_replication_users | map(attribute='name') | join(', ') }}"
+  - variable: redis_users
+    that: >-
+      not __redis_replicated or __redis_replication_users is falsy or __redis_setup.replication_user | default('') is falsy
+      or __redis_setup.replication_user in __redis_replication_users | map(attribute='name')
+    problem: lacks the replication user {{ __redis_setup.replication_user }}, which Redis on {{ inventory_hostname }} still logs in as
+    allowed: >-
+      a rename in two deploys, so that the replicas stay connected. First keep both users, set redis_replication_user to the new name and
+      deploy to all hosts. Then remove the old user and deploy again
+  - variable: redis_backup_max_age
+    that: redis_backup_max_age >= 0
+    allowed: a number of seconds, or 0 to disable the check
+  - variable: redis_backup_recipients
+    that: redis_backup_recipients | reject('match', 'age1|ssh-(ed25519|rsa) ') | length == 0
+    problem: has an entry that is not a public key that age supports
+    allowed: the text of age (age1…), Ed25519 (ssh-ed25519 …) or RSA (ssh-rsa …) public keys. Not a path, and not a private key
   - variable: redis_sentinel_password
     that: not __redis_replicated or site_redis_sentinel_user is truthy
     allowed: a password for the Sentinels. It is required because the group redis has several hosts

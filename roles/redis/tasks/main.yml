@@ -43,3 +43,12 @@
         reason: "{{ __redis_failure }}"
       when: __redis_failure is defined
       tags: [redis_configure, redis_start]
+
+- name: Configure backup monitoring
+  redis_backup_record:
+    path: "{{ __redis_backup_record }}"
+    deployed_files: "{{ __redis_backup_record_files }}"
+    max_age: "{{ redis_backup_max_age if redis_backup_recipients else 0 }}"
+    inherited: "{{ __redis_backups | first | default('') | backup_time if redis_backup_recipients else 0 }}"
+  when: redis_backup_recipients | length > 0 or __redis_backup_record in __common_probe.host.paths
+  tags: [redis, redis_configure]

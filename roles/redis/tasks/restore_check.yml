@@ -1,20 +1,34 @@
 ---
-# Before anything changes: that Redis holds no tasks, and that the file can be decrypted to its end.
+# Finds the master, and compares the backup with it. Leaves the decrypted backup on the master for restore.yml; restore_cleanup.yml
+# removes it. A failure is stored in __redis_restore_error, so that the playbook can clean up before it fails.
 - name: Read the replication roles
   redis_dump:
     server: "{{ __redis_server }}"
   register: __redis_dump
+  # Only the master is needed.
+  failed_when: false
+  when: "'redis' in group_names"
 
-- name: Check the master and the backup file
-  when: __redis_dump.rank == 1
+- name: Read which host is the master
+  ansible.builtin.set_fact:
+    __redis_masters: "{{ __redis_roles | redis_masters }}"
+  run_once: true
+
+- name: Check the backup and the master
+  # Without a master, the first Redis host reports that.
+  when: inventory_hostname == (__redis_masters or groups['redis'] | select('in', ansible_play_hosts)) | first
   block:
-    - name: Check that Redis holds no tasks
-      redis_load:
-        server: "{{ __redis_server }}"
-        path: "{{ __redis_restored }}"
-        backup: "{{ __redis_restore_file | basename }}"
-      check_mode: true
-      changed_when: false
+    - name: Check that Redis has exactly one master
+      ansible.builtin.assert:
+        that: __redis_masters | length == 1
+        fail_msg: |-
+          {{ 'Several hosts claim to be the Redis master: ' ~ __redis_masters | join(', ') if __redis_masters
+          else 'No Redis master is reachable' }}. Nothing was restored. Run `make status`.
+          {%- for host, role in __redis_roles.items() if role.msg is defined %}
+
+          {{ host }}: {{ role.msg }}
+          {%- endfor %}
+        quiet: true
 
     - name: Check that a backup exists
       ansible.builtin.assert:
@@ -22,10 +36,75 @@
         fail_msg: "There is no backup in {{ redis_backup_directory }}. Specify a backup with FILE=<path>."
         quiet: true
 
-    - name: Check that the backup can be decrypted
-      ansible.builtin.command:
-        argv: "{{ __redis_decrypt + ['--output=/dev/null', __redis_restore_file] }}"
-        expand_argument_vars: false
-      delegate_to: localhost
-      vars: {ansible_become: false}
+    # Only a Redis server can read the file, so check mode needs the temporary copies too.
+    - name: Copy the decrypted backup to the master
+      check_mode: false
+      block:
+        - name: Create the decrypted backup
+          redis_backup_decrypt:
+            src: "{{ __redis_restore_file }}"
+            identity: "{{ redis_backup_identity }}"
+            owner: "{{ inventory_dir }} {{ __redis_restored }}"
+          register: __redis_decrypted
+
+        - name: Create a directory for the backup on the host
+          config_files:
+            files:
+              - {path: "{{ __redis_restored | dirname }}", state: directory, mode: "0700"}
+          changed_when: false
+
+        - name: Copy the backup to the host
+          ansible.builtin.copy:
+            src: "{{ __redis_decrypted.path }}"
+            dest: "{{ __redis_restored }}"
+            owner: root
+            group: root
+            mode: "0600"
+          diff: false
+          changed_when: false
+          register: __redis_staged
+      always:
+        - name: Remove the decrypted backup from the controller
+          ansible.builtin.file:
+            path: "{{ __redis_decrypted.path }}"
+            state: absent
+          delegate_to: localhost
+          vars: {ansible_become: false}
+          changed_when: false
+          when: __redis_decrypted.path is defined
+
+    - name: Read the backup and compare it with Redis
+      redis_load:
+        server: "{{ __redis_server }}"
+        path: "{{ __redis_restored }}"
+        backup: "{{ __redis_staged.checksum | default('') }}"
+        merge: "{{ redis_restore_merge | default(false) }}"
+        again: "{{ redis_restore_again | default(false) }}"
+      check_mode: true
       changed_when: false
+      register: __redis_preview
+
+    - name: Check that the master is still reachable
+      ansible.builtin.assert:
+        that: __redis_preview is reachable and __redis_staged is reachable
+        fail_msg: "{{ inventory_hostname }} became unreachable. Nothing was restored."
+        quiet: true
+
+    - name: Show the backup's age and contents
+      ansible.builtin.debug:
+        msg: "{{ __redis_preview | restore_preview(__redis_restore_file, __redis_backup_index, now().timestamp()) }}"
+
+    - name: Check that Redis holds no tasks
+      ansible.builtin.assert:
+        that: not __redis_preview.refusal
+        fail_msg: "Nothing was restored. {{ __redis_preview.refusal }}"
+        quiet: true
+
+    - name: Show what a restore would add
+      ansible.builtin.debug:
+        msg: "{{ __redis_preview | restore_summary(ansible_check_mode) }}"
+      when: ansible_check_mode or __redis_preview['keys'] == 0
+  rescue:
+    - name: Read the error
+      ansible.builtin.set_fact:
+        __redis_restore_error: "{{ ansible_failed_result.msg }}"

@@ -62,13 +62,23 @@ __redis_owned_settings:
 __redis_is_line: '^([^"''\s]|\s|"([^"\\]|\\.)*"(?=\s|$)|''([^''\\]|\\''|\\(?!''))*''(?=\s|$))+$'
 # Encrypted, so anybody may read it there: Ansible fetches it as the user that it logs in as. Only root can write to the folder.
 __redis_backup: /var/lib/celery-platform-backup.rdb.age
-# Readable for root alone; a second server reads it from there.
-__redis_restored: "{{ site_redis_data }}-restored/dump.rdb"
+# Readable for root alone; a second server reads it from there. Check mode can run during a restore, so it has its own file.
+__redis_restored: "{{ site_redis_data }}-restored{{ '-check' if ansible_check_mode else '' }}/dump.rdb"
+__redis_backup_folder: "{{ redis_backup_directory | expanduser | realpath }}"
 # The newest first.
-__redis_backups: "{{ query('ansible.builtin.fileglob', redis_backup_directory ~ '/redis-*.rdb.age') | sort(reverse=true)
-  if redis_backup_directory | expanduser is directory else [] }}"
+__redis_backups: "{{ __redis_backup_folder | backup_files }}"
+# What each backup holds, which cannot be read from the backup without the private key.
+__redis_backup_index: .contents.json
+# In the directory that the node exporter reads (roles/exporters).
+__redis_backup_record: /etc/celery/celery-platform-redis-backup.prom
+__redis_backup_record_files: ["{{ __redis_config }}", "{{ site_redis_drop_in_file }}"]
+# For the status: `summary` and `problems`, as tasks/backup_status.yml found them.
+__redis_backup_status: "{{ ansible_play_hosts | map('extract', hostvars) | map(attribute='__redis_backup_health', default={}) | select
+  | first | default({'summary': '', 'problems': []}) }}"
 __redis_restore_file: "{{ redis_restore_file | default(__redis_backups | first | default('')) }}"
-__redis_decrypt: [age, --decrypt, "--identity={{ redis_backup_identity | expanduser }}"]
+# The hosts of this play with the result of redis_dump, by name.
+__redis_roles: "{{ dict(ansible_play_hosts | zip(ansible_play_hosts | map('extract', hostvars)
+  | map(attribute='__redis_dump', default={}))) }}"
 __redis_implementations: "{{ (groups['redis'] + groups['redis_sentinel'] | default([])) | map('extract', hostvars)
   | map(attribute='redis_implementation', default='redis') | unique }}"
 __redis_group_addresses: "{{ 'redis' | addresses_of_group('redis_address', groups, hostvars) }}"
@@ -80,7 +90,9 @@ __redis_first: "{{ (__redis_installed or redis_endpoints)[0]
   if __redis_installed | length < 2 and groups['redis'] | reject('in', ansible_play_hosts) | length == 0 else '' }}"
 __redis_replicated: "{{ groups['redis'] | default([]) | length > 1 }}"
 __redis_users_of_purpose: "{{ site_redis_users | selectattr('purpose', 'defined') }}"
-__redis_replication_user: "{{ __redis_users_of_purpose | selectattr('purpose', 'equalto', 'replication') | first | default({}) }}"
+__redis_replication_users: "{{ __redis_users_of_purpose | selectattr('purpose', 'equalto', 'replication') }}"
+__redis_replication_user: "{{ __redis_replication_users | selectattr('name', 'equalto', redis_replication_user) | first | default({})
+  if redis_replication_user else __redis_replication_users | first | default({}) }}"
 # Keys of a queue, with their parts by priority (kombu/transport/redis.py, _q_for_pri), of its scheduled tasks, and of what binds it.
 __redis_queue_keys:
   queues: "~{prefix}{queue}*"

@@ -88,6 +88,14 @@ redis_operator_password: "{{ vault_redis_operator_password }}"
 # `always` syncs every write to disk, so a power failure loses no data. `everysec` is faster but can lose up to a second of writes.
 # redis_appendfsync: always
 
+# --- Backups ----------------------------------------------------------------------------------------------------
+# `make backup` encrypts backups of Redis for these age or SSH public keys. Set it to [] to run without backups.
+# Run it daily, as docs/runbooks/SaveAndRestore.md describes: `make status` fails and an alert fires after 26 hours without a backup.
+redis_backup_recipients: [ssh-ed25519 PASTE-YOUR-PUBLIC-KEY backup@example.org]
+# The private key on the controller. Only `make restore` needs it.
+# redis_backup_identity: ~/.ssh/id_ed25519
+# redis_backup_max_age: 93600
+
 # --- Producers: your services that send tasks, on the hosts in the celery_producer group ------------------------
 # Producers have separate passwords. Add the two vault_ names below to vault.yml.example and run `make secrets`.
 # celery_producer_units: [gunicorn.service]

@@ -2,6 +2,9 @@
 # Redis: reachable from this host only.
 redis_requirepass: "{{ vault_redis_requirepass }}"
 
+# To enable `make backup`, list the age or SSH public keys to encrypt backups for. See docs/runbooks/SaveAndRestore.md.
+# redis_backup_recipients: [ssh-ed25519 AAAA…]
+
 # On a shared network, drop all incoming traffic except SSH and the connections that the services declare.
 # firewall_state: present
 

@@ -3,6 +3,7 @@
 celery_app_source: git+https://git.example.org/shop.git@main
 celery_app_settings:
   log_level: DEBUG
+redis_backup_recipients: []
 celery_worker_list:
   - name: critical
     queues: [critical]

@@ -1,0 +1,166 @@
+"""Filters for `make backup`, `make restore` and the backup check of `make status`. Times are in seconds since the epoch."""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import os
+import socket
+from collections.abc import Mapping, Sequence
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import Any
+
+NAME = "redis-%Y-%m-%dT%H%M%SZ.rdb.age"
+KINDS = {
+    "queued": "queued",
+    "scheduled": "scheduled",
+    "unacknowledged": "unacknowledged",
+    "dead_letters": "dead letters",
+    "results": "results",
+}
+SKIPPED = {"present": "already in Redis", "finished": "finished since the backup", "restored_before": "restored before"}
+#: Rows of a table or list.
+MOST_SHOWN = 20
+#: Seconds by which the clocks of two controllers may differ.
+CLOCK_SKEW = 3600
+
+Counts = Mapping[str, Mapping[str, int]]
+
+
+def backup_name(time: float) -> str:
+    """Return the file name of a backup that was taken at this time."""
+    return datetime.fromtimestamp(time, UTC).strftime(NAME)
+
+
+def backup_time(path: str) -> int:
+    """Return the time in a backup's file name, or 0 if `make backup` did not name the file."""
+    try:
+        return int(datetime.strptime(os.path.basename(path), NAME).replace(tzinfo=UTC).timestamp())
+    except ValueError:
+        return 0
+
+
+def backup_files(directory: str) -> list[str]:
+    """Return the paths of the backups in a directory, newest first."""
+    return sorted((str(path) for path in Path(directory).glob("redis-*") if backup_time(path.name)), reverse=True)
+
+
+def backup_location(directory: str) -> str:
+    """Return an identifier for a directory on this controller."""
+    return hashlib.sha256(f"{socket.gethostname()}:{directory}".encode()).hexdigest()[:16]
+
+
+def backup_source(roles: Mapping[str, Mapping[str, Any]]) -> str:
+    """Return the best host to back up, given each host's result of `redis_dump`."""
+    return min(roles, key=lambda host: (roles[host]["rank"], -roles[host]["replicas"]))
+
+
+def redis_masters(roles: Mapping[str, Mapping[str, Any]]) -> list[str]:
+    """Return the hosts that may be the master. A former master that has just restarted also claims the role, but has no replicas."""
+    masters = [host for host, role in roles.items() if role.get("rank") == 1]
+    return [host for host in masters if roles[host]["replicas"]] or masters
+
+
+def duration(seconds: float) -> str:
+    """Return a duration in its largest unit that gives at least two, such as `26 hours`."""
+    size, unit = next((pair for pair in ((86400, "days"), (3600, "hours"), (60, "minutes")) if seconds >= 2 * pair[0]), (1, "seconds"))
+    return f"{max(int(seconds // size), 0)} {unit}"
+
+
+def backup_health(records: Sequence[Mapping[str, Any]], directory: str, max_age: int, now: float) -> dict[str, Any]:
+    """Return a `summary` line and the `problems` of the backups.
+
+    Args:
+        records: the backup record of each reachable Redis host.
+        directory: the backup directory on this controller.
+        max_age: seconds after which a backup is overdue; 0 for never.
+        now: the current time.
+    """
+    record = max(records, key=lambda one: one["last"])
+    # A file that is dated in the future would hide every missed backup.
+    local = next((time for time in map(backup_time, backup_files(directory)) if time <= now + CLOCK_SKEW), 0)
+    # On the controller that took the last backup, only a file proves that it still exists.
+    taken_here = record["location"] == backup_location(directory)
+    last = local if taken_here else max(local, record["last"])
+    summary = f"Last backup: {backup_name(last)} ({duration(now - last)} old)" if last else "Last backup: none"
+    if last > local:
+        summary += ", not in this controller's backup directory"
+    # A new site has max_age for its first backup, even if the controller had older backups when the site was deployed.
+    is_first = not record["location"] and last in (0, record["last"])
+    deployed = min(one["deployed"] for one in records)
+    if not max_age or now - (max(last, deployed) if is_first else last) <= max_age:
+        return {"summary": summary, "problems": []}
+    if last:
+        problem = f"the last Redis backup is {duration(now - last)} old, and redis_backup_max_age is {duration(max_age)}"
+    elif taken_here:
+        problem = f"the last Redis backup, {backup_name(record['last'])}, is missing from {directory}"
+    else:
+        problem = f"Redis has never been backed up, and was deployed {duration(now - deployed)} ago"
+    return {"summary": summary, "problems": [f"{problem}. Run `make backup`, and check its cron job."]}
+
+
+def has_tasks(counts: Counts) -> bool:
+    """Return whether any application has tasks or dead letters."""
+    return any(number for numbers in counts.values() for kind, number in numbers.items() if kind != "results")
+
+
+def backup_table(counts: Counts) -> str:
+    """Return the numbers of tasks, dead letters and results as a table, with a row for each application."""
+    rows = [["APPLICATION", *(title.upper() for title in KINDS.values())]]
+    rows += [[name, *(str(counts[name][kind]) for kind in KINDS)] for name in sorted(counts)[:MOST_SHOWN]] or [["(none)", *"00000"]]
+    widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
+    lines = ["  ".join([row[0].ljust(widths[0]), *map(str.rjust, row[1:], widths[1:])]) for row in rows]
+    return "\n".join(lines + ([f"… and {len(counts) - MOST_SHOWN} more applications"] if len(counts) > MOST_SHOWN else []))
+
+
+def _earlier_backups(path: str, index_name: str) -> list[str]:
+    directory = os.path.dirname(path)
+    try:
+        index = dict(json.loads(Path(directory, index_name).read_text()))
+    except (OSError, ValueError, TypeError):
+        index = {}
+    lines = []
+    for other in backup_files(directory):
+        if not backup_time(path) or backup_time(other) < backup_time(path):
+            known = index.get(os.path.basename(other))
+            lines.append(f"  {other}" + (f" ({known['tasks']} tasks and dead letters, {known['results']} results)" if known else ""))
+    if not lines:
+        return [f"There is no earlier backup in {directory}."]
+    return ["To restore an earlier backup, add FILE=<path>:", *lines[:MOST_SHOWN]]
+
+
+def restore_preview(result: Mapping[str, Any], path: str, index_name: str, now: float) -> str:
+    """Describe a backup and the running Redis, from the result of `redis_load` in check mode."""
+    taken = result["created"] or backup_time(path)
+    age = f"{datetime.fromtimestamp(taken, UTC):%Y-%m-%d %H:%M} UTC, {duration(now - taken)} ago" if taken else "at an unknown time"
+    lines = [f"Backup: {path}", f"Taken {age}. It contains:", backup_table(result["saved"])]
+    if not has_tasks(result["saved"]):
+        lines += ["", "WARNING: This backup contains no tasks and no dead letters.", *_earlier_backups(path, index_name)]
+    if has_tasks(result["live"]):
+        lines += ["", "Redis now contains:", backup_table(result["live"])]
+    return "\n".join(lines)
+
+
+def restore_summary(result: Mapping[str, Any], check: bool = False) -> str:
+    """Say what `redis_load` has restored and skipped, or would in check mode."""
+    added = ", ".join(f"{result['added'].get(kind, 0)} {title}" for kind, title in (KINDS | {"other": "other keys"}).items())
+    if result["keys"]:
+        lines = [f"Check mode: nothing was changed. A restore would add {added}." if check else f"Restored {added}."]
+    else:
+        lines = ["Nothing was restored: the backup has nothing to add to Redis."]
+    if skipped := [f"{result['omitted'][reason]} {text}" for reason, text in SKIPPED.items() if result["omitted"].get(reason)]:
+        lines.append(f"Skipped tasks and dead letters: {', '.join(skipped)}.")
+    if result["omitted"].get("restored_before"):
+        lines.append("The tasks that were restored before have left Redis and may have run. To queue them again, add AGAIN=yes.")
+    return "\n".join(lines)
+
+
+class FilterModule:
+    """Names the filters for Ansible."""
+
+    def filters(self) -> dict[str, Any]:
+        """Return the filters by name."""
+        files = backup_files, backup_location, backup_name, backup_time
+        others = backup_health, backup_source, backup_table, redis_masters, restore_preview, restore_summary
+        return {filter_.__name__: filter_ for filter_ in (*files, *others)}

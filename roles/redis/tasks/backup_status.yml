@@ -1,0 +1,20 @@
+---
+# For the status, which reads the result from __redis_backup_status.
+- name: Check the age of the last backup
+  when:
+    - "'redis' in group_names"
+    - redis_backup_recipients | length > 0
+  block:
+    - name: Read the record of the last backup
+      redis_backup_record:
+        path: "{{ __redis_backup_record }}"
+        deployed_files: "{{ __redis_backup_record_files }}"
+      become: true
+      register: __redis_recorded
+
+    - name: Check the age of the last backup
+      ansible.builtin.set_fact:
+        __redis_backup_health: "{{ __redis_records | backup_health(__redis_backup_folder, redis_backup_max_age | int, now().timestamp()) }}"
+      vars:
+        __redis_records: "{{ ansible_play_hosts | map('extract', hostvars) | map(attribute='__redis_recorded.record', default={})
+          | select }}"

@@ -1,0 +1,103 @@
+"""The age check and the retention of Redis backups."""
+
+import os
+
+import pytest
+
+from filter import backups
+from modules import redis_backup_record, redis_backup_store
+
+NOW, HOUR = 1_800_000_000, 3600
+
+
+@pytest.mark.parametrize(
+    ("deployed", "recorded", "location", "files", "problem"),
+    [
+        pytest.param(1, None, "", [], "", id="new site"),
+        pytest.param(30, None, "", [], "never been backed up", id="never taken"),
+        pytest.param(99, 2, "here", [2], "", id="recent"),
+        pytest.param(99, 30, "here", [30], "is 30 hours old", id="overdue"),
+        pytest.param(99, 2, "elsewhere", [80], "", id="recent on another controller"),
+        pytest.param(99, 30, "elsewhere", [], "is 30 hours old", id="overdue on another controller"),
+        pytest.param(1, 0, "here", [], "is missing from", id="deleted on a new site"),
+        pytest.param(99, 2, "here", [], "is missing from", id="deleted"),
+        pytest.param(1, 0, "here", [30], "is 30 hours old", id="newest deleted"),
+        pytest.param(99, None, "", [2], "", id="taken by an earlier release"),
+        pytest.param(1, 80, "", [80], "", id="new site with the backups of a lost site"),
+        pytest.param(30, 80, "", [80], "is 3 days old", id="never taken since the site was lost"),
+        pytest.param(99, 30, "here", [-500, 30], "is 30 hours old", id="file from the future"),
+    ],
+)
+def test_health_by_age_in_hours(tmp_path, deployed, recorded, location, files, problem):
+    for age in files:
+        (tmp_path / backups.backup_name(NOW - age * HOUR)).touch()
+    record = {
+        "deployed": NOW - deployed * HOUR,
+        "last": 0 if recorded is None else NOW - recorded * HOUR,
+        "location": backups.backup_location(str(tmp_path)) if location == "here" else location,
+    }
+    records = [{"deployed": NOW, "last": 0, "location": ""}, record]
+
+    problems = backups.backup_health(records, str(tmp_path), 26 * HOUR, NOW)["problems"]
+
+    assert [problem in text for text in problems] == ([True] if problem else [])
+    assert backups.backup_health(records, str(tmp_path), 0, NOW)["problems"] == []
+
+
+def test_record_keeps_the_first_deployment_time_and_the_last_backup(tmp_path):
+    config, path = tmp_path / "redis.conf", tmp_path / "record.prom"
+    config.touch()
+    os.utime(config, (100, 100))
+    reading = {"path": str(path), "deployed_files": [str(config)], "max_age": None, "taken": None, "location": "", "inherited": 0}
+    assert not redis_backup_record.work(reading)["changed"]
+    assert not path.exists()
+
+    assert redis_backup_record.work(reading | {"max_age": 60})["changed"]
+    config.touch()
+    redis_backup_record.work(reading | {"taken": 200, "location": "here"})
+
+    assert not redis_backup_record.work(reading | {"max_age": 60, "inherited": 300})["changed"]
+    assert path.read_text().splitlines()[1:] == [
+        "celery_redis_deployed_timestamp_seconds 100",
+        "celery_redis_backup_last_timestamp_seconds 200",
+        "celery_redis_backup_max_age_seconds 60",
+    ]
+
+
+def store(folder, time, queued=0, results=0, keep=2):
+    """Store a backup; return the times of the remaining backups, and the warnings."""
+    (folder / ".partial").touch()
+    warnings = []
+    arguments = {"src": folder / ".partial", "dest": folder / backups.backup_name(time), "older": backups.backup_files(str(folder))}
+    arguments |= {"saved": {"shop": {"queued": queued, "results": results}}, "keep": keep, "index": folder / ".contents.json"}
+    redis_backup_store.store(arguments, warnings.append)
+    return [backups.backup_time(path) for path in backups.backup_files(str(folder))], "\n".join(warnings)
+
+
+def test_empty_backups_do_not_replace_the_last_backup_with_data(tmp_path):
+    (tmp_path / "redis-by-hand.rdb.age").touch()
+    store(tmp_path, 1, queued=1)
+    store(tmp_path, 2, results=1)
+    store(tmp_path, 3)
+    store(tmp_path, 4)
+
+    times, warnings = store(tmp_path, 5)
+    assert times == [5, 4, 2, 1]
+    assert f"Kept {tmp_path / backups.backup_name(1)}" in warnings
+    assert f"Removed the old backup {tmp_path / backups.backup_name(3)}" in warnings
+
+    assert store(tmp_path, 6, queued=1, results=1)[0] == [6, 5]
+    assert (tmp_path / "redis-by-hand.rdb.age").exists()
+
+
+def test_backup_of_an_earlier_release_counts_as_not_empty(tmp_path):
+    (tmp_path / backups.backup_name(1)).touch()
+
+    assert store(tmp_path, 2, keep=0)[0] == [2, 1]
+
+
+def test_restarted_former_master_is_not_chosen():
+    roles = {"former": {"rank": 1, "replicas": 0}, "master": {"rank": 1, "replicas": 1}}
+
+    assert backups.backup_source(roles) == "master"
+    assert backups.redis_masters(roles | {"down": {"msg": "refused"}}) == ["master"]
