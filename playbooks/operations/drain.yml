@@ -28,7 +28,7 @@
 
     - name: Read the active tasks
       ansible.builtin.command:
-        argv: [celery-exec, --application, "{{ item }}", celery, inspect, active, --json, --timeout=3,
+        argv: [timeout, "60", celery-exec, --application, "{{ item }}", celery, inspect, active, --json, --timeout=3,
                "--destination={{ [inventory_hostname] | worker_names(groups, hostvars) | join(',') }}"]
       loop: "{{ __drain_applications }}"
       register: __drain_tasks

@@ -1,13 +1,19 @@
 ---
 # Shows what runs where, who is master, what waits, and how long certificates last; fails if something is wrong.
 #   -e status_format=json   for machines
+#   -e status_strict=false  only warn of the problems that do not block an upgrade
 - name: Show the deployment status
   hosts: all
   gather_facts: false
   vars:
-    __status: "{{ hostvars | site_status(ansible_play_hosts_all, ansible_play_hosts) }}"
-    __problems: "{{ __status.problems
+    __status: "{{ hostvars | site_status(ansible_play_hosts_all, ansible_play_hosts, __status_queues.results | default([])) }}"
+    # Problems that make an upgrade unsafe.
+    __blocking_problems: "{{ __status.problems
       + (['A secret rotation was interrupted. Run `make rotate` to finish it.'] if site_previous_secrets else []) }}"
+    # Problems that fail `make status`, but do not stop `make upgrade`.
+    __nonblocking_problems: "{{ __status.nonblocking_problems }}"
+    __strict: "{{ status_strict | default(true) | bool }}"
+    __problems: "{{ __blocking_problems + (__nonblocking_problems if __strict else []) }}"
     __backups: "{{ __redis_backups | map('basename') if redis_backup_recipients else [] }}"
   tasks:
     - name: Read the shared variables
@@ -48,24 +54,46 @@
         - "'pki' in group_names"
         - "'celery_alias' not in group_names"
 
+    - name: Read the queues and the drain state of each application host
+      ansible.builtin.set_fact:
+        __status_duties:
+          application: "{{ celery_app_name }}"
+          queues: "{{ celery_worker_list | map(attribute='queues') | flatten if 'celery_worker' in group_names else [] }}"
+          beat: "{{ 'celery_beat' in group_names }}"
+          drained: "{{ hostvars[site_machine].__status_services.drained | default(false) }}"
+      when: "'celery_worker' in group_names or 'celery_beat' in group_names"
+
     - name: Read the queue lengths
-      ansible.builtin.command: timeout 60 celery-exec --application {{ celery_app_name }} celery-platform queues --json
+      ansible.builtin.command: timeout 60 celery-exec --application {{ item.application }} celery-platform queues --json
       become: true
+      loop: "{{ hostvars | queue_readers(groups['celery_worker'] | default([]), ansible_play_hosts_all, ansible_play_hosts) }}"
+      delegate_to: "{{ item.host or inventory_hostname }}"
+      run_once: true
       register: __status_queues
       changed_when: false
-      # What it could not read is part of what is shown.
+      # A failure is reported as a problem.
       failed_when: false
+      ignore_unreachable: true
       check_mode: false
-      when: inventory_hostname == groups['celery_worker'] | default([]) | select('in', site_app_hosts) | select('in', ansible_play_hosts)
-        | first | default('')
+      when: item.host | length > 0
 
     - name: Show the deployment status
       ansible.builtin.debug:
         msg: "{{ __json if status_format | default('') == 'json' else __table ~ __last_backup }}"
       vars:
-        __json: "{{ __status | combine({'problems': __problems, 'backups': __backups}) | to_nice_json }}"
+        __json: "{{ __status | combine({'problems': __blocking_problems + __nonblocking_problems,
+          'nonblocking_problems': __nonblocking_problems, 'backups': __backups}) | to_nice_json }}"
         __table: "{{ __status | status_table(lookup('ansible.builtin.config', 'DEFAULT_STDOUT_CALLBACK') == 'progress') }}"
         __last_backup: "{{ '\n\nLast backup: ' ~ __backups | first | default('none') if redis_backup_recipients else '' }}"
+      run_once: true
+
+    - name: Show the problems that do not stop this run
+      ansible.builtin.debug:
+        msg: |-
+          {% for problem in __nonblocking_problems %}
+          Warning: {{ problem }}
+          {% endfor %}
+      when: not __strict and __nonblocking_problems | length > 0 and status_format | default('') != 'json'
       run_once: true
 
     - name: Check that no problems were found

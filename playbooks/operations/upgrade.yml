@@ -1,19 +1,35 @@
 ---
-# Installs what Debian has newer, while the site serves: Redis and RabbitMQ one node after the other, each only while the others can do
-# without it, then all other packages host by host. Hosts of the application finish their tasks before. A run that was interrupted is
-# finished by the next one. Reboots are left to you: the run says which hosts want one.
-- name: Check the deployment status before upgrading
-  import_playbook: status.yml
+# Upgrades Debian's packages, and restarts the services that use replaced libraries. The application's release and source are not touched.
+# The next run finishes an interrupted one. Hosts are never rebooted. See docs/runbooks/UpgradePackages.md.
 
-- name: Upgrade Redis
-  hosts: redis
+# The status check would report a worker that is still finishing its tasks as a problem.
+- name: Wait for the restarts of an interrupted upgrade
+  hosts: all:!~^celery_alias$
   become: true
   gather_facts: false
+  # The status check reports them.
+  ignore_unreachable: true
+  tasks:
+    - name: Wait for services that are restarting
+      outdated_services:
+        state: settled
+
+- name: Check the deployment status before upgrading
+  import_playbook: status.yml
+  vars:
+    status_strict: false
+
+- name: Check for package upgrades
+  hosts: all:!~^celery_alias$
+  become: true
+  gather_facts: false
+  any_errors_fatal: true
   tasks:
     - name: Read the shared variables
       ansible.builtin.import_role:
         name: site
 
+    # A separate task, because check mode does not update the lists.
     - name: Reload the apt package lists
       ansible.builtin.apt:
         update_cache: true
@@ -21,15 +37,59 @@
       environment: "{{ site_apt_environment }}"
       changed_when: false
 
+    - name: Check for package upgrades
+      ansible.builtin.apt: &upgrade
+        upgrade: safe
+        # aptitude, where it is installed, prints its plan in a different format.
+        force_apt_get: true
+        # Also where the host's apt is configured to remove unused packages.
+        fail_on_autoremove: true
+        lock_timeout: "{{ site_apt_lock_timeout }}"
+      environment: "{{ site_apt_environment }}"
+      check_mode: true
+      changed_when: false
+      register: __upgrade_planned
+
+    - name: Check that Python keeps its minor version
+      ansible.builtin.assert:
+        that: not __upgrade_planned.stdout | python_change
+        fail_msg: >-
+          apt would upgrade Python from {{ __upgrade_planned.stdout | python_change }} on {{ inventory_hostname }}, but the running
+          release was built for the installed version. No package was changed. Restore the apt sources of the host's Debian release.
+          To move to the next release, see docs/runbooks/UpgradePackages.md.
+        quiet: true
+      when: site_machine_names | select('in', site_app_entries) | length > 0
+
+# After the package lists were reloaded, because it checks the RabbitMQ version that apt offers.
+- name: Check all settings
+  import_playbook: ../preflight.yml
+  vars: &keep_release
+    site_keep_release: true
+    rabbitmq_upgrade: true
+
+- name: Start the upgrade
+  hosts: all:!~^celery_alias$
+  become: true
+  gather_facts: false
+  any_errors_fatal: true
+  tasks:
+    - name: Create a record of the packages and services
+      upgrade_record:
+        state: started
+
+- name: Upgrade Redis
+  hosts: ~^redis$
+  become: true
+  gather_facts: false
+  tasks:
     - name: Upgrade Redis
       ansible.builtin.import_role:
         name: redis
         tasks_from: upgrade.yml
 
-- name: Upgrade RabbitMQ, and configure all services
-  import_playbook: ../../site.yml
-  vars:
-    rabbitmq_upgrade: true
+- name: Upgrade RabbitMQ
+  import_playbook: ../rabbitmq.yml
+  vars: *keep_release
 
 - name: Upgrade all other packages, host by host
   hosts: all:!~^celery_alias$
@@ -38,7 +98,7 @@
   serial: 1
   any_errors_fatal: true
   vars:
-    __upgrade_drains: "{{ 'celery_worker' in group_names or 'celery_beat' in group_names }}"
+    __upgrade_names: "{{ site_machine_names | select('in', groups['celery_worker'] | default([]) + groups['celery_beat'] | default([])) }}"
     __upgrade_is_due: "{{ __upgrade_planned.stdout is search('(?m)^Inst ') }}"
   tasks:
     - name: Check that no earlier host became unreachable
@@ -50,49 +110,81 @@
       ansible.builtin.import_role:
         name: site
 
-    # By itself: a check updates no lists.
-    - name: Reload the apt package lists
-      ansible.builtin.apt:
-        update_cache: true
-        lock_timeout: "{{ site_apt_lock_timeout }}"
-      environment: "{{ site_apt_environment }}"
-      changed_when: false
-
-    - name: Check for package upgrades
-      ansible.builtin.apt: &upgrade
-        upgrade: safe
-        # aptitude, where there is one, tells what it would do in other words.
-        force_apt_get: true
-        # Also where the host's apt is configured to remove unused packages.
-        fail_on_autoremove: true
-        lock_timeout: "{{ site_apt_lock_timeout }}"
-      environment: "{{ site_apt_environment }}"
-      check_mode: true
-      changed_when: false
-      register: __upgrade_planned
-
-    - name: Drain the host
+    # A drain lasts as long as the longest task. Where that would stall a queue, the workers keep running until their own restart.
+    - name: Drain the host if other hosts can do its work
       celery_drain:
         state: drained
         note: for an upgrade, since {{ now(utc=true, fmt='%Y-%m-%d %H:%M') }} UTC
-      # Where nothing is due, this only tells whether it is drained already.
-      check_mode: "{{ ansible_check_mode or not __upgrade_is_due }}"
-      changed_when: __upgrade_is_due
-      when: __upgrade_drains
-      register: __upgrade_drained
+      when:
+        - __upgrade_names | length > 0
+        - __upgrade_is_due
+        - __upgrade_names | is_redundant(hostvars, groups['all'])
 
     - name: Install package upgrades
       ansible.builtin.apt: *upgrade
-      environment: "{{ site_apt_environment }}"
+      # needrestart would restart services that are not managed here, and without any guard.
+      environment: "{{ site_apt_environment | combine({'NEEDRESTART_SUSPEND': '1'}) }}"
       when: __upgrade_is_due
 
-    # Also one that an earlier run has left drained; not where somebody else has drained it.
+    # Also after an interrupted run. An operator's drain has a different note, and stays.
     - name: Undrain the host
       celery_drain:
         state: active
-      when:
-        - __upgrade_drains
-        - __upgrade_drained.note is match('for an upgrade')
+        only_note: for an upgrade
+      when: __upgrade_names | length > 0
+
+    # Also if no package was due: unattended-upgrades replaces libraries, too.
+    - name: Restart services that use replaced libraries
+      outdated_services:
+        exclude: ["{{ site_redis_server }}.service", "{{ site_redis_sentinel }}.service", rabbitmq-server.service, epmd.service]
+
+# The brokers come last, so that the tasks that the workers were finishing keep their connections.
+- name: Restart Redis if it uses replaced libraries
+  hosts: ~^redis$
+  become: true
+  gather_facts: false
+  tasks:
+    - name: Restart Redis
+      ansible.builtin.import_role:
+        name: redis
+        tasks_from: restart_outdated.yml
+
+- name: Restart Sentinel if it uses replaced libraries
+  hosts: ~^redis_sentinel$
+  become: true
+  gather_facts: false
+  tasks:
+    - name: Restart Sentinel
+      ansible.builtin.import_role:
+        name: redis_sentinel
+        tasks_from: restart_outdated.yml
+
+- name: Restart RabbitMQ if it uses replaced libraries
+  hosts: ~^rabbitmq$
+  become: true
+  gather_facts: false
+  serial: 1
+  any_errors_fatal: true
+  tasks:
+    - name: Check that no earlier host became unreachable
+      ansible.builtin.import_role:
+        name: common
+        tasks_from: turn.yml
+
+    - name: Restart RabbitMQ
+      ansible.builtin.import_role:
+        name: rabbitmq
+        tasks_from: restart_outdated.yml
+
+- name: Show the results of the upgrade
+  hosts: all:!~^celery_alias$
+  become: true
+  gather_facts: false
+  tasks:
+    - name: Read the changes
+      upgrade_record:
+        state: finished
+      register: __upgrade_result
 
     # The file is only written where unattended-upgrades is installed; the link leads to the newest kernel.
     - name: Check whether the host needs a reboot
@@ -102,20 +194,17 @@
       loop: [/run/reboot-required, /vmlinuz]
       register: __upgrade_reboot
 
-    - name: Read whether the host needs a reboot
-      ansible.builtin.set_fact:
-        __upgrade_needs_reboot: "{{ __upgrade_reboot.results[0].stat.exists or (__upgrade_reboot.results[1].stat.exists
-          and __upgrade_reboot.results[1].stat.lnk_source | basename != 'vmlinuz-' ~ ansible_facts['kernel']) }}"
-
-- name: Show which hosts need a reboot
-  hosts: all
-  gather_facts: false
-  vars:
-    __waiting: "{{ ansible_play_hosts | map('extract', hostvars) | selectattr('__upgrade_needs_reboot', 'defined')
-      | selectattr('__upgrade_needs_reboot') | map(attribute='inventory_hostname') }}"
-  tasks:
-    - name: Show which hosts need a reboot
+    - name: Show the upgraded packages and the restarted services
       ansible.builtin.debug:
-        msg: "Reboot these hosts one at a time (see docs/runbooks/UpgradePackages.md): {{ __waiting | join(', ') }}"
-      when: __waiting | length > 0
-      run_once: true
+        msg: "{{ __upgrade_result | upgrade_report(inventory_hostname) }}{{ __reboot if __needs_reboot else '' }}"
+      vars:
+        __needs_reboot: "{{ __upgrade_reboot.results[0].stat.exists or (__upgrade_reboot.results[1].stat.exists
+          and __upgrade_reboot.results[1].stat.lnk_source | basename != 'vmlinuz-' ~ ansible_facts['kernel']) }}"
+        __reboot: "\n  This host needs a reboot. Reboot hosts one at a time (see docs/runbooks/UpgradePackages.md)."
+
+    - name: Check that no service still uses replaced libraries
+      ansible.builtin.assert:
+        that: __upgrade_result.outdated | length == 0
+        fail_msg: "These services still use replaced libraries: {{ __upgrade_result.outdated | join(', ') }}. Run `make upgrade` again."
+        quiet: true
+      when: not ansible_check_mode

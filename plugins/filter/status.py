@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Mapping, Sequence
+import re
+from collections.abc import Collection, Mapping, Sequence
 from itertools import zip_longest
 from typing import Any
 
@@ -13,12 +14,15 @@ QUEUE_ROW = "{:<34} {:>8} {:>9} {:>10}  {}"
 RED = "\x1b[31m{}\x1b[0m"
 #: Services that tell more of themselves by the module `broker_status` than by systemd, and its results.
 BROKERS = {"redis-server": "redis", "valkey-server": "redis", "rabbitmq-server": "rabbitmq"}
+#: States of a broker that are problems, each with a pattern for the line that `broker_status` returns.
+BROKER_FAULTS = {"not responding": "^not responding", "disconnected": ", DISCONNECTED", "degraded": r", (\d+) of (?!\1 )\d+ nodes running"}
 
 
-def queues_of(result: Mapping[str, Any], application: str = "") -> tuple[list[dict[str, Any]], list[str]]:
+def queues_of(result: Mapping[str, Any], application: str = "", drained: Collection[str] = ()) -> tuple[list[dict[str, Any]], list[str]]:
     """Return the queues and what is wrong with them, from the result of `celery-platform queues --json`.
 
-    With the name of an application, of a site that has several, it stands before those of its queues.
+    With the name of an application, of a site that has several, it stands before those of its queues. Tasks may wait in the
+    `drained` queues without a consumer.
     """
     prefix = f"{application}: " if application else ""
     try:
@@ -31,10 +35,39 @@ def queues_of(result: Mapping[str, Any], application: str = "") -> tuple[list[di
     found, wrong = [], []
     for queue in told["queues"]:
         stalled = queue["waiting"] and not queue["consumers"]
-        found.append(queue | {"name": f"{prefix}{queue['name']}", "what": "NO CONSUMER" if stalled else ""})
-        if stalled:
+        what = "" if not stalled else "waiting for `make undrain`" if queue["name"] in drained else "NO CONSUMER"
+        found.append(queue | {"name": f"{prefix}{queue['name']}", "what": what})
+        if what == "NO CONSUMER":
             wrong.append(f"{prefix}queue {queue['name']} has {queue['waiting']} tasks and no consumer")
     return [*found, {"name": f"{prefix}dead letters", "waiting": told["dead_letters"], "what": hint}], wrong
+
+
+def drained_queues(duties: Sequence[Mapping[str, Any]], application: str) -> set[str]:
+    """Return the queues of an application whose workers are all drained, from the `__status_duties` of the hosts."""
+    own = [duty for duty in duties if duty["application"] == application]
+    served = {queue for duty in own if not duty["drained"] for queue in duty["queues"]}
+    return {queue for duty in own for queue in duty["queues"]} - served
+
+
+def queue_readers(
+    hostvars: Mapping[str, Mapping[str, Any]], workers: Sequence[str], hosts: Sequence[str], answering: Sequence[str]
+) -> list[dict[str, str]]:
+    """Return each `application` with the worker `host` that is to read its queues, which is '' if all are unreachable.
+
+    A host that `--limit` excludes is chosen only if the run has no reachable worker host of the application.
+
+    Args:
+        hostvars: each host's variables.
+        workers: the hosts of the group celery_worker.
+        hosts: the hosts of this run.
+        answering: the hosts of this run that are reachable.
+    """
+    candidates = [host for host in workers if host in answering] + [host for host in workers if host not in hosts]
+    names = {host: hostvars[host].get("celery_app_name", "") for host in workers}
+    return [
+        {"application": name, "host": next((host for host in candidates if names[host] == name), "")}
+        for name in dict.fromkeys(names.values())
+    ]
 
 
 def running_tasks(told: str, now: float) -> list[str]:
@@ -58,14 +91,6 @@ def plain(text: str) -> str:
     return "".join(character if character.isprintable() else "\N{REPLACEMENT CHARACTER}" for character in text[:100])
 
 
-def release_table(releases: Sequence[Mapping[str, str]]) -> str:
-    """Return what the module `celery_releases` lists, as a table."""
-    width = max([7, *(len(release["name"]) for release in releases)])
-    rows = [f"{'RELEASE':<{width}} {'BUILT (UTC)':<19} {'STATE':<8} SOURCE"]
-    rows += [f"{one['name']:<{width}} {one['built']:<19} {one['state']:<8} {plain(one['source'])}".rstrip() for one in releases]
-    return "\n".join(rows)
-
-
 def aligned(text: str) -> str:
     """Align the columns of lines whose cells have tabs between them."""
     rows = [line.split("\t") for line in text.splitlines()]
@@ -79,11 +104,23 @@ def services_of(host: str, told: Mapping[str, Any]) -> list[dict[str, Any]]:
     """Return what a host has: its services, its application's release and its certificate, from what the playbook registered."""
     brokers = told.get("__status_brokers") or {}
     services = [dict(service) for service in told["__status_services"].get("services", [])]
+    # A stopped and disabled broker, or an outdated helper such as epmd, has no row yet.
+    outdated = told["__status_services"].get("outdated", {})
+    kinds = {BROKERS.get(service["name"]) for service in services}
+    unlisted = [f"{kind}-server" for kind in ("redis", "rabbitmq") if brokers.get(kind) and kind not in kinds]
+    unlisted += sorted(outdated.keys() - {*unlisted, *(service["name"] for service in services)})
+    services += [{"name": name, "state": "running", "what": "", "wrong": False} for name in unlisted]
     for service in services:
         if not service["wrong"]:
-            service["what"] = brokers.get(BROKERS.get(service["name"], "")) or service["what"]
+            line = brokers.get(BROKERS.get(service["name"], "")) or ""
+            service["what"] = line or service["what"]
+            if fault := next((state for state, pattern in BROKER_FAULTS.items() if re.search(pattern, line)), None):
+                service |= {"state": fault, "wrong": True}
             if BROKERS.get(service["name"]) == "redis" and brokers.get("redis_refuses"):
                 service |= {"state": "refusing writes", "wrong": True}
+        if not service["wrong"] and (files := outdated.get(service["name"])):
+            more = f" and {len(files) - 2} more" if len(files) > 2 else ""
+            service |= {"state": "outdated", "wrong": True, "what": f"uses replaced {', '.join(files[:2])}{more}"}
     for release in (told.get("__status_releases") or {}).get("releases", []):
         if release["state"] == "current":
             what = f"{release['name']} from {plain(release['source'])}, built {release['built']} UTC"
@@ -99,18 +136,21 @@ def services_of(host: str, told: Mapping[str, Any]) -> list[dict[str, Any]]:
     return [{"host": host, **service} for service in services]
 
 
-def site_status(hostvars: Mapping[str, Mapping[str, Any]], hosts: Sequence[str], answering: Sequence[str]) -> dict[str, Any]:
-    """Return what a site has (`services`, `queues`), and what of it is wrong (`problems`), in words.
+def site_status(
+    hostvars: Mapping[str, Mapping[str, Any]], hosts: Sequence[str], answering: Sequence[str], readings: Sequence[Mapping[str, Any]] = ()
+) -> dict[str, Any]:
+    """Return a site's `services` and `queues`, the `problems` that block an upgrade, and the `nonblocking_problems`.
 
     Args:
         hostvars: of each host, with what the playbook registered.
         hosts: all hosts that were asked.
         answering: those that answered.
+        readings: the results of `celery-platform queues --json`, each with its `item` from `queue_readers`.
     """
     services: list[dict[str, Any]] = []
     queues: list[dict[str, Any]] = []
     problems: list[str] = []
-    asked = [host for host in answering if "rc" in (found := hostvars[host].get("__status_queues") or {}) or found.get("failed")]
+    nonblocking: list[str] = []
     releases: dict[str, dict[str, list[str]]] = {}
     for host in hosts:
         if host not in answering:
@@ -120,19 +160,28 @@ def site_status(hostvars: Mapping[str, Mapping[str, Any]], hosts: Sequence[str],
         told = hostvars[host]
         found = services_of(host, told)
         services += found
-        problems += [f"{service['name']} on {host} is {service['state']}" for service in found if service["wrong"]]
+        problems += [
+            f"{service['name']} on {host} is {service['state']}" for service in found if service["wrong"] and service["state"] != "outdated"
+        ]
+        if outdated := [service["name"] for service in found if service["state"] == "outdated"]:
+            nonblocking.append(f"Services on {host} use replaced libraries: {', '.join(outdated)}. Run `make upgrade` to restart them.")
+        if note := told["__status_services"].get("drained_for"):
+            nonblocking.append(f"{host} is drained {note}. If that operation was interrupted, run it again.")
         for release in (told.get("__status_releases") or {}).get("releases", []):
             if release["state"] == "current":
                 releases.setdefault(told.get("celery_app_name", ""), {}).setdefault(release["id"], []).append(host)
-        if host in asked:
-            read, wrong = queues_of(told["__status_queues"], told.get("celery_app_name", "") if len(asked) > 1 else "")
-            queues += read
-            problems += wrong
+    duties = [hostvars[host]["__status_duties"] for host in answering if "__status_duties" in hostvars[host]]
+    for reading in readings:
+        application = reading["item"]["application"]
+        result = reading if reading["item"]["host"] else {"msg": "no worker host is reachable"}
+        read, wrong = queues_of(result, application if len(readings) > 1 else "", drained_queues(duties, application))
+        queues += read
+        problems += wrong
     for name, runs in releases.items():
         if len(runs) > 1:
             told = "; ".join(f"{release} on {', '.join(on)}" for release, on in runs.items())
             problems.append(f"hosts run different releases of {name}: {told}")
-    return {"services": services, "queues": queues, "problems": problems}
+    return {"services": services, "queues": queues, "problems": problems, "nonblocking_problems": nonblocking}
 
 
 def status_table(status: Mapping[str, Any], coloured: bool = False) -> str:
@@ -155,22 +204,10 @@ def status_table(status: Mapping[str, Any], coloured: bool = False) -> str:
     return "\n".join(rows)
 
 
-def rollback_target(kept: Sequence[Sequence[Mapping[str, str]]]) -> str:
-    """Return what `celery_releases` is to choose where nobody names a release: the previous one.
-
-    Where hosts run different ones, a deployment or a rollback was interrupted: then it is the oldest that one of them runs.
-
-    Args:
-        kept: of each host, its releases as `celery_releases` returns them.
-    """
-    current = {release["id"]: release for releases in kept for release in releases if release["state"] == "current"}
-    return min(current.values(), key=lambda release: release["built"])["id"] if len(current) > 1 else "previous"
-
-
 class FilterModule:
     """Names the filters for Ansible."""
 
     def filters(self) -> dict[str, Any]:
         """Return the filters by name."""
-        filters = aligned, release_table, rollback_target, running_tasks, site_status, status_table
+        filters = aligned, queue_readers, running_tasks, site_status, status_table
         return {filter_.__name__: filter_ for filter_ in filters}

@@ -65,13 +65,21 @@ class Rabbit:
         return json.loads(self(command, *arguments, "--formatter=json"))
 
     def status(self) -> dict[str, Any] | None:
-        """Return the cluster as the node sees it: `nodes`, `running_nodes`, `version`; None if it does not serve."""
-        if not self.module.get_bin_path("rabbitmqctl"):
-            return None
+        """Return the result of `cluster`, or None if the node does not respond. That does not prove that it is down."""
         try:
-            found = self.ask("cluster_status")
+            return self.cluster()
         except RabbitError:
             return None
+
+    def cluster(self) -> dict[str, Any]:
+        """Return the cluster as the node sees it: `nodes`, `running_nodes`, `version`.
+
+        Raises:
+            RabbitError: if it does not respond.
+        """
+        if not self.module.get_bin_path("rabbitmqctl"):
+            raise RabbitError("rabbitmqctl is not installed")
+        found = self.ask("cluster_status")
         return {
             "nodes": sorted(found["disk_nodes"] + found["ram_nodes"]),
             "running_nodes": sorted(found["running_nodes"]),

@@ -10,6 +10,7 @@ from __future__ import annotations
 import glob
 import hashlib
 import os
+import re
 import shutil
 import socket
 import time
@@ -36,6 +37,8 @@ DROP_INS = {SERVICE_DROP_IN: "", "celery-monitor.conf": "EnvironmentFile=/etc/ce
 #: While this file is there, a host is drained: its workers and beat have it as a condition to start (module `celery_drain`). The host's
 #: exporter reads it, too, so that nobody is told of workers that are down.
 DRAINED = "/etc/celery/drained.prom"
+#: Units that a drained host does not run.
+STOPPED_BY_DRAIN = re.compile(r"celery-.+-(worker@.+|beat)\.service")
 #: Lines of a unit's journal that are shown if it does not start.
 JOURNAL_LINES = 12
 #: Hexadecimal digits of a digest that are kept; 64 bits tell apart what one host ever had.
@@ -54,6 +57,17 @@ def drained_note() -> str:
         return ""
     with open(DRAINED, encoding="utf-8") as file:
         return file.readline().removeprefix("#").strip()
+
+
+def is_temporary_drain(note: str) -> bool:
+    """Return whether a drain's note is that of an operation which undrains the host when it finishes, such as "for an upgrade"."""
+    return note.startswith("for ")
+
+
+def parse_properties(output: str) -> list[dict[str, str]]:
+    """Return the properties of each unit from the output of `systemctl show`, which must include `Id`."""
+    blocks = [dict(line.split("=", 1) for line in block.splitlines() if "=" in line) for block in output.split("\n\n")]
+    return [block for block in blocks if block.get("Id")]
 
 
 class UnitError(Exception):
@@ -417,6 +431,10 @@ class Systemd:
         """Return the end of a unit's journal."""
         command = ["journalctl", "--unit", unit, "--lines", str(JOURNAL_LINES), "--output=cat", "--no-pager"]
         return str(self._module.run_command(command)[1])
+
+    def journals(self, units: Sequence[str]) -> str:
+        """Return the end of each unit's journal, under a heading."""
+        return "\n".join(f"Last lines of the journal of {unit}:\n{self.journal(unit)}" for unit in units)
 
     def _mark_path(self, unit: str) -> str:
         return f"{self._run}/{unit}.fingerprint"

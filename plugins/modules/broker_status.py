@@ -6,7 +6,7 @@ from __future__ import annotations
 DOCUMENTATION = r"""
 module: broker_status
 short_description: Summarize the state of a host's Redis and RabbitMQ in one line each
-description: Changes nothing. If a server does not respond, its line says so or is empty.
+description: Changes nothing. If a server does not respond, its line begins with "not responding".
 options:
   redis: {description: "The Redis server: address, port, service, user, passwords, tls (ca, certificate, key).", type: dict}
   rabbitmq: {description: Name of the node of RabbitMQ., type: str}
@@ -75,15 +75,13 @@ def redis_line(server: dict[str, Any]) -> tuple[str, bool]:
 
 
 def rabbitmq_line(module: AnsibleModule, node: str) -> str:
-    """Return what a node of RabbitMQ does; '' if it does not serve.
+    """Return what a node of RabbitMQ does.
 
     Raises:
-        RabbitError: if it does not tell.
+        RabbitError: if it does not respond.
     """
     rabbit = Rabbit(module, node)
-    status = rabbit.status()
-    if not status:
-        return ""
+    status = rabbit.cluster()
     led, queues = re.findall(r"\d+", rabbit("eval", LED))
     nodes = f"{len(status['running_nodes'])} of {len(status['nodes'])} nodes running"
     return f"{status['version']}, {nodes}, leads {led} of {queues} queues"
@@ -94,7 +92,6 @@ def main() -> None:
     server = {name: value for name, value in SERVER.items() if name != "required"}
     module = AnsibleModule({"redis": server, "rabbitmq": {"type": "str"}}, supports_check_mode=True)
     told: dict[str, Any] = {"redis": "", "redis_refuses": False, "rabbitmq": ""}
-    # What is wrong with a service is told by systemd and its log (module `service_status`).
     try:
         told["redis"], told["redis_refuses"] = redis_line(module.params["redis"]) if module.params["redis"] else ("", False)
     except (OSError, RedisError) as error:
@@ -102,7 +99,7 @@ def main() -> None:
     try:
         told["rabbitmq"] = rabbitmq_line(module, module.params["rabbitmq"]) if module.params["rabbitmq"] else ""
     except RabbitError as error:
-        told["rabbitmq"] = f"not responding: {error}"
+        told["rabbitmq"] = f"not responding: {str(error).splitlines()[0]}"
     module.exit_json(changed=False, **told)
 
 

@@ -9,13 +9,20 @@ short_description: Drain a host of Celery tasks, or return it to service
 description:
   - Stops the workers and beat of all applications on the host at once. Workers finish their running tasks, and return prefetched tasks to
     the broker. The services stay stopped across reboots and deployments until I(state) is C(active).
+  - C(active) tries to start every service, and then fails if any did not start.
 options:
   state:
     description: Whether the host consumes tasks.
     type: str
     choices: [active, drained]
     required: true
-  note: {description: "For C(drained), a note that records who drained the host and when.", type: str, default: ""}
+  note:
+    description: >-
+      For C(drained), a note that records who drained the host and when. An operation that undrains the host afterwards begins its note
+      with "for". An existing note is kept, except that an operator's note replaces that of an operation.
+    type: str
+    default: ""
+  only_note: {description: "For C(active), do nothing unless the host is drained with a note that begins with this text.", type: str}
 author: Celery Platform
 """
 
@@ -34,7 +41,65 @@ import os
 from typing import Any
 
 from ansible.module_utils.basic import AnsibleModule
-from ansible.module_utils.systemd_units import DRAINED, Systemd, UnitError, drained_note, remove_files, replace_file, result_of
+from ansible.module_utils.systemd_units import (
+    DRAINED,
+    Systemd,
+    UnitError,
+    drained_note,
+    is_temporary_drain,
+    remove_files,
+    replace_file,
+    result_of,
+)
+
+
+def drain(systemd: Systemd, units: list[str], note: str, check: bool) -> dict[str, Any]:
+    """Mark the host as drained and stop the units; return the module's result.
+
+    Raises:
+        UnitError: if a unit does not stop.
+        OSError: if the mark cannot be written.
+    """
+    # Otherwise the run that finishes an interrupted operation would end the operator's drain.
+    marks = not os.path.exists(DRAINED) or (is_temporary_drain(drained_note()) and not is_temporary_drain(note))
+    running = [unit for unit in units if systemd.show(unit)["ActiveState"] not in ("inactive", "failed")]
+    if marks and not check:
+        replace_file(DRAINED, f"# {note}\ncelery_host_drained 1\n")
+    if running and not check:
+        code, out = systemd("stop", *running)
+        if code:
+            raise UnitError(f"systemctl stop: {out.strip()}")
+    return {"changed": marks or bool(running), "units": running, "note": note if marks else drained_note()}
+
+
+def undrain(systemd: Systemd, units: list[str], check: bool) -> dict[str, Any]:
+    """Remove the mark and start the units; return the module's result.
+
+    Raises:
+        UnitError: if any unit does not start, after all have been tried.
+        OSError: if the mark cannot be removed.
+    """
+    # Including workers that are still finishing their tasks, or that systemd keeps restarting.
+    stopped = [unit for unit in units if systemd.show(unit)["ActiveState"] not in ("active", "reloading")]
+    result = {"changed": os.path.exists(DRAINED) or bool(stopped), "units": stopped, "note": drained_note()}
+    if check:
+        return result
+    remove_files(DRAINED)
+    if stopped:
+        # All at once, so that no worker waits for another.
+        systemd("start", "--no-block", *stopped)
+    failed = []
+    for unit in stopped:
+        try:
+            systemd.start(unit)
+        except UnitError:
+            failed.append(unit)
+    if failed:
+        raise UnitError(
+            f"The host is no longer drained, but these services failed to start: {', '.join(failed)}.\n"
+            f"If a release was deployed while the host was drained, run `make rollback`.\n{systemd.journals(failed)}"
+        )
+    return result
 
 
 def work(module: AnsibleModule) -> dict[str, Any]:
@@ -45,31 +110,22 @@ def work(module: AnsibleModule) -> dict[str, Any]:
         OSError: if the mark cannot be written.
     """
     systemd = Systemd(module)
-    drain, check = module.params["state"] == "drained", module.check_mode
-    marked = os.path.exists(DRAINED)
-    note = drained_note() if marked else module.params["note"]
     units = [unit for kind in ("worker@*", "beat") for unit in systemd.brought(f"celery-*-{kind}.service")]
-    running = [unit for unit in units if systemd.show(unit)["ActiveState"] not in ("inactive", "failed")]
-    if drain:
-        if not marked and not check:
-            replace_file(DRAINED, f"# {note}\ncelery_host_drained 1\n")
-        if running and not check:
-            code, out = systemd("stop", *running)
-            if code:
-                raise UnitError(f"systemctl stop: {out.strip()}")
-        return {"changed": not marked or bool(running), "units": running, "note": note}
-    if not check:
-        remove_files(DRAINED)
-    started = [unit for unit in units if unit not in running]
-    for unit in started:
-        systemd.start(unit, check=check)
-    return {"changed": marked or bool(started), "units": started, "note": note}
+    if module.params["state"] == "drained":
+        return drain(systemd, units, module.params["note"], module.check_mode)
+    if not drained_note().startswith(module.params["only_note"] or ""):
+        return {"changed": False, "units": [], "note": drained_note()}
+    return undrain(systemd, units, module.check_mode)
 
 
 def main() -> None:
     """Run the module."""
     module = AnsibleModule(
-        {"state": {"type": "str", "choices": ["active", "drained"], "required": True}, "note": {"type": "str", "default": ""}},
+        {
+            "state": {"type": "str", "choices": ["active", "drained"], "required": True},
+            "note": {"type": "str", "default": ""},
+            "only_note": {"type": "str"},
+        },
         supports_check_mode=True,
     )
     result_of(module, lambda: work(module))

@@ -9,11 +9,15 @@ short_description: Start a RabbitMQ node, restart it if its files are newer than
 description:
   - In a cluster of three or more nodes, waits until no quorum queue depends on the node, and moves its queue leaders and clients to other
     nodes. It then restarts the node, and waits until its queues have rejoined. A smaller cluster is unavailable during the restart.
+  - A running node of such a cluster that does not respond is restarted only if it is provably down. Otherwise the module fails.
   - Run this module on one running host at a time. It detects a pending restart from the host's state, so an interrupted run resumes.
   - If the node does not come up, the files of the transaction are restored and the node is started with them.
 options:
   service: {description: The systemd unit., type: str, required: true}
   node: {description: The node's name., type: str, required: true}
+  cluster: {description: The cluster's last known members. They are used if the node does not respond., type: list, elements: str,
+    default: []}
+  if_outdated: {description: Also restart the node if it or its port mapper uses replaced libraries., type: bool, default: false}
   files: {description: Files that the node reads at its start., type: list, elements: path, default: []}
   packages: {description: Packages to upgrade if apt offers a newer version., type: list, elements: str, default: []}
   patience: {description: Seconds to wait until no quorum queue needs the node., type: int, default: 120}
@@ -28,10 +32,14 @@ import time
 from ansible.module_utils import apt_packages
 from ansible.module_utils.basic import AnsibleModule
 from ansible.module_utils.rabbitmq_cli import Rabbit, RabbitError, registered_names
+from ansible.module_utils.replaced_libraries import outdated_services
 from ansible.module_utils.systemd_units import DROP_IN, UNITS, Systemd, UnitError, digest_of
 from ansible.module_utils.transactions import Transaction
 
 PORT_MAPPER = "epmd.socket"
+PORT_MAPPER_SERVICE = "epmd.service"
+#: The commands print this if they reach the node, but RabbitMQ is stopped in it (rabbitmqctl stop_app).
+APPLICATION_STOPPED = "requires the 'rabbit' app to be running"
 #: Lines of the journal that are searched for the reason of a failed start, and characters that are shown.
 JOURNAL_LINES = 400
 SHOWN = 1500
@@ -72,11 +80,50 @@ def bring_up(module: AnsibleModule, verb: str) -> None:
         raise StartError(f"{module.params['node']} failed to start: {error}\n{reason[:SHOWN] if found else ''}".strip()) from error
 
 
-def restart(module: AnsibleModule, transaction: Transaction, upgrade: bool) -> None:
-    """Restart the node, or upgrade its packages in between.
+def is_down_for_peers(rabbit: Rabbit, members: list[str]) -> bool:
+    """Return whether another member reports that a majority of the cluster runs without the node."""
+    views = (rabbit.at(peer).status() for peer in members if peer != rabbit.node)
+    return any(
+        view and rabbit.node in set(view["nodes"]) - set(view["running_nodes"]) and len(view["running_nodes"]) > len(view["nodes"]) / 2
+        for view in views
+    )
+
+
+def check_quorum(rabbit: Rabbit, members: list[str], patience: int) -> bool:
+    """Wait until a restart of the node endangers no quorum queue; return whether the node serves in a cluster that outlives its restart.
+
+    Args:
+        rabbit: the node.
+        members: the cluster's last known members. If there are none, the cluster's size is unknown.
+        patience: seconds to wait.
 
     Raises:
-        RabbitError: if queues need the node, or if it or its queues do not come back.
+        RabbitError: if queues need the node, or if that cannot be checked.
+    """
+    try:
+        nodes = rabbit.cluster()["nodes"]
+    except RabbitError as error:
+        if 0 < len(members) <= 2 or APPLICATION_STOPPED in str(error) or is_down_for_peers(rabbit, members):
+            return False
+        raise RabbitError(
+            f"{rabbit.node} was not restarted, because it is running but does not respond, so its quorum queues cannot be checked. "
+            f"To restart it anyway, run `systemctl stop rabbitmq-server` on its host and deploy again.\n{str(error)[:SHOWN]}"
+        ) from error
+    if len(nodes) <= 2:
+        return False
+    try:
+        rabbit.await_dispensable(patience)
+    except RabbitError as error:
+        told = f"{rabbit.node} was not restarted, because quorum queues would lose their majority. Start or replace the other nodes"
+        raise RabbitError(f"{told} (--tags rabbitmq_preflight,rabbitmq_cluster).\n{error}") from error
+    return True
+
+
+def restart(module: AnsibleModule, transaction: Transaction, upgrade: bool, port_mapper: bool = False) -> None:
+    """Restart the node. While it is stopped, optionally upgrade its packages or restart its port mapper.
+
+    Raises:
+        RabbitError: if queues need the node or cannot be checked, or if it or its queues do not come back.
     """
     service = module.params["service"]
     if upgrade:
@@ -86,16 +133,13 @@ def restart(module: AnsibleModule, transaction: Transaction, upgrade: bool) -> N
     deadline = time.monotonic() + REGISTRATION_TIME
     while not registered_names() and time.monotonic() < deadline:
         time.sleep(1)
-    status = rabbit.status()
-    can_do_without = status is not None and len(status["nodes"]) > 2
+    try:
+        can_do_without = check_quorum(rabbit, module.params["cluster"], module.params["patience"])
+    except RabbitError:
+        # Otherwise the next boot would use files that no node has started with.
+        restore(module, transaction)
+        raise
     if can_do_without:
-        try:
-            rabbit.await_dispensable(module.params["patience"])
-        except RabbitError as error:
-            # Otherwise the next boot would use files that no node has started with.
-            restore(module, transaction)
-            told = f"{rabbit.node} was not restarted, because quorum queues would lose their majority. Start or replace the other nodes"
-            raise RabbitError(f"{told} (--tags rabbitmq_preflight,rabbitmq_cluster).\n{error}") from error
         rabbit("drain", tool="rabbitmq-upgrade")
     if upgrade:
         module.run_command(["systemctl", "stop", service], check_rc=True)
@@ -103,6 +147,12 @@ def restart(module: AnsibleModule, transaction: Transaction, upgrade: bool) -> N
             apt_packages.upgrade(module, *module.params["packages"])
         finally:
             # The package starts it by itself, unless it could not be installed.
+            bring_up(module, "start")
+    elif port_mapper:
+        module.run_command(["systemctl", "stop", service], check_rc=True)
+        try:
+            module.run_command(["systemctl", "try-restart", PORT_MAPPER_SERVICE], check_rc=True)
+        finally:
             bring_up(module, "start")
     else:
         bring_up(module, "restart")
@@ -160,11 +210,14 @@ def converge(module: AnsibleModule, transaction: Transaction) -> dict[str, objec
     since = started(module, service)
     newer = [file for file in module.params["files"] if os.path.exists(file) and os.stat(file).st_mtime > since]
     upgrade = bool(packages) and apt_packages.has_newer(module, *packages)
+    replaced = outdated_services() if module.params["if_outdated"] else {}
+    outdated = [unit for unit in (service, PORT_MAPPER_SERVICE) if unit in replaced and systemd.manages(unit)]
+    due = bool(newer or upgrade or outdated)
     if not module.check_mode:
-        if newer or upgrade:
-            restart(module, transaction, upgrade)
+        if due:
+            restart(module, transaction, upgrade, PORT_MAPPER_SERVICE in outdated)
         transaction.commit()
-    return {"changed": stopped or disabled or bool(newer) or upgrade, "because": newer, "upgraded": upgrade}
+    return {"changed": stopped or disabled or due, "because": newer, "upgraded": upgrade}
 
 
 def main() -> None:
@@ -173,6 +226,8 @@ def main() -> None:
         argument_spec={
             "service": {"type": "str", "required": True},
             "node": {"type": "str", "required": True},
+            "cluster": {"type": "list", "elements": "str", "default": []},
+            "if_outdated": {"type": "bool", "default": False},
             "files": {"type": "list", "elements": "path", "default": []},
             "packages": {"type": "list", "elements": "str", "default": []},
             "patience": {"type": "int", "default": 120},

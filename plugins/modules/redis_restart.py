@@ -19,6 +19,7 @@ options:
     choices: [restarted, handed_over, stopped], default: restarted}
   stay: {description: "Servers that may become the master, as address:port; all if empty.", type: list, elements: str, default: []}
   package: {description: "A package to upgrade during the restart. If apt offers no newer version, the module does nothing.", type: str}
+  if_outdated: {description: Do nothing unless the server uses replaced libraries or a replaced executable., type: bool, default: false}
   transaction: {description: "The transaction with the server's files, which is committed once the server is ready.", type: str}
   others: {description: "The servers of this kind on all other hosts of the run, as address:port.", type: list, elements: str, default: []}
   server: {description: "The server: address, port, service, user, passwords, tls (ca, certificate, key).", type: dict, required: true}
@@ -31,6 +32,7 @@ from typing import Any
 from ansible.module_utils.apt_packages import has_newer, upgrade
 from ansible.module_utils.basic import AnsibleModule
 from ansible.module_utils.redis_client import SERVER, Client, RedisError, connect, endpoint, joined, wait_for
+from ansible.module_utils.replaced_libraries import outdated_services
 from ansible.module_utils.transactions import Transaction
 
 #: Seconds that a failover may take, and loading and synchronizing all data.
@@ -163,6 +165,7 @@ def main() -> None:
             "others": {"type": "list", "elements": "str", "default": []},
             "stay": {"type": "list", "elements": "str", "default": []},
             "package": {"type": "str"},
+            "if_outdated": {"type": "bool", "default": False},
             "transaction": {"type": "str"},
         },
         supports_check_mode=True,
@@ -170,7 +173,7 @@ def main() -> None:
     arguments = module.params
     service, state, package = arguments["server"]["service"], arguments["state"], arguments["package"]
     handed_over = False
-    if package and not has_newer(module, package):
+    if (package and not has_newer(module, package)) or (arguments["if_outdated"] and service not in outdated_services()):
         module.exit_json(changed=False, handed_over=False)
     try:
         if not module.check_mode:

@@ -21,16 +21,28 @@ services:
     and a flag that marks a problem (C(wrong)).
   returned: always
   type: list
+outdated:
+  description: For each managed service that uses replaced libraries or executables, their file names. Not limited to I(units).
+  returned: always
+  type: dict
+drained:
+  description: Whether the host is drained.
+  returned: always
+  type: bool
+drained_for:
+  description: The note of the drain, if an operation has drained the host and has not undrained it yet.
+  returned: always
+  type: str
 """
 
 import os
-import re
 import time
 from typing import Any
 
 from ansible.module_utils.basic import AnsibleModule
 from ansible.module_utils.ownership import is_managed
-from ansible.module_utils.systemd_units import DRAINED, drained_note
+from ansible.module_utils.replaced_libraries import outdated_services
+from ansible.module_utils.systemd_units import DRAINED, STOPPED_BY_DRAIN, drained_note, is_temporary_drain, parse_properties
 
 PROPERTIES = (
     "Id",
@@ -47,8 +59,6 @@ PROPERTIES = (
 )
 #: States of units' files that start at boot; Podman makes those of containers anew each time.
 AT_BOOT = ("enabled", "enabled-runtime", "generated")
-#: Units that a drained host does not run.
-STOPPED_BY_DRAIN = re.compile(r"celery-.+-(worker@.+|beat)\.service")
 #: A service that systemd restarted so often, the last time so few seconds ago, counts as one that cannot stay up.
 LOOP_RESTARTS = 3
 LOOP_SECONDS = 60
@@ -61,12 +71,6 @@ def plain(text: str) -> str:
     lines = [line for line in text.splitlines() if line.strip()] or [""]
     line = "".join(character if character.isprintable() else "\N{REPLACEMENT CHARACTER}" for character in lines[-1].strip())
     return line if len(line) <= LONGEST_TEXT else line[: LONGEST_TEXT - 1] + "…"
-
-
-def parse(output: str) -> list[dict[str, str]]:
-    """Return the properties of each unit from what `systemctl show` prints."""
-    blocks = [dict(line.split("=", 1) for line in block.splitlines() if "=" in line) for block in output.split("\n\n")]
-    return [block for block in blocks if block.get("Id")]
 
 
 def judge(unit: dict[str, str], uptime: float, drained: bool = False) -> tuple[str, bool] | None:
@@ -117,8 +121,8 @@ def main() -> None:
     enabled = [line.split()[0] for line in run("systemctl", "list-unit-files", "--plain", "--no-legend", *names).splitlines()]
     # `show` knows globs of those in memory only.
     instances = [name for name in enabled if not name.endswith("@.service")]
-    shown = parse(run("systemctl", "show", "--property=" + ",".join(PROPERTIES), "--", *names, *instances))
-    units = {unit["Id"]: unit for unit in shown if is_managed(unit["Id"])}
+    shown = module.run_command(["systemctl", "show", "--property=" + ",".join(PROPERTIES), "--", *names, *instances], check_rc=True)[1]
+    units = {unit["Id"]: unit for unit in parse_properties(shown) if is_managed(unit["Id"])}
 
     def log(name: str) -> str:
         journal = ("journalctl", "--no-pager", "--output=cat", "--lines=3")
@@ -134,7 +138,16 @@ def main() -> None:
             if state == "drained":
                 what = plain(drained_note())
             services.append({"name": name.removesuffix(".service"), "state": state, "what": what, "wrong": wrong})
-    module.exit_json(changed=False, services=services)
+    try:
+        outdated = {
+            unit.removesuffix(".service"): [plain(os.path.basename(path)) for path in paths]
+            for unit, paths in outdated_services().items()
+            if is_managed(unit) and not (drained and STOPPED_BY_DRAIN.fullmatch(unit))
+        }
+    except OSError as error:
+        module.fail_json(msg=f"Cannot check the services for replaced libraries: {error}")
+    drained_for = plain(drained_note()) if is_temporary_drain(drained_note()) else ""
+    module.exit_json(changed=False, services=services, outdated=outdated, drained=drained, drained_for=drained_for)
 
 
 if __name__ == "__main__":

@@ -1,4 +1,4 @@
-"""A command that fails once does not make a RabbitMQ node restart without its quorum check or its drain."""
+"""A failing command does not make a RabbitMQ node restart without its quorum check or its drain."""
 
 import json
 from unittest.mock import Mock
@@ -23,7 +23,7 @@ def restart(monkeypatch, failing, done):
         return 0, STATUS, ""
 
     monkeypatch.setattr(rabbitmq_restart, "registered_names", lambda: ["rabbit"])
-    module = Mock(params={"service": "rabbitmq-server", "node": NODES[0], "patience": 1}, run_command=run_command)
+    module = Mock(params={"service": "rabbitmq-server", "node": NODES[0], "cluster": NODES, "patience": 1}, run_command=run_command)
     rabbitmq_restart.restart(module, Mock(), upgrade=False)
 
 
@@ -41,3 +41,50 @@ def test_node_that_cannot_be_drained_is_not_restarted(monkeypatch):
         restart(monkeypatch, ["drain"] * 10, done)
 
     assert "restart" not in done
+
+
+def restart_unresponsive(monkeypatch, done, transaction, cluster=NODES, error="timeout", peers_see=None):
+    """Restart a node that fails every command until it has restarted. `peers_see` is the peers' list of all and of running nodes."""
+
+    def run_command(command, **_):
+        if command[0] == "systemctl" or "restart" in done:
+            done.extend(word for word in command if word in STEPS)
+            return 0, STATUS, ""
+        if peers_see and NODES[0] not in command:
+            return 0, json.dumps(json.loads(STATUS) | {"disk_nodes": peers_see[0], "running_nodes": peers_see[1]}), ""
+        return 69, "", error
+
+    monkeypatch.setattr(rabbitmq_restart, "registered_names", lambda: ["rabbit"])
+    monkeypatch.setattr(rabbitmq_restart, "restore", lambda _, transaction: transaction.rollback())
+    module = Mock(params={"service": "rabbitmq-server", "node": NODES[0], "cluster": cluster, "patience": 1}, run_command=run_command)
+    rabbitmq_restart.restart(module, transaction, upgrade=False)
+
+
+@pytest.mark.parametrize(
+    "case",
+    [{}, {"cluster": []}, {"peers_see": (NODES, NODES)}, {"peers_see": (NODES, NODES[1:2])}, {"peers_see": (NODES[1:], NODES[1:])}],
+    ids=["nobody responds", "unknown size", "peers see it running", "peer in a minority", "peers in another cluster"],
+)
+def test_running_node_that_cannot_be_checked_is_not_restarted(monkeypatch, case):
+    done, transaction = [], Mock()
+    with pytest.raises(rabbitmq_restart.RabbitError, match="systemctl stop rabbitmq-server"):
+        restart_unresponsive(monkeypatch, done, transaction, **case)
+
+    assert done == []
+    transaction.rollback.assert_called_once()
+
+
+@pytest.mark.parametrize(
+    "case",
+    [
+        {"cluster": NODES[:1]},
+        {"peers_see": (NODES, NODES[1:])},
+        {"error": "Error: this command requires the 'rabbit' app to be running on the target node."},
+    ],
+    ids=["single node", "majority runs without it", "application stopped"],
+)
+def test_unresponsive_node_that_no_quorum_depends_on_is_restarted(monkeypatch, case):
+    done = []
+    restart_unresponsive(monkeypatch, done, Mock(), **case)
+
+    assert done == ["restart"]

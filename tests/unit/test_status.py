@@ -6,9 +6,10 @@ import json
 from typing import Any
 
 import pytest
+from ansible.module_utils.systemd_units import parse_properties
 
-from filter.status import aligned, release_table, rollback_target, running_tasks, site_status, status_table
-from modules.service_status import describe, judge, parse, plain
+from filter.status import aligned, queue_readers, running_tasks, site_status, status_table
+from modules.service_status import describe, judge, plain
 
 
 def unit(**properties: str) -> dict[str, str]:
@@ -75,17 +76,17 @@ def test_a_log_is_no_command_to_a_terminal() -> None:
 
 def test_units_are_read_as_systemctl_prints_them() -> None:
     shown = "Id=a.service\nDescription=x=y\n\nId=b.service\nDescription=\n"
-    assert parse(shown) == [{"Id": "a.service", "Description": "x=y"}, {"Id": "b.service", "Description": ""}]
-    assert parse("") == []
+    assert parse_properties(shown) == [{"Id": "a.service", "Description": "x=y"}, {"Id": "b.service", "Description": ""}]
+    assert parse_properties("") == []
 
 
 def told(services: list[dict[str, Any]], **more: Any) -> dict[str, Any]:
     return {"__status_services": {"services": services}, "__pki_certificate": {"skipped": True}} | more
 
 
-def queues(*rows: tuple[str, int, int], dead: int = 0) -> dict[str, Any]:
+def queues(*rows: tuple[str, int, int], dead: int = 0, application: str = "orders") -> dict[str, Any]:
     named = [dict(zip(("name", "waiting", "consumers"), row, strict=True)) | {"scheduled": 7} for row in rows]
-    return {"rc": 0, "stdout": json.dumps({"queues": named, "dead_letters": dead})}
+    return {"rc": 0, "stdout": json.dumps({"queues": named, "dead_letters": dead}), "item": {"application": application, "host": "app1"}}
 
 
 GOOD = {"name": "celery-orders-beat", "state": "running", "what": "Next task in 10 s", "wrong": False}
@@ -94,14 +95,13 @@ GOOD = {"name": "celery-orders-beat", "state": "running", "what": "Next task in 
 def test_a_site_in_order_is_a_table_without_problems() -> None:
     certificate = {"problems": {}, "days_left": 12, "client": {"problems": {}, "days_left": 9}}
     hostvars = {
-        "app1": told([GOOD], __status_queues=queues(("default", 3, 2), ("batch", 0, 0)), __pki_certificate=certificate),
+        "app1": told([GOOD], __pki_certificate=certificate),
         "data1": told(
             [GOOD | {"name": "redis-server", "what": "Ready to accept connections"}],
-            __status_queues={"skipped": True, "changed": False},
             __status_brokers={"redis": "8.0.2, master of 2 replicas, 3 MB"},
         ),
     }
-    status = site_status(hostvars, ["app1", "data1"], ["app1", "data1"])
+    status = site_status(hostvars, ["app1", "data1"], ["app1", "data1"], [queues(("default", 3, 2), ("batch", 0, 0))])
     assert status["problems"] == []
     assert [line.split() for line in status_table(status).splitlines()] == [
         ["HOST", "SERVICE", "STATE", "DETAILS"],
@@ -118,11 +118,11 @@ def test_a_site_in_order_is_a_table_without_problems() -> None:
 
 def test_of_several_applications_each_has_its_queues() -> None:
     hostvars = {
-        "app1": told([GOOD], __status_queues=queues(("default", 0, 2)), celery_app_name="orders"),
-        "app1-billing": {"__status_services": {"skipped": True}, "celery_app_name": "billing"}
-        | {"__status_queues": queues(("default", 3, 0), dead=1)},
+        "app1": told([GOOD], celery_app_name="orders"),
+        "app1-billing": {"__status_services": {"skipped": True}, "celery_app_name": "billing"},
     }
-    status = site_status(hostvars, list(hostvars), list(hostvars))
+    readings = [queues(("default", 0, 2)), queues(("default", 3, 0), dead=1, application="billing")]
+    status = site_status(hostvars, list(hostvars), list(hostvars), readings)
     assert status["problems"] == ["billing: queue default has 3 tasks and no consumer"]
     assert [line.split() for line in status_table(status).splitlines()[3:]] == [
         ["QUEUE", "WAITING", "SCHEDULED", "CONSUMERS"],
@@ -138,15 +138,15 @@ def test_each_thing_that_is_wrong_stands_out() -> None:
     lost = {"problems": {}, "days_left": 9, "client": {"problems": {"key": "is not there"}, "days_left": None}}
     hostvars = {
         "app1": told([GOOD | {"state": "failed", "wrong": True, "what": "exit-code; no money"}], __pki_certificate=refused),
-        "app2": told([GOOD], __status_queues=queues(("default", 3, 0), dead=2), __pki_certificate=lost),
+        "app2": told([GOOD], __pki_certificate=lost),
     }
-    status = site_status(hostvars, ["app1", "app2", "data1"], ["app1", "app2"])
+    status = site_status(hostvars, ["app1", "app2", "data1"], ["app1", "app2"], [queues(("default", 3, 0), dead=2)])
     assert status["problems"] == [
         "celery-orders-beat on app1 is failed",
         "certificate on app1 is refused",
         "certificate on app2 is refused",
-        "queue default has 3 tasks and no consumer",
         "data1 is unreachable",
+        "queue default has 3 tasks and no consumer",
     ]
     for row in (r"FAILED     exit-code; no money", "REFUSED    has expired", "NO CONSUMER", "UNREACHABLE", "dead-letters list"):
         assert row in status_table(status)
@@ -182,7 +182,7 @@ def test_hosts_with_different_releases_are_told() -> None:
     ],
 )
 def test_queues_that_cannot_be_read_are_wrong(result: dict[str, Any], reason: str) -> None:
-    assert site_status({"app1": told([GOOD], __status_queues=result)}, ["app1"], ["app1"])["problems"] == [
+    assert site_status({"app1": told([GOOD])}, ["app1"], ["app1"], [queues() | {"stdout": ""} | result])["problems"] == [
         f"the queues cannot be read: {reason}"
     ]
 
@@ -205,30 +205,56 @@ def test_columns_are_aligned() -> None:
     assert aligned("no table") == "no table"
 
 
-def test_releases_are_a_table() -> None:
-    release = {"name": "1234567890ab-py3.13", "built": "2026-12-19 18:00:00", "state": "current", "source": "examples/orders"}
-    assert release_table([release]).splitlines() == [
-        "RELEASE             BUILT (UTC)         STATE    SOURCE",
-        "1234567890ab-py3.13 2026-12-19 18:00:00 current  examples/orders",
+def test_queues_are_read_on_a_reachable_host_of_each_application():
+    names = {"a1": "a", "a2": "a", "a3": "a", "b1": "b", "c1": "c"}
+    hostvars = {host: {"celery_app_name": name} for host, name in names.items()}
+
+    readers = queue_readers(hostvars, list(names), hosts=["a2", "a3", "c1"], answering=["a3"])
+
+    assert [(reader["application"], reader["host"]) for reader in readers] == [("a", "a3"), ("b", "b1"), ("c", "")]
+    assert site_status({}, [], [], [{"item": readers[2], "skipped": True}])["problems"] == [
+        "the queues cannot be read: no worker host is reachable"
     ]
 
 
+def test_tasks_may_wait_only_for_drained_workers():
+    def host(*names, drained):
+        return told([], __status_duties={"application": "orders", "queues": names, "drained": drained})
+
+    hostvars = {"app1": host("default", "batch", drained=True), "app2": host("default", drained=False)}
+
+    status = site_status(hostvars, list(hostvars), list(hostvars), [queues(("default", 3, 0), ("batch", 2, 0))])
+
+    assert status["problems"] == ["queue default has 3 tasks and no consumer"]
+    assert [queue["what"] for queue in status["queues"][:2]] == ["NO CONSUMER", "waiting for `make undrain`"]
+
+
+@pytest.mark.parametrize("listed", [True, False])
 @pytest.mark.parametrize(
-    ("first", "second", "target"),
+    ("kind", "line", "state"),
     [
-        ("new", "new", "previous"),
-        # A deployment that was interrupted, and a rollback.
-        ("new", "old", "old"),
-        ("old", "new", "old"),
+        ("redis", "not responding: timed out", "not responding"),
+        ("redis", "8.0.2, replica of 10.0.0.1, DISCONNECTED, 3 MB", "disconnected"),
+        ("rabbitmq", "not responding: rabbitmqctl cluster_status", "not responding"),
+        ("rabbitmq", "4.0.5, 1 of 11 nodes running, leads 1 of 3 queues", "degraded"),
+        ("rabbitmq", "4.0.5, 3 of 3 nodes running, leads 1 of 3 queues", None),
     ],
 )
-def test_a_rollback_of_hosts_that_differ_goes_to_the_older_release(first: str, second: str, target: str) -> None:
-    built = {"new": "2026-12-20 10:00:00", "old": "2026-12-19 10:00:00", "older": "2026-12-18 10:00:00"}
+def test_unhealthy_broker_is_a_problem(kind, line, state, listed):
+    hostvars = {"data1": told([GOOD | {"name": f"{kind}-server"}] * listed, __status_brokers={kind: line})}
 
-    def kept(current: str) -> list[dict[str, str]]:
-        return [
-            {"name": f"{name}-py3.13", "id": name, "built": when, "state": "current" if name == current else ""}
-            for name, when in built.items()
-        ]
+    assert site_status(hostvars, ["data1"], ["data1"])["problems"] == ([f"{kind}-server on data1 is {state}"] if state else [])
 
-    assert rollback_target([kept(first), kept(second)]) == target
+
+def test_replaced_libraries_and_leftover_drains_do_not_block_an_upgrade():
+    outdated = {"celery-orders-beat": ["a.so", "b.so", "c.so"], "epmd": ["a.so"]}
+    services = {"services": [GOOD], "outdated": outdated, "drained_for": "for an upgrade, since noon"}
+
+    status = site_status({"app1": {"__status_services": services}}, ["app1"], ["app1"])
+
+    assert status["problems"] == []
+    assert status["nonblocking_problems"] == [
+        "Services on app1 use replaced libraries: celery-orders-beat, epmd. Run `make upgrade` to restart them.",
+        "app1 is drained for an upgrade, since noon. If that operation was interrupted, run it again.",
+    ]
+    assert "OUTDATED   uses replaced a.so, b.so and 1 more" in status_table(status)

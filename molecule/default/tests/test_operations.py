@@ -88,12 +88,34 @@ def test_a_drained_host_finishes_its_tasks_and_takes_no_more(node: Node, orders:
     node.host.run("systemctl start celery-orders-worker@default")
     assert waiting.state == "PENDING"
     shown, code = node.type_make("status")
+    assert code == 0, shown
+    assert re.search(r"^default +\d+ +\d+ +0 +waiting for `make undrain`$", shown, re.MULTILINE), shown
     assert re.search(r"celery-orders-worker@default +drained +since \S+ \S+ UTC, by \w+$", shown, re.MULTILINE), shown
 
     shown, code = node.type_make("undrain HOST=quickstart")
     assert code == 0, shown
     assert "quickstart accepts tasks again." in shown
     assert waiting.get(timeout=20) is not None
+
+
+@only_in_test_all
+@pytest.mark.usefixtures("taken_again")
+def test_undrain_starts_the_other_services_if_one_fails(node: Node) -> None:
+    drop_in = "/run/systemd/system/celery-orders-worker@batch.service.d/broken.conf"
+    shown, code = node.type_make("drain HOST=quickstart")
+    assert code == 0, shown
+    node.write(drop_in, "[Service]\nExecStart=\nExecStart=/bin/sh -c 'echo cannot start; exit 1'\n")
+    node.host.check_output("systemctl daemon-reload")
+    try:
+        # The second run finds the worker in a restart loop.
+        for _ in range(2):
+            shown, code = node.type_make("undrain HOST=quickstart")
+            assert code != 0, shown
+            assert "these services failed to start: celery-orders-worker@batch.service." in shown
+            assert "make rollback" in shown
+            assert all(node.host.service(f"celery-orders-{name}").is_running for name in ("worker@critical", "worker@default", "beat"))
+    finally:
+        node.host.check_output(f"rm {drop_in} && systemctl daemon-reload")
 
 
 @only_in_test_all

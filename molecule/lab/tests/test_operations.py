@@ -207,11 +207,11 @@ def test_packages_are_upgraded_while_tasks_flow(cluster: Cluster) -> None:
     with newer_packages(hosts, *packages):
         with restarted_senders(cluster.application) as tasks:
             # The controller dies while a host is drained for it.
-            with cluster.application.start_playbook("playbooks/operations/upgrade.yml", "--limit=app1") as interrupted:
+            with cluster.application.start_playbook("playbooks/operations/upgrade.yml") as interrupted:
                 wait_for(
                     "a drained host's packages",
                     lambda: cluster.application.host.package("logrotate").version.endswith("+newer"),
-                    seconds=900,
+                    seconds=1800,
                 )
                 interrupted.kill()
             assert not cluster.application.host.service(WORKER).is_running
@@ -227,3 +227,24 @@ def test_packages_are_upgraded_while_tasks_flow(cluster: Cluster) -> None:
         assert [task for task in tasks if task["error"] or not task["done"]] == []
         assert all(node.host.service(WORKER).is_running for node in cluster.workers)
         assert cluster.application.converge()["changed"] == []
+
+
+@only_in_test_all
+def test_brokers_with_replaced_libraries_restart_while_tasks_flow(cluster: Cluster) -> None:
+    units = ("redis-server", "redis-sentinel", "rabbitmq-server", "epmd")
+
+    def invocations() -> set[str]:
+        return {node.show(unit, "InvocationID")["InvocationID"] for node in cluster.nodes.values() for unit in units}
+
+    before = invocations()
+    for node in cluster.nodes.values():
+        node.host.check_output("for file in /usr/lib/*/libsystemd.so.0.*; do cp -a $file $file.new && mv $file.new $file; done")
+        node.host.check_output("for file in /usr/lib/*/libcrypto.so.3; do cp -a $file $file.new && mv $file.new $file; done")
+    with restarted_senders(cluster.application) as tasks:
+        shown, code = cluster.application.type_make("upgrade")
+    assert code == 0, shown[-3000:]
+    assert invocations() & before == set()
+    assert len(tasks) > 200
+    assert [task for task in tasks if task["error"] or not task["done"]] == []
+    shown, code = cluster.application.type_make("status")
+    assert code == 0, shown

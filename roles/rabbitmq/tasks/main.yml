@@ -28,6 +28,14 @@
       when: not __common_probe.rabbitmq_check.complete | default(false)
       tags: [rabbitmq_configure, rabbitmq_start, rabbitmq_cluster]
 
+    # A node that did not respond may still be serving, and must not restart at the same time as another.
+    - name: Check whether an unresponsive node is running
+      service_status:
+        units: [rabbitmq-server]
+      register: __rabbitmq_unit
+      when: __rabbitmq_nodes | length > 1 and not __common_probe.rabbitmq.running | default(false)
+      tags: [rabbitmq_configure, rabbitmq_start]
+
     # Before the turns, which may stop at a node that the queues need until a new one has joined.
     - name: Configure the addresses of the other nodes
       config_files:

@@ -19,6 +19,7 @@
   rabbitmq_restart:
     service: "{{ __rabbitmq_service }}"
     node: "{{ __rabbitmq_node }}"
+    cluster: "{{ __rabbitmq_cluster }}"
     files: "{{ __rabbitmq_files }}"
     # Erlang, too, which it runs in.
     packages: "{{ [__rabbitmq_package, 'erlang-base'] if rabbitmq_upgrade | bool else [] }}"

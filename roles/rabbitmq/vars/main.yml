@@ -38,7 +38,10 @@ __rabbitmq_problems: "{{ __rabbitmq_checked.problems | default({}) }}"
 # Whether someone else set up the node (site_takeover).
 __rabbitmq_adopted: "{{ __rabbitmq_checked.adopted | default(false) }}"
 # Running nodes of a cluster get their files one at a time. Stopped nodes start together, because each may wait for the others.
-__rabbitmq_takes_turn: "{{ __rabbitmq_nodes | length > 1 and __common_probe.rabbitmq.running | default(false) }}"
+__rabbitmq_takes_turn: "{{ __rabbitmq_nodes | length > 1 and (__common_probe.rabbitmq.running | default(false)
+  or __rabbitmq_unit.services | default([]) | selectattr('state', 'in', ['running', 'restarting']) | length > 0) }}"
+# The members of this node's cluster before the run changed any file. A new TLS setting locks the commands out until the restart.
+__rabbitmq_cluster: "{{ __rabbitmq_info.nodes or __rabbitmq_checked.cluster | default([]) or __rabbitmq_nodes }}"
 __rabbitmq_ports: "{{ [rabbitmq_port] + ([rabbitmq_management_port] if 'rabbitmq_management' in rabbitmq_plugins else [])
   + ([rabbitmq_metrics_port] + [rabbitmq_metrics_tls_port] * (rabbitmq_tls | int) if 'rabbitmq_prometheus' in rabbitmq_plugins else []) }}"
 # What rabbitmq_settings may not set: it has a variable, or the promises stand on it.
