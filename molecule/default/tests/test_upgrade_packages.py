@@ -38,11 +38,11 @@ def wait_for_batch_to_stop(node):
 def long_task(node, orders):
     """Run a task in `batch` until the block ends, and check that it was not killed."""
     drop_in = f"/run/systemd/system/{BATCH}.service.d/patient.conf"
-    node.write(drop_in, f"[Service]\nTimeoutStopSec={PATIENCE}\n")
-    node.host.check_output("systemctl daemon-reload")
     task = orders.send_task("orders.tasks.batch_import", (1500,), soft_time_limit=1600, time_limit=1700)
     log = node.host.file("/var/log/celery/orders/batch.log")
     wait_for("the task's start", lambda: f"{task.id} #1] import started" in log.content_string, seconds=60)
+    node.write(drop_in, f"[Service]\nTimeoutStopSec={PATIENCE}\n")
+    node.host.check_output("systemctl daemon-reload")
     try:
         yield
     finally:
