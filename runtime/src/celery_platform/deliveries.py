@@ -62,6 +62,7 @@ from celery_platform.dead_letters import (
     WORKER_LOST,
     DeadLetter,
     Original,
+    RabbitStore,
     Store,
     storable,
     store_of,
@@ -391,6 +392,7 @@ class CountedRequest(Request):  # type: ignore[misc]
             return
         self.buried = True
         letter = self.consumer.letter(self.message, self.death, task=self._type, id=self.id, runs=self.runs, received=self.received)
+        self.consumer.acknowledge_on_reject(self.message)
         self.consumer.keep(letter, partial(self._end, settle))
 
 
@@ -500,7 +502,16 @@ class CountingConsumer(Consumer):  # type: ignore[misc]
                 if not message.acknowledged:
                     message.reject_log_error(logger, self.connection_errors)
 
+        self.acknowledge_on_reject(message)
         self.keep(self.letter(message, Death(reason, error, "".join(traceback.format_exception(error)))), settle_surely)
+
+    def acknowledge_on_reject(self, message: Any) -> None:
+        """Make Celery's handlers acknowledge a message that is stored as a dead letter, where they would reject it.
+
+        RabbitMQ's dead letter policy would store a rejected message a second time, and a replay would run the task twice.
+        """
+        if isinstance(self.store, RabbitStore):
+            message.reject = lambda requeue=False: message.ack()
 
     def fate(self, attempt: dict[str, Any], since: float) -> tuple[Fate, Death | None]:
         """Return what became of an attempt at a task that was first delivered again then, and how it failed if that is stored.
