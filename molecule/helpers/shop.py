@@ -83,12 +83,17 @@ def dies():
 
 
 def use_broker(request: pytest.FixtureRequest, site: Site, redis_url: str) -> None:
-    """Give a site the broker that a fixture's parameter names: redis, or else a RabbitMQ."""
+    """Give a site the broker that a fixture's parameter names, as the application's restricted user.
+
+    With `rabbitmq unrestricted`, the site has an empty vhost and all permissions, and declares its own queues.
+    """
     if request.param == "redis":
         site.set(broker_url=f"{redis_url}/0")
-    else:
+    elif request.param == "rabbitmq unrestricted":
         site.set(broker_url=request.getfixturevalue("rabbitmq")[0])
         site.secret(broker_password="guest")
+    else:
+        request.getfixturevalue("restricted_rabbitmq")
 
 
 @pytest.fixture(params=["redis", "rabbitmq"])

@@ -10,13 +10,13 @@ import urllib.request
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from typing import Any
+from typing import Any, ClassVar
 
 import pytest
 from celery import Celery
 
 import celery_platform
-from celery_platform import configuration
+from celery_platform import configuration, rabbitmq_transport
 from celery_platform.settings import load_settings
 from helpers.waiting import wait_for as wait_for
 
@@ -30,6 +30,18 @@ def free_port() -> int:
 
 class Site:
     """An application of a user, deployed: its folder, the environment and the credentials that a unit would give it."""
+
+    _observers: ClassVar[list[Callable[[Site], None]]] = []
+
+    @classmethod
+    @contextmanager
+    def observed_by(cls, observer: Callable[[Site], None]) -> Iterator[None]:
+        """Call a function after each `set` of any site, until the block ends."""
+        cls._observers.append(observer)
+        try:
+            yield
+        finally:
+            cls._observers.remove(observer)
 
     def __init__(self, folder: Path, credentials: str = "credentials") -> None:
         self.folder = folder
@@ -49,6 +61,8 @@ class Site:
     def set(self, **settings: str) -> None:
         """Set variables: `set(broker_url=…)` is CELERY_PLATFORM_BROKER_URL."""
         self.environment |= {f"CELERY_PLATFORM_{name.upper()}": value for name, value in settings.items()}
+        for observer in self._observers:
+            observer(self)
 
     def secret(self, **secrets: str) -> None:
         """Write credentials."""
@@ -132,6 +146,9 @@ class Site:
             settings = load_settings()
         app = Celery("producer", set_as_current=False)
         app.conf.update(configuration.celery_config(settings))
+        if not settings.declare_queues:
+            # kombu's own transport would declare them, which the roles' users may not.
+            rabbitmq_transport.install(app, settings)
         return app
 
 

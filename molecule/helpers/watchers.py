@@ -13,14 +13,13 @@ from pathlib import Path
 
 import pytest
 import redis
-import yaml
 from prometheus_client.parser import text_string_to_metric_families
 
+from helpers import permissions
 from helpers.managers import Manager
 from helpers.sites import Site, free_port, wait_for
 
-ROLES = Path(__file__).parents[2] / "roles"
-USER, PASSWORD = "monitoring", "monitoring's password"
+USER, PASSWORD = permissions.MONITORING, permissions.PASSWORD
 
 SHOP = """
 import time
@@ -107,28 +106,16 @@ def running(site: Site, *options: str, context: ssl.SSLContext | None = None) ->
             process.kill()
 
 
-def rules(prefix: str) -> list[str]:
-    """Return what the role gives a Redis user of the purpose `monitoring`, and what it gives each to log in with."""
-    role = yaml.safe_load((ROLES / "redis/vars/main.yml").read_text())
-    text = role["__redis_purposes"]["monitoring"].replace("{prefix}", prefix).replace("{database}", "0")
-    return [*text.split(), "+ping", "+hello", "+auth", "+client|setname"]
-
-
 @pytest.fixture
-def monitoring(redis_url: str) -> Iterator[redis.Redis]:
-    """Make the user as the role does; return a client of the administrator, after whose use nothing may have been refused."""
+def monitoring(redis_url: str) -> redis.Redis:
+    """Make the user as the role does; return a client of the administrator."""
     server = redis.Redis.from_url(redis_url)
-    server.execute_command("ACL", "SETUSER", USER, "reset", "on", f">{PASSWORD}", *rules("shop:"))
-    server.acl_log_reset()
-    yield server
-    refused = [entry["object"] for entry in server.acl_log() if entry["object"] != "client|setinfo"]
-    server.acl_deluser(USER)
-    server.acl_log_reset()
-    assert refused == []
+    permissions.add_redis_user(server, USER)
+    return server
 
 
 @pytest.fixture(params=["redis", "rabbitmq"])
-def sites(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[tuple[Site, Site]]:
+def sites(request: pytest.FixtureRequest, tmp_path: Path) -> tuple[Site, Site]:
     """Return a site with two queues, and the one of who looks at it, with no more rights than the roles give."""
     folders = tmp_path / "shop", tmp_path / "monitor"
     for folder in folders:
@@ -141,11 +128,9 @@ def sites(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[tuple[Site
         monitor.set(broker_url=f"{url}/0".replace("//", f"//{USER}@"))
         monitor.secret(broker_password=PASSWORD)
     else:
-        url, control = request.getfixturevalue("rabbitmq")
-        own = "^(celeryev[.].+|(.+[.])?inspect[.]pidbox)$"
-        request.getfixturevalue("rabbitmq_node")[1]("add_user", USER, PASSWORD)
-        # As the role has it (definitions.yml.j2), whose test tries it, too.
-        control("set_permissions", USER, own, own, own.replace("(celeryev", "(celeryev|celeryev"))
+        url, _ = request.getfixturevalue("rabbitmq")
+        request.getfixturevalue("rabbitmq_log")
+        permissions.import_definitions(request.getfixturevalue("rabbitmq_node")[1], url.rpartition("/")[2], ("default", "mail"))
         shop.set(broker_url=url)
         shop.secret(broker_password="guest")
         monitor.set(broker_url=url.replace("guest@", f"{USER}@"), declare_queues="false")
@@ -154,6 +139,4 @@ def sites(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[tuple[Site
     for site in (shop, monitor):
         site.set(key_prefix="shop:", queues='["default", "mail"]', time_limit="60", soft_time_limit="50")
     monitor.set(application="celery_platform.monitor:bare")
-    yield shop, monitor
-    if request.param == "rabbitmq":
-        request.getfixturevalue("rabbitmq_node")[1]("delete_user", USER)
+    return shop, monitor

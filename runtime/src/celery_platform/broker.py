@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import ssl
 import time
-from contextlib import suppress
+from collections.abc import Callable
 from typing import Any, ClassVar
 from urllib.parse import quote, unquote, urlsplit, urlunsplit
 
@@ -163,18 +163,22 @@ def redis_client(settings: Settings, url: str, password: SecretStr | None, timeo
     return master
 
 
-def redis_clusters(settings: Settings) -> list[str]:
+def redis_clusters(settings: Settings, on_error: Callable[[str, Exception], None] | None = None) -> list[str]:
     """Return which of broker and result backend is a Redis Cluster, whose keys Celery cannot use together.
 
-    One that does not answer, or does not tell (some providers allow no INFO), is taken for none.
+    A server that is unreachable or refuses INFO, as some providers do, is left out. `on_error` receives its name and the error.
     """
     found = []
     places = {"broker": (settings.broker_url, settings.broker_password)}
     places["result backend"] = (settings.result_backend or "", settings.result_backend_password)
     for name, (url, password) in places.items():
         if url.startswith(("redis://", "rediss://")):
-            with suppress(redis.RedisError, OSError), redis_client(settings, url, password, CONNECT_TIMEOUT) as client:
-                found += [name] if client.info("cluster").get("cluster_enabled") else []
+            try:
+                with redis_client(settings, url, password, CONNECT_TIMEOUT) as client:
+                    found += [name] if client.info("cluster").get("cluster_enabled") else []
+            except (redis.RedisError, OSError) as error:
+                if on_error:
+                    on_error(name, error)
     return found
 
 

@@ -6,6 +6,7 @@ import logging
 from dataclasses import dataclass, field
 from typing import Any
 
+from amqp.exceptions import NotFound
 from celery import Celery
 from kombu.transport.redis import Channel as RedisChannel
 
@@ -35,6 +36,8 @@ class Look:
     #: Tasks whose time is to come, by queue, and the time of the first of them; only Redis tells.
     scheduled: dict[str, int] = field(default_factory=dict)
     next_scheduled: dict[str, float] = field(default_factory=dict)
+    #: RabbitMQ's error for each queue whose length is unknown, including the dead letter queue.
+    errors: dict[str, str] = field(default_factory=dict)
 
 
 class Redis:
@@ -80,6 +83,7 @@ class RabbitMQ:
     def __init__(self, app: Celery, settings: Settings) -> None:
         self.app = app
         self.names = [queue.name for queue in settings.queues]
+        self.declares = settings.declare_queues
         self.connection: Any = None
 
     def look(self) -> Look:
@@ -109,6 +113,9 @@ class RabbitMQ:
                 except self.connection.channel_errors as error:
                     # py-amqp has opened the channel again.
                     logger.debug("Cannot inspect queue %s: %s", name, error)
+                    # A queue that clients declare on first use is empty until then. RabbitMQ also answers 404 for a queue that is down.
+                    if not (self.declares and isinstance(error, NotFound) and "no queue" in str(error)):
+                        look.errors[name] = str(error)
                     continue
                 if name == dead_letters.NAME:
                     look.dead_letters = messages

@@ -17,15 +17,14 @@ from pathlib import Path
 from typing import Any
 
 import click
-from celery import Celery
 from celery.exceptions import BackendError
 from kombu.exceptions import KombuError
 
-from celery_platform import application, broker, configuration, deprecated
+from celery_platform import application, broker, configuration, deprecated, queue_status
 from celery_platform.broker_state import ANSWER_TIMEOUT
 from celery_platform.console import open_site, print_table, printable, read_settings, shown
 from celery_platform.dead_letter_commands import dead_letters
-from celery_platform.dead_letters import store_of
+from celery_platform.dead_letters import UNKNOWN_TASK, UNREADABLE_LETTER
 from celery_platform.delay_repair import command as repair_delays
 from celery_platform.legacy import requeue_legacy
 from celery_platform.masking import masker, without_secrets
@@ -88,7 +87,11 @@ def _source(name: str) -> str:
 @click.option("--scheduler", help="Also load this beat scheduler. An empty value loads the application's own scheduler.")
 @click.option("--waiting", is_flag=True, help="Also fail if waiting tasks need a task name or queue that this release removes.")
 def check(scheduler: str | None, waiting: bool) -> None:
-    """Load the application as a worker does and report any startup error. The broker does not need to be running."""
+    """Load the application as a worker does and report any startup error.
+
+    The broker only needs to be running with --waiting, which fails if it cannot read the broker. Anything that could not be checked
+    is listed on standard error.
+    """
     from celery_platform import limits
 
     settings = read_settings()
@@ -98,7 +101,9 @@ def check(scheduler: str | None, waiting: bool) -> None:
             "tasks. A security profile (AppArmor, SELinux or seccomp) blocks the signals. With Podman on an AppArmor host, use "
             "runc instead of crun. Otherwise, allow signals between the service's processes."
         )
-    if clusters := broker.redis_clusters(settings):
+    unchecked: list[str] = []
+    clusters = broker.redis_clusters(settings, lambda name, error: unchecked.append(f"whether the {name} is a Redis Cluster ({error})"))
+    if clusters:
         which = " and the ".join(clusters)
         raise click.ClickException(f"The {which} is a Redis Cluster, which Celery cannot use. Use a single Redis server or Sentinel.")
     from celery_platform.worker import app
@@ -107,8 +112,35 @@ def check(scheduler: str | None, waiting: bool) -> None:
         tasks = application.load_tasks(app)
         if scheduler is not None:
             application.check_scheduler(app, scheduler)
-    lacking, left = _lacking(app, settings) if waiting else ({}, {})
-    if lacking:
+    if waiting:
+        unchecked += _check_waiting(settings)
+    for subject in unchecked:
+        click.echo(f"Not checked: {printable(masker(settings)(subject))}", err=True)
+    click.echo(f"ok: {len(tasks)} tasks in {settings.application}")
+
+
+def _counted(found: Mapping[str, int]) -> str:
+    return ", ".join(f"{printable(name)} ({count})" for name, count in sorted(found.items()))
+
+
+def _check_waiting(settings: Settings) -> list[str]:
+    """Check that this release has the task names and queues of all waiting tasks, and return what the broker does not reveal.
+
+    Raises:
+        click.ClickException: if it lacks any, or if the broker cannot be read.
+    """
+    with open_site() as (app, store):
+        with app.connection_for_read(connect_timeout=ANSWER_TIMEOUT) as connection:
+            connection.ensure_connection(max_retries=1, timeout=ANSWER_TIMEOUT)
+        replies = app.control.inspect(timeout=queue_status.REPLY_TIMEOUTS[0]).registered() or {}
+        ignored = {UNREADABLE_LETTER} if replies else {UNREADABLE_LETTER, UNKNOWN_TASK}
+        found = Counter(letter.task for letter in store.list() if letter.reason not in ignored and "task" in letter.original.headers)
+        if settings.uses_redis_broker:
+            found += queue_status.waiting_tasks(settings)
+        left = queue_status.left_tasks(app, settings) if replies else {}
+    # Any producer can send any name, so names that the running workers lack too are ignored. Celery appends ` [rate_limit=1/s]`.
+    known = {str(name).partition(" ")[0] for names in replies.values() for name in names} if replies else found
+    if lacking := {name: count for name, count in found.items() if name in known and name not in app.tasks}:
         raise click.ClickException(
             f"{settings.application} does not define these tasks, which are still waiting in the broker: {_counted(lacking)}. "
             "Keep the task names registered until the tasks have run, or remove the tasks with "
@@ -119,41 +151,11 @@ def check(scheduler: str | None, waiting: bool) -> None:
             f"{PREFIX}QUEUES omits queues that still contain tasks: {_counted(left)}. Keep these queues declared, without routing "
             "new tasks to them, until they are empty. To discard the tasks instead, run `celery purge -Q NAME`."
         )
-    click.echo(f"ok: {len(tasks)} tasks in {settings.application}")
-
-
-def _counted(found: Mapping[str, int]) -> str:
-    return ", ".join(f"{printable(name)} ({count})" for name, count in sorted(found.items()))
-
-
-def _lacking(app: Celery, settings: Settings) -> tuple[Counter[str], Counter[str]]:
-    """Return how many tasks wait that this application lacks, by name, and in queues that it lacks; none if the broker is away.
-
-    Only what a running worker has counts: anybody who can send could keep a release away by another name.
-    """
-    from redis import RedisError
-
-    from celery_platform import queue_status
-
-    found: Counter[str] = Counter()
-    left: Counter[str] = Counter()
-    connection = app.connection_for_read(connect_timeout=ANSWER_TIMEOUT)
-    try:
-        connection.ensure_connection(max_retries=1, timeout=ANSWER_TIMEOUT)
-        if store := store_of(app, settings):
-            found.update(letter.task for letter in store.list())
-        if settings.uses_redis_broker:
-            found += queue_status.waiting_tasks(settings)
-            left = queue_status.left_tasks(app, settings)
-        found = Counter({name: count for name, count in found.items() if name not in app.tasks})
-        replies = (app.control.inspect(timeout=queue_status.REPLY_TIMEOUTS[0]).registered() or {}) if found else {}
-    except (KombuError, RedisError, OSError, *connection.connection_errors, *connection.channel_errors):
-        return Counter(), Counter()
-    finally:
-        connection.release()
-    # Celery tells a task with its rate limit: `name [rate_limit=1/s]`.
-    known = {str(name).partition(" ")[0] for names in replies.values() for name in names}
-    return Counter({name: count for name, count in found.items() if name in known}), left
+    return [
+        "tasks that workers have already received",
+        "undeclared queues that no running worker consumes" if replies else "undeclared queues, because no worker replied",
+        *(["scheduled tasks and the names of queued tasks, which RabbitMQ does not reveal"] if settings.uses_rabbitmq else []),
+    ]
 
 
 class Unavailable(click.ClickException):

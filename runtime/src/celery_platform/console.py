@@ -13,9 +13,11 @@ from itertools import zip_longest
 from typing import Any
 
 import click
+from amqp.exceptions import AMQPError
 from celery import Celery
 from kombu import serialization
 from kombu.exceptions import KombuError
+from redis import RedisError
 
 from celery_platform.dead_letters import Original, Store, store_of
 from celery_platform.masking import masker
@@ -62,7 +64,7 @@ def open_site() -> Iterator[tuple[Celery, Store]]:
     connection = app.connection_for_write()
     try:
         yield app, store
-    except (KombuError, *connection.connection_errors, *connection.channel_errors) as error:
+    except (KombuError, RedisError, AMQPError, *connection.connection_errors, *connection.channel_errors) as error:
         raise click.ClickException(f"{type(error).__name__}: {masker(settings)(str(error))}") from error
 
 
@@ -101,6 +103,24 @@ def check_choice(ids: tuple[str, ...], everything: bool, filters: dict[str, Any]
     """
     if bool(ids) == everything or (ids and any(value is not None for value in filters.values())):
         raise click.UsageError("Specify either task IDs or --all. Filters can only be used with --all.")
+
+
+def confirm(question: str) -> None:
+    """Ask for confirmation.
+
+    Raises:
+        click.Abort: if the answer is no.
+        click.ClickException: if there is no input to read an answer from.
+    """
+    try:
+        confirmed = click.confirm(question)
+    except click.Abort:
+        if sys.stdin.isatty():
+            raise
+        click.echo()
+        raise click.ClickException("Nothing was changed, because there is no terminal to answer from. Add --yes to confirm.") from None
+    if not confirmed:
+        raise click.Abort
 
 
 def report(done: str, count: int, wanted: Collection[str], ids: tuple[str, ...], what: str) -> None:

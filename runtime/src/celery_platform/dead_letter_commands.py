@@ -13,7 +13,7 @@ from typing import Any
 import click
 from celery import Celery
 
-from celery_platform.console import check_choice, open_site, print_table, printable, read_arguments, report, shown
+from celery_platform.console import check_choice, confirm, open_site, print_table, printable, read_arguments, report, shown
 from celery_platform.dead_letters import REASONS, DeadLetter, Letters, Store
 
 UNITS = {"s": 1, "m": 60, "h": 3600, "d": 86400}
@@ -102,7 +102,7 @@ def replay(ids: tuple[str, ...], everything: bool, yes: bool, **filters: Any) ->
     with open_site() as (_, store):
         wanted = _wanted(store, ids, everything, filters)
         if wanted and not yes and everything:
-            click.confirm(f"Replay {len(wanted)} tasks?", abort=True)
+            confirm(f"Replay {len(wanted)} tasks?")
         report("replayed", store.replay(wanted), wanted, ids, "dead letter")
 
 
@@ -116,7 +116,7 @@ def purge(ids: tuple[str, ...], everything: bool, yes: bool, **filters: Any) -> 
     with open_site() as (_, store):
         wanted = _wanted(store, ids, everything, filters)
         if wanted and not yes:
-            click.confirm(f"Permanently delete {len(wanted)} dead letters?", abort=True)
+            confirm(f"Permanently delete {len(wanted)} dead letters?")
         report("deleted", store.remove(wanted), wanted, ids, "dead letter")
 
 

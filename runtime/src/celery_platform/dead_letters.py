@@ -274,8 +274,8 @@ class Store(Protocol):
     def replay(self, ids: Iterable[str]) -> int:
         """Put the messages of some back on their queues, then forget these; return how many there were that can be read.
 
-        It can be interrupted at any point: that may run a task twice, it does not lose one. One whose message the broker refuses
-        is logged, and stays.
+        It can be interrupted at any point: that may run a task twice, it does not lose one. A dead letter is logged and kept
+        if the broker refuses its message, or if its queue is no longer declared.
         """
 
     def send(self, original: Original, delay: float = 0) -> None:
@@ -308,6 +308,16 @@ class _Documents:
             raise ValueError("The postponed dead letter has an unknown failure reason")
         letter = replace(letter, id=storable(letter.id), task=storable(letter.task))
         return replace(letter, original=original.without(PARKED_HEADER), failed=min(letter.failed, time.time()))
+
+    def _replayable(self, letter: DeadLetter) -> bool:
+        if letter.reason == UNREADABLE_LETTER:
+            logger.error("Cannot replay dead letter %r because it is unreadable, so it remains stored.", letter.id)
+            return False
+        if letter.original.queue not in self.app.amqp.queues:
+            text = "Cannot replay dead letter %r, so it remains stored: no worker reads the queue %r. Declare that queue again first."
+            logger.error(text, letter.id, letter.original.queue)
+            return False
+        return True
 
     def write(self, letter: DeadLetter) -> str:
         fields = asdict(_with_short_error(letter, LONGEST_ERROR, LONGEST_TRACEBACK))
@@ -427,10 +437,10 @@ class RedisStore(_Documents):
         replayed = 0
         with self._channel() as (channel, client):
             keys = self._keys(client)
-            for key in filter(None, map(keys.get, ids)):
-                document = client.hget(NAME, key)
-                if document and (letter := self._read("", document)).reason != UNREADABLE_LETTER:
-                    replayed += self._replay(channel, client, key, letter.original.fresh().without(CODEC_HEADER))
+            for id in filter(keys.get, ids):
+                document = client.hget(NAME, keys[id])
+                if document and self._replayable(letter := self._read(id, document)):
+                    replayed += self._replay(channel, client, keys[id], letter.original.fresh().without(CODEC_HEADER))
         return replayed
 
     def _replay(self, channel: Any, client: Any, key: bytes, original: Original) -> int:
@@ -575,7 +585,7 @@ class RabbitStore(_Documents):
         wanted, replayed = set(ids), set()
         with self._held() as held:
             for messages, letter in reversed(held):
-                if letter.id in wanted and letter.reason != UNREADABLE_LETTER and (letter.id in replayed or self._replay(letter)):
+                if letter.id in wanted and self._replayable(letter) and (letter.id in replayed or self._replay(letter)):
                     for message in messages:
                         message.ack()
                     replayed.add(letter.id)

@@ -29,6 +29,7 @@ from prometheus_client.metrics_core import GaugeMetricFamily, Metric
 from celery_platform import broker_state, deprecated
 from celery_platform.broker_state import Look
 from celery_platform.event_metrics import Events, receive
+from celery_platform.queues import DEAD_LETTERS
 from celery_platform.settings import Settings
 from celery_platform.systemd import notify
 
@@ -91,7 +92,8 @@ class Collector:
             yield _gauge("celery_scheduled", "Number of scheduled tasks that are not yet due.", ["queue"], _by_name(look.scheduled))
             text = "Unix time at which the next scheduled task is due."
             yield _gauge("celery_next_scheduled_timestamp_seconds", text, ["queue"], _by_name(look.next_scheduled))
-            yield _gauge("celery_dead_letters", "Number of stored dead letters.", ["queue"], [(("",), look.dead_letters)])
+            letters = {} if DEAD_LETTERS in look.errors else {"": look.dead_letters}
+            yield _gauge("celery_dead_letters", "Number of stored dead letters.", ["queue"], _by_name(letters))
         events, workers = self.events, self.events.known_workers()
         up = {name: worker.up for name, worker in workers.items()}
         active = {name: worker.active if worker.up else 0 for name, worker in workers.items()}

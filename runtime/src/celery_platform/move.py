@@ -14,6 +14,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 from datetime import datetime
 from typing import Any
+from urllib.parse import urlsplit
 
 from celery import Celery
 from kombu.entity import Queue
@@ -37,7 +38,7 @@ def bring(url: str, password: str, app: Celery, store: Store, settings: Settings
     Raises:
         BadSettings: if the URL is no broker's that a site can have, or the one that is in use.
         the errors of kombu and its drivers, if a broker does not answer.
-        LookupError: if a delayed task is for a queue that is no more; all others have been brought.
+        LookupError: if a delayed task is for a queue that is no more, or the broker stopped delivering before a queue was empty.
     """
     refused = "--from must be the URL of a Redis, Sentinel or RabbitMQ broker other than the current broker."
     try:
@@ -45,12 +46,13 @@ def bring(url: str, password: str, app: Celery, store: Store, settings: Settings
     except BadSettings as error:
         raise BadSettings(refused) from error
     there = store_of(source, found)
-    if there is None or url == settings.broker_url:
+    if there is None or _places(url) & _places(settings.broker_url):
         raise BadSettings(refused)
     if settings.uses_rabbitmq and settings.declare_queues:
         publishing.declare_delays(app)
     brought: Counter[str] = Counter()
     homeless: set[str] = set()
+    unfinished: list[str] = []
     with source.connection_for_read() as connection:
         connection.ensure_connection(max_retries=3)
         delayed = []
@@ -60,9 +62,10 @@ def bring(url: str, password: str, app: Celery, store: Store, settings: Settings
                 for name in source.amqp.queues:
                     redis_transport.release(channel, name)
         else:
-            delayed = [Queue(level_name(level)) for level in range(MAX_NUMBER_OF_BITS_TO_USE)]
-        for queue in (*source.amqp.queues.values(), *delayed):
-            for message in _messages(connection, queue.name, found):
+            delayed = [Queue(level_name(level)) for level in reversed(range(MAX_NUMBER_OF_BITS_TO_USE))]
+        # In the direction in which delayed tasks travel, so that none moves into a queue that is already done.
+        for queue in (*delayed, *source.amqp.queues.values()):
+            for message in _messages(connection, queue.name, found, unfinished):
                 name = DELAY.sub("", message.delivery_info["routing_key"]) if queue in delayed else queue.name
                 if name in app.amqp.queues:
                     name = name if deliver(Original.of(message, name), store) else "dead-letters"
@@ -75,9 +78,20 @@ def bring(url: str, password: str, app: Celery, store: Store, settings: Settings
         store.add(letter)
     if letters:
         brought["dead-letters"] += there.remove([letter.id for letter in letters])
+    problems = []
     if homeless:
-        raise LookupError(f"Cannot move the scheduled tasks of queues that are no longer declared: {', '.join(sorted(homeless))}")
+        problems.append(f"Cannot move the scheduled tasks of queues that are no longer declared: {', '.join(sorted(homeless))}")
+    if unfinished:
+        problems.append(f"The source broker stopped delivering, and tasks remain in: {', '.join(unfinished)}. Run the command again.")
+    if problems:
+        raise LookupError("\n".join(problems))
     return brought
+
+
+def _places(url: str) -> set[tuple[str | None, int, str]]:
+    """Return host, port and database or vhost of each server in a broker URL, whichever user logs in."""
+    ports = {"redis": 6379, "rediss": 6379, "sentinel": 26379, "amqp": 5672, "amqps": 5671}
+    return {(part.hostname, part.port or ports.get(part.scheme, 0), part.path.strip("/") or "0") for part in map(urlsplit, url.split(";"))}
 
 
 def _other(settings: Settings, url: str, password: str) -> tuple[Celery, Settings]:
@@ -90,10 +104,17 @@ def _other(settings: Settings, url: str, password: str) -> tuple[Celery, Setting
     return app, found
 
 
-def _messages(connection: Any, name: str, settings: Settings) -> Iterator[Any]:
-    """Take as many messages from a queue as it has by now, however many still come; those that are not acknowledged return to it."""
+def _messages(connection: Any, name: str, settings: Settings, unfinished: list[str]) -> Iterator[Any]:
+    """Take as many messages from a queue as it has by now, however many still come; those that are not acknowledged return to it.
+
+    The queue's name is added to `unfinished` if the broker stops delivering before the queue is empty.
+    """
     with connection.channel() as channel:
-        left = channel._size(name) if settings.uses_redis_broker else channel.queue_declare(name, passive=True).message_count
+
+        def length() -> int:
+            return int(channel._size(name) if settings.uses_redis_broker else channel.queue_declare(name, passive=True).message_count)
+
+        left = length()
         channel.basic_qos(0, PREFETCH, False)
         taken: deque[Any] = deque()
         options = {"on_message": taken.append, "on_decode_error": lambda message, _: taken.append(message)}
@@ -104,6 +125,8 @@ def _messages(connection: Any, name: str, settings: Settings) -> Iterator[Any]:
                 try:
                     connection.drain_events(timeout=SILENCE)
                 except TimeoutError:
+                    if length():
+                        unfinished.append(name)
                     return
             while left and taken:
                 yield taken.popleft()

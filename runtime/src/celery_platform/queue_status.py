@@ -4,12 +4,15 @@ from __future__ import annotations
 
 import json
 from collections import Counter
+from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import asdict, dataclass, replace
+from itertools import count
 from typing import Any
 
 import click
 from celery import Celery
+from kombu.exceptions import OperationalError
 from kombu.transport.redis import Channel as RedisChannel
 
 from celery_platform import broker, broker_state
@@ -21,7 +24,7 @@ from celery_platform.settings import BadSettings, QueueSetting, Settings
 
 #: Seconds that workers have to reply; the second time is for those on a busy host, before a queue counts as without consumer.
 REPLY_TIMEOUTS = (1, 3)
-#: Messages at each end of a queue whose task is looked at.
+#: Messages that are read from Redis in one request.
 MOST_READ = 1000
 
 
@@ -45,12 +48,9 @@ def read(app: Celery, settings: Settings) -> tuple[list[QueueStatus], int]:
 
     Raises:
         redis.RedisError: if Redis does not answer.
-        OperationalError: if RabbitMQ does not (kombu.exceptions).
+        OperationalError: if RabbitMQ does not, or cannot report on a queue (kombu.exceptions).
     """
-    look = broker_state.of(app, settings).look()
-    waiting: Counter[str] = Counter()
-    for (name, _), length in look.lengths.items():
-        waiting[name] += length
+    look, waiting = _look(app, settings)
     names = [queue.name for queue in settings.queues]
     consumers = Counter(look.consumers)
     # Redis does not know who waits for a list on behalf of which queue: the workers are asked.
@@ -61,6 +61,17 @@ def read(app: Celery, settings: Settings) -> tuple[list[QueueStatus], int]:
     return [QueueStatus(name, waiting[name], look.scheduled.get(name), consumers[name]) for name in names], look.dead_letters
 
 
+def _look(app: Celery, settings: Settings) -> tuple[broker_state.Look, Counter[str]]:
+    """Return the broker's state and the length of each queue. Raises the errors of `read`."""
+    look = broker_state.of(app, settings).look()
+    if look.errors:
+        raise OperationalError("; ".join(f"Cannot read the queue {name}: {error}" for name, error in look.errors.items()))
+    waiting: Counter[str] = Counter()
+    for (name, _), length in look.lengths.items():
+        waiting[name] += length
+    return look, waiting
+
+
 def consumers_of(app: Celery, timeout: float) -> Counter[str]:
     """Return the number of workers that reply in time, by the queue that they consume."""
     replies = app.control.inspect(timeout=timeout).active_queues() or {}
@@ -68,41 +79,43 @@ def consumers_of(app: Celery, timeout: float) -> Counter[str]:
 
 
 def waiting_tasks(settings: Settings) -> Counter[str]:
-    """Return the names of the tasks that wait in Redis, now or for their time, with how many; of each long queue, of both ends.
+    """Return the number of queued and scheduled tasks in Redis, by task name.
 
     Raises:
-        redis.RedisError: if Redis does not answer.
+        redis.RedisError: if Redis is unreachable or refuses a command.
     """
-    client: Any = broker.redis_client(settings, settings.broker_url, settings.broker_password, ANSWER_TIMEOUT)
-    names = [settings.key_prefix + queue.name for queue in settings.queues]
-    with client.pipeline(transaction=False) as pipe:
-        for name in names:
-            for step in RedisChannel.priority_steps:
-                for ends in ((0, MOST_READ - 1), (-MOST_READ, -1)):
-                    pipe.lrange(f"{name}{RedisChannel.sep}{step}" if step else name, *ends)
-        for queue in settings.queues:
-            pipe.zrange(settings.key_prefix + times_key(queue.name), 0, MOST_READ - 1)
-        answers = pipe.execute()
-        lists, scheduled = answers[: -len(names)], answers[-len(names) :]
-        for queue, tags in zip(settings.queues, scheduled, strict=True):
-            if tags:
-                pipe.hmget(settings.key_prefix + tasks_key(queue.name), tags)
-        lists += pipe.execute()
-    return Counter(filter(None, map(_task_name, {payload for payloads in lists for payload in payloads if payload})))
+    with broker.redis_client(settings, settings.broker_url, settings.broker_password, ANSWER_TIMEOUT) as client:
+        # A message is read twice if new ones arrive between two pages.
+        names = {hash(text): _task_name(text) for queue in settings.queues for text in _payloads(client, settings.key_prefix, queue.name)}
+    return Counter(filter(None, names.values()))
+
+
+def _payloads(client: Any, prefix: str, queue: str) -> Iterator[bytes]:
+    """Yield a queue's messages, starting at the ends opposite to where workers remove them, so that no page skips any."""
+    for start in count(0, MOST_READ):
+        if not (tags := client.zrange(prefix + times_key(queue), -start - MOST_READ, -start - 1)):
+            break
+        with client.pipeline(transaction=False) as pipe:
+            for tag in tags:
+                pipe.hget(prefix + tasks_key(queue), tag)
+            yield from filter(None, pipe.execute())
+    for step in RedisChannel.priority_steps:
+        key = prefix + (f"{queue}{RedisChannel.sep}{step}" if step else queue)
+        for start in count(0, MOST_READ):
+            page = client.lrange(key, start, start + MOST_READ - 1)
+            yield from page
+            if len(page) < MOST_READ:
+                break
 
 
 def left_tasks(app: Celery, settings: Settings) -> Counter[str]:
-    """Return how many tasks wait in queues of Redis that workers consume and the settings lack, by queue; of each long one, of both ends.
-
-    Raises:
-        redis.RedisError: if Redis does not answer.
-    """
-    others = consumers_of(app, REPLY_TIMEOUTS[0]).keys() - {queue.name for queue in settings.queues}
+    """Return the number of tasks in each queue that running workers consume and the settings omit. Raises the errors of `read`."""
     found: Counter[str] = Counter()
-    for name in others:
-        # Whoever answers may name anything.
+    for name in consumers_of(app, REPLY_TIMEOUTS[0]).keys() - {queue.name for queue in settings.queues}:
+        # Whoever answers may name anything, including a queue that does not exist.
         with suppress(BadSettings):
-            found[name] = waiting_tasks(replace(settings, queues=[QueueSetting(name)])).total()
+            look, waiting = _look(app, replace(settings, queues=[QueueSetting(name)], declare_queues=True))
+            found[name] = waiting[name] + look.scheduled.get(name, 0)
     return +found
 
 

@@ -19,7 +19,7 @@ import click
 from celery import Celery
 from kombu.utils.encoding import bytes_to_str
 
-from celery_platform.console import check_choice, open_site, print_table, printable, read_arguments, read_settings, report, shown
+from celery_platform.console import check_choice, confirm, open_site, print_table, printable, read_arguments, read_settings, report, shown
 from celery_platform.dead_letters import OF_FORM, Original, storable
 from celery_platform.redis_transport import is_installed, tasks_key, times_key, wake_key
 
@@ -143,6 +143,8 @@ def _filters(command: Callable[..., None]) -> Callable[..., None]:
 
 
 def _chosen(tasks: ScheduledTasks, queue: str | None, task: str | None, within: int | None) -> list[ScheduledTask]:
+    if queue is not None and queue not in tasks.queues:
+        raise click.ClickException(f"The queue {printable(queue)} is not declared, so its scheduled tasks cannot be read.")
     return [
         each
         for each in tasks.list()
@@ -203,15 +205,19 @@ def cancel(ids: tuple[str, ...], everything: bool, yes: bool, **filters: Any) ->
     """Delete scheduled tasks so that they never run."""
     with _tasks() as (app, tasks):
         if tasks is None and ids:
+            check_choice(ids, everything, filters)
             # Workers keep this until its time has come, also when they are restarted (revokes.py).
             answers = app.control.revoke(list(ids), reply=True, timeout=REPLY_TIMEOUT)
             if not answers:
                 raise click.ClickException("No worker replied. On RabbitMQ, cancelling a task requires a running worker.")
+            replies = [(worker, reply) for answer in answers for worker, reply in answer.items()]
+            if failed := [f"{worker}: {reply}" for worker, reply in replies if not isinstance(reply, dict) or "ok" not in reply]:
+                raise click.ClickException(printable(f"The tasks may still run, because workers refused: {'; '.join(failed)}"))
             click.echo(f"{len(ids)} cancelled, confirmed by {len(answers)} workers")
             return
         wanted = _wanted(_of_redis(tasks), ids, everything, filters)
         if wanted and everything and not yes:
-            click.confirm(f"Permanently cancel {len(wanted)} tasks?", abort=True)
+            confirm(f"Permanently cancel {len(wanted)} tasks?")
         report("cancelled", sum(_of_redis(tasks).cancel(task) for task in wanted), {task.id for task in wanted}, ids, "scheduled task")
 
 
@@ -225,5 +231,5 @@ def run_now(ids: tuple[str, ...], everything: bool, yes: bool, **filters: Any) -
     with _tasks() as (_, tasks):
         wanted = _wanted(_of_redis(tasks), ids, everything, filters)
         if wanted and everything and not yes:
-            click.confirm(f"Run {len(wanted)} tasks now?", abort=True)
+            confirm(f"Run {len(wanted)} tasks now?")
         report("due now", sum(_of_redis(tasks).run_now(task) for task in wanted), {task.id for task in wanted}, ids, "scheduled task")

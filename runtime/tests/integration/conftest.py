@@ -12,9 +12,10 @@ import redis
 from kombu import pools
 
 from helpers.brokers import answers, rabbitmq, rabbitmq_node
+from helpers.permissions import rabbitmq_log, restricted_rabbitmq, restricted_redis
 from helpers.sites import Site, free_port, wait_for
 
-__all__ = ["rabbitmq", "rabbitmq_node"]
+__all__ = ["rabbitmq", "rabbitmq_log", "rabbitmq_node", "restricted_rabbitmq"]
 
 
 @pytest.fixture(scope="session")
@@ -30,14 +31,16 @@ def redis_server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
 
 
 @pytest.fixture
-def redis_url(redis_server: str) -> str:
+def redis_url(redis_server: str) -> Iterator[str]:
     """Return the address of an empty Redis, to which this process has no connections yet.
 
-    kombu keeps connections by their URL, and tests before may have cut them.
+    kombu keeps connections by their URL, and tests before may have cut them. The address itself is the administrator's. A site
+    that is given it logs in as the application's restricted user.
     """
     pools.reset()
     redis.Redis.from_url(redis_server).flushall()
-    return redis_server
+    with restricted_redis(redis_server):
+        yield redis_server
 
 
 @pytest.fixture

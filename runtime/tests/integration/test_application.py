@@ -226,8 +226,7 @@ def queues(request: pytest.FixtureRequest, site: Site, redis_url: str) -> Site:
     site.set(encryption="on")
     site.secret(encryption_keys=generate_key())
     if request.param == "rabbitmq":
-        site.set(broker_url=request.getfixturevalue("rabbitmq")[0])
-        site.secret(broker_password="guest")
+        request.getfixturevalue("restricted_rabbitmq")
     return site
 
 
@@ -305,8 +304,8 @@ def test_a_release_must_have_the_tasks_that_wait(queues: Site) -> None:
             f"shop:app does not define these tasks, which are still waiting in the broker: shop.old ({count})."
             in cli(queues, "check", "--waiting", status=1).stderr
         )
-    # Nobody tells which names are right.
-    assert "ok: " in cli(queues, "check", "--waiting").stdout
+    # Without a worker to say which names are real, all of them count.
+    assert f"shop.old ({count})" in cli(queues, "check", "--waiting", status=1).stderr
 
 
 @pytest.mark.parametrize("queues", ["redis"], indirect=True)

@@ -43,8 +43,7 @@ def test_a_chord_waits_longer_than_results_are_kept_and_tells_when_it_is_dropped
     site.write(SHOP)
     site.set(broker_url=f"{redis_url}/0", result_backend=f"{redis_url}/1", key_prefix="shop:", result_expires="1", chord_expires="4")
     if broker == "rabbitmq":
-        site.set(broker_url=request.getfixturevalue("rabbitmq")[0])
-        site.secret(broker_password="guest")
+        request.getfixturevalue("restricted_rabbitmq")
     app = site.producer()
 
     def send(name: str, later: int, nested: bool = False) -> None:

@@ -122,6 +122,7 @@ def test_dead_letters_are_listed_shown_replayed_and_forgotten(shop: Site) -> Non
     gone = cli(shop, "dead-letters", "replay", "1", status=1)
     assert ("0 replayed" in gone.stdout, "There is no dead letter 1." in gone.stderr) == (True, True)
     cli(shop, "dead-letters", "purge", "--all", status=1, input="n\n")
+    assert "Add --yes to confirm" in cli(shop, "dead-letters", "purge", "2", status=1, input="").stderr
     assert ids() == ["2", "3"]
     assert "1 deleted" in cli(shop, "dead-letters", "purge", "--all", "--task", "mails.*", "--yes").stdout
     assert "1 replayed" in cli(shop, "dead-letters", "replay", "--all", "--yes").stdout

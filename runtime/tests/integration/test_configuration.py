@@ -94,8 +94,7 @@ def test_an_application_made_for_another_broker_reaches_the_one_of_the_deploymen
     site.write(ELSEWHERE)
     site.set(broker_url=f"{redis_url}/0", result_backend=f"{redis_url}/1", publish_timeout="3")
     if kind == "rabbitmq":
-        site.set(broker_url=request.getfixturevalue("rabbitmq")[0])
-        site.secret(broker_password="guest")
+        request.getfixturevalue("restricted_rabbitmq")
     with site.worker("--queues=default"):
         sender = "from celery_platform.worker import app; from shop import add; print(add.apply_async((1, 2), countdown=1).get(timeout=10))"
         assert site.run("python", "-c", sender).stdout.strip() == "3"

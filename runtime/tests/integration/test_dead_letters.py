@@ -8,6 +8,7 @@ import signal
 import time
 from collections import Counter
 from collections.abc import Callable
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -21,7 +22,7 @@ from celery_platform.dead_letters import RabbitStore, RedisStore
 from celery_platform.settings import load_settings
 from helpers.brokers import lasting_redis
 from helpers.shop import SHOP, letter, shop, store_of
-from helpers.sites import Site, free_port, wait_for
+from helpers.sites import Site, cli, free_port, wait_for
 from helpers.targets import on_redis_first, only_in_test_all
 
 __all__ = ["shop"]
@@ -607,6 +608,21 @@ def test_a_replay_to_what_is_no_queue_loses_nothing(shop: Site, redis_url: str) 
 
 
 @on_redis_first("shop")
+def test_dead_letter_of_an_undeclared_queue_is_kept_until_the_queue_is_back(shop: Site) -> None:
+    shop.set(queues='["default", "old"]')
+    before = shop.producer()
+    store_of(before).add(letter(original=replace(letter().original, queue="old", exchange="old", routing_key="old")))
+    shop.set(queues='["default"]')
+
+    refused = cli(shop, "dead-letters", "replay", "1", status=1)
+
+    assert "no worker reads the queue 'old'" in refused.stderr
+    shop.set(queues='["default", "old"]')
+    assert store_of(before).replay(["1"]) == 1
+    assert waiting(before, "old") == 1
+
+
+@on_redis_first("shop")
 def test_a_message_with_the_id_of_another_replaces_no_dead_letter(shop: Site) -> None:
     """Whoever may send can choose the id: also that of a task that has failed."""
     app = shop.producer()
@@ -650,7 +666,7 @@ def test_a_message_is_kept_once(shop: Site) -> None:
     assert [letter.id for letter in store.list()] == ["2"]
 
 
-@pytest.mark.parametrize("shop", ["rabbitmq"], indirect=True)
+@pytest.mark.parametrize("shop", ["rabbitmq unrestricted"], indirect=True)
 def test_what_rabbitmq_gives_up_is_a_dead_letter_too(shop: Site, rabbitmq: tuple[str, Callable[..., str]]) -> None:
     # As roles/rabbitmq has it.
     limit = {"delivery-limit": 1, "dead-letter-strategy": "at-least-once", "overflow": "reject-publish"}

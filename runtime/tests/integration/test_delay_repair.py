@@ -17,7 +17,7 @@ from helpers.sites import Site, cli, wait_for
 from helpers.targets import only_in_test_all
 
 __all__ = ["shop"]
-pytestmark = pytest.mark.parametrize("shop", ["rabbitmq"], indirect=True)
+pytestmark = pytest.mark.parametrize("shop", ["rabbitmq unrestricted"], indirect=True)
 
 
 def send(app: Celery, id: str, countdown: int, *visited: int) -> None:

@@ -22,7 +22,7 @@ from helpers.hostile import Hostile
 from helpers.hostile_messages import RAW, Sent, in_redis, messages, publish
 from helpers.shop import shop, store_of
 from helpers.sites import Site, cli, wait_for
-from helpers.targets import on_redis_first, only_in_test_all
+from helpers.targets import only_in_test_all
 
 __all__ = ["shop"]
 
@@ -57,7 +57,7 @@ def peak(pid: int) -> int:
     return int(found[1]) // 1024
 
 
-@on_redis_first("shop")
+@pytest.mark.parametrize("shop", ["redis", pytest.param("rabbitmq unrestricted", marks=only_in_test_all)], indirect=True)
 @pytest.mark.parametrize("count", [100, pytest.param(3000, marks=only_in_test_all)])
 def test_no_message_ends_a_worker(shop: Site, count: int) -> None:
     hostile = Hostile(int(os.environ.get("SEED", "1")))
@@ -93,7 +93,7 @@ def test_no_message_ends_a_worker(shop: Site, count: int) -> None:
 
 
 @only_in_test_all
-@pytest.mark.parametrize("shop", ["rabbitmq"], indirect=True)
+@pytest.mark.parametrize("shop", ["rabbitmq unrestricted"], indirect=True)
 def test_properties_that_cannot_be_read_are_kept_as_they_came(shop: Site) -> None:
     """Each of them ended a worker, and the next one, as it was never acknowledged."""
     app = shop.producer()
@@ -109,7 +109,7 @@ def test_properties_that_cannot_be_read_are_kept_as_they_came(shop: Site) -> Non
 
 
 @only_in_test_all
-@pytest.mark.parametrize("shop", ["rabbitmq"], indirect=True)
+@pytest.mark.parametrize("shop", ["rabbitmq unrestricted"], indirect=True)
 def test_a_dead_letter_of_rabbitmq_that_cannot_be_read_is_listed_shown_and_removed_alone(
     shop: Site, rabbitmq: tuple[str, Callable[..., str]]
 ) -> None:
@@ -168,7 +168,7 @@ def test_a_key_that_is_no_queue_stops_neither_worker_nor_other_queues(shop: Site
 
 
 @only_in_test_all
-@pytest.mark.parametrize("shop", ["rabbitmq"], indirect=True)
+@pytest.mark.parametrize("shop", ["rabbitmq unrestricted"], indirect=True)
 def test_tasks_with_an_eta_that_are_sent_past_celery_do_not_stop_a_worker(shop: Site) -> None:
     """Quorum queues give a worker no message beyond those that wait in it."""
     app = shop.producer()

@@ -85,6 +85,7 @@ def test_all_that_a_broker_holds_is_brought_to_another(site: Site, redis_url: st
 def test_the_broker_in_use_brings_nothing(site: Site, redis_url: str) -> None:
     site.write(SHOP)
     site.set(broker_url=f"{redis_url}/0")
+    # The site logs in as another user than this URL does.
     for url in (f"{redis_url}/0", "memory://"):
         run = site.run("python", "-m", "celery_platform.cli", "move-tasks", "--from", url, input="\n", check=False)
         assert run.returncode == 1

@@ -15,7 +15,7 @@ import redis
 from celery import Celery
 
 from celery_platform.serialization import generate_key
-from helpers.preflight import site as inventory
+from helpers.permissions import PASSWORD, PRODUCER, add_redis_user
 from helpers.sentinels import Servers
 from helpers.silent_port import silent_port
 from helpers.sites import Site, wait_for
@@ -85,8 +85,7 @@ def shop(request: pytest.FixtureRequest, site: Site, redis_url: str) -> Iterator
     site.set(encryption="on", routes='{"sell": {"queue": "batch"}}')
     site.secret(encryption_keys=generate_key())
     if request.param == "rabbitmq":
-        site.set(broker_url=request.getfixturevalue("rabbitmq")[0])
-        site.secret(broker_password="guest")
+        request.getfixturevalue("restricted_rabbitmq")
     with site.worker("--queues=batch"):
         yield site
 
@@ -341,37 +340,20 @@ def test_a_worker_is_configured_as_a_worker_whatever_the_environment_says(site: 
 
 # --- What the user of producers may do in Redis ---
 
-PASSWORD = "nX7cY2pK9mQ4wL8vD3fG6hJ1"
-
 
 @pytest.fixture
-def limited(site: Site, redis_url: str, tmp_path: Path) -> Iterator[tuple[Site, redis.Redis]]:
+def limited(site: Site, redis_url: str) -> Iterator[tuple[Site, redis.Redis]]:
     """Return a site whose producers log in as the role redis lets them, and the Redis."""
-    passwords = dict.fromkeys(["celery_app_redis_password", "celery_producer_redis_password"], PASSWORD)
-    rules = inventory(tmp_path / "inventory", celery_app_name="shop", celery_app_queues=["batch", "default", "idle"], **passwords).render(
-        "redis/templates/users.acl.j2"
-    )
     server = redis.Redis.from_url(redis_url, decode_responses=True)
-    for name in ("shop", "shop-producer"):
-        (line,) = re.findall(rf"^user {name} (.*)$", rules, re.MULTILINE)
-        # The rules are Debian 13's; this Redis may be Debian 12's, which does not know that command.
-        server.execute_command("ACL", "SETUSER", name, "reset", *re.findall(r"\([^)]*\)|\S+", line.replace("+client|setinfo", "")))
-    server.acl_log_reset()
+    add_redis_user(server, PRODUCER, queues=("batch", "default", "idle"))
     site.write(TASKS)
-    site.set(broker_url=f"{redis_url}/0".replace("//", "//shop@"), result_backend=f"{redis_url}/1".replace("//", "//shop@"))
+    site.set(broker_url=f"{redis_url}/0", result_backend=f"{redis_url}/1")
     site.set(key_prefix="shop:", queues='["batch", "default", "idle"]', routes='{"sell": {"queue": "batch", "priority": 3}}')
     site.secret(broker_password=PASSWORD, result_backend_password=PASSWORD)
     with site.worker("--queues=batch,default"):
         for name in ("BROKER_URL", "RESULT_BACKEND"):
             site.environment[f"CELERY_PLATFORM_{name}"] = site.environment[f"CELERY_PLATFORM_{name}"].replace("shop@", "shop-producer@")
         yield site, server
-    for name in ("shop", "shop-producer"):
-        server.acl_deluser(name)
-
-
-def refused(server: redis.Redis) -> set[tuple[str, str]]:
-    """Return what Redis has refused, and why; not what it has no need to know of a client's library."""
-    return {(entry["reason"], entry["object"]) for entry in server.acl_log() if entry["object"] != "client|setinfo"}
 
 
 def test_the_user_of_producers_can_do_all_that_sending_and_reading_results_takes(limited: tuple[Site, redis.Redis]) -> None:
@@ -388,12 +370,10 @@ def test_the_user_of_producers_can_do_all_that_sending_and_reading_results_takes
         print(GroupResult.restore(kept.id, app=app).get(timeout=20)); kept.delete()
     """
     assert run(site, source).splitlines() == ["[1, 2, 3] 2", "3", "5", "[1, 2]"]
-    assert refused(server) == set()
     # One that is not confirmed is taken back.
     site.set(confirm_replicas="1", confirm_timeout="1", publish_timeout="1")
     told = run(site, "from shop import sell; sell.apply_async((1,), queue='idle')", check=False)
     assert re.search(r"The broker did not accept the task: .* removed from queue \S+ because only 0 of 1 replicas confirmed it", told)
-    assert refused(server) == set()
     assert server.llen("shop:idle\x06\x163") == 0
 
 
@@ -424,3 +404,4 @@ def test_the_user_of_producers_can_do_nothing_else(limited: tuple[Site, redis.Re
     for attempt in attempts:
         with pytest.raises(redis.exceptions.NoPermissionError):
             client.execute_command(*attempt)
+    server.acl_log_reset()

@@ -6,8 +6,12 @@ import json
 from typing import Any
 
 import pytest
+import redis
 
-from helpers.shop import letter, shop, store_of
+from celery_platform import queue_status
+from celery_platform.settings import Settings
+from helpers.permissions import redis_denials
+from helpers.shop import SHOP, letter, shop, store_of
 from helpers.sites import Site, cli, wait_for
 from helpers.targets import only_in_test_all
 
@@ -47,3 +51,47 @@ def test_tasks_without_a_consumer_stand_out_and_end_with_1(shop: Site) -> None:
 def test_a_broker_that_is_away_is_an_error_in_one_line(shop: Site) -> None:
     shop.set(broker_url="redis://127.0.0.1:1/0")
     assert cli(shop, "queues", "--json", status=1).stderr.startswith("Error: ConnectionError")
+
+
+@only_in_test_all
+@pytest.mark.parametrize("shop", ["rabbitmq"], indirect=True)
+def test_missing_rabbitmq_queue_is_an_error(shop: Site, rabbitmq: tuple[str, Any]) -> None:
+    rabbitmq[1]("delete_queue", "dead-letters")
+    assert "Cannot read the queue dead-letters" in cli(shop, "queues", status=1).stderr
+
+
+@only_in_test_all
+@pytest.mark.parametrize("shop", ["rabbitmq"], indirect=True)
+def test_check_counts_a_removed_rabbitmq_queue(shop: Site) -> None:
+    shop.write(f"{SHOP}\n@app.task(name='hold')\ndef hold():\n    time.sleep(5)\n")
+    shop.set(queues='["default", "old"]', prefetch_multiplier="1")
+    app = shop.producer()
+    for _ in range(30):
+        app.send_task("hold", queue="old", ignore_result=True)
+    with shop.worker("--queues=old"):
+        shop.set(queues='["default"]')
+        assert "omits queues that still contain tasks: old (" in cli(shop, "check", "--waiting", status=1).stderr
+
+
+@only_in_test_all
+@pytest.mark.parametrize("shop", ["redis"], indirect=True)
+def test_check_fails_if_it_cannot_read_the_broker(shop: Site, redis_url: str) -> None:
+    assert "Not checked: undeclared queues, because no worker replied" in cli(shop, "check", "--waiting").stderr
+    server = redis.Redis.from_url(redis_url)
+    server.execute_command("ACL", "SETUSER", "shop", "-lrange")
+    assert "lrange" in cli(shop, "check", "--waiting", status=1).stderr
+    assert redis_denials(server) == ["shop: command lrange"]
+    shop.set(broker_url="redis://127.0.0.1:1/0")
+    assert "Error: OperationalError" in cli(shop, "check", "--waiting", status=1).stderr
+    assert "Not checked: whether the broker is a Redis Cluster" in cli(shop, "check").stderr
+
+
+def test_every_page_of_waiting_tasks_is_read(redis_url: str) -> None:
+    size = 2 * queue_status.MOST_READ + 1
+    texts = {name: [json.dumps({"headers": {"task": name, "id": id}}) for id in range(size)] for name in ("queued", "scheduled")}
+    server = redis.Redis.from_url(redis_url)
+    server.lpush("shop:default", *texts["queued"])
+    server.hset("shop:scheduled-tasks:default", mapping=dict(enumerate(texts["scheduled"])))
+    server.zadd("shop:scheduled:default", {str(tag): tag for tag in range(size)})
+    settings = Settings(application="shop:app", broker_url=redis_url.replace("//", "//shop@"), key_prefix="shop:", queues=["default"])
+    assert queue_status.waiting_tasks(settings) == {"queued": size, "scheduled": size}

@@ -209,11 +209,12 @@ def refuse(shop: Site, redis_url: str, request: pytest.FixtureRequest) -> Iterat
         return
     server = redis.Redis.from_url(redis_url)
     others = ["~shop:[^d]*", "~shop:default*", "~shop:dead-letters-by-time"]
-    yield lambda refused: server.execute_command("ACL SETUSER default resetkeys", *(others if refused else ["~*"]))
-    server.execute_command("ACL SETUSER default resetkeys ~*")
+    yield lambda refused: server.execute_command("ACL SETUSER shop resetkeys", *(others if refused else ["~shop:*"]))
+    server.acl_log_reset()
 
 
 @only_in_test_all
+@pytest.mark.parametrize("shop", ["redis", "rabbitmq unrestricted"], indirect=True)
 def test_refused_dead_letter_frees_its_slot_and_is_kept_later(shop: Site, refuse: Callable[[bool], Any]) -> None:
     shop.write(SHOP + TASKS)
     app = shop.producer()

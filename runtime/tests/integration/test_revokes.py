@@ -27,8 +27,7 @@ def test_a_revoked_task_does_not_run_after_the_only_worker_was_killed(
     site.write(SHOP)
     site.set(broker_url=f"{redis_url}/0", key_prefix="shop:", queues='["default", "later"]')
     if broker == "rabbitmq":
-        site.set(broker_url=request.getfixturevalue("rabbitmq")[0])
-        site.secret(broker_password="guest")
+        request.getfixturevalue("restricted_rabbitmq")
     site.environment["STATE_DIRECTORY"] = f"{site.folder}:{site.folder}/tmp"
     app = site.producer()
     with site.worker("--queues=default", f"--pool={pool}") as worker:
@@ -51,8 +50,7 @@ def test_a_worker_that_starts_later_learns_of_it(request: pytest.FixtureRequest,
     site.write(SHOP)
     site.set(broker_url=f"{redis_url}/0", key_prefix="shop:", queues='["default", "later"]')
     if broker == "rabbitmq":
-        site.set(broker_url=request.getfixturevalue("rabbitmq")[0])
-        site.secret(broker_password="guest")
+        request.getfixturevalue("restricted_rabbitmq")
     app = site.producer()
     with site.worker("--queues=default", "--hostname=one@here"):
         revoked = app.send_task("note", ("revoked",), queue="later").id

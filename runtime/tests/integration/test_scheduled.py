@@ -142,3 +142,10 @@ def test_with_rabbitmq_they_can_be_stopped_only(site: Site, rabbitmq: tuple[str,
         assert cli(site, "scheduled", "cancel", "a").stdout == "1 cancelled, confirmed by 1 workers\n"
         wait_for("its end", lambda: "Discarding revoked task" in site.log(), seconds=60)
     assert ran(site) == {}
+
+
+@only_in_test_all
+def test_undeclared_queue_is_not_reported_as_empty(site: Site, redis_url: str) -> None:
+    site.write(SHOP)
+    site.set(broker_url=f"{redis_url}/0", queues='["default"]', key_prefix="shop:")
+    assert "The queue old is not declared" in cli(site, "scheduled", "list", "--queue=old", status=1).stderr

@@ -121,8 +121,7 @@ def shop(request: pytest.FixtureRequest, site: Site, redis_url: str, receiver: R
     site.set(broker_url=f"{redis_url}/0", result_backend=f"{redis_url}/1", key_prefix="shop:", encryption="on")
     site.secret(encryption_keys=generate_key())
     if request.param == "rabbitmq":
-        site.set(broker_url=request.getfixturevalue("rabbitmq")[0])
-        site.secret(broker_password="guest")
+        request.getfixturevalue("restricted_rabbitmq")
     site.environment |= {
         "SENTRY_DSN": f"http://public@{receiver.address}/1",
         "OTEL_EXPORTER_OTLP_ENDPOINT": f"http://{receiver.address}",

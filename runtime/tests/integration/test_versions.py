@@ -213,7 +213,8 @@ left = add.delay(1, 2)
 left.itself = left
 del left
 print(add.delay(3, 4).get(timeout=20), add.delay(5, 6).get(timeout=20))
-print(*app.backend.client.pubsub_channels())
+import os, redis
+print(*redis.Redis.from_url(os.environ["REDIS_AS_ADMINISTRATOR"]).pubsub_channels())
 """
 
 
@@ -223,6 +224,7 @@ def test_a_result_that_is_collected_holds_nobody_up(site: Site, pinned: None, re
     site.set(broker_url=f"{redis_url}/0", result_backend=f"{redis_url}/1")
     with site.worker("--queues=default"):
         site.environment["CELERY_LOADER"] = "celery_platform.producer:Loader"
+        site.environment["REDIS_AS_ADMINISTRATOR"] = redis_url
         results, channels = site.run("python", "-c", COLLECTED, timeout=60).stdout.splitlines()
     assert results == "7 11"
     assert len(channels.split()) <= 1
