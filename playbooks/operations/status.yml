@@ -11,7 +11,7 @@
     __blocking_problems: "{{ __status.problems
       + (['A secret rotation was interrupted. Run `make rotate` to finish it.'] if site_previous_secrets else []) }}"
     # Problems that fail `make status`, but do not stop `make upgrade`.
-    __nonblocking_problems: "{{ __status.nonblocking_problems }}"
+    __nonblocking_problems: "{{ __status.nonblocking_problems + __redis_backup_status.problems }}"
     __strict: "{{ status_strict | default(true) | bool }}"
     __problems: "{{ __blocking_problems + (__nonblocking_problems if __strict else []) }}"
     __backups: "{{ __redis_backups | map('basename') if redis_backup_recipients else [] }}"
@@ -54,6 +54,12 @@
         - "'pki' in group_names"
         - "'celery_alias' not in group_names"
 
+    - name: Check the backups
+      ansible.builtin.import_role:
+        name: redis
+        tasks_from: backup_status.yml
+        rolespec_validate: false
+
     - name: Read the queues and the drain state of each application host
       ansible.builtin.set_fact:
         __status_duties:
@@ -84,7 +90,7 @@
         __json: "{{ __status | combine({'problems': __blocking_problems + __nonblocking_problems,
           'nonblocking_problems': __nonblocking_problems, 'backups': __backups}) | to_nice_json }}"
         __table: "{{ __status | status_table(lookup('ansible.builtin.config', 'DEFAULT_STDOUT_CALLBACK') == 'progress') }}"
-        __last_backup: "{{ '\n\nLast backup: ' ~ __backups | first | default('none') if redis_backup_recipients else '' }}"
+        __last_backup: "{{ '\n\n' ~ __redis_backup_status.summary if __redis_backup_status.summary else '' }}"
       run_once: true
 
     - name: Show the problems that do not stop this run
