@@ -160,7 +160,8 @@ def replace(path: Path, content: bytes) -> None:
 def begun(present: Mapping[str, Any], passwords: Sequence[str], keys: Sequence[str], names: Sequence[str]) -> dict[str, Any]:
     """Return what a vault holds, besides what stays, when a rotation begins: new secrets, and in PREVIOUS the one before each.
 
-    A list of keys gets a new one as its last, which all read and none writes with yet; only the one that wrote stays beside it.
+    A list of keys gets a new one as its last, which all read and none writes with yet. No key is dropped: stored data and backups may
+    need it.
 
     Args:
         present: the variables of the vault.
@@ -177,14 +178,15 @@ def begun(present: Mapping[str, Any], passwords: Sequence[str], keys: Sequence[s
             values[name] = random_secret()
             previous[values[name]] = value
         elif isinstance(value, list) and value and set(value) <= set(keys):
-            values[name] = [value[0], random_key()]
-            previous[values[name][1]] = value[0]
+            values[name] = [*value, random_key()]
+            previous[values[name][-1]] = value[0]
     return values | ({PREVIOUS: previous} if previous else {})
 
 
 def ended(present: Mapping[str, Any]) -> dict[str, Any]:
     """Return what a vault holds, besides what stays, when a rotation ends: the new keys of PREVIOUS are those that write."""
-    return {name: value[::-1] for name, value in present.items() if isinstance(value, list) and value and value[-1] in present[PREVIOUS]}
+    lists = {name: value for name, value in present.items() if isinstance(value, list) and value}
+    return {name: [value[-1], *value[:-1]] for name, value in lists.items() if value[-1] in present[PREVIOUS]}
 
 
 class ActionModule(ActionBase):

@@ -287,21 +287,21 @@ def test_a_rotation_keeps_what_was_beside_what_is_new() -> None:
     values = generate_secrets.begun(present, ["old-one", "{{ old"], ["key-1", "key-0"], ["*"])
     text = generate_secrets.rewritten(IN_USE, values)
     both = yaml.safe_load(text)
-    assert both["site_previous_secrets"] == {both["vault_one"]: "old-one", both["vault_two"]: "{{ old", both["vault_keys"][1]: "key-1"}
-    assert both["vault_keys"][0] == "key-1"
+    assert both["site_previous_secrets"] == {both["vault_one"]: "old-one", both["vault_two"]: "{{ old", both["vault_keys"][2]: "key-1"}
+    assert both["vault_keys"][:2] == ["key-1", "key-0"]
     assert len({both["vault_one"], both["vault_two"], "old-one", "{{ old"}) == 4
     assert text.splitlines()[:6] == [
         "---",
         "# Names of secrets.",
         f"vault_one: {both['vault_one']} # the first",
-        f"vault_keys: [key-1, {both['vault_keys'][1]}]",
+        f"vault_keys: [key-1, key-0, {both['vault_keys'][2]}]",
         "# About the next.",
         f"vault_two: {both['vault_two']}",
     ]
 
     text = generate_secrets.rewritten(text, generate_secrets.ended(both), ["site_previous_secrets"])
     assert yaml.safe_load(text) == {name: value for name, value in both.items() if name != "site_previous_secrets"} | {
-        "vault_keys": both["vault_keys"][::-1]
+        "vault_keys": [both["vault_keys"][2], "key-1", "key-0"]
     }
     assert text.splitlines()[-1] == "vault_database: of-the-application"
 
