@@ -3,7 +3,7 @@ ENV  ?= quickstart
 ARGS ?=
 
 # Make would expand a $ in these values. They are used as typed.
-$(foreach name,ABANDON ARGS APP DO FAULT FILE FORMAT FROM HOST KEEP_RELEASE MERGE PAUSE SECRETS SURE TO,$(eval override $(name) := $$(value $(name))))
+$(foreach name,ABANDON AGAIN ARGS APP DO FAULT FILE FORMAT FROM HOST KEEP_RELEASE MERGE PAUSE SECRETS SURE TO,$(eval override $(name) := $$(value $(name))))
 space := $() $()
 tab   := $()	$()
 comma := ,
@@ -101,7 +101,7 @@ deploy: lab-hosts ## Deploy all services to ENV, starting its lab hosts if it ha
 	@$(DEPLOY) site.yml $(call switch,site_keep_release,KEEP_RELEASE) $(call list,site_abandon_data,$(ABANDON)) $(ARGS)
 	@wrong=0; site=$(call quote,$(SITE)); echo; \
 	  if [ -f $(LAB)/ssh_config ]; then $(ASK) playbooks/operations/demo.yml $(ARGS) || wrong=1; echo; fi; \
-	  $(ASK) playbooks/operations/web_pages.yml playbooks/operations/status.yml $(ARGS) || wrong=1; \
+	  $(ASK) playbooks/operations/web_pages.yml playbooks/operations/status.yml -e status_strict=false $(ARGS) || wrong=1; \
 	  echo; echo "Next steps:"; \
 	  if [ -f $(LAB)/ssh_config ]; then echo "  make ssh $$site          open a shell on $(WORKER), then try: celery-exec celery inspect active"; fi; \
 	  echo "  make deploy $$site       redeploy after you edit "$(call quote,$(INVENTORY)); \
@@ -157,9 +157,9 @@ undrain: $(VENV)/controller ## Let HOST accept tasks again
 backup: $(VENV)/controller ## Write an encrypted Redis backup to backups/<ENV>
 	@$(ASK) playbooks/operations/backup.yml $(ARGS)
 
-restore: $(VENV)/controller ## Restore the latest backup (FILE=; MERGE=yes if Redis already has tasks)
+restore: $(VENV)/controller ## Restore the latest backup (FILE=; MERGE=yes if Redis already has tasks; AGAIN=yes)
 	@$(SHOW) $(PLAY) playbooks/operations/restore.yml $(call extra,redis_restore_file,$(call absolute,$(call path,$(FILE)))) \
-	  $(call switch,redis_restore_merge,MERGE) $(ARGS)
+	  $(call switch,redis_restore_merge,MERGE) $(call switch,redis_restore_again,AGAIN) $(ARGS)
 
 rotate: $(VENV)/controller ## Replace passwords and keys without downtime (SECRETS=<glob>,…, PAUSE=yes)
 	@$(SHOW) $(PLAY) playbooks/operations/rotate_secrets.yml $(call extra,rotate_names,$(SECRETS)) $(call switch,rotate_pause,PAUSE) $(ARGS)

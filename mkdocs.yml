@@ -42,6 +42,7 @@ nav:
       - CHANGELOG.md
   - Explanation:
       - docs/delivery.md
+      - docs/safe-operations.md
       - docs/architecture.md
       - SECURITY.md
       - docs/performance.md

@@ -37,3 +37,6 @@
 
 - name: Stop services removed from the inventory
   import_playbook: playbooks/cleanup.yml
+
+- name: Record the deployed settings
+  import_playbook: playbooks/record.yml

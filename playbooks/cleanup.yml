@@ -10,7 +10,7 @@
       - {name: "{{ __redis_cache_service }}", groups: [redis], remove: "{{ __redis_cache_files }}"}
       - name: "{{ site_redis_sentinel }}.service"
         groups: [redis_sentinel]
-        remove: ["{{ __redis_sentinel_config }}", "{{ __redis_sentinel_state }}"]
+        remove: ["{{ __redis_sentinel_config }}", "{{ __redis_sentinel_secrets }}", "{{ __redis_sentinel_state }}"]
       - {name: flower.service, groups: [celery_flower], remove: [/etc/flower/flowerconfig.py, "{{ __celery_flower_credential }}"]}
       - {name: flower-*.service, groups: [celery_flower]}
       - name: celery-platform-flower*.service

@@ -89,3 +89,24 @@
       ansible.builtin.import_role:
         name: celery_app
         tasks_from: pack.yml
+      when: not site_keep_release
+
+- name: Check that the new settings strand no stored data
+  hosts: all
+  gather_facts: false
+  any_errors_fatal: true
+  tags: [always]
+  tasks:
+    - name: Read the shared variables
+      ansible.builtin.import_role:
+        name: site
+
+    - name: Read the deployed and the new settings
+      ansible.builtin.set_fact:
+        __stored_revisions:
+          applications: "{{ __common_probe.ownership.applications }}"
+          wanted: "{{ {celery_app_name: site_app_storage} if 'celery_worker' in group_names or 'celery_beat' in group_names else {} }}"
+      when: not check_settings_without_hosts | default(false)
+
+    - name: Check the stored data
+      ansible.builtin.import_tasks: tasks/guard_stored_data.yml

@@ -30,3 +30,6 @@
         - __common_probe.ownership.deployed
         - not ansible_check_mode or site_app_deployed
       tags: [celery_app, celery_worker, celery_beat, celery_worker_start, celery_beat_start]
+
+- name: Check that the new revision reads all stored data
+  import_playbook: stored_data.yml

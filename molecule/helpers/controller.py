@@ -22,7 +22,7 @@ class Controller:
 
     def type(self, target: str, stdin: str = "") -> str:
         """Run a target of make; return what it shows."""
-        environment = {name: value for name, value in os.environ.items() if not name.startswith("ANSIBLE_")}
+        environment = {name: value for name, value in os.environ.items() if not name.startswith(("ANSIBLE_", "MAKE", "MFLAGS"))}
         run = subprocess.run(["make", *target.split(" ", 1)], cwd=self.folder, env=environment, text=True, capture_output=True, input=stdin)
         print(f"== make {target}\n{run.stdout}")
         assert run.returncode == 0, run.stdout + run.stderr

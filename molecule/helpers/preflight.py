@@ -44,7 +44,7 @@ PROBE = {
     "unmade": {},
 }
 PROBE["host"] |= {"without_ipv4": [], "foreign_binds": [], "ports": {}, "listening": {"tcp": [22], "udp": []}, "units": []}
-PROBE["ownership"] = {"in_use": {}, "accounts": {}, "deployed": False, "legacy": False}
+PROBE["ownership"] = {"in_use": {}, "accounts": {}, "deployed": False, "legacy": False, "applications": {}}
 PROBE["ownership"] |= {name: [] for name in ("taken_over", "foreign", "avoided", "closed", "ports", "units", "records")}
 PROBE["redis"] = {"redis": "not responding: [Errno 111] Connection refused"}
 PROBE["rabbitmq"] = {"running": False, "installed": "", "candidate": "4.0.5", "nodes": [], "cookie_differs": False}

@@ -12,12 +12,42 @@
   hosts: redis
   become: true
   gather_facts: false
+  vars:
+    __backup_encrypted: "{{ groups['celery_worker'] | default([]) | map('extract', hostvars)
+      | selectattr('celery_app_encryption_keys', 'defined') | selectattr('celery_app_encryption_keys') }}"
+    __backup_applications: "{{ __backup_encrypted | map(attribute='celery_app_name') | unique }}"
   tasks:
+    - name: Check which hosts are reachable
+      ansible.builtin.ping:
+
+    - name: Read the shared variables
+      ansible.builtin.import_role:
+        name: site
+
+    # A deploy refuses to remove a key that a kept backup needs.
+    - name: Read which encryption keys the data needs
+      ansible.builtin.import_tasks: ../tasks/survey_brokers.yml
+      vars:
+        __stored_surveys: "{{ [{'id': 'keys', 'hosts': ansible_play_hosts, 'broker': 'redis', 'managed': true, 'data': 'everything',
+          'applications': __backup_applications, 'ignore': [], 'results': true}] if __backup_applications else [] }}"
+
     - name: Create a Redis backup on the controller
       ansible.builtin.import_role:
         name: redis
         tasks_from: backup.yml
         rolespec_validate: false
+
+    - name: Create the list of the keys that each backup needs
+      ansible.builtin.copy:
+        content: "{{ site_backup_keys | combine({__redis_stored.path | basename: __needed}) | to_nice_json }}"
+        dest: "{{ site_backup_index_file }}"
+        mode: "0644"
+      vars:
+        ansible_become: false
+        __needed: "{{ __stored_answers | backup_key_ids(__backup_encrypted | map(attribute='celery_app_encryption_keys.0'))
+          if __backup_applications else [] }}"
+      delegate_to: localhost
+      when: __redis_stored.path is defined
 
     # A site comes back from these and the backup: the vault, and the CA in pki/.
     - name: Check for uncommitted inventory files

@@ -32,4 +32,7 @@
           {% endif %}
             .venv/bin/ansible-vault encrypt inventories/{{ __name }}/group_vars/all/vault.yml
             make deploy ENV={{ __name }} ARGS=--ask-vault-pass
+          {% if __source == 'production' %}
+            # Run `make backup ENV={{ __name }}` daily. docs/runbooks/SaveAndRestore.md has the cron job.
+          {% endif %}
           {% endif %}

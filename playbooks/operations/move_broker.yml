@@ -4,6 +4,9 @@
 # old one until they know the new one: run it again then.
 - name: Configure all services to use the new broker
   import_playbook: ../../site.yml
+  vars:
+    site_keep_release: true
+    __stored_data_moves: true
 
 - name: Move remaining tasks from the previous broker
   hosts: celery_worker

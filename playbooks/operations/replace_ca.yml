@@ -1,6 +1,9 @@
 ---
 # Replaces the private CA without downtime: hosts trust the next one before it signs, and the old one until all have new certificates. A
 # run that was interrupted is finished by the next one.
+- name: Check that the inventory is deployed
+  import_playbook: deployed.yml
+
 - name: Replace the CA if an earlier run was interrupted
   hosts: all
   gather_facts: false
@@ -16,6 +19,7 @@
 - name: Install the new CA alongside the old CA
   import_playbook: ../../site.yml
   vars:
+    site_keep_release: true
     pki_next_ca: "{{ (pki_ca_directory ~ '/old.crt') is not file }}"
 
 - name: Replace the signing CA
@@ -36,6 +40,8 @@
 
 - name: Create new certificates
   import_playbook: ../../site.yml
+  vars:
+    site_keep_release: true
 
 - name: Remove the old CA
   hosts: all
@@ -55,3 +61,5 @@
 
 - name: Remove the old CA from the hosts
   import_playbook: ../../site.yml
+  vars:
+    site_keep_release: true

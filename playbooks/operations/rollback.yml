@@ -67,6 +67,9 @@
         - __rollback is not skipped
         - not ansible_check_mode
 
+- name: Check that the release reads all stored data
+  import_playbook: ../stored_data.yml
+
 - name: Run the rollback commands
   hosts: celery_worker:celery_beat
   become: true

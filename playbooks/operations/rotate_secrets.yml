@@ -3,6 +3,10 @@
 # vault holds both the new ones and those before them until all hosts have the new ones, so a run that was interrupted is finished by the
 # next one. The vault stays encrypted as it is.
 #   -e rotate_names=<glob>,…   names in the vault; without, all that the services take
+#   -e rotate_pause=true       stop while the old secrets are still valid, to update clients that the inventory does not manage
+- name: Check that the inventory is deployed
+  import_playbook: deployed.yml
+
 - name: Create new secrets in the vault
   hosts: all
   gather_facts: false
@@ -56,6 +60,8 @@
 
 - name: Configure services to accept old and new secrets
   import_playbook: ../../site.yml
+  vars:
+    site_keep_release: true
 
 - name: Remove the old secrets
   hosts: all
@@ -68,6 +74,18 @@
       ansible.builtin.import_tasks: tasks/every_host.yml
       vars:
         every_host_lacks: the new secrets. The old secrets remain valid
+
+    - name: Show how to finish the rotation
+      ansible.builtin.debug:
+        msg: >-
+          Paused. The new secrets are in the vault, and the old secrets are still valid. Update your other clients, then run `make rotate`
+          without PAUSE. RabbitMQ accepts one password per user, so it switches to the new passwords only then.
+      when: rotate_pause | default(false) | bool
+      run_once: true
+
+    - name: Stop before the old secrets are revoked
+      ansible.builtin.meta: end_host
+      when: rotate_pause | default(false) | bool
 
     - name: Remove the previous secrets from the vault
       generate_secrets:
@@ -84,3 +102,6 @@
 
 - name: Configure services to accept only the new secrets
   import_playbook: ../../site.yml
+  vars:
+    site_keep_release: true
+  when: not rotate_pause | default(false) | bool

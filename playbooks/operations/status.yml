@@ -11,7 +11,8 @@
     __blocking_problems: "{{ __status.problems
       + (['A secret rotation was interrupted. Run `make rotate` to finish it.'] if site_previous_secrets else []) }}"
     # Problems that fail `make status`, but do not stop `make upgrade`.
-    __nonblocking_problems: "{{ __status.nonblocking_problems + __redis_backup_status.problems }}"
+    __nonblocking_problems: "{{ __status.nonblocking_problems + __redis_backup_status.problems
+      + __stored_unread | map(attribute='text') }}"
     __strict: "{{ status_strict | default(true) | bool }}"
     __problems: "{{ __blocking_problems + (__nonblocking_problems if __strict else []) }}"
     __backups: "{{ __redis_backups | map('basename') if redis_backup_recipients else [] }}"
@@ -59,6 +60,9 @@
         name: redis
         tasks_from: backup_status.yml
         rolespec_validate: false
+
+    - name: Read which tasks no worker will read
+      ansible.builtin.import_tasks: ../tasks/find_unread_data.yml
 
     - name: Read the queues and the drain state of each application host
       ansible.builtin.set_fact:

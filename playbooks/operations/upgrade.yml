@@ -61,8 +61,8 @@
       when: site_machine_names | select('in', site_app_entries) | length > 0
 
 # After the package lists were reloaded, because it checks the RabbitMQ version that apt offers.
-- name: Check all settings
-  import_playbook: ../preflight.yml
+- name: Check that the inventory is deployed
+  import_playbook: deployed.yml
   vars: &keep_release
     site_keep_release: true
     rabbitmq_upgrade: true

@@ -36,6 +36,7 @@ FILL_IN = {
     "celery_app_queues": "its queues",
     "celery_app_routes": "its task routes",
     "celery_worker_list": "its workers",
+    "redis_backup_recipients": "the public keys to encrypt backups for, or [] for no backups",
     "monitoring_proxy_sources": "the networks that may open the monitoring pages",
 }
 #: What addresses begin with that are nobody's.

@@ -13,7 +13,7 @@ import re
 import socket
 import ssl
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
@@ -94,9 +94,10 @@ class Client:
         self.encrypted = bool(server["tls"])
         if files := server["tls"]:
             context = ssl.create_default_context(cafile=files["ca"])
-            context.load_cert_chain(files["certificate"], files["key"])
+            if files["certificate"]:
+                context.load_cert_chain(files["certificate"], files["key"])
             connection = context.wrap_socket(connection, server_hostname=address)
-        elif connection.family != socket.AF_UNIX and connection.getpeername()[0] == connection.getsockname()[0]:
+        elif "user" in server and connection.family != socket.AF_UNIX and connection.getpeername()[0] == connection.getsockname()[0]:
             check_listener(port, server["user"])
         self.raw = False
         self._connection = connection
@@ -112,9 +113,26 @@ class Client:
 
     def __call__(self, *words: str | int | bytes) -> Any:
         """Send a command and return its reply."""
+        self._send(words)
+        return self._reply()
+
+    def pipeline(self, commands: Iterable[Sequence[str | int | bytes]]) -> list[Any]:
+        """Send several commands without waiting, and return their replies. Raises the first error, after all replies are read."""
+        sent, replies = list(commands), []
+        for words in sent:
+            self._send(words)
+        for _ in sent:
+            try:
+                replies.append(self._reply())
+            except RedisError as error:
+                replies.append(error)
+        if errors := [reply for reply in replies if isinstance(reply, RedisError)]:
+            raise errors[0]
+        return replies
+
+    def _send(self, words: Sequence[str | int | bytes]) -> None:
         sent = [word if isinstance(word, bytes) else str(word).encode() for word in words]
         self._connection.sendall(b"*%d\r\n" % len(sent) + b"".join(b"$%d\r\n%s\r\n" % (len(word), word) for word in sent))
-        return self._reply()
 
     def _reply(self) -> Any:
         line = self._replies.readline()

@@ -41,6 +41,8 @@ import os
 from typing import Any
 
 from ansible.module_utils.basic import AnsibleModule
+from ansible.module_utils.release_history import record_starts
+from ansible.module_utils.revisions import locked
 from ansible.module_utils.systemd_units import (
     DRAINED,
     Systemd,
@@ -99,6 +101,8 @@ def undrain(systemd: Systemd, units: list[str], check: bool) -> dict[str, Any]:
             f"The host is no longer drained, but these services failed to start: {', '.join(failed)}.\n"
             f"If a release was deployed while the host was drained, run `make rollback`.\n{systemd.journals(failed)}"
         )
+    with locked():
+        record_starts(systemd)
     return result
 
 

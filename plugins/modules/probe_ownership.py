@@ -78,6 +78,10 @@ legacy:
   description: Whether the host has the layout of version 0.1.0.
   returned: always
   type: bool
+applications:
+  description: The profile of each application on the host, as the module C(celery_deployed) returns it.
+  returned: always
+  type: dict
 deployed:
   description: Whether an application has been activated on the host.
   returned: always
@@ -98,6 +102,7 @@ from typing import Any
 
 from ansible.module_utils import ownership
 from ansible.module_utils.basic import AnsibleModule
+from ansible.module_utils.deployed_revision import APPLICATIONS, current_revisions
 from ansible.module_utils.legacy_layout import LegacyLayout
 from ansible.module_utils.listeners import Listeners
 
@@ -109,7 +114,6 @@ STATUS = Path("/var/lib/dpkg/status")
 OTHER_UNITS = ("/run/systemd/system", "/usr/local/lib/systemd/system", "/usr/lib/systemd/system", "/lib/systemd/system")
 #: Exists if the host was booted with systemd (sd_booted(3)).
 SYSTEMD_RUNS = "/run/systemd/system"
-APPLICATIONS = "/etc/celery"
 
 
 def matches(patterns: list[str]) -> list[str]:
@@ -261,6 +265,7 @@ def probe(module: AnsibleModule, claims: list[Claim]) -> dict[str, Any]:
         "units": [os.path.basename(path) for path in matches([f"{ownership.UNITS}/*.service"]) if ownership.is_own_unit_file(path)],
         "records": [path for path in dict.fromkeys(records) if not os.path.exists(path)],
         "legacy": legacy,
+        "applications": {name: revision.profile() for name, revision in current_revisions(APPLICATIONS).items()},
         "deployed": legacy or bool(matches([f"{APPLICATIONS}/*/current/platform.conf"])),
     }
 

@@ -28,6 +28,7 @@ removable: {description: "That file and its record, if a role wrote it and it ho
 directory: {description: "The data directory, if redis.conf names one.", returned: always, type: str}
 has_user_directives: {description: "Whether redis.conf defines users, and so cannot be included as it is.", returned: always, type: bool}
 takeover: {description: Whether the server does not run with the role's configuration yet., returned: always, type: bool}
+replication_user: {description: "The user that this host replicates as, or an empty string.", returned: always, type: str}
 overcommit: {description: "Values of vm.overcommit_memory in sysctl's files, by path.", returned: always, type: dict}
 obstacles: {description: "Reasons to refuse the run, each with C(found) and C(fix).", returned: always, type: list}
 """
@@ -45,7 +46,7 @@ from typing import Any
 from ansible.module_utils.basic import AnsibleModule
 from ansible.module_utils.ownership import is_managed
 from ansible.module_utils.redis_acl import Record, is_own, live_users
-from ansible.module_utils.redis_client import SERVER, Client, RedisError, aof_manifest, endpoint, plain
+from ansible.module_utils.redis_client import SERVER, Client, RedisError, aof_manifest, configuration, endpoint, plain, settings_of
 from ansible.module_utils.redis_takeover import WILDCARDS, Existing, is_running
 
 #: What was found, and how to fix it.
@@ -199,8 +200,10 @@ def inspect(module: AnsibleModule) -> dict[str, Any]:
     if not managed and existing.directives:
         unit = unit_of(module, service)
         obstacles += [*unit_obstacles(unit, arguments), *takeover_obstacles(module, existing, is_running(unit), record)]
+    own = settings_of(configuration(arguments["config"], arguments["config"].removesuffix(".conf") + "-secrets.conf"))
     return {
         "acl": acl,
+        "replication_user": own.get("masteruser", ""),
         "removable": [acl, Record.path(acl)] if is_own(acl, arguments["config"]) and not record.kept else [],
         "directory": existing.directory,
         "has_user_directives": existing.has_user_directives,

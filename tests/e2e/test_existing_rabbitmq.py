@@ -98,7 +98,8 @@ def test_existing_rabbitmq_is_taken_over_without_loss(tmp_path: Path) -> None:
         controller.type("ssh", "rabbitmqctl delete_user administrator\n")
         before = definitions(controller)
 
-        controller.type("deploy")
+        # A periodic task may be waiting in Redis.
+        controller.type("deploy ABANDON=orders")
         controller.see_their_results(controller.send_tasks())
         assert controller.type("ssh", FILES) == files
         assert before < definitions(controller)

@@ -86,7 +86,7 @@ def test_an_environment_of_ones_own_is_made_filled_in_and_passes(checkout: Path,
     for path in shop.rglob("*.yml"):
         text = re.sub(r"203\.0\.113\.|192\.0\.2\.", "10.77.0.", path.read_text())
         text = re.sub(r"git\+https://git\.example\.org\S+", "examples/orders", text).replace("hooks.example.org", "hooks.slack.com")
-        path.write_text(text)
+        path.write_text(text.replace("PASTE-YOUR-PUBLIC-KEY backup@example.org", "AAAA"))
     if platform.freedesktop_os_release()["ID"] != "debian":
         pytest.skip("this machine stands in for the hosts, and they must have Debian")
     completed = subprocess.run(preflight, cwd=checkout, env=environment, capture_output=True, text=True, timeout=600)

@@ -234,7 +234,8 @@ def test_a_site_whose_passwords_hold_everything(tmp_path: Path) -> None:
         assert client(ports[0], "orders", passwords["orders"]).ping()
 
         folder = tmp_path / "sentinel"
-        includes = write(folder, *(f"redis_sentinel/{file}.j2" for file in ("celery-platform-sentinel.conf", "sentinel-users.acl")))
+        files = ("celery-platform-sentinel.conf", "celery-platform-sentinel-secrets.conf", "sentinel-users.acl")
+        includes = write(folder, *(f"redis_sentinel/{file}.j2" for file in files))
         (folder / "state.conf").write_text(f"sentinel monitor celery 127.0.0.1 {ports[0]} 1\n")
         # The second time, with what Sentinel has written itself.
         for _ in range(2):

@@ -196,9 +196,10 @@ def test_a_backup_and_a_restore_that_were_killed_are_finished_by_the_next_ones(n
         wait_for("the restore to begin", lambda: redis.dbsize() > 1000, seconds=60, every=0.1)
         interrupted.kill()
     assert redis.dbsize() < 300_000
-    assert decrypted()
+    assert node.host.file("/var/lib/redis-restored/dump.rdb").exists
     shown, code = node.type_make(f"restore ARGS=-e@{given}")
     assert code == 0, shown
     assert decrypted() == []
+    assert not node.host.file("/var/lib/redis-restored").exists
     assert redis.dbsize() > 300_000
     assert [result.get(timeout=60)["total"] for result in waiting] == [sum(range(size)) for size in range(200)]

@@ -122,7 +122,7 @@ argument_specs:
           Directory for the releases. Defaults to C(/opt/celery/<application>). Its symlink C(current) points to the active release.
         type: path
       celery_app_keep_releases:
-        description: Number of releases to keep for rollback, in addition to the active release.
+        description: Number of earlier releases to keep for rollback. Failed builds do not count.
         type: int
         default: 3
       celery_app_packages:

@@ -36,6 +36,14 @@ warnings:
       celery_app_rollback_commands) | shell_syntax(__celery_app_other_variables + celery_app_secret_environment | list) | join(' ') }} (to
       use shell syntax, write the command as sh -c '...').
 rules:
+  - variable: "{{ inventory_hostname }}"
+    that: not site_keep_release or site_app_running.release | default('') | dirname == celery_app_home | normpath ~ '/releases'
+    problem: runs no release of {{ celery_app_name }} in {{ celery_app_home }} that this run could keep
+    file: none, the release is on the host
+    allowed: a deployed host. Run `make deploy` without KEEP_RELEASE first
+  - variable: celery_app_runtime
+    that: not site_keep_release or not site_app_running.release | default('') or (site_app_running.image != '') == site_app_in_container
+    allowed: the runtime of the running release, because this run keeps that release. To change it, run `make deploy` without KEEP_RELEASE
   - variable: celery_app_settings
     that: not __common_probe.ownership.legacy or celery_app_settings.encryption | default('off') not in ['on', true]
     problem: turns encryption on, but {{ inventory_hostname }} still runs version 0.1.0
@@ -48,12 +56,14 @@ rules:
       at most 25 lower-case letters, digits, _ and -, beginning with a letter. The following names are reserved for Celery Platform's
       own directories and users: {{ __celery_app_taken_names | join(', ') }}
   - variable: celery_app_source
-    that: __celery_app_is_git or __celery_app_source is exists
+    that: site_keep_release or __celery_app_is_git or __celery_app_source is exists
     allowed: >-
-      an existing directory or wheel on the controller (relative paths start at {{ __celery_app_top }}; ~ is not expanded), or a repository
+      an existing directory or wheel on the controller (relative paths start at {{ __celery_app_top }}), or a repository
       URL such as git+https://host/path@version or git+ssh://git@host/path@version
   - variable: celery_app_source
-    that: not __celery_app_is_git or (__celery_app_git_parts | length > 0 and celery_app_source is not search('#(egg|subdirectory)='))
+    that: >-
+      site_keep_release or not __celery_app_is_git
+      or (__celery_app_git_parts | length > 0 and celery_app_source is not search('#(egg|subdirectory)='))
     problem: >-
       is not a supported repository URL: {{ __celery_app_source_shown | to_json }}
     allowed: >-
@@ -72,7 +82,7 @@ rules:
       service, because Podman on {{ site_release_name }} cannot generate the required systemd units. The container runtime requires
       {{ site_releases | dict2items | selectattr('value.podman', 'defined') | map(attribute='key') | join(', ') }}
   - variable: celery_app_runtime
-    that: celery_app_runtime == 'service' or celery_app_image != ''
+    that: site_keep_release or celery_app_runtime == 'service' or celery_app_image != ''
       or lookup('ansible.builtin.pipe', 'command -v podman docker || true') != ''
     allowed: >-
       service. To use container, install Podman or Docker on the controller to build the image, or set celery_app_image to an existing image
@@ -119,7 +129,7 @@ rules:
     allowed: >-
       a different password for each application, so that one cannot log in as another. Set it in the group_vars of the application's hosts
   - variable: celery_app_requirements
-    that: __celery_app_is_git or __celery_app_source is not exists or __celery_app_requirements is file
+    that: site_keep_release or __celery_app_is_git or __celery_app_source is not exists or __celery_app_requirements is file
     allowed: >-
       an existing file in celery_app_source, such as requirements.txt, uv.lock or poetry.lock. If the source is a wheel, use a file on the
       controller

@@ -17,6 +17,7 @@
     apply:
       tags: [always]
   when:
+    - not site_keep_release
     - site_app_packed is not defined
     - not celery_app_image
   tags: [celery_app, celery_app_release]
@@ -32,7 +33,7 @@
   block:
     - name: Create the release
       ansible.builtin.import_tasks: release.yml
-      when: not site_app_in_container
+      when: not site_keep_release and not site_app_in_container
       tags: [celery_app_release]
 
     - name: Install the image
@@ -40,7 +41,7 @@
         file: image.yml
         apply:
           tags: [always]
-      when: site_app_in_container
+      when: not site_keep_release and site_app_in_container
       tags: [celery_app_release]
 
     - name: Configure the application

@@ -17,11 +17,8 @@ __celery_app_revision_contents: "{{ ['celery.env', 'platform.conf', 'release', '
 __celery_app_worker_units: "{{ celery_worker_list | worker_units('units/' ~ site_app_units ~ '-worker', site_app_unit_type)
   | map(attribute='path') if 'celery_worker' in group_names else [] }}"
 __celery_app_beat_units: "{{ ['units/' ~ site_app_units ~ '-beat.' ~ site_app_unit_type] if 'celery_beat' in group_names else [] }}"
-# Whether a release must have all tasks that wait. One that is gone back to need not: what it lacks becomes a dead letter.
-__celery_app_knows_waiting_tasks: true
 __celery_app_cli: [celery-exec, --application, "{{ celery_app_name }}", celery-platform]
 __celery_app_check_options:
-  - "{{ '--waiting' if __celery_app_knows_waiting_tasks and inventory_hostname == site_app_first_host else '' }}"
   - "{{ '--scheduler=' ~ celery_beat_scheduler if 'celery_beat' in group_names else '' }}"
 __celery_app_round_trip: "{{ __celery_app_cli + ['round-trip']
   + [inventory_hostname] | worker_names(groups, hostvars) | map('regex_replace', '^', '--worker=') }}"
@@ -85,7 +82,8 @@ __celery_app_uses_sentinel: "{{ __celery_app_urls is search('sentinel://') }}"
 # A relative path is one from the top of this project, whatever folder Ansible is started in.
 __celery_app_top: "{{ role_path | dirname | dirname }}"
 __celery_app_is_git: "{{ celery_app_source.startswith('git+') }}"
-__celery_app_source: "{{ __celery_app_checkout if __celery_app_is_git else [__celery_app_top, celery_app_source] | path_join }}"
+__celery_app_source: "{{ __celery_app_checkout if __celery_app_is_git else [__celery_app_top, celery_app_source | expanduser]
+  | path_join }}"
 # Without the login of a private repository.
 __celery_app_source_shown: "{{ celery_app_source | regex_replace('://[^/@]*@', '://') }}"
 __celery_app_is_wheel: "{{ celery_app_source.endswith('.whl') }}"
@@ -101,4 +99,5 @@ __celery_app_python: "{{ 'py' ~ ansible_facts['python']['version']['major'] ~ '.
 __celery_app_release: "{{ site_image | regex_replace('^.*:', '') ~ '-container' if site_app_in_container
   else site_app_packed.id ~ '-' ~ __celery_app_python }}"
 __celery_app_image_archive: "{{ image_directory }}/image.tar"
-__celery_app_release_directory: "{{ celery_app_home }}/releases/{{ __celery_app_release }}"
+__celery_app_release_directory: "{{ site_app_running.release if site_keep_release
+  else celery_app_home ~ '/releases/' ~ __celery_app_release }}"

@@ -5,8 +5,8 @@ argument_specs:
     short_description: Shares variables between roles
     description:
       - Loads the defaults and variables of all other roles, so that every role can read their names, ports and users in any play.
-      - All roles depend on this role, which has no tasks. An inventory sets only C(site_allow_untested_releases) and C(site_takeover);
-        C(make rotate) writes C(site_previous_secrets).
+      - All roles depend on this role, which has no tasks. An inventory sets only C(site_allow_untested_releases) and C(site_takeover).
+        C(site_keep_release) and C(site_abandon_data) apply to one run, and C(make rotate) writes C(site_previous_secrets).
     options:
       site_allow_untested_releases:
         description: >-
@@ -18,6 +18,19 @@ argument_specs:
         description: >-
           Existing services that a run is allowed to take over although Celery Platform did not set them up: C(redis), C(redis_sentinel),
           C(rabbitmq), C(nginx), C(prometheus), C(alertmanager), C(exporters). Set this per host, for the first run.
+        type: list
+        elements: str
+        default: []
+      site_keep_release:
+        description: >-
+          Whether hosts keep the release that they run (C(make deploy KEEP_RELEASE=yes)). Settings are deployed, but C(celery_app_source) is
+          not read and no deploy command runs.
+        type: bool
+        default: false
+      site_abandon_data:
+        description: >-
+          Applications whose waiting tasks, dead letters and results a run may make unreachable or unreadable (C(make deploy
+          ABANDON=orders)). The data is not deleted. Set this for one run, not in the inventory.
         type: list
         elements: str
         default: []

@@ -1,9 +1,13 @@
 ---
 # What is made of the variables of several roles. The other files here are links to the roles' defaults.
-# But for these three. Whether hosts may have releases that no test has run on (vars/main/releases.yml). They are taken with a warning.
+# Whether hosts may have releases that no test has run on (vars/main/releases.yml). They are taken with a warning.
 site_allow_untested_releases: false
 # Services that are in use on a host and that a run may take over (vars/main/ownership.yml).
 site_takeover: []
+# Whether hosts keep the release that they run. Settings are deployed, but celery_app_source is not read and no deploy command runs.
+site_keep_release: false
+# Applications whose stored data a run may make unreachable or unreadable. Set it for one run.
+site_abandon_data: []
 # While passwords are rotated, the one before each new one, by the new one: `make rotate` writes it into the vault, and removes it.
 site_previous_secrets: {}
 # The roles of a host in the order in which they are judged, by its groups. An alias has only those of its application.

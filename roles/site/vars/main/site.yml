@@ -36,6 +36,9 @@ site_apt_environment: "{{ {'APT_CONFIG': '/etc/apt/celery-platform/apt.conf'}
 # Seconds to wait for another apt: a new host often upgrades itself at its first boot.
 site_apt_lock_timeout: 600
 
+# Digests of the settings that this host was last deployed with (lookup settings_digests).
+site_settings_record: "/var/lib/celery-platform/settings/{{ inventory_hostname }}.json"
+
 # --- Applications ---
 # The hosts that have one.
 site_app_entries: "{{ (groups['celery_worker'] | default([]) + groups['celery_beat'] | default([])
@@ -85,6 +88,17 @@ site_app_state_folders: "{{ (celery_app_state_folders + celery_app_state_files |
   | map('regex_replace', '^', site_app_state ~ '/app/') | map('regex_replace', '/$', '') | unique }}"
 # The wanted revision, as the roles write it: what the services run with, but not before it is the current one.
 site_app_next: "{{ __celery_app_etc }}/next"
+# The revision that this host runs, as the module celery_deployed describes it; empty if there is none.
+site_app_running: "{{ __common_probe.ownership.applications[celery_app_name] | default({}) }}"
+# The same facts for the inventory's settings.
+site_app_storage:
+  settings:
+    broker_url: "{{ celery_app_broker_url }}"
+    result_backend: "{{ celery_app_result_backend }}"
+    queues: "{{ celery_app_queues }}"
+    encryption: "{{ celery_app_settings.encryption | default('off') }}"
+    redis_transport: "{{ celery_app_settings.redis_transport | default('atomic') }}"
+  key_ids: "{{ celery_app_encryption_keys | encryption_key_ids }}"
 # What the first host of the application has packed.
 site_app_packed: "{{ site_app_hosts | map('extract', hostvars) | map(attribute='__celery_app_pack', default={})
   | selectattr('id', 'defined') | first }}"
@@ -155,7 +169,8 @@ site_runtime_connections:
 
 # --- Images ---
 # That of the application, on the controller and on hosts: by the registry's name, or by all that it is built from.
-site_image: "localhost/{{ celery_app_name }}:{{ celery_app_image | hash('sha1') | truncate(12, true, '') if celery_app_image
+site_image: "{{ site_app_running.image if site_keep_release else __site_new_image }}"
+__site_new_image: "localhost/{{ celery_app_name }}:{{ celery_app_image | hash('sha1') | truncate(12, true, '') if celery_app_image
   else site_app_packed.id ~ '-' ~ (__site_image_inputs | join(' ') | hash('sha1'))[:4] }}"
 __site_image_inputs: "{{ celery_app_packages + celery_app_build_packages + [image_python_base] }}"
 # What is needed for containers to start on the controller, and what its images are built on, with what they read then.
@@ -228,6 +243,11 @@ site_redis_etc: /etc/{{ redis_implementation }}
 site_redis_data: /var/lib/{{ redis_implementation }}
 # The one that is not chosen, whose data this one may be unable to read.
 site_redis_other: "{{ 'redis' if redis_implementation == 'valkey' else 'valkey' }}"
+# The ids of the encryption keys that each kept backup needs, by file name; none if they are not known.
+site_backup_keys: "{{ dict(__redis_backups | map('basename') | product([none]) | map('list'))
+  | combine(__site_backup_index | dict2items | selectattr('key', 'in', __redis_backups | map('basename')) | items2dict) }}"
+site_backup_index_file: "{{ __redis_backup_folder }}/.encryption-keys.json"
+__site_backup_index: "{{ lookup('ansible.builtin.file', site_backup_index_file) | from_json if site_backup_index_file is file else {} }}"
 # How our modules reach it, and by whom.
 site_redis_tls_files: "{{ {'ca': pki_ca_file, 'certificate': pki_certificate_file, 'key': pki_key_file} if redis_tls else {} }}"
 site_redis_passwords: "{{ [redis_requirepass, redis_previous_requirepass] | unique }}"

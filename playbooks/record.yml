@@ -1,0 +1,20 @@
+---
+# playbooks/operations/deployed.yml compares the inventory with this record. A run with tags deploys only some of the settings.
+- name: Record the deployed settings
+  hosts: all
+  become: true
+  gather_facts: false
+  tasks:
+    - name: Read the shared variables
+      ansible.builtin.import_role:
+        name: site
+
+    - name: Create the record of the deployed settings
+      config_files:
+        files:
+          - {path: "{{ site_settings_record }}", content: "{{ lookup('settings_digests') | to_nice_json }}", mode: "0600"}
+      # The record configures nothing.
+      changed_when: false
+      when:
+        - not ansible_check_mode
+        - ansible_skip_tags | length == 0

@@ -1,0 +1,19 @@
+---
+# Makes the surveys in `__stored_surveys`, and leaves the answers of all hosts in `__stored_answers`.
+- name: Read the stored data from the brokers
+  stored_data:
+    surveys: "{{ __own_surveys }}"
+    redis: "{{ __redis_server if 'redis' in group_names else omit }}"
+    rabbitmq: "{{ __rabbitmq_node if 'rabbitmq' in group_names else omit }}"
+    mark: "{{ __rabbitmq_mark }}"
+  vars:
+    __own_surveys: "{{ __stored_surveys | selectattr('hosts', 'contains', inventory_hostname) }}"
+  become: true
+  when: __own_surveys | length > 0
+  register: __stored_survey
+
+- name: Read the answers of all hosts
+  ansible.builtin.set_fact:
+    __stored_answers: "{{ __stored_surveys | map(attribute='hosts') | flatten | unique | map('extract', hostvars)
+      | map(attribute='__stored_survey.answers', default=[]) | flatten }}"
+  run_once: true

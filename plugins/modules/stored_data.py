@@ -1,0 +1,166 @@
+#!/usr/bin/python
+"""Ansible module `stored_data`: count the tasks, dead letters and results in a broker, or delete some."""
+
+from __future__ import annotations
+
+DOCUMENTATION = r"""
+module: stored_data
+short_description: Count the tasks, dead letters and results in Redis or RabbitMQ
+description:
+  - Reads without consuming or decrypting anything. Changes nothing unless I(discard) is given.
+  - A survey that cannot be completed returns an C(error), never a count of zero.
+options:
+  surveys:
+    description:
+      - The surveys to make, as the filters C(storage_plans) and C(unread_surveys) return them.
+      - C(broker) is C(redis) or C(rabbitmq). C(managed) selects this host's server; otherwise the deployed credentials of C(application)
+        are used. C(data) is C(tasks), C(results), or C(everything) to find the tasks of all applications except those in C(ignore);
+        C(results) adds their results.
+      - C(database) and C(queues) say where to look. C(most) limits the number of items per queue whose content is read.
+    type: list
+    elements: dict
+    default: []
+  discard:
+    description: Items of an earlier survey to delete from this host's servers, each with its C(broker).
+    type: list
+    elements: dict
+    default: []
+  redis: {description: "This host's Redis: address, port, service, user, passwords, tls (ca, certificate, key).", type: dict}
+  rabbitmq: {description: The name of this host's RabbitMQ node., type: str}
+  mark: {description: The policy that identifies managed vhosts., type: str, default: celery-platform}
+  path: {description: The directory with one subdirectory per application., type: path, default: /etc/celery}
+author: Celery Platform
+"""
+
+EXAMPLES = r"""
+- name: Count the tasks of an application
+  stored_data:
+    surveys:
+      - {id: orders, broker: rabbitmq, managed: true, data: tasks, application: orders, database: orders, queues: [default]}
+    rabbitmq: rabbit@mq1
+"""
+
+RETURN = r"""
+answers:
+  description: >-
+    For each survey, its C(id) and either an C(error) or C(rows). A row has the C(count) of items with the same C(application),
+    C(database), C(kind), C(queue), C(task), C(encodings) and C(codec). C(examined) is false if their content was not read. A Redis replica
+    gives no answer.
+  returned: always
+  type: list
+"""
+
+from contextlib import suppress
+from typing import Any
+
+from ansible.module_utils import rabbitmq_survey
+from ansible.module_utils.application_script import ScriptError, run_script
+from ansible.module_utils.basic import AnsibleModule
+from ansible.module_utils.deployed_revision import APPLICATIONS, current_revisions
+from ansible.module_utils.rabbitmq_cli import Rabbit, RabbitError
+from ansible.module_utils.redis_client import SERVER, Client, RedisError, connect
+from ansible.module_utils.redis_survey import TIMEOUT, RedisSurvey, connect_as_application
+from ansible.module_utils.stored_items import Tally
+
+Survey = dict[str, Any]
+
+#: Seconds after which Redis' remaining items are counted, but not read.
+READING_TIME = 180
+FAILURES = (OSError, RedisError, RabbitError, ScriptError)
+
+
+def local_master(module: AnsibleModule) -> Client | None:
+    """Return a connection to this host's Redis; None if it is a replica."""
+    client = connect(module.params["redis"], timeout=TIMEOUT)
+    return client if client.role() == "master" else None
+
+
+def survey_redis(module: AnsibleModule, survey: Survey, tally: Tally) -> bool:
+    """Count the data in Redis. Returns False on a replica, and raises one of FAILURES."""
+    application, most = survey.get("application", ""), survey.get("most")
+    if survey["managed"]:
+        if not (client := local_master(module)):
+            return False
+    else:
+        revision = current_revisions(module.params["path"])[application]
+        client = connect_as_application(revision, "result_backend" if survey["data"] == "results" else "broker_url")
+    if survey["data"] == "everything":
+        for database in [name.removeprefix("db") for name in client.info("keyspace")]:
+            redis = RedisSurvey(client, database, tally, READING_TIME)
+            for name, queues in redis.discover(survey["applications"]).items():
+                if name not in survey["ignore"]:
+                    redis.count_tasks(name, queues, most)
+                    if survey.get("results"):
+                        redis.count_results(name, most)
+        return True
+    redis = RedisSurvey(client, survey["database"], tally, READING_TIME)
+    if survey["data"] == "results":
+        redis.count_results(application, most)
+        return True
+    queues = set(survey["queues"])
+    # Queues that were removed earlier can only be found with SCAN, which the application's user may lack.
+    with suppress(RedisError):
+        queues |= redis.discover([application], f"{application}:*")[application]
+    redis.count_tasks(application, queues, most)
+    return True
+
+
+def survey_rabbitmq(module: AnsibleModule, survey: Survey, tally: Tally) -> bool:
+    """Count the data in RabbitMQ. Raises one of FAILURES."""
+    if survey["managed"]:
+        rabbit = Rabbit(module, module.params["rabbitmq"])
+        rabbitmq_survey.count(rabbit, tally, survey.get("database"), survey.get("queues", []), module.params["mark"], survey.get("most"))
+        return True
+    names = rabbitmq_survey.all_queues(survey["queues"])
+    for name, count in run_script(module, survey["application"], "current", rabbitmq_survey.COUNT_SCRIPT, *names).items():
+        tally.add(survey["application"], survey["database"], rabbitmq_survey.unread_item(name), count)
+    return True
+
+
+def answer(module: AnsibleModule, survey: Survey) -> dict[str, Any] | None:
+    """Return the answer to a survey; None on a Redis replica."""
+    tally = Tally()
+    try:
+        answered = (survey_redis if survey["broker"] == "redis" else survey_rabbitmq)(module, survey, tally)
+    except FAILURES as error:
+        reason = " ".join(str(error).split()) or type(error).__name__
+        return {"id": survey["id"], "error": "".join(filter(str.isprintable, reason[:300]))}
+    return {"id": survey["id"], "rows": tally.rows()} if answered else None
+
+
+def discard(module: AnsibleModule, rows: list[dict[str, Any]]) -> bool:
+    """Delete data from this host's servers, and return whether any was here. Raises one of FAILURES."""
+    changed = False
+    for row in rows:
+        if row["broker"] == "rabbitmq":
+            rabbitmq_survey.discard(Rabbit(module, module.params["rabbitmq"]), row["database"], row["queue"], row["kind"])
+            changed = True
+        elif client := local_master(module):
+            RedisSurvey(client, row["database"], Tally(), 0).discard(row["application"], row["queue"], row["kind"])
+            changed = True
+    return changed
+
+
+def main() -> None:
+    """Run the module."""
+    module = AnsibleModule(
+        {
+            "surveys": {"type": "list", "elements": "dict", "default": []},
+            "discard": {"type": "list", "elements": "dict", "default": []},
+            "redis": SERVER | {"required": False},
+            "rabbitmq": {"type": "str"},
+            "mark": {"type": "str", "default": "celery-platform"},
+            "path": {"type": "path", "default": APPLICATIONS},
+        },
+        supports_check_mode=True,
+    )
+    answers = [found for survey in module.params["surveys"] if (found := answer(module, survey))]
+    try:
+        changed = bool(module.params["discard"]) if module.check_mode else discard(module, module.params["discard"])
+    except FAILURES as error:
+        module.fail_json(msg=f"Cannot delete the data: {error}")
+    module.exit_json(changed=changed, answers=answers)
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,258 @@
+"""The guard for stored data, with data that the runtime package wrote to a real Redis and a real RabbitMQ."""
+
+from __future__ import annotations
+
+import json
+import os
+import subprocess
+from collections import Counter
+from types import SimpleNamespace
+
+import pytest
+import redis
+from ansible.module_utils import rabbitmq_survey
+from ansible.module_utils.deployed_revision import Revision
+from ansible.module_utils.rabbitmq_cli import Rabbit
+
+from celery_platform.serialization import KeyRing, generate_key
+from filter import stored_data as filters
+from filter.escape import environment_file
+from helpers.brokers import lasting_redis, rabbitmq_node
+from helpers.sites import Site, free_port
+from modules import stored_data
+
+__all__ = ["rabbitmq_node"]
+
+OLD, NEW = generate_key(), generate_key()
+OLD_ID = KeyRing(OLD).first.id.hex()
+PASSWORD = "Xq7mVb2Lr9Tc4Wn8Kd3Hs6Pz"
+TASKS = ["shop.mail", "shop.report"]
+APPLICATION = """
+from celery import Celery
+app = Celery("shop")
+
+@app.task
+def mail(number): pass
+
+@app.task
+def report(number): pass
+"""
+#: In `default`, one queued task. In `batch`, 3 queued and 2 scheduled tasks, and a dead letter. And 4 results.
+STORE = """
+import time, uuid
+from celery_platform.worker import app
+from celery_platform.dead_letters import DeadLetter, Original, store_of
+from celery_platform.settings import load_settings
+from shop import mail, report
+report.apply_async((0,), queue="scratch")
+with app.connection_for_read() as connection:
+    while not (message := connection.default_channel.basic_get("scratch", no_ack=False)):
+        time.sleep(0.05)
+    if not hasattr(message, "errors"):
+        message = connection.default_channel.message_to_python(message)
+    original = Original.of(message, "batch")
+    message.ack()
+failure = dict(reason="failed", exception="ValueError", message="", traceback=None, runs=1, retries=0, hostname="")
+letter = DeadLetter(id=original.id, task=original.task, original=original, received=time.time(), failed=time.time(), **failure)
+store_of(app, load_settings()).add(letter)
+mail.delay(1)
+for number in range(3):
+    mail.apply_async((number,), queue="batch", priority=3 * number)
+for number in range(2):
+    report.apply_async((number,), queue="batch", countdown=86400)
+for number in range(4):
+    app.backend.store_result(str(uuid.uuid4()), number, "SUCCESS")
+"""
+
+
+class Deployment:
+    """An application that has stored data in plain text and, later, the same again under the key OLD."""
+
+    def __init__(self, folder, port, broker_url, rabbit=None):
+        self.top, self.port, self.rabbit = folder / "celery", port, rabbit
+        self.broker = "rabbitmq" if rabbit else "redis"
+        current = self.top / "shop/current"
+        current.mkdir(parents=True)
+        site = Site(current)
+        site.write(APPLICATION)
+        site.set(broker_url=broker_url, result_backend=f"redis://shop@127.0.0.1:{port}/1", key_prefix="shop:")
+        site.set(queues='["default", "batch", "scratch"]')
+        site.secret(broker_password=PASSWORD, result_backend_password=PASSWORD, encryption_keys=f"{OLD}\n{NEW}")
+        for encryption in ("off", "migrate"):
+            site.set(encryption=encryption)
+            site.run("python", "-c", STORE)
+        site.set(queues='["default", "batch"]')
+        (current / "platform.conf").touch()
+        (current / "celery.env").write_text("".join(f"{name}={environment_file(value)}\n" for name, value in site.environment.items()))
+        self.profile = Revision(str(current)).profile() | {"code": {"tasks": TASKS, "codecs": [], "backend": ""}}
+        self.groups = {"celery_worker": ["app"], "redis": ["app"], "rabbitmq": ["app"] if rabbit else []}
+        self._answers = {}
+
+    def module(self, port=None):
+        server = {"address": "127.0.0.1", "port": port or self.port, "user": "redis", "passwords": [PASSWORD], "tls": {}}
+        parameters = {"redis": server, "rabbitmq": self.rabbit and self.rabbit.node, "mark": "celery-platform", "path": str(self.top)}
+        return SimpleNamespace(params=parameters, run_command=self.rabbit and self.rabbit.module.run_command)
+
+    def answer(self, survey):
+        # Each survey of RabbitMQ starts an Erlang node.
+        key = json.dumps(survey, sort_keys=True)
+        if key not in self._answers:
+            self._answers[key] = stored_data.answer(self.module(), survey)
+        return self._answers[key]
+
+    def findings(self, name="shop", backups=None, moving=False, answer=None, code=None, key_ids=None, **settings):
+        after = self.profile | {"settings": self.profile["settings"] | settings, "code": self.profile["code"] | (code or {})}
+        after |= {"key_ids": key_ids} if key_ids is not None else {}
+        hostvars = {"app": {"celery_app_name": name, "found": {"applications": {"shop": self.profile}, "wanted": {name: after}}}}
+        plans = filters.storage_plans(hostvars, self.groups, ["app"], "found", moving)
+        answers = [(answer or self.answer)(survey) for plan in plans for survey in plan["surveys"]]
+        return "\n".join(finding["text"] for finding in filters.stranded_data(plans, answers, backups or {}))
+
+    def unread(self, name="shop", key_ids=None, **settings):
+        """Return the problems of `make status` after the settings were deployed anyway."""
+        settings["broker_url"] = self.profile["settings"]["broker_url"].replace("shop@", f"{name}@")
+        profile = self.profile | {"settings": self.profile["settings"] | settings} | ({"key_ids": key_ids} if key_ids is not None else {})
+        hostvars = {"app": {"celery_app_name": name, "__stored_deployed": {"applications": {name: profile}}}}
+        surveys = filters.unread_surveys(hostvars, self.groups, ["app"], [])
+        return filters.unread_data(hostvars, self.groups, ["app"], surveys, [self.answer(survey) for survey in surveys])
+
+
+@pytest.fixture(scope="module", params=["redis", pytest.param("rabbitmq", marks=pytest.mark.slow)])
+def deployment(request, tmp_path_factory):
+    folder, port = tmp_path_factory.mktemp("stored"), free_port()
+    with lasting_redis(port, folder):
+        server = redis.Redis(port=port)
+        server.execute_command("ACL", "SETUSER", "shop", "on", f">{PASSWORD}", "~shop:*", "&*", "+@all", "-scan", "-keys")
+        server.execute_command("ACL", "SETUSER", "default", f">{PASSWORD}")
+        # Data of another application, and of this application's own making.
+        server.lpush("other:jobs", json.dumps({"headers": {"task": "other.job"}, "body": "", "content-type": "application/json"}))
+        server.lpush("shop:recently-viewed", "pears")
+        if request.param == "redis":
+            yield Deployment(folder, port, f"redis://shop@127.0.0.1:{port}/0")
+            return
+        url, control = request.getfixturevalue("rabbitmq_node")
+        for command in (
+            'rabbit_vhost:add(<<"shop">>, <<"test">>).',
+            f'rabbit_auth_backend_internal:add_user(<<"shop">>, <<"{PASSWORD}">>, <<"test">>).',
+            'rabbit_auth_backend_internal:set_permissions(<<"shop">>, <<"shop">>, <<".*">>, <<".*">>, <<".*">>, <<"test">>).',
+            *(
+                f'rabbit_exchange:declare(rabbit_misc:r(<<"shop">>, exchange, <<"tasks:{name}">>), direct, true, false, false, [], <<>>).'
+                for name in ("default", "batch")
+            ),
+        ):
+            control("eval", command)
+        control("set_policy", "--vhost=shop", "celery-platform", "^nothing$", '{"delivery-limit": 100}')
+        home, node = (control("eval", code).strip('"') for code in ('os:getenv("HOME").', "atom_to_list(node())."))
+
+        def run_command(command, environ_update):
+            environment = os.environ | environ_update | {"HOME": home}
+            done = subprocess.run([f"/usr/lib/rabbitmq/bin/{command[0]}", *command[1:]], env=environment, capture_output=True, text=True)
+            return done.returncode, done.stdout, done.stderr
+
+        rabbit = Rabbit(SimpleNamespace(run_command=run_command), node)
+        yield Deployment(folder, port, f"{url.replace('guest@', 'shop@')}/shop", rabbit)
+
+
+def counts(text):
+    """Return the counts in the first finding."""
+    return Counter(
+        {noun: int(count) for count, noun in (part.split(" ", 1) for part in text.split("Affected: ")[1].split(". ")[0].split(", "))}
+    )
+
+
+@pytest.mark.parametrize(
+    ("change", "description", "affected"),
+    [
+        ({"queues": ["default"]}, "no longer contains batch", {"queued tasks": 6, "scheduled tasks": 4, "dead letters": 2}),
+        ({"name": "store"}, "celery_app_name", {"queued tasks": 8, "scheduled tasks": 4, "dead letters": 2, "results": 8}),
+        ({"code": {"tasks": ["shop.mail"]}}, "does not define the tasks shop.report", {"scheduled tasks": 4, "dead letters": 2}),
+        ({"encryption": True}, "changes to on", {"queued tasks": 4, "scheduled tasks": 2, "dead letter": 1, "results": 4}),
+        ({"key_ids": [KeyRing(NEW).first.id.hex()]}, OLD_ID, {"queued tasks": 4, "scheduled tasks": 2, "dead letter": 1, "results": 4}),
+        ({"broker_url": "redis://shop@192.0.2.1/0"}, "The broker changes", {"queued tasks": 8, "scheduled tasks": 4, "dead letters": 2}),
+        ({"result_backend": ""}, "The result backend changes", {"results": 8}),
+        ({"code": {"backend": "django-db"}}, "to django-db", {"results": 8}),
+    ],
+    ids=["queue", "name", "task", "encryption", "key", "broker", "no-backend", "own-backend"],
+)
+def test_change_that_strands_data_is_reported_with_counts(deployment, change, description, affected):
+    text = deployment.findings(**change)
+    assert description in text
+    assert counts(text) == affected
+
+
+@pytest.mark.parametrize(
+    "change",
+    [
+        {"queues": ["default", {"name": "batch", "priority": 3}, "more"]},
+        {"code": {"tasks": [*TASKS, "shop.new"]}},
+        {"encryption": "off"},
+        {"key_ids": [OLD_ID]},
+        {"result_backend": "rediss://shop@localhost:1/1"},
+    ],
+    ids=["new-queue", "new-task", "encryption-off", "unused-key", "new-port"],
+)
+def test_change_that_strands_nothing_passes(deployment, change):
+    assert deployment.findings(**change) == ""
+
+
+def test_kombu_transport_strands_scheduled_tasks_only_in_redis(deployment):
+    text = deployment.findings(redis_transport="kombu")
+    assert ("Affected: 4 scheduled tasks." in text) == (deployment.broker == "redis")
+
+
+def test_switch_of_brokers_needs_the_move_operation(deployment, monkeypatch):
+    monkeypatch.setitem(deployment.groups, "rabbitmq", ["app"])
+    other = "amqp://shop@127.0.0.1/shop" if deployment.broker == "redis" else "redis://shop@127.0.0.1/0"
+    assert "move_broker.yml" in deployment.findings(broker_url=other)
+    assert deployment.findings(broker_url=other, moving=True) == ""
+
+
+def test_key_is_kept_for_backups(deployment):
+    unused = KeyRing(NEW).first.id.hex()
+    text = deployment.findings(key_ids=[OLD_ID], backups={"a.age": [OLD_ID], "b.age": [unused], "released.age": None})
+    assert "2 of the kept backups may need: b.age, released.age." in text
+
+
+def test_unreachable_broker_does_not_pass(deployment):
+    text = deployment.findings(result_backend="", answer=lambda survey: stored_data.answer(deployment.module(free_port()), survey))
+    assert "the results cannot be counted" in text
+
+
+def test_application_credentials_count_tasks_and_report_a_missing_permission(deployment, monkeypatch):
+    monkeypatch.setitem(deployment.groups, "redis", ["elsewhere"])
+    monkeypatch.setattr(filters, "_own_addresses", lambda *_: {})
+    assert "the results cannot be counted (NOPERM" in deployment.findings(result_backend="")
+    if deployment.broker == "redis":
+        assert counts(deployment.findings(queues=["default"])) == {"queued tasks": 6, "scheduled tasks": 4, "dead letters": 2}
+
+
+def test_unread_content_does_not_pass(deployment, monkeypatch):
+    monkeypatch.setattr(stored_data, "READING_TIME", 0)
+    monkeypatch.setattr(rabbitmq_survey, "MOST_READ", 0)
+    text = deployment.findings(code={"tasks": ["shop.mail"]}, answer=lambda survey: stored_data.answer(deployment.module(), survey))
+    assert "possibly" in text
+    assert "4 scheduled tasks" in text
+
+
+def test_status_reports_only_unread_data(deployment):
+    assert deployment.unread() == []
+    assert any("6 queued tasks" in found["text"] and "the queue batch" in found["text"] for found in deployment.unread(queues=["default"]))
+    assert [found["rows"] for found in deployment.unread(key_ids=[]) if OLD_ID in found["text"]] == [[]]
+    (renamed,) = deployment.unread(name="store")
+    assert "shop has 2 dead letters, 8 queued tasks, 4 scheduled tasks in the broker, but is not deployed" in renamed["text"]
+
+
+def test_backup_needs_the_keys_of_its_data_and_the_current_key(deployment):
+    survey = {"id": "", "broker": "redis", "managed": True, "data": "everything", "applications": ["shop"], "ignore": [], "results": True}
+    needed = filters.backup_key_ids([deployment.answer(survey)], [NEW])
+    assert needed == sorted([OLD_ID, KeyRing(NEW).first.id.hex()])
+
+
+def test_discard_deletes_only_the_unread_tasks(deployment):
+    """Runs last, because it changes the module's deployment."""
+    rows = [row for found in deployment.unread(queues=["default"]) for row in found["rows"]]
+    assert stored_data.discard(deployment.module(), rows)
+    deployment._answers.clear()
+    scheduled = {"scheduled tasks": 4} if deployment.broker == "rabbitmq" else {}
+    assert counts(deployment.findings(name="store")) == {"queued tasks": 2, "dead letters": 2, "results": 8} | scheduled
+    assert redis.Redis(port=deployment.port, password=PASSWORD).exists("other:jobs", "shop:recently-viewed") == 2
