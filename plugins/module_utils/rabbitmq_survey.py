@@ -130,6 +130,9 @@ def count(rabbit: Rabbit, tally: Tally, vhost: str | None, queues: Iterable[str]
             if unread_item(queue).kind == items.QUEUED:
                 # A worker has received these already, so their content is of no concern.
                 tally.add(name, name, Item(items.UNACKNOWLEDGED, queue), int(fields[4]))
+            elif queue == DEAD_LETTERS:
+                # A command holds the dead letters while it lists them.
+                tally.add(name, name, unread_item(queue), int(fields[4]))
             continue
         unread[name, queue] -= 1
         if tag == "message":
