@@ -90,6 +90,14 @@ class Node:
         assert run.returncode == 0, [(task, outcome.get("msg")) for task, outcome in tasks.items() if outcome.get("failed")]
         return {"changed": [task for (task, _), outcome in tasks.items() if outcome.get("changed")], **result["stats"]}
 
+    def stranded_results(self, change: str, *arguments: str) -> int:
+        """Run site.yml, which must refuse the change that the pattern `change` describes, and return the number of affected results."""
+        run = self.run_playbook(*arguments)
+        assert run.returncode == 2, run.stdout[-3000:]
+        found = re.search(rf"{change}\. Affected: (?:\d+ [a-z ]+, )*(\d+) results?\. ", " ".join(run.stdout.split()))
+        assert found, run.stdout[-3000:]
+        return int(found[1])
+
     def run_playbook(
         self, *arguments: str, playbook: str = "site.yml", callback: str = "ansible.builtin.default"
     ) -> subprocess.CompletedProcess[str]:

@@ -37,7 +37,16 @@ def test_make_deploy_in_a_fresh_clone_on_a_terminal(tmp_path: Path) -> None:
         assert re.findall(r"^│ (\w+) +│ 20 +│ 20 +│ 0 ", shown, re.MULTILINE) == ["critical", "default", "batch"]
         assert (clone / ".lab/inventories-quickstart/deploy.log").stat().st_mode & 0o777 == 0o600
 
-        shown = deploy(clone, environment, "ARGS='-e @molecule/default/tests/library.yml'")
+        # The library replaces the example application, whose demo has left results.
+        library = "-e @molecule/default/tests/library.yml"
+        refused = subprocess.run(["make", "deploy", f"ARGS={library}"], cwd=clone, env=environment, text=True, capture_output=True)
+        told = " ".join((refused.stdout + refused.stderr).split())
+        assert refused.returncode != 0, told
+        found = re.search(r"orders: The inventory no longer has an application .*? Affected: [^.]*?(\d+) results\.", told)
+        assert found, told
+        assert int(found[1]) >= 60
+
+        shown = deploy(clone, environment, "ABANDON=orders", f"ARGS='{library}'")
         assert re.search(r"^default: \d+ ms$", shown, re.MULTILINE)
         assert re.search(r"^quickstart +celery-library-worker@default +running ", shown, re.MULTILINE)
     finally:

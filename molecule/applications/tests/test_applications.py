@@ -227,7 +227,13 @@ def test_an_application_that_is_taken_out_goes_and_the_other_stays(first: Node, 
     (inventory / "lab.yml").write_text(yaml.safe_dump(written))
     before = first.show("celery-orders-worker@default", "MainPID")
 
-    Node(first.host, inventory).converge()
+    without = Node(first.host, inventory)
+    send = "from celery_platform.worker import app; app.send_task('celery_platform.ping', queue='default').get(timeout=30)"
+    first.host.check_output("celery-exec --application library python -c %s", send)
+    assert without.stranded_results(r"library: The inventory no longer has an application of this name \(celery_app_name\)") >= 1
+    assert first.host.service("celery-library-worker@default").is_running
+
+    without.converge("-e", json.dumps({"site_abandon_data": ["library"]}))
 
     listed = first.host.check_output("systemctl list-units --all --plain --no-legend 'celery-*' | cut -d. -f1").split()
     assert set(listed) == {unit for unit in UNITS["app1"] if "orders" in unit}

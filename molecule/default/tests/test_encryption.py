@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 
 from celery_platform.serialization import generate_key
+from helpers.encryption import key_id
 from helpers.nodes import Node, wait_for
 from helpers.targets import only_in_test_all
 
@@ -36,18 +37,31 @@ print(json.dumps({{"sent": len(sent), "wrong": wrong}}))
 """
 
 
+def with_keys(folder: Path, *keys: str, encryption: str = "on") -> str:
+    """Return the option of ansible-playbook that sets these keys."""
+    settings = {"celery_app_settings": {"encryption": encryption}, "celery_app_encryption_keys": keys}
+    (folder / "keys.json").write_text(json.dumps(settings))
+    return f"--extra-vars=@{folder / 'keys.json'}"
+
+
+def remove_stored_data(node: Node) -> None:
+    """Purge the dead letters, and delete the results instead of waiting for them to expire."""
+    node.host.check_output("celery-exec celery-platform dead-letters purge --all --yes")
+    results = node.redis("default", node.secrets["vault_redis_requirepass"], db=1)
+    if keys := list(results.scan_iter("orders:celery-task*-meta-*", count=5000)):
+        results.unlink(*keys)
+
+
 @pytest.fixture
 def rotate(node: Node, tmp_path: Path) -> Iterator[Callable[..., None]]:
     """Return a function that converges with these keys while a producer sends tasks, none of which may fail."""
 
     def converge(*keys: str, under_load: bool = True) -> None:
-        settings = {"celery_app_settings": {"encryption": "on"}, "celery_app_encryption_keys": keys}
-        (tmp_path / "keys.json").write_text(json.dumps(settings))
         node.host.check_output("rm -f /run/stop-producer")
         with ThreadPoolExecutor() as pool:
             producer = pool.submit(node.celery_python, PRODUCER) if under_load else None
             try:
-                node.converge("-e", f"@{tmp_path / 'keys.json'}")
+                node.converge(with_keys(tmp_path, *keys))
             finally:
                 node.host.check_output("touch /run/stop-producer")
             if producer:
@@ -56,15 +70,31 @@ def rotate(node: Node, tmp_path: Path) -> Iterator[Callable[..., None]]:
                 assert report["sent"] > 100
 
     yield converge
-    node.converge()
+    # The last key can only be removed when no data needs it, and beat keeps adding some.
+    node.host.check_output("systemctl stop celery-orders-beat && systemctl start celery-orders-worker@batch")
+    try:
+        node.host.check_output("celery-exec celery-platform round-trip")
+        remove_stored_data(node)
+        node.converge()
+    finally:
+        node.host.check_output("systemctl start celery-orders-beat")
 
 
 @only_in_test_all
-def test_a_key_is_rotated_under_load_and_redis_holds_no_argument_in_plain_text(node: Node, rotate: Callable[..., None]) -> None:
+def test_a_key_is_rotated_under_load_and_redis_holds_no_argument_in_plain_text(
+    node: Node, rotate: Callable[..., None], tmp_path: Path
+) -> None:
     old, new = generate_key(), generate_key()
+    node.celery_python("app.send_task('orders.tasks.update_stock', ('tea', 1)).get(timeout=20)")
+    assert node.stranded_results("encryption changes to on, [a-z ]+", with_keys(tmp_path, old)) >= 1
+    node.converge(with_keys(tmp_path, old, encryption="migrate"))
+    remove_stored_data(node)
     rotate(old, under_load=False)
     rotate(old, new)
     rotate(new, old)
+    # The first producer alone has left more than 100 results that need the old key.
+    assert node.stranded_results(f"no longer contains the key with the id {key_id(old)}", with_keys(tmp_path, new)) > 100
+    remove_stored_data(node)
     rotate(new)
 
     # The log of all that was ever written, and a queue with messages in it.

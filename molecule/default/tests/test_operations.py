@@ -193,7 +193,8 @@ def test_a_backup_and_a_restore_that_were_killed_are_finished_by_the_next_ones(n
 
     redis.flushall()
     with node.start_playbook("playbooks/operations/restore.yml", f"-e@{given}") as interrupted:
-        wait_for("the restore to begin", lambda: redis.dbsize() > 1000, seconds=60, every=0.1)
+        # The restore first reads the whole backup for its preview.
+        wait_for("the restore to begin", lambda: redis.dbsize() > 1000, seconds=300, every=0.1)
         interrupted.kill()
     assert redis.dbsize() < 300_000
     assert node.host.file("/var/lib/redis-restored/dump.rdb").exists

@@ -59,7 +59,8 @@ def test_all_secrets_are_rotated(cluster: Cluster) -> None:
     with restarted_senders(node) as tasks:
         # The controller dies once the vault has both, before hosts have the new ones, and the next run goes on.
         with node.start_playbook("playbooks/operations/rotate_secrets.yml") as interrupted:
-            wait_for("both in the vault", lambda: "site_previous_secrets" in vault.read_text(), seconds=60)
+            # The preflight of all hosts comes first.
+            wait_for("both in the vault", lambda: "site_previous_secrets" in vault.read_text(), seconds=600)
             time.sleep(20)
             interrupted.kill()
         rotated = node.run_playbook(playbook="playbooks/operations/rotate_secrets.yml")

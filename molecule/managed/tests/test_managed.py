@@ -86,6 +86,7 @@ def answers(client: redis.Redis) -> bool:
         return False
 
 
+ABANDON = {"site_abandon_data": ["orders"]}
 #: As the inventory has it, then each in its place.
 BROKERS: dict[str, dict[str, str]] = {
     "Redis without a user name": {},
@@ -108,7 +109,13 @@ BROKERS: dict[str, dict[str, str]] = {
 @pytest.mark.parametrize("settings", BROKERS.values(), ids=BROKERS)
 def test_all_services_use_it(brokers: Node, settings: dict[str, str]) -> None:
     node, given = brokers, ["-e", json.dumps(settings)]
-    node.converge(*given)
+    deployed = node.host.run("grep ^CELERY_PLATFORM_RESULT_BACKEND= /etc/celery/orders/celery.env").stdout
+    if deployed and ("sentinel://" in deployed) != ("celery_app_sentinel_user" in settings):
+        # The guard cannot tell that an unmanaged Sentinel leads to the same Redis.
+        assert node.stranded_results(r"The result backend changes from Redis database 1 at \S+ to Redis database 1 at \S+", *given) >= 1
+        node.converge(*given, "-e", json.dumps(ABANDON))
+    else:
+        node.converge(*given)
     assert node.host.run_expect([0], "celery-exec celery-platform round-trip").rc == 0
     sent = node.celery_python("result = app.send_task('orders.tasks.send_email', (4711,)); result.get(timeout=20); print(result.id)")
     assert {unit: node.show(unit, "ActiveState")["ActiveState"] for unit in UNITS} == dict.fromkeys(UNITS, "active")
@@ -145,7 +152,8 @@ def test_redis_cluster_is_refused_before_anything_is_switched(brokers: Node) -> 
     before = {unit: brokers.show(unit, "MainPID") for unit in UNITS}
     settings = {"celery_app_broker_url": f"rediss://{{{{ managed_host }}}}:{CLUSTER}/0"}
 
-    run = brokers.run_playbook("-e", json.dumps(settings))
+    # A periodic task in the previous broker would stop the run before it reaches the cluster.
+    run = brokers.run_playbook("-e", json.dumps(settings | ABANDON))
     assert run.returncode == 2
     assert "Redis Cluster" in run.stdout
     assert brokers.host.file("/etc/celery/orders/current").linked_to == revision
