@@ -87,7 +87,7 @@ secrets: $(VENV)/controller ## Generate missing secrets for ENV
 # A target of its own, so that LAB_HOSTS is evaluated again afterwards.
 lab-hosts: $(VENV)/controller
 	@umask 077 && mkdir -p $(LAB) && : > $(LOG)
-	@$(DEPLOY) playbooks/lab.yml $(ARGS)
+	@$(DEPLOY) playbooks/lab.yml $(call switch,site_keep_release,KEEP_RELEASE) $(ARGS)
 
 # A deploy runs several playbooks, and each would ask for the passwords again. The script asks once, then repeats this target.
 PROMPTS := $(filter --ask-% %@prompt --vault-id=prompt prompt,$(subst ',,$(subst ",,$(ARGS)))) \

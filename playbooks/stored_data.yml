@@ -6,11 +6,6 @@
   any_errors_fatal: true
   tags: [celery_app, celery_worker, celery_beat, celery_worker_start, celery_beat_start]
   tasks:
-    - name: Check which hosts are reachable
-      ansible.builtin.ping:
-      any_errors_fatal: false
-      when: __common_probe is not defined
-
     - name: Read the shared variables
       ansible.builtin.import_role:
         name: site

@@ -1,9 +1,6 @@
 ---
 # Replaces the private CA without downtime: hosts trust the next one before it signs, and the old one until all have new certificates. A
 # run that was interrupted is finished by the next one.
-- name: Check that the inventory is deployed
-  import_playbook: deployed.yml
-
 - name: Replace the CA if an earlier run was interrupted
   hosts: all
   gather_facts: false
@@ -16,11 +13,17 @@
         rolespec_validate: false
       when: (pki_ca_directory ~ '/old.crt') is file
 
+- name: Check that the inventory is deployed
+  import_playbook: deployed.yml
+  # The preflight would otherwise reject a CA that is about to expire.
+  vars:
+    pki_next_ca: &first_stage "{{ (pki_ca_directory ~ '/old.crt') is not file }}"
+
 - name: Install the new CA alongside the old CA
   import_playbook: ../../site.yml
   vars:
     site_keep_release: true
-    pki_next_ca: "{{ (pki_ca_directory ~ '/old.crt') is not file }}"
+    pki_next_ca: *first_stage
 
 - name: Replace the signing CA
   hosts: all

@@ -9,6 +9,8 @@
   vars:
     __own_surveys: "{{ __stored_surveys | selectattr('hosts', 'contains', inventory_hostname) }}"
   become: true
+  # Another server may answer. A survey without any answer counts as failed.
+  ignore_unreachable: true
   when: __own_surveys | length > 0
   register: __stored_survey
 

@@ -94,7 +94,7 @@ def _survey(plan: Facts, data: str, groups: Facts, hosts: Sequence[str]) -> dict
     return {
         "id": f"{plan['application']} {plan['host']} {data}",
         # Nothing can be counted in other result backends.
-        "hosts": [] if not place.broker else [plan["host"]] if not managed else servers if place.broker == "redis" else servers[:1],
+        "hosts": [] if not place.broker else servers if managed else [plan["host"]],
         "application": plan["application"],
         "data": data,
         "broker": place.broker,
@@ -138,7 +138,7 @@ def storage_plans(hostvars: Facts, groups: Facts, hosts: Sequence[str], variable
 def _answer(answers: Iterable[Facts], survey: Facts) -> Facts:
     """Return the answer to a survey. A Redis that has just restarted also claims to be the master, so the fullest answer is used."""
     found = [answer for answer in answers if answer["id"] == survey["id"]]
-    silent = "no master answered" if survey["broker"] else "only Redis and RabbitMQ can be inspected"
+    silent = "no server answered" if survey["broker"] else "only Redis and RabbitMQ can be inspected"
     return max(found, key=lambda answer: ("rows" in answer, sum(row["count"] for row in answer.get("rows", []))), default={"error": silent})
 
 

@@ -183,4 +183,7 @@ def changes(before: Profile, after: Profile | None, moving: bool = False) -> lis
         description = "The inventory no longer has an application of this name (celery_app_name)"
         remedy = "Keep the application until its data is gone. To rename it, run both applications side by side until then."
         return [Change(data, description, remedy, lambda _: True) for data in ("tasks", "results")[: 2 if before.backend.servers else 1]]
+    if after.code and not before.code:
+        # The current release does not load, so its own choice of a backend is unknown. The preflight has compared the inventory's.
+        before.backend = after.backend
     return [*_locations(before, after, moving), *_readers(before, after), *_code(before, after), *_encodings(before, after)]

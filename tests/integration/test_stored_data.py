@@ -195,6 +195,13 @@ def test_change_that_strands_nothing_passes(deployment, change):
     assert deployment.findings(**change) == ""
 
 
+def test_release_that_no_longer_loads_can_be_replaced_if_no_task_is_lost(deployment, monkeypatch):
+    monkeypatch.setitem(deployment.profile, "code", {})
+    code = {"tasks": TASKS, "codecs": [], "backend": "django-db"}
+    assert deployment.findings(code=code) == ""
+    assert counts(deployment.findings(code=code | {"tasks": ["shop.mail"]})) == {"scheduled tasks": 4, "dead letters": 2}
+
+
 def test_kombu_transport_strands_scheduled_tasks_only_in_redis(deployment):
     text = deployment.findings(redis_transport="kombu")
     assert ("Affected: 4 scheduled tasks." in text) == (deployment.broker == "redis")

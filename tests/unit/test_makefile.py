@@ -51,7 +51,7 @@ def make(checkout, *arguments, **environment):
 def extra_variable(checkout, name, *arguments):
     """Return a variable as Ansible evaluates it."""
     runs = [json.loads(line) for line in make(checkout, *arguments).stdout.splitlines() if line.startswith("[")]
-    (option,) = (word for run in runs for word in run if name in word)
+    (option,) = {word for run in runs for word in run if name in word}
     loader = DataLoader()
     return Templar(loader).template(loader.load(trust_as_template(option))[name])
 

@@ -37,7 +37,9 @@ warnings:
       use shell syntax, write the command as sh -c '...').
 rules:
   - variable: "{{ inventory_hostname }}"
-    that: not site_keep_release or site_app_running.release | default('') | dirname == celery_app_home | normpath ~ '/releases'
+    that: >-
+      not site_keep_release or check_settings_without_hosts | default(false)
+      or site_app_running.release | default('') | dirname == celery_app_home | normpath ~ '/releases'
     problem: runs no release of {{ celery_app_name }} in {{ celery_app_home }} that this run could keep
     file: none, the release is on the host
     allowed: a deployed host. Run `make deploy` without KEEP_RELEASE first
