@@ -6,7 +6,8 @@ such a message to a delay queue that the header names, and keeps it out of every
 1. `start` binds a temporary queue beside each delay queue, which receives a copy of each message that is routed there.
 2. The operator restarts RabbitMQ, which routes the held messages again and lets go of them once the temporary queue has them. Its
    periodic retries do not: they wait for the delay queue's confirmation as well (rabbit_fifo_dlx_worker.erl, redeliver0, 3.10).
-3. `finish` publishes the copies of held messages without the header, discards the others, and removes the temporary queue.
+3. `finish` sends a probe through each delay queue, because AMQP does not count held messages. Once all probes have arrived, it
+   publishes the copies of held messages without the header, discards the others, and removes the temporary queue.
 
 Each step can be repeated. An interruption can run a task twice; it loses none.
 """
@@ -18,6 +19,7 @@ import time
 from collections.abc import Iterator
 from typing import Any
 from urllib.parse import quote, urlsplit, urlunsplit
+from uuid import uuid4
 
 import click
 
@@ -29,11 +31,15 @@ from celery_platform.settings import SecretStr
 from celery_platform.versions import MAX_LEVEL, level_name
 
 COPIES = "celery_delayed_repair"
-#: Seconds without a new copy after which all have arrived.
+#: Seconds to wait for copies that were in transit when their queue was unbound.
 SILENCE = 3
+#: Seconds between two checks for probes.
+POLL_INTERVAL = 0.2
 LEVELS = {level_name(level): level for level in range(MAX_LEVEL + 1)}
 #: Exchanges and keys of the delay queues' own bindings. No delay queue passes messages to the highest one.
 BINDINGS = [(level_name(level), "*." * (MAX_LEVEL - level) + "1.#") for level in range(MAX_LEVEL)]
+#: Exchanges and keys of the probes. A probe keeps the name of its delay queue as its routing key, which matches no other binding.
+PROBE_BINDINGS = [(level_name(level), level_name(level + 1)) for level in range(MAX_LEVEL)]
 
 
 def start(channel: Any, store: Store) -> int:
@@ -49,26 +55,56 @@ def start(channel: Any, store: Store) -> int:
     return sum(_repair_waiting(channel.connection, level, store) for level in range(MAX_LEVEL, 0, -1))
 
 
-def finish(channel: Any, store: Store) -> int:
-    """Publish again the tasks that were held, and remove the queue of copies; return their number. Takes the arguments of `start`.
+def finish(channel: Any, store: Store, timeout: float) -> int:
+    """Publish again the tasks that were held, and remove the queue of copies; return their number.
+
+    Args:
+        channel: As for `start`; its user must also be able to publish to the default exchange.
+        store: Publishes the tasks.
+        timeout: Seconds to wait for blocked delay queues, counted from the latest progress.
 
     Raises:
         amqp.exceptions.NotFound: if no repair was started.
+        click.ClickException: if a delay queue is still blocked. No task was published, and the copies are kept.
     """
     channel.queue_declare(COPIES, passive=True)
-    repaired: set[tuple[Any, ...]] = set()
-    while True:
-        before = len(repaired)
-        time.sleep(SILENCE)
-        _repair_held(channel, store, repaired)
-        if len(repaired) == before:
-            break
-    for exchange, key in BINDINGS:
+    for exchange, key in PROBE_BINDINGS:
+        channel.queue_bind(COPIES, exchange, key)
+    probes = {_send_probe(channel.connection, queue): queue for _, queue in PROBE_BINDINGS}
+    held: dict[tuple[Any, ...], Any] = {}
+    deadline = time.monotonic() + timeout
+    while probes:
+        time.sleep(POLL_INTERVAL)
+        before = len(held), len(probes)
+        _collect(channel, held, probes)
+        if (len(held), len(probes)) != before:
+            deadline = time.monotonic() + timeout
+        elif time.monotonic() > deadline:
+            raise click.ClickException(
+                f"These delay queues are still blocked: {', '.join(probes.values())}. No task was repaired. "
+                "Restart each RabbitMQ node, one at a time, then run this command again."
+            )
+    for exchange, key in BINDINGS + PROBE_BINDINGS:
         channel.queue_unbind(COPIES, exchange, key)
     time.sleep(SILENCE)
-    _repair_held(channel, store, repaired)
+    _collect(channel, held, probes)
+    for message in held.values():
+        move.deliver(_original(message), store)
+        message.ack()
     channel.queue_delete(COPIES)
-    return len(repaired)
+    return len(held)
+
+
+def _send_probe(connection: Any, queue: str) -> str:
+    """Dead-letter a new message from a delay queue; return its id. It reaches the queue of copies after all messages held there."""
+    probe = str(uuid4())
+    with connection.channel() as channel:
+        channel.basic_publish_confirm(channel.prepare_message(b"", properties={"message_id": probe}), exchange="", routing_key=queue)
+        # Its delay may last for days. The other messages return to their places when the channel closes.
+        for message in _messages(channel, queue):
+            if message.properties.get("message_id") == probe:
+                message.reject()
+    return probe
 
 
 def _repair_waiting(connection: Any, level: int, store: Store) -> int:
@@ -83,17 +119,19 @@ def _repair_waiting(connection: Any, level: int, store: Store) -> int:
     return repaired
 
 
-def _repair_held(channel: Any, store: Store, repaired: set[tuple[Any, ...]]) -> None:
+def _collect(channel: Any, held: dict[tuple[Any, ...], Any], probes: dict[str, str]) -> None:
+    """Add one unacknowledged copy of each held message to `held`, and remove the probes that have arrived from `probes`."""
     for message in _messages(channel, COPIES):
+        probes.pop(message.properties.get("message_id"), None)
         # A message that was just published has come by the highest exchange, and RabbitMQ has not looked for a cycle.
         level = LEVELS.get(message.delivery_info["exchange"], MAX_LEVEL)
         if level < MAX_LEVEL and _visited(message).intersection(_way(message, level)[:1]):
             original = _original(message)
             # A periodic retry before the restart leaves a second copy.
             identity = (original.id, original.retries, str(original.headers.get("eta")))
-            if identity not in repaired:
-                move.deliver(original, store)
-                repaired.add(identity)
+            if identity not in held:
+                held[identity] = message
+                continue
         message.ack()
 
 
@@ -137,11 +175,18 @@ def _as_user(url: str, user: str, password: str) -> str:
 
 @click.command("repair-delays")
 @click.option("--user", help="Vhost administrator, whose password is read from standard input. Defaults to the application's user.")
+@click.option(
+    "--timeout",
+    type=click.FloatRange(min=0, min_open=True),
+    default=60,
+    show_default=True,
+    help="Seconds that `finish` waits for a blocked delay queue.",
+)
 @click.argument("step", type=click.Choice(["start", "finish"]))
-def command(user: str | None, step: str) -> None:
+def command(user: str | None, timeout: float, step: str) -> None:
     """Release retries that RabbitMQ 3 has blocked as dead-letter cycles, and the countdown tasks queued behind them.
 
-    Run `start`, restart each RabbitMQ node, then run `finish`.
+    Run `start`, restart each RabbitMQ node, then run `finish`. If `finish` reports a blocked queue, repeat the last two steps.
     """
     settings = read_settings()
     if not settings.uses_rabbitmq:
@@ -149,7 +194,8 @@ def command(user: str | None, step: str) -> None:
     url = _as_user(settings.broker_url, user, sys.stdin.readline().rstrip("\n")) if user else None
     with open_site() as (app, store), app.connection_for_write(url, transport_options={"declare": True}) as connection:
         connection.ensure_connection(max_retries=3)
-        repaired = (start if step == "start" else finish)(connection.default_channel, store)
+        channel = connection.default_channel
+        repaired = start(channel, store) if step == "start" else finish(channel, store, timeout)
     click.echo(f"{repaired} tasks repaired")
     if step == "start":
         click.echo("Now restart each RabbitMQ node, one at a time. Then run: celery-platform repair-delays finish")

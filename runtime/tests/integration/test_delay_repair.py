@@ -20,6 +20,9 @@ __all__ = ["shop"]
 pytestmark = pytest.mark.parametrize("shop", ["rabbitmq unrestricted"], indirect=True)
 
 
+SET_RETRY_INTERVAL = "application:set_env(rabbit, dead_letter_worker_publisher_confirm_timeout, {})."
+
+
 def send(app: Celery, id: str, countdown: int, *visited: int) -> None:
     """Send a task with the history of a delay through some levels, as a retry has it before Celery 5.6.3."""
     earlier = {"exchange": "celery_delayed_27", "routing-keys": [calculate_routing_key(sum(2**level for level in visited) or 1, "default")]}
@@ -56,10 +59,9 @@ def test_task_with_the_history_of_a_delay_arrives(shop: Site) -> None:
 @pytest.fixture
 def frequent_tries(rabbitmq_node: tuple[str, Callable[..., str]]) -> Iterator[None]:
     """Let new queues try to route held messages every 2 seconds, instead of every 180."""
-    change = "application:set_env(rabbit, dead_letter_worker_publisher_confirm_timeout, {})."
-    rabbitmq_node[1]("eval", change.format(2000))
+    rabbitmq_node[1]("eval", SET_RETRY_INTERVAL.format(2000))
     yield
-    rabbitmq_node[1]("eval", change.format(180_000))
+    rabbitmq_node[1]("eval", SET_RETRY_INTERVAL.format(180_000))
 
 
 @only_in_test_all
@@ -86,9 +88,17 @@ def test_held_and_waiting_retries_arrive_once(
 
     assert cli(shop, "repair-delays", "start", "--user=guest", input="guest\n").stdout.startswith("1 tasks repaired\n")
     wait_for("copies by a periodic retry", lambda: waiting(rabbitmq[1])["celery_delayed_repair"] > 32)
-    rabbitmq_node[1]("stop_app")
-    rabbitmq_node[1]("start_app")
-    assert cli(shop, "repair-delays", "finish").stdout == "40 tasks repaired\n"
+    assert "still blocked: celery_delayed_1. " in cli(shop, "repair-delays", "finish", "--timeout=2", status=1).stderr
+    # A task that expires during the restart needs a periodic retry, but a retry that overtakes a slow confirmation blocks the queue again.
+    rabbitmq_node[1]("eval", SET_RETRY_INTERVAL.format(10_000))
+    # A delay queue that starts before its dead letter exchange stays blocked. The operator is then told to restart again.
+    for _ in range(3):
+        rabbitmq_node[1]("stop_app")
+        rabbitmq_node[1]("start_app")
+        run = shop.run("python", "-m", "celery_platform.cli", "repair-delays", "finish", "--timeout=15", check=False)
+        if "still blocked" not in run.stderr:
+            break
+    assert (run.returncode, run.stdout) == (0, "40 tasks repaired\n"), run.stderr
     expected = Counter([*held, *passing, "blocked", "waiting", "healthy"])
     assert arrivals(app, expected.total(), seconds=20) == expected
     wait_for("empty queues", lambda: not any(waiting(rabbitmq[1]).values()), why=lambda: waiting(rabbitmq[1]))
