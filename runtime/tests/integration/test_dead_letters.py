@@ -326,10 +326,14 @@ def end_leases(shop: Site, app: Celery, count: int) -> None:
     """Let so many tasks that run be taken for those of a lost worker, as if theirs had stood still."""
     wait_for("their start", lambda: ran(shop).total() >= count)
     with app.connection_for_read() as connection, connection.default_channel.conn_or_acquire() as client:
-        held = dict.fromkeys(client.zrange("unacked_index", 0, -1), 0)
-        # Their worker lives, and renews them now and then.
-        told = "was delivered 1 times and may still be running"
-        wait_for("the next delivery", lambda: client.zadd("unacked_index", held, xx=True) or shop.log().count(told) >= count)
+        # Their worker lives, and could renew a lease each time just before another worker checks it. It cannot renew a new tag.
+        for tag in client.zrange("unacked_index", 0, -1):
+            expired, record = b"expired-" + tag, client.hget("unacked", tag)
+            with client.pipeline() as pipe:
+                pipe.hdel("unacked", tag).zrem("unacked_index", tag)
+                pipe.hset("unacked", expired, record).zadd("unacked_index", {expired: 0}).execute()
+    told = "was delivered 1 times and may still be running"
+    wait_for("the next delivery", lambda: shop.log().count(told) >= count, why=shop.log)
 
 
 @only_in_test_all
@@ -341,11 +345,14 @@ def test_a_task_that_still_runs_or_has_succeeded_is_not_given_up(shop: Site, poo
     app = shop.producer()
     options = ("--queues=default", f"--pool={pool}", "--without-mingle", "--without-gossip")
     with shop.worker(*options, "--hostname=first@%h"), shop.worker(*options, "--hostname=second@%h"):
-        app.send_task("long", (9,), task_id="long")
+        app.send_task("long", (45,), task_id="long")
         end_leases(shop, app, 1)
         # Who waits for it runs others meanwhile.
         app.send_task("works", task_id="works").get(timeout=4)
         assert ran(shop)["ends"] == 0
+        # It is still awaited after further checks.
+        time.sleep(3)
+        (shop.folder / "go-on").touch()
         wait_for("the end", lambda: "was delivered 1 times and has already finished" in shop.log() and waiting(app) == 0)
         # Also who has waited for it before it was delivered once more.
         time.sleep(1.5)
