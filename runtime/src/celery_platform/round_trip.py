@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Iterator
+from contextlib import suppress
 from typing import Any, NamedTuple
 
 from celery import Celery
@@ -19,6 +20,8 @@ PING = "celery_platform.ping"
 LOOK_INTERVAL = 0.005
 #: Seconds between two pings for the workers of a host, and how many are sent at once at most.
 PING_INTERVAL, MOST_AT_ONCE = 0.1, 50
+#: Seconds to wait for surplus pings after the last worker has answered, so that their results can be deleted.
+CLEANUP_TIMEOUT = 2
 
 
 class Answer(NamedTuple):
@@ -36,6 +39,23 @@ def install(app: Celery, _: Settings) -> None:
     @app.task(bind=True, base=Task, name=PING, shared=False, ignore_result=False, typing=False, track_started=False)  # type: ignore[untyped-decorator]
     def ping(self: Any, *_: Any, **__: Any) -> str:
         return str(self.request.hostname)
+
+
+def _forget(result: AsyncResult) -> None:
+    """Delete the result of a ping, which a deploy would count as stored data of the application."""
+    # Some backends cannot delete, and each has its own errors. The ping was answered regardless.
+    with suppress(Exception):
+        result.forget()
+
+
+def _take_replies(results: list[AsyncResult]) -> list[str]:
+    """Remove the finished pings from a list and from the result backend; return their replies."""
+    replies = []
+    for result in [result for result in results if result.ready()]:
+        results.remove(result)
+        replies.append(str(result.result))
+        _forget(result)
+    return replies
 
 
 def ping_queues(app: Celery, names: list[str], timeout: float) -> Iterator[Answer]:
@@ -65,7 +85,9 @@ def ping_queues(app: Celery, names: list[str], timeout: float) -> Iterator[Answe
             if result.ready():
                 took = time.monotonic() - sent
                 del waiting[name]
-                yield Answer(name, took) if result.successful() else Answer(name, None, f"failed: {result.result!r}")
+                answer = Answer(name, took) if result.successful() else Answer(name, None, f"failed: {result.result!r}")
+                _forget(result)
+                yield answer
         time.sleep(LOOK_INTERVAL)
     yield from (Answer(name, None, f"no reply within {timeout:g} s") for name in waiting)
 
@@ -105,11 +127,14 @@ def ping_workers(app: Celery, workers: list[str], timeout: float) -> Iterator[An
             # What Celery says of a result backend that is away (celery/backends/redis.py, E_LOST).
             raise OperationalError(str(error)) from error
         time.sleep(PING_INTERVAL)
-        for result in [result for result in results if result.ready()]:
-            results.remove(result)
-            if queues.pop(worker := str(result.result), None):
+        for worker in _take_replies(results):
+            if queues.pop(worker, None):
                 yield Answer(worker, time.monotonic() - begun)
     told = (app.control.inspect(destination=list(queues), timeout=1).stats() or {}) if queues else {}
     for worker in sorted(silent | queues.keys()):
         works = any(told.get(worker, {}).get("total", {}).values())
         yield Answer(worker, None, "" if works else f"no reply within {timeout:g} s")
+    end = time.monotonic() + CLEANUP_TIMEOUT
+    while results and time.monotonic() < end:
+        time.sleep(PING_INTERVAL)
+        _take_replies(results)

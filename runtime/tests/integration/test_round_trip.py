@@ -1,0 +1,61 @@
+"""`round-trip` deletes the results of its pings."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+from celery import Celery, signals
+
+from celery_platform import round_trip
+from helpers.sites import Site
+
+WORKER = "celery@one"
+
+
+@pytest.fixture(params=["redis", "file"])
+def app(request: pytest.FixtureRequest, site: Site, redis_url: str) -> Celery:
+    site.set(broker_url=f"{redis_url}/0", result_backend=f"{redis_url}/1", key_prefix="shop:", queues='["default"]')
+    app = site.producer()
+    if request.param == "file":
+        app.conf.result_backend = f"file://{site.folder}"
+    return app
+
+
+@pytest.fixture
+def pings(app: Celery) -> Iterator[list[str]]:
+    """Store a reply to each ping, as a worker does; yield their ids."""
+    ids: list[str] = []
+
+    def reply(headers: dict[str, Any], **_: Any) -> None:
+        ids.append(headers["id"])
+        app.backend.mark_as_done(headers["id"], WORKER)
+
+    signals.after_task_publish.connect(reply)
+    yield ids
+    signals.after_task_publish.disconnect(reply)
+
+
+def test_queue_pings_leave_no_results(app: Celery, pings: list[str]) -> None:
+    (answer,) = round_trip.ping_queues(app, ["default"], 10)
+    assert answer.seconds is not None
+    assert [app.backend.get(app.backend.get_key_for_task(id)) for id in pings] == [None]
+
+
+def test_worker_pings_leave_no_results(app: Celery, pings: list[str], monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(app.control, "inspect", lambda **_: SimpleNamespace(active_queues=lambda: {WORKER: [{"name": "default"}]}))
+    (answer,) = round_trip.ping_workers(app, [WORKER], 10)
+    assert answer.seconds is not None
+    assert [app.backend.get(app.backend.get_key_for_task(id)) for id in pings] == [None]
+
+
+@pytest.mark.usefixtures("pings")
+def test_backend_that_cannot_delete_does_not_fail_the_ping(app: Celery, monkeypatch: pytest.MonkeyPatch) -> None:
+    def unsupported(_: str) -> None:
+        raise NotImplementedError
+
+    monkeypatch.setattr(app.backend, "_forget", unsupported)
+    (answer,) = round_trip.ping_queues(app, ["default"], 10)
+    assert answer.seconds is not None
