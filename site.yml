@@ -38,5 +38,5 @@
 - name: Stop services removed from the inventory
   import_playbook: playbooks/cleanup.yml
 
-- name: Record the deployed settings
+- name: Create the record of the deployed settings
   import_playbook: playbooks/record.yml

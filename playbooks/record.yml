@@ -1,6 +1,6 @@
 ---
 # playbooks/operations/deployed.yml compares the inventory with this record. A run with tags deploys only some of the settings.
-- name: Record the deployed settings
+- name: Create the record of the deployed settings
   hosts: all
   become: true
   gather_facts: false

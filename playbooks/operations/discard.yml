@@ -1,7 +1,7 @@
 ---
 # Deletes the tasks and dead letters that `make status` reports as unread: those of removed applications, queues and brokers.
 #   -e discard_sure=yes   without it, the data is only listed
-- name: Delete tasks that no worker will read
+- name: Remove tasks that no worker will read
   hosts: all
   gather_facts: false
   any_errors_fatal: true

@@ -6,6 +6,7 @@
   connection: local
   gather_facts: false
   vars:
+    ansible_become: false
     ansible_python_interpreter: "{{ ansible_playbook_python }}"
   tasks:
     - name: Remove the Compose project

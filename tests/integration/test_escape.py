@@ -657,7 +657,10 @@ def dotted(node: nodes.Node) -> str:
 
 
 TEMPLATES = {
-    str(path.relative_to(REPOSITORY / "roles")).replace("templates/", ""): path for path in REPOSITORY.glob("roles/*/templates/**/*.j2")
+    str(path.relative_to(REPOSITORY / "roles")).replace("templates/", ""): path
+    for path in REPOSITORY.glob("roles/*/templates/**/*.j2")
+    # This template is a message for the terminal. No program parses it.
+    if path.name != "address.txt.j2"
 }
 
 

@@ -151,7 +151,7 @@ def test_a_scheduler_that_beat_cannot_have_is_told(broken: Site, scheduler: str,
     )
     run = cli(broken, "check", f"--scheduler={scheduler}", status=1 if told else 0)
     assert run.stderr.startswith(told)
-    assert bool(run.stderr) == bool(told)
+    assert told or run.stderr.startswith("Not checked: whether the broker is a Redis Cluster")
 
 
 def test_the_applications_own_scheduler_is_checked_where_none_is_named(broken: Site) -> None:
@@ -285,6 +285,7 @@ def test_a_worker_answers_although_another_is_always_first(site: Site, redis_url
     assert re.fullmatch(r"celery@one.app1: \d+ ms\n", told)
 
 
+@only_in_test_all
 @on_redis_first("queues")
 def test_a_release_must_have_the_tasks_that_wait(queues: Site) -> None:
     """Those that workers have: whoever can send may send any name. RabbitMQ shows none but the dead letters."""
