@@ -8,6 +8,8 @@
   vars:
     ansible_become: false
     ansible_python_interpreter: "{{ ansible_playbook_python }}"
+    image_engine: "{{ 'docker' if 'exec docker compose ' in lookup('ansible.builtin.file', compose_directory ~ '/compose')
+      else 'podman' }}"
   tasks:
     - name: Remove the Compose project
       ansible.builtin.import_role:
@@ -16,5 +18,3 @@
       vars:
         compose_state: absent
         compose_directory: "{{ lookup('ansible.builtin.env', 'COMPOSE_DIRECTORY') }}"
-        image_engine: "{{ 'docker' if 'exec docker compose ' in lookup('ansible.builtin.file', compose_directory ~ '/compose')
-          else 'podman' }}"

@@ -88,4 +88,4 @@
     deployed_files: "{{ __redis_backup_record_files }}"
     taken: "{{ __redis_backup_time }}"
     location: "{{ __redis_backup_folder | backup_location }}"
-  when: hostvars[__redis_source].__redis_stored | default({}) is changed
+  when: hostvars[__redis_source].__redis_stored.path is defined
