@@ -12,12 +12,14 @@ from pathlib import Path
 
 import pytest
 import yaml
+from amqp.exceptions import AccessRefused
 
 from helpers import REPOSITORY
 from helpers.cluster import PASSWORDS, Cluster
 from helpers.drills import WORKER, drill, restarted_senders
 from helpers.nodes import texts, wait_for
 from helpers.packages import newer_packages
+from helpers.rabbit import RabbitCluster
 from helpers.targets import only_in_drills, only_in_test_all
 
 testinfra_hosts = ["ansible://app1"]
@@ -52,7 +54,7 @@ def test_passwords_of_any_characters_work(cluster: Cluster) -> None:
 
 
 @only_in_test_all
-def test_all_secrets_are_rotated(cluster: Cluster) -> None:
+def test_all_secrets_are_rotated(cluster: RabbitCluster) -> None:
     node = cluster.application
     vault = node.inventory / "group_vars/all/vault.yml"
     before = yaml.safe_load(vault.read_text())
@@ -82,8 +84,10 @@ def test_all_secrets_are_rotated(cluster: Cluster) -> None:
         assert cluster.client("data1", user=user, password=after[f"vault_{variable}"]).ping()
         with pytest.raises(Exception, match=r"invalid username-password|WRONGPASS"):
             cluster.client("data1", user=user, password=before[f"vault_{variable}"]).ping()
-    told = cluster.nodes["data1"].host.run("rabbitmqctl authenticate_user orders -- %s", before["vault_celery_app_rabbitmq_password"])
-    assert "failed to authenticate" in told.stdout + told.stderr
+    # Not with rabbitmqctl: Debian's wrapper passes its arguments through a shell, which this password breaks.
+    cluster.connect("data1", password=after["vault_celery_app_rabbitmq_password"]).close()
+    with pytest.raises(AccessRefused):
+        cluster.connect("data1", password=before["vault_celery_app_rabbitmq_password"])
 
 
 @only_in_test_all
