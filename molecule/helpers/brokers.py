@@ -99,13 +99,19 @@ def rabbitmq_node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[st
         yield f"amqp://guest@127.0.0.1:{port}", control
 
 
-@pytest.fixture
-def rabbitmq(rabbitmq_node: tuple[str, Callable[..., str]]) -> Iterator[tuple[str, Callable[..., str]]]:
-    """Return the address of an empty vhost of its own (amqp://guest@host:port/name; password `guest`), and rabbitmqctl for it."""
-    url, control = rabbitmq_node
+@contextmanager
+def virtual_host(url: str, control: Callable[..., str]) -> Iterator[tuple[str, Callable[..., str]]]:
+    """Add an empty vhost to a node until the block ends; return its address, and rabbitmqctl for it."""
     name = f"test{time.monotonic_ns()}"
     control("eval", f'ok = rabbit_vhost:add(<<"{name}">>, <<"test">>).')
     permissions = f'<<"guest">>, <<"{name}">>, <<".*">>, <<".*">>, <<".*">>'
     control("eval", f'ok = rabbit_auth_backend_internal:set_permissions({permissions}, <<"test">>).')
     yield f"{url}/{name}", lambda command, *arguments: control(command, "--vhost", name, *arguments)
     control("eval", f'ok = rabbit_vhost:delete(<<"{name}">>, <<"test">>).')
+
+
+@pytest.fixture
+def rabbitmq(rabbitmq_node: tuple[str, Callable[..., str]]) -> Iterator[tuple[str, Callable[..., str]]]:
+    """Return the address of an empty vhost of its own (amqp://guest@host:port/name; password `guest`), and rabbitmqctl for it."""
+    with virtual_host(*rabbitmq_node) as host:
+        yield host

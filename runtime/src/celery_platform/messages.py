@@ -29,6 +29,7 @@ LONGEST_ERROR, LONGEST_TRACEBACK = 10_000, 50_000
 #: Headers in which RabbitMQ records the queues that a message has been through.
 BROKER_HISTORY = (
     "x-delivery-count",
+    "x-acquired-count",
     "x-death",
     *(f"x-{which}-death-{field}" for which in ("first", "last") for field in ("exchange", "queue", "reason")),
 )

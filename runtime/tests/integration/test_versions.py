@@ -15,6 +15,7 @@ import pytest
 import redis
 
 from helpers import REPOSITORY
+from helpers.differential import Scenario, assert_parity
 from helpers.early_binding import assert_same_as_unused
 from helpers.sites import Site, wait_for
 from helpers.targets import only_in_test_all
@@ -23,6 +24,8 @@ RUNTIME = REPOSITORY / "runtime"
 UV = Path(sys.executable).with_name("uv")
 #: With PYTHONDONTWRITEBYTECODE, each worker would compile Celery again.
 INSTALL = ("pip", "install", "--quiet", "--compile-bytecode")
+#: Packages that the parity scenarios import.
+OF_SCENARIOS = ("gevent", "msgpack")
 #: Beside each, the newest that fits of all else that the runtime package asks for: with 5.7, the newest there is. LOWEST: the lowest.
 LOWEST = "lowest"
 VERSIONS = (LOWEST, "5.4", "5.5", "5.6", "5.7")
@@ -120,6 +123,7 @@ def install(tmp_path_factory: pytest.TempPathFactory) -> Callable[[str], Path]:
         pins = ["celery[redis]", "--resolution=lowest-direct"] if minor == LOWEST else [f"celery[redis]=={minor}.*", f"kombu=={minor}.*"]
         subprocess.run([UV, "venv", "--quiet", f"--python={sys.executable}", python.parents[1]], check=True)
         subprocess.run([UV, *INSTALL, f"--python={python}", *pins, f"{RUNTIME}[beat,breakers,encryption]"], check=True)
+        subprocess.run([UV, *INSTALL, f"--python={python}", *OF_SCENARIOS], check=True)
         subprocess.run([UV, "pip", "check", f"--python={python}"], check=True)
         subprocess.run([UV, "pip", "freeze", f"--python={python}"], check=True)
         return python
@@ -159,6 +163,15 @@ def test_all_that_a_user_does(site: Site, pinned: None, broker: str, pool: str, 
     assert done == [EXPECTED, EXPECTED]
     assert "Falling back to kombu's Redis transport" not in site.log()
     assert "The application's accept_content is overridden" in site.log()
+
+
+@only_in_test_all
+@pytest.mark.parametrize("pinned", [case(minor) for minor in VERSIONS[1:] if not version("celery").startswith(f"{minor}.")], indirect=True)
+@pytest.mark.parametrize(
+    ("scenario", "broker"), [pytest.param(item, broker, id=f"{item.name}-{broker}") for item in Scenario.all() for broker in item.brokers]
+)
+def test_parity_with_older_celery(site, pinned, scenario, broker, redis_url, request):
+    assert_parity(scenario, broker, site, redis_url, request)
 
 
 @only_in_test_all
