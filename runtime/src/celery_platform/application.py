@@ -179,9 +179,9 @@ def load_tasks(app: Celery) -> list[str]:
         _ = sys.modules["django.conf"].settings.SECRET_KEY
     tasks = {name: task for name, task in app.tasks.items() if not name.startswith(BUILT_IN)}
     # With encryption, all are sent as JSON, whatever they ask for.
-    for name, task in tasks.items() if app.conf.task_serializer == "json" else ():
-        if task.serializer not in (None, "json"):
-            raise BadApplication(f"task {name} has serializer={task.serializer!r}, but only json is allowed ({NO_PICKLE})")
+    for name, task in tasks.items() if load_settings().encryption == "off" else ():
+        if task.serializer == "pickle":
+            raise BadApplication(f"task {name} has serializer='pickle', but {NO_PICKLE}")
     return list(tasks)
 
 

@@ -40,6 +40,7 @@ CONFIRM_TIMEOUT = 30
 LOOK_INTERVAL = {"interval_start": 0.5, "interval_step": 0.1, "interval_max": 5}
 #: Seconds for which a node of RabbitMQ that did not answer is asked after the others.
 SILENCE = 60
+RESULT_RETRY_POLICY = {"timeout": 5.0}
 
 #: Variables of the environment by which Celery overrides its configuration (celery/app/utils.py, Settings, 5.7.0).
 URLS_OF_CELERY = ("CELERY_BROKER_URL", "CELERY_BROKER_READ_URL", "CELERY_BROKER_WRITE_URL", "CELERY_RESULT_BACKEND")
@@ -97,6 +98,11 @@ def _with_password(url: str, password: str) -> str:
     return urlunsplit(parts._replace(netloc=f"{user}:{quote(password, safe='')}@{host}"))
 
 
+def publish_policy(seconds: float) -> dict[str, Any]:
+    """Return the default `task_publish_retry_policy`, which retries for about this long."""
+    return {"max_retries": seconds, "interval_start": 0.1, "interval_step": 0.2, "interval_max": 1.0}
+
+
 def celery_config(settings: Settings) -> dict[str, Any]:
     """Return Celery's own settings for the broker and the result backend."""
     config: dict[str, Any] = {
@@ -105,12 +111,7 @@ def celery_config(settings: Settings) -> dict[str, Any]:
         "broker_connection_retry_on_startup": True,
         # None is "for ever": a worker waits for its broker, it does not give up after 100 tries.
         "broker_connection_max_retries": None,
-        "task_publish_retry_policy": {
-            "max_retries": settings.publish_timeout,
-            "interval_start": 0.1,
-            "interval_step": 0.2,
-            "interval_max": 1.0,
-        },
+        "task_publish_retry_policy": publish_policy(settings.publish_timeout),
     }
     if settings.uses_redis_broker:
         # kombu's own transport looks for unacknowledged messages every 100 s, and a killed worker's lock holds it off for
@@ -188,7 +189,7 @@ def _result_config(settings: Settings) -> dict[str, Any]:
         return {"result_backend": None, "task_ignore_result": True}
     config: dict[str, Any] = {"result_backend": with_password(url, settings.result_backend_password)}
     if url.startswith(("redis", "sentinel")):
-        config["result_backend_transport_options"] = _redis_options(settings, url) | {"retry_policy": {"timeout": 5.0}}
+        config["result_backend_transport_options"] = _redis_options(settings, url) | {"retry_policy": RESULT_RETRY_POLICY}
         config["redis_socket_timeout"] = socket_timeout(settings, url)
         config["redis_socket_connect_timeout"] = CONNECT_TIMEOUT
         config["redis_socket_keepalive"] = True

@@ -20,7 +20,7 @@ import click
 from celery.exceptions import BackendError
 from kombu.exceptions import KombuError
 
-from celery_platform import application, broker, configuration, deprecated, queue_status
+from celery_platform import application, broker, compatibility, configuration, deprecated, queue_status
 from celery_platform.broker_state import ANSWER_TIMEOUT
 from celery_platform.console import open_site, print_table, printable, read_settings, shown
 from celery_platform.dead_letter_commands import dead_letters
@@ -112,6 +112,7 @@ def check(scheduler: str | None, waiting: bool) -> None:
         tasks = application.load_tasks(app)
         if scheduler is not None:
             application.check_scheduler(app, scheduler)
+    compatibility.report(app, settings)
     if waiting:
         unchecked += _check_waiting(settings)
     for subject in unchecked:

@@ -1,8 +1,8 @@
 """Compressed messages and results, unpacked within bounds.
 
 kombu unpacks a message when it arrives, by the header `compression` that its sender wrote, however large it becomes (kombu/message.py,
-5.7.0): 1,364 bytes of bzip2 took 1.4 GB in a worker. Here a message is unpacked only if the application compresses its tasks that way
-(`task_compression`, or `compression` of a task), and up to MOST bytes; any other one is a dead letter, as it came. Results are unpacked
+5.7.0): 1,364 bytes of bzip2 took 1.4 GB in a worker. Here a message is unpacked up to MOST bytes; a larger message becomes a dead
+letter, as it came. A codec without such a bound is used only if `task_compression` or a task names it. Results are unpacked
 whatever the settings are, since who reads them need not have those of who wrote them, up to MOST_RESULT.
 
 Owns `decompress` in kombu/message.py, the decoders in kombu/compression.py, and `_decode` in kombu/serialization.py, which unpacks as
@@ -40,10 +40,12 @@ def install(app: Celery, _: Settings) -> None:
 
     def unpack_message(body: Any, kind: str) -> Any:
         known = _kombu._aliases.get(kind, kind)
+        if known in UNPACKERS:
+            return unpack(body, known, MOST)
         used = chain([app.conf.task_compression], (getattr(task, "compression", None) for task in app.tasks.values()))
         if not any(known == _kombu._aliases.get(name, name) for name in used):
             raise ValueError(f"the message is compressed with {kind!r}, which this application does not use (see task_compression)")
-        return unpack(body, known, MOST) if known in UNPACKERS else _kombu.decompress(body, known)
+        return _kombu.decompress(body, known)
 
     message.decompress = unpack_message  # type: ignore[attr-defined]
     # For texts alone, unlike codecs.decode; and a number, which who writes to Redis can send as a body, is not that many bytes.

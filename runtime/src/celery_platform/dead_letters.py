@@ -29,11 +29,11 @@ from kombu.exceptions import SerializationError, SerializerNotInstalled
 from kombu.utils import json
 from kombu.utils.encoding import str_to_bytes
 
-from celery_platform import deprecated, letter_parts, redis_transport
+from celery_platform import broadcast, deprecated, letter_parts, redis_transport
 from celery_platform.lua import KEEP_LETTER, REPLAY_LETTER, pieces
 from celery_platform.messages import BROKER_HISTORY, LONGEST_ERROR, LONGEST_TRACEBACK, MOST, check_form, is_plain, shortened
 from celery_platform.messages import OF_FORM as OF_FORM
-from celery_platform.queues import DEAD_LETTERS
+from celery_platform.queues import DEAD_LETTERS, DIRECT_SUFFIX
 from celery_platform.refusals import is_permanent, is_too_large, within_redis_limits
 from celery_platform.serialization import DEAD_LETTER, belonging_to
 from celery_platform.settings import Settings
@@ -313,7 +313,8 @@ class _Documents:
         if letter.reason == UNREADABLE_LETTER:
             logger.error("Cannot replay dead letter %r because it is unreadable, so it remains stored.", letter.id)
             return False
-        if letter.original.queue not in self.app.amqp.queues:
+        to_workers = letter.original.exchange == broadcast.EXCHANGE or letter.original.queue.endswith(DIRECT_SUFFIX)
+        if letter.original.queue not in self.app.amqp.queues and not to_workers:
             text = "Cannot replay dead letter %r, so it remains stored: no worker reads the queue %r. Declare that queue again first."
             logger.error(text, letter.id, letter.original.queue)
             return False

@@ -48,6 +48,7 @@ from kombu.exceptions import ContentDisallowed
 from kombu.utils.functional import LRUCache
 from kombu.utils.imports import symbol_by_name
 
+from celery_platform.broadcast import is_broadcast
 from celery_platform.dead_letters import (
     FAILED,
     INVALID,
@@ -215,7 +216,9 @@ class CountedRequest(Request):  # type: ignore[misc]
         message.started = False
         check_task(self._request_dict, self._payload)
         self.received = time.time()
-        if self.eta and (delay := self.eta.timestamp() - self.received) > self.consumer.store.least_delay:
+        #: Such a message cannot be sent again to this worker alone, so it waits here and is not counted.
+        self.is_broadcast = is_broadcast(message)
+        if self.eta and not self.is_broadcast and (delay := self.eta.timestamp() - self.received) > self.consumer.store.least_delay:
             raise TooEarly(delay)
         if RUNS_HEADER in self._request_dict:
             # Sent again by a worker, if only since the task asked for it. It may look at this, as
@@ -238,7 +241,7 @@ class CountedRequest(Request):  # type: ignore[misc]
             task_ready(self)
             super().acknowledge()
             return False
-        if not self.message.delivery_info.get("redelivered"):
+        if self.is_broadcast or not self.message.delivery_info.get("redelivered"):
             self.runs += 1
             return True
         task_ready(self)
@@ -347,11 +350,13 @@ class CountedRequest(Request):  # type: ignore[misc]
         if not requeue:
             self.death = self.death or Death(REJECTED, Reject(requeue=False))
             self._bury(partial(super().reject, requeue=False))
+        elif self.is_broadcast and self.death is None:
+            super().reject(requeue=True)
         elif self.death is None:
             # The task asked for it, which is no failure of its process.
             self.runs = self.earlier_runs
             self._send_again()
-        elif self.runs >= self.consumer.max_runs:
+        elif self.is_broadcast or self.runs >= self.consumer.max_runs:
             self._give_up(self.death.exception)
         else:
             self._send_again()

@@ -75,6 +75,11 @@ def _is_copy(cls: Any, attribute: str, setting: str) -> bool:
     )
 
 
+def has_own(task: Any, attribute: str) -> bool:
+    """Return whether a task sets an option of `Task.from_config` itself, instead of following the application's setting."""
+    return attribute in vars(task) or not _is_copy(type(task), attribute, dict(task.from_config)[attribute])
+
+
 def update_tasks(app: Celery, values: Mapping[str, Any]) -> None:
     """Give new values of Celery's settings to the application's bound tasks, except where a task has an option of its own."""
     for cls in _task_classes():

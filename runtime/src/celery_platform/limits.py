@@ -12,6 +12,7 @@ from billiard.pool import SIG_SOFT_TIMEOUT, soft_timeout_sighandler
 from celery import Celery, bootsteps, signals
 from celery.concurrency.asynpool import AsynPool, Worker
 
+from celery_platform import early_binding
 from celery_platform.settings import Settings
 
 #: Seconds between two looks for the end of a process, and looks: until Celery itself looks, every 5 s (AsynPool.timers).
@@ -21,13 +22,13 @@ LOOK_INTERVAL, LOOKS = 0.1, 50
 def install(app: Celery, settings: Settings) -> None:
     """Give workers the settings' limits, where their command line names none.
 
-    Celery's own settings for it would go into every message that this application sends, and there they win over the
-    limits of the worker that runs the task. A limit that the application sets for one task still does.
+    As Celery's own settings, they would go into every message that this application sends, and there they win over the
+    limits of the worker that runs the task.
     """
 
     def set_limits(sender: Any, **_: Any) -> None:
-        sender.time_limit = sender.time_limit or settings.time_limit
-        sender.soft_time_limit = sender.soft_time_limit or settings.soft_time_limit
+        sender.limits = Limits(app, settings, sender.soft_time_limit, sender.time_limit)
+        sender.soft_time_limit, sender.time_limit = sender.limits.resolve(None, None, None)
 
     # Before the worker makes its pool, which is what enforces them.
     signals.worker_init.connect(set_limits, weak=False)
@@ -62,13 +63,44 @@ def _can_signal_child(number: int) -> bool:
     return True
 
 
-class HardLimits(bootsteps.Step):  # type: ignore[misc]
-    """Kills a task at its hard limit also where its soft one is later.
+class Limits:
+    """Chooses the time limits of each task, in seconds.
 
-    That is a task, or a call, that sets only one of them, on the other side of the worker's. Celery starts the timer of
-    the hard limit when the soft one has passed (on_timeout_set in celery/concurrency/asynpool.py, 5.7.0): the task would
-    run until then. Here it is told and killed at once. Can go when Celery starts the earlier one.
+    The order is the task or its call, the worker's command line, the inventory, the application, and the default. A default never
+    undercuts a limit that the task or the application has chosen.
     """
+
+    def __init__(self, app: Celery, settings: Settings, soft: float | None, hard: float | None) -> None:
+        self.app, self.settings = app, settings
+        #: The limits that someone has chosen for this worker. None means no limit; an absent name has the default.
+        self.chosen: dict[str, float | None] = {}
+        for name, of_worker in (("soft_time_limit", soft), ("time_limit", hard)):
+            if of_worker or name in settings.given:
+                self.chosen[name] = of_worker or getattr(settings, name)
+            elif f"task_{name}" in settings.own:
+                self.chosen[name] = settings.own[f"task_{name}"] or None
+
+    def _of_task(self, task: Any, name: str, limit: float | None) -> float | None:
+        # Senders copy the application's setting into each message, but the worker's own limit must win over that.
+        is_copy = limit == self.settings.own.get(f"task_{name}") and not (task and early_binding.has_own(task, name))
+        return None if is_copy else limit
+
+    def resolve(self, task_name: str | None, soft: float | None, hard: float | None) -> tuple[float | None, float | None]:
+        """Return the soft and the hard limit for a task, given those of its message. None means no limit."""
+        task = self.app.tasks.get(task_name)
+        own_soft, own_hard = self._of_task(task, "soft_time_limit", soft), self._of_task(task, "time_limit", hard)
+        # Code that sets only a hard limit does not expect SoftTimeLimitExceeded.
+        hard_alone = own_hard or "task_time_limit" in self.settings.own
+        soft = own_soft or self.chosen.get("soft_time_limit", None if hard_alone else self.settings.soft_time_limit)
+        hard = own_hard or self.chosen.get("time_limit", self.settings.time_limit)
+        if soft and hard and soft >= hard and not own_hard and "time_limit" not in self.chosen:
+            hard = soft * Settings.time_limit / Settings.soft_time_limit
+        # Celery starts the hard limit's timer only when the soft limit has passed (on_timeout_set in celery/concurrency/asynpool.py).
+        return None if soft and hard and (soft > hard or (soft == hard and not own_soft)) else soft, hard
+
+
+class HardLimits(bootsteps.Step):  # type: ignore[misc]
+    """Gives the pool the limits that `Limits` chooses for each task."""
 
     requires = ("celery.worker.components:Pool",)
 
@@ -76,12 +108,15 @@ class HardLimits(bootsteps.Step):  # type: ignore[misc]
         """Come between the worker and its pool."""
         apply_async = worker.pool.apply_async
 
+        @functools.wraps(apply_async)
         def apply_within_limits(*args: Any, timeout: float | None = None, soft_timeout: float | None = None, **options: Any) -> Any:
-            hard = timeout or worker.time_limit
-            soft = soft_timeout or worker.soft_time_limit
-            if hard and soft and hard < soft:
-                soft_timeout = hard
-            return apply_async(*args, timeout=timeout, soft_timeout=soft_timeout, **options)
+            request = getattr(options.get("accept_callback"), "__self__", None)
+            soft, hard = worker.limits.resolve(getattr(request, "type", None), soft_timeout, timeout)
+            result = apply_async(*args, timeout=hard, soft_timeout=soft, **options)
+            # billiard replaces None with the pool's limit. It reads the value again when a process accepts the task.
+            if soft is None and hasattr(result, "_soft_timeout"):
+                result._soft_timeout = None
+            return result
 
         worker.pool.apply_async = apply_within_limits
 

@@ -17,10 +17,11 @@ PARTS = {
     "worker": (
         "versions",
         *_CONNECTIONS,
+        *("queues", "serializers", "started"),
         *("limits", "compression", "serialization", "replies", "remote_control", "events", "chords", "results", "logs", "stacks"),
         *("systemd", "beat", "daylight_saving", "resilience", "revokes", "deliveries", "task_events", "telemetry", "alerts", "round_trip"),
     ),
-    "producer": ("versions", *_CONNECTIONS, "serialization", "chords", "results"),
+    "producer": ("versions", *_CONNECTIONS, "queues", "serializers", "serialization", "chords", "results"),
     "monitor": (*_CONNECTIONS, "compression"),
 }
 

@@ -41,9 +41,9 @@ LIST = (list, tuple, type(None))
 MAPPING = (dict, type(None))
 FORM: dict[str, tuple[type, ...]] = {
     "task": (str,),
-    "id": (str, UUID),
-    **dict.fromkeys(("group", "root_id", "parent_id", "correlation_id"), (str, UUID, type(None))),
-    **dict.fromkeys(("lang", "shadow", "eta", "expires", "meth", "argsrepr", "kwargsrepr", "origin", "reply_to"), TEXT),
+    "id": (str, int, UUID),
+    **dict.fromkeys(("group", "root_id", "parent_id", "correlation_id"), (str, int, UUID, type(None))),
+    **dict.fromkeys(("lang", "shadow", "eta", "expires", "meth", "origin", "reply_to"), TEXT),
     **dict.fromkeys(("retries", "group_index", "replaced_task_nesting", "celery_platform_runs", "celery_platform_since"), NUMBER),
     **dict.fromkeys(("timelimit", "callbacks", "errbacks", "chain", "groups", "stamped_headers"), LIST),
     **dict.fromkeys(("chord", "stamps", "headers"), MAPPING),

@@ -115,7 +115,7 @@ def of_producers(settings: Settings) -> Settings:
 def wait_for_results(app: Celery, seconds: float) -> None:
     """Let who sends a task, which asks Redis to tell of its result, or waits for one, try again for so many seconds while Redis is away."""
     options = app.conf.result_backend_transport_options
-    if "retry_policy" in options:
+    if options.get("retry_policy") == broker.RESULT_RETRY_POLICY:
         app.conf.result_backend_transport_options = options | {"retry_policy": broker.LOOK_INTERVAL | {"timeout": seconds}}
 
 

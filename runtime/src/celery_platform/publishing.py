@@ -5,6 +5,7 @@ Both guard against defects of Celery and kombu 5.7.0; each says where that is, a
 
 from __future__ import annotations
 
+import functools
 import logging
 import math
 import threading
@@ -18,7 +19,7 @@ from celery.exceptions import QueueNotFound
 from celery.utils.time import maybe_make_aware
 from kombu.exceptions import OperationalError
 
-from celery_platform import queues
+from celery_platform import broker, queues
 from celery_platform.settings import Settings
 from celery_platform.versions import bind_queue_to_native_delayed_delivery_exchange, declare_native_delayed_delivery_exchanges_and_queues
 
@@ -47,7 +48,12 @@ def give_up(app: Celery, seconds: float) -> None:
     """
     send = app.send_task
 
-    def send_task(*args: Any, retry_policy: dict[str, Any] | None = None, producer: Any = None, **options: Any) -> Any:
+    @functools.wraps(send)
+    def send_task(*args: Any, retry_policy: dict[str, Any] | None = None, **options: Any) -> Any:
+        # The application's own policy holds. A seventh positional argument is the caller's producer.
+        if app.conf.task_publish_retry_policy != broker.publish_policy(seconds) or len(args) > 6:
+            return send(*args, retry_policy=retry_policy, **options)
+        producer = options.pop("producer", None) or options.pop("publisher", None)
         end = time.monotonic() + seconds
 
         def check(error: Exception, interval: float) -> None:
@@ -80,10 +86,12 @@ def delay_safely(app: Celery, declares: bool = True) -> None:
     send = app.send_task
     declare = Once(lambda: declare_delays(app))
 
+    @functools.wraps(send)
     def send_task(
         name: str, args: Any = None, kwargs: Any = None, countdown: Any = None, eta: Any = None, *more: Any, **options: Any
     ) -> Any:
-        if not options.get("queue") and (queue := queues.addressed(options, app.amqp.queues)):
+        router = queues.router_of(app)
+        if not router and not options.get("queue") and (queue := queues.addressed(options, app.amqp.queues)):
             options |= {"queue": queue, "exchange": None, "routing_key": None}
         delay = countdown
         if eta:
@@ -93,7 +101,7 @@ def delay_safely(app: Celery, declares: bool = True) -> None:
             # Celery looks at the clock again: an ETA in 1.0001 seconds is one of less than a second by then.
             if delay < (2 if eta else 1):
                 countdown, eta = math.ceil(delay), None
-            if not options.get("retries"):
+            if not options.get("retries") and not (router and router.resolves(options)):
                 _check_exchange(options)
             # In a task, its worker has.
             if declares and app.current_worker_task is None:

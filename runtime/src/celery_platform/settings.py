@@ -303,6 +303,13 @@ class Settings:
     backend is Redis, the limit applies to each worker separately.
     """
 
+    # --- Differences from plain Celery ---
+    accept_overrides: list[str] = field(default_factory=list)
+    """Celery settings, such as `task_routes`, that the deployment may override even though the application then behaves differently.
+
+    `celery-platform check` warns about these settings instead of failing.
+    """
+
     # --- Remote control ---
     control_commands: list[str] = field(default_factory=lambda: [*CONTROL_COMMANDS])
     """Built-in control commands that workers accept from the application's processes, including `celery-exec`.
@@ -369,6 +376,8 @@ class Settings:
 
     #: Names of the settings that were set; the others have their defaults.
     given: frozenset[str] = frozenset()
+    #: The application's own time limits and `task_track_started`, by Celery's names, if they are in force.
+    own: Mapping[str, Any] = field(default_factory=dict)
 
     def __post_init__(self) -> None:
         """Make each value one of its field's type."""
@@ -570,7 +579,9 @@ def _noting(wrong: list[Unfit], path: tuple[Any, ...], value: Any) -> Iterator[N
 
 
 #: The settings: names and types.
-FIELDS: dict[str, Any] = {name: kind for name, kind in get_type_hints(Settings, include_extras=True).items() if name != "given"}
+FIELDS: dict[str, Any] = {
+    name: kind for name, kind in get_type_hints(Settings, include_extras=True).items() if name not in ("given", "own")
+}
 REQUIRED = ("application", "broker_url")
 FILES = ("tls_ca_file", "tls_cert_file", "tls_key_file")
 

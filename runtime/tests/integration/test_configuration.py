@@ -64,8 +64,6 @@ def test_a_worker_has_the_pool_of_its_command_line(site: Site, redis_url: str, p
         (stats,) = site.producer().control.inspect(timeout=5, limit=1).stats().values()
 
     assert (stats["pool"]["implementation"], stats["pool"]["max-concurrency"]) == (f"celery.concurrency.{module}:TaskPool", 1)
-    for name in ("worker_pool", "worker_concurrency"):
-        assert site.log().count(f"The application's {name} is overridden") == 1
 
 
 ELSEWHERE = """

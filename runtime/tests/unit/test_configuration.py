@@ -147,7 +147,7 @@ def test_the_application_keeps_what_is_as_safe(environment: Environment) -> None
     choices = applied(app)
 
     assert (settings.time_limit, app.conf.timezone, app.conf.result_expires) == (700, "Europe/Berlin", 60)
-    assert app.conf.task_time_limit is None  # the worker's: limits.py
+    assert app.conf.task_time_limit == 700
     assert choices["task_time_limit"].source == "application"
     assert choices["task_soft_time_limit"].source == "default"
 
@@ -228,31 +228,24 @@ def test_routes_and_queues_of_the_application_hold_where_they_fit(
     ("own", "name", "told"),
     [
         ({"task_queues": [Queue("default"), Queue("media")]}, "task_queues", "not declared in CELERY_PLATFORM_QUEUES: media"),
-        ({"task_queues": {"default": {"exchange": "x"}}}, "task_queues", "exchange, routing key or arguments of default"),
         (
             {"task_default_queue": "celery"},
             "task_default_queue",
             "DEFAULT_QUEUE is celery; allowed: a queue in CELERY_PLATFORM_QUEUES",
         ),
-        ({"broker_transport_options": {"priority_steps": [0, 9]}}, "broker_transport_options", "the deployment manages this setting"),
+        ({"broker_transport_options": {"global_keyprefix": "own:"}}, "broker_transport_options", "the deployment manages this setting"),
         ({"broker_url": "redis://:s3cret@localhost"}, "broker_url", "CELERY_PLATFORM_BROKER_URL is set"),
         ({"result_backend": "redis://localhost"}, "result_backend", "the deployment manages this setting"),
         ({"result_accept_content": ["pickle"]}, "result_accept_content", "pickle is not supported"),
         ({"task_create_missing_queues": True}, "task_create_missing_queues", "the deployment manages this setting"),
-        ({"worker_pool": "gevent"}, "worker_pool", "the deployment manages this setting"),
-        ({"worker_concurrency": 7}, "worker_concurrency", "the deployment manages this setting"),
         ({"broker_write_url": "redis://:s3cret@localhost"}, "broker_write_url", "the deployment manages this setting"),
         ({"broker_use_ssl": {"ssl_cert_reqs": 0}}, "broker_use_ssl", "the deployment manages this setting"),
-        ({"broker_connection_retry": False}, "broker_connection_retry", "the deployment manages this setting"),
         ({"redis_password": "s3cret"}, "redis_password", "the deployment manages this setting"),
-        ({"task_default_delivery_mode": "transient"}, "task_default_delivery_mode", "it is less safe than 2"),
         (
             {"worker_cancel_long_running_tasks_on_connection_loss": True},
             "worker_cancel_long_running_tasks_on_connection_loss",
-            "it is less safe than False",
+            "the deployment manages this setting",
         ),
-        ({"worker_task_log_format": "%(message)s"}, "worker_task_log_format", "the deployment manages this setting"),
-        ({"beat_max_loop_interval": 5}, "beat_max_loop_interval", "the deployment manages this setting"),
         ({"redbeat_lock_key": "own"}, "redbeat_lock_key", "the deployment manages this setting"),
     ],
 )
@@ -304,8 +297,6 @@ def test_an_application_keeps_its_results_in_its_database(environment: Environme
     [
         ("accept_content", ["json", "pickle"], ["json"]),
         ("task_serializer", "pickle", "json"),
-        ("task_acks_late", False, True),
-        ("task_reject_on_worker_lost", False, True),
     ],
 )
 def test_what_is_less_safe_is_overridden_with_a_warning(

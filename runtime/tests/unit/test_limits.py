@@ -1,0 +1,41 @@
+"""The choice of time limits for a task."""
+
+import pytest
+from celery import Celery
+
+from celery_platform import configuration
+from celery_platform.limits import Limits
+from celery_platform.settings import load_settings
+
+
+def nothing():
+    pass
+
+
+@pytest.mark.parametrize(
+    ("inventory", "application", "worker", "task", "expected"),
+    [
+        ({}, {}, (None, None), {}, (600, 900)),
+        ({}, {}, (None, None), {"time_limit": 2}, (None, 2)),
+        ({}, {}, (None, None), {"time_limit": 3600}, (None, 3600)),
+        ({}, {}, (None, None), {"soft_time_limit": 3600}, (3600, 5400)),
+        ({}, {"task_time_limit": 300}, (None, None), {}, (None, 300)),
+        ({}, {"task_time_limit": None}, (None, None), {}, (None, None)),
+        ({}, {"task_soft_time_limit": 0.5}, (None, None), {}, (0.5, 900)),
+        ({}, {"task_time_limit": 300}, (None, 50), {}, (None, 50)),
+        ({}, {"task_time_limit": 300}, (None, 50), {"time_limit": 300}, (None, 300)),
+        ({"time_limit": "800"}, {"task_time_limit": 700}, (None, None), {}, (600, 800)),
+        ({"soft_time_limit": "20"}, {}, (None, None), {"time_limit": 2}, (None, 2)),
+        ({"soft_time_limit": "20"}, {}, (None, None), {"time_limit": 50}, (20, 50)),
+        ({"time_limit": "800"}, {}, (None, None), {"soft_time_limit": 3600}, (None, 800)),
+    ],
+)
+def test_strongest_limit_wins(environment, inventory, application, worker, task, expected):
+    environment(**inventory)
+    app = Celery("shop", set_as_current=False)
+    app.conf.update(application)
+    work = app.task(name="work", shared=False, **task)(nothing)
+    settings = configuration.with_own(app, load_settings())
+    configuration.apply(app, load_settings())
+
+    assert Limits(app, settings, *worker).resolve(work.name, work.soft_time_limit, work.time_limit) == expected
