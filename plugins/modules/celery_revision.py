@@ -45,7 +45,9 @@ options:
     choices: [checked, active, absent]
     default: active
   check_command:
-    description: Command that must succeed before the revision can be activated.
+    description: >-
+      Command that must succeed before the revision can be activated. Lines on its standard error that begin with C(Warning:) become
+      Ansible warnings.
     type: list
     elements: str
     default: []
@@ -172,6 +174,10 @@ WRITABLE = (
 PYTHONS = {".python-version": r"^(3\.\d+)", "Dockerfile": r"^FROM \S*\bpython:(3\.\d+)"}
 #: Seconds that a check may take.
 CHECK_TIME = 300
+#: The prefix of a warning on the check's standard error.
+WARNING = "Warning: "
+#: Options of `celery-platform check` since 0.3.0. A release keeps the runtime package that it was built with, which may be older.
+BROKER_OPTIONS = ("--broker", "--allow-unchecked", "--consumer-timeout", "--worker-time-limit")
 #: Seconds to wait before each further attempt of a test task that found the broker unreachable, as it is during a failover.
 RETRY_DELAYS = (5, 10)
 #: The exit status of `timeout` when it has ended a command.
@@ -275,7 +281,7 @@ class Site:
         return units_of(self.folder(revision))
 
     def check(self) -> None:
-        """Run the check of the wanted revision.
+        """Run the check of the wanted revision, and pass on its warnings.
 
         Raises:
             UnitError: if it fails, with the end of what it printed.
@@ -284,8 +290,17 @@ class Site:
         if not command or self.wanted == self.running():
             return
         code, out, error = self._module.run_command(["timeout", str(CHECK_TIME), *command])
+        older = [word for word in command if word.partition("=")[0] not in BROKER_OPTIONS]
+        if code == 2 and "No such option" in error and older != command:
+            if "--broker" in command:
+                self._module.warn(f"{self.application}: This release is too old to check the broker. Deploy a new release to check it.")
+            code, out, error = self._module.run_command(["timeout", str(CHECK_TIME), *older])
+        # Without the host's name, so that Ansible shows a warning once for all hosts.
+        for line in error.splitlines():
+            if line.startswith(WARNING):
+                self._module.warn(f"{self.application}: {line.removeprefix(WARNING)}")
         if code:
-            lines = (out + error).strip().splitlines()[-CHECK_LINES:]
+            lines = [line for line in (out + error).strip().splitlines() if not line.startswith(WARNING)][-CHECK_LINES:]
             lines += [WRITABLE] if any("Read-only file system" in line for line in lines) else []
             lines += other_python(os.path.join(self._next, RELEASE))
             raise UnitError(

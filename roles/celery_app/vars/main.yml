@@ -18,8 +18,22 @@ __celery_app_worker_units: "{{ celery_worker_list | worker_units('units/' ~ site
   | map(attribute='path') if 'celery_worker' in group_names else [] }}"
 __celery_app_beat_units: "{{ ['units/' ~ site_app_units ~ '-beat.' ~ site_app_unit_type] if 'celery_beat' in group_names else [] }}"
 __celery_app_cli: [celery-exec, --application, "{{ celery_app_name }}", celery-platform]
-__celery_app_check_options:
-  - "{{ '--scheduler=' ~ celery_beat_scheduler if 'celery_beat' in group_names else '' }}"
+__celery_app_check_options: "{{ __celery_app_check_strict + (__celery_app_check_limits if celery_app_broker_url is match('amqp') else [])
+  + ['--scheduler=' ~ celery_beat_scheduler if 'celery_beat' in group_names else ''] }}"
+# A managed server must respond. The inventory's own servers are exempt, because the run configures or repairs them after the check.
+# So is a rollback, which changes no server.
+__celery_app_check_strict: "{{ ['--broker'] + __celery_app_check_servers | selectattr(1, 'in', site_app_own_urls | select) | map('first')
+  if __celery_app_check_managed and __celery_app_rollback is not defined else [] }}"
+__celery_app_check_managed: "{{ __celery_app_check_servers | map('last') | select | reject('in', site_app_own_urls) | length > 0 }}"
+__celery_app_check_servers:
+  - [--allow-unchecked=broker, "{{ celery_app_broker_url }}"]
+  - [--allow-unchecked=result-backend, "{{ celery_app_result_backend }}"]
+__celery_app_check_limits: "{{ ['--consumer-timeout=' ~ __celery_app_check_timeout | int]
+  + __celery_app_check_worker_limits | map('regex_replace', '^', '--worker-time-limit=') }}"
+__celery_app_check_worker_limits: "{{ __celery_app_check_workers | map(attribute='name')
+  | zip(__celery_app_check_workers | map(attribute='time_limit') | map('int')) | map('join', '=') }}"
+__celery_app_check_timeout: "{{ rabbitmq_consumer_timeout if site_app_uses_rabbitmq else rabbitmq_managed_consumer_timeout }}"
+__celery_app_check_workers: "{{ celery_worker_list | selectattr('time_limit', 'defined') if 'celery_worker' in group_names else [] }}"
 __celery_app_round_trip: "{{ __celery_app_cli + ['round-trip']
   + [inventory_hostname] | worker_names(groups, hostvars) | map('regex_replace', '^', '--worker=') }}"
 __celery_app_credentials: "{{ site_app_container_credentials if site_app_in_container else site_app_credentials }}"

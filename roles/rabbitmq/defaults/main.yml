@@ -44,6 +44,8 @@ rabbitmq_memory_watermark: 0.4
 rabbitmq_disk_free_limit: 1GB
 # Seconds after which a message that is not acknowledged is handed out again: longer than any task takes and waits in a worker.
 rabbitmq_consumer_timeout: 86400
+# The consumer timeout of a managed RabbitMQ, in seconds. It configures nothing: the deploy warns about longer time limits.
+rabbitmq_managed_consumer_timeout: 1800
 # Seconds without a sign of life after which nodes take each other for lost.
 rabbitmq_net_ticktime: 15
 rabbitmq_plugins: [rabbitmq_management, rabbitmq_prometheus]

@@ -153,6 +153,12 @@ argument_specs:
           runs.
         type: int
         default: 86400
+      rabbitmq_managed_consumer_timeout:
+        description: >-
+          The consumer timeout of a managed RabbitMQ in seconds, which clients cannot read. The deploy warns about longer time limits.
+          Setting it does not change the server.
+        type: int
+        default: 1800
       rabbitmq_net_ticktime:
         description: Seconds without a response before a node considers another node down.
         type: int

@@ -87,6 +87,9 @@ rules:
   - variable: rabbitmq_consumer_timeout
     that: rabbitmq_consumer_timeout | int > 0
     allowed: a positive number of seconds
+  - variable: rabbitmq_managed_consumer_timeout
+    that: rabbitmq_managed_consumer_timeout | int > 0
+    allowed: a positive number of seconds
   - variable: rabbitmq_dead_letters_expire
     that: rabbitmq_dead_letters_expire | int >= 0
     allowed: a number of seconds that is not negative

@@ -11,7 +11,7 @@ import logging
 import os
 import sys
 from collections import Counter
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -20,7 +20,7 @@ import click
 from celery.exceptions import BackendError
 from kombu.exceptions import KombuError
 
-from celery_platform import application, broker, compatibility, configuration, deprecated, queue_status
+from celery_platform import application, broker_checks, compatibility, configuration, deprecated, queue_status
 from celery_platform.broker_state import ANSWER_TIMEOUT
 from celery_platform.console import open_site, print_table, printable, read_settings, shown
 from celery_platform.dead_letter_commands import dead_letters
@@ -83,14 +83,52 @@ def _source(name: str) -> str:
 # --- check, round-trip ---
 
 
+def _worker_limits(_: click.Context, __: click.Parameter, values: tuple[str, ...]) -> dict[str, int]:
+    limits = {}
+    for value in values:
+        name, _equals, seconds = value.rpartition("=")
+        if not name or not seconds.isdecimal():
+            raise click.BadParameter(f"{value!r} is not a worker's name and a number of seconds, such as batch=3600")
+        limits[name] = int(seconds)
+    return limits
+
+
 @main.command()
 @click.option("--scheduler", help="Also load this beat scheduler. An empty value loads the application's own scheduler.")
 @click.option("--waiting", is_flag=True, help="Also fail if waiting tasks need a task name or queue that this release removes.")
-def check(scheduler: str | None, waiting: bool) -> None:
-    """Load the application as a worker does and report any startup error.
+@click.option("--broker", "strict", is_flag=True, help="Also fail if the broker or the result backend cannot be checked.")
+@click.option(
+    "--allow-unchecked",
+    type=click.Choice(["broker", "result-backend"]),
+    multiple=True,
+    help="Exempt this server from --broker. It is still checked if it responds. Can be repeated.",
+)
+@click.option(
+    "--consumer-timeout",
+    type=click.IntRange(min=1),
+    metavar="SECONDS",
+    help=f"RabbitMQ's consumer timeout, which clients cannot read. Defaults to {broker_checks.DEFAULT_CONSUMER_TIMEOUT}.",
+)
+@click.option(
+    "--worker-time-limit",
+    "worker_limits",
+    multiple=True,
+    callback=_worker_limits,
+    metavar="NAME=SECONDS",
+    help="A worker's own time limit, to compare with the consumer timeout. Can be repeated.",
+)
+def check(
+    scheduler: str | None,
+    waiting: bool,
+    strict: bool,
+    allow_unchecked: tuple[str, ...],
+    consumer_timeout: int | None,
+    worker_limits: dict[str, int],
+) -> None:
+    """Load the application as a worker does, check the broker and the result backend, and report any problem.
 
-    The broker only needs to be running with --waiting, which fails if it cannot read the broker. Anything that could not be checked
-    is listed on standard error.
+    The servers only need to be running with --broker or --waiting. Warnings, and anything that could not be checked, are listed on
+    standard error.
     """
     from celery_platform import limits
 
@@ -101,11 +139,8 @@ def check(scheduler: str | None, waiting: bool) -> None:
             "tasks. A security profile (AppArmor, SELinux or seccomp) blocks the signals. With Podman on an AppArmor host, use "
             "runc instead of crun. Otherwise, allow signals between the service's processes."
         )
-    unchecked: list[str] = []
-    clusters = broker.redis_clusters(settings, lambda name, error: unchecked.append(f"whether the {name} is a Redis Cluster ({error})"))
-    if clusters:
-        which = " and the ".join(clusters)
-        raise click.ClickException(f"The {which} is a Redis Cluster, which Celery cannot use. Use a single Redis server or Sentinel.")
+    required = {server for server in ("broker", "result-backend") if strict and server not in allow_unchecked}
+    unchecked = _report(broker_checks.check_redis(settings), required, settings)
     from celery_platform.worker import app
 
     with application.explained():
@@ -113,11 +148,35 @@ def check(scheduler: str | None, waiting: bool) -> None:
         if scheduler is not None:
             application.check_scheduler(app, scheduler)
     compatibility.report(app, settings)
+    unchecked += _report(broker_checks.check_rabbitmq(app, settings, consumer_timeout, worker_limits), required, settings)
     if waiting:
         unchecked += _check_waiting(settings)
     for subject in unchecked:
         click.echo(f"Not checked: {printable(masker(settings)(subject))}", err=True)
     click.echo(f"ok: {len(tasks)} tasks in {settings.application}")
+
+
+def _report(findings: Iterable[broker_checks.Finding], required: set[str], settings: Settings) -> list[str]:
+    """Print the warnings among the findings, and return the checks that could not be made.
+
+    Raises:
+        click.ClickException: if there are errors, or if a required server could not be checked.
+    """
+    mask, errors, unchecked = masker(settings), [], []
+    for level, server, text in findings:
+        # The deploy reads warnings line by line.
+        line = " ".join(printable(mask(text)).split())
+        if level == "warning":
+            click.echo(f"Warning: {line}", err=True)
+        elif level == "error":
+            errors.append(line)
+        elif server.replace(" ", "-") in required:
+            errors.append(f"Cannot check {line}.")
+        else:
+            unchecked.append(line)
+    if errors:
+        raise click.ClickException("\n".join(errors))
+    return unchecked
 
 
 def _counted(found: Mapping[str, int]) -> str:
