@@ -31,6 +31,7 @@ from celery.app.task import Context
 from celery.exceptions import TimeLimitExceeded, WorkerLostError
 from celery.worker.request import Request
 
+from celery_platform import __version__
 from celery_platform.logs import task_fields
 from celery_platform.masking import Mask, masker
 from celery_platform.settings import SecretStr, Settings
@@ -39,10 +40,16 @@ logger = logging.getLogger(__name__)
 
 #: Alerts that wait for the thread at most; beyond it the oldest go.
 MOST_WAITING = 1000
-#: Different alerts and their ids in one message, and characters of one text: Slack cuts a message at 4000 characters.
+#: Different alerts and their ids in one message, and characters of one text.
 MOST_LINES, MOST_IDS, LONGEST_TEXT = 20, 3, 200
 #: Characters of a title, a detail or an id, which an attacker may have chosen.
 LONGEST_LINE = 500
+#: Maximum characters of a message, in the order that they are tried. Slack truncates at 4000; other services reject shorter ones.
+MESSAGE_LENGTHS = (4000, 2000, 1000, 500, 0)
+#: HTTP statuses with which services reject a message that is too long.
+REJECTED = frozenset({400, 413, 422})
+#: Some services block urllib's default User-Agent.
+HEADERS = {"Content-Type": "application/json", "User-Agent": f"celery-platform/{__version__}"}
 #: Seconds of the window in which `alert_rate` messages are allowed.
 HOUR = 3600
 
@@ -135,12 +142,8 @@ class Alerts:
         if not self._groups and not self._suppressed:
             return
         dropped = self._dropped
-        body = json.dumps({"text": self._text(dropped)}).encode()
-        # The scheme is checked in install().
-        request = urllib.request.Request(self._url.get_secret_value(), body, {"Content-Type": "application/json"})  # noqa: S310
         try:
-            with self._opener.open(request, timeout=self._timeout):
-                pass
+            self._send(list(dict.fromkeys(self._text(dropped, length) for length in MESSAGE_LENGTHS)))
         except (OSError, http.client.HTTPException, ValueError) as error:
             # The groups stay for the next try, and what comes until then joins them.
             if self._reachable:
@@ -156,17 +159,47 @@ class Alerts:
         self._suppressed = 0
         self._dropped -= dropped
 
-    def _text(self, dropped: int) -> str:
-        lines = [f"*{self.source}*"]
-        for title, group in self._groups.items():
-            ids = f" [{', '.join(group.ids)}{', …' if group.count > len(group.ids) else ''}]" if group.ids else ""
-            lines.append(f"• {f'{group.count} times ' if group.count > 1 else ''}{title}{f': {group.detail}' if group.detail else ''}{ids}")
-        if self._suppressed:
-            lines.append(f"• {self._suppressed} suppressed: the limit of {self._rate} messages per hour was reached")
-        if dropped:
-            lines.append(f"• {dropped} dropped: more than {MOST_WAITING} alerts were waiting to be sent")
-        # Slack's three control characters; with them a text could name a channel, or show a false link.
-        return "\n".join(lines).replace("&", "&amp;").replace("<", "&lt;").replace(">", "&gt;")
+    def _send(self, texts: list[str]) -> None:
+        """Post the first of these ever shorter texts that the webhook does not reject."""
+        for text in texts:
+            # The scheme is checked in install().
+            request = urllib.request.Request(self._url.get_secret_value(), json.dumps({"text": text}).encode(), HEADERS)  # noqa: S310
+            try:
+                with self._opener.open(request, timeout=self._timeout):
+                    return
+            except HTTPError as error:
+                error.close()
+                if error.code not in REJECTED or text == texts[-1]:
+                    raise
+
+    def _text(self, dropped: int, length: int) -> str:
+        """Return the message in at most `length` characters, or only its counts if nothing else fits.
+
+        Details and IDs are removed first, starting with the last alert. Then whole alerts are replaced by their number.
+        """
+        groups = list(self._groups.items())
+        choices = [(detailed, len(groups)) for detailed in range(len(groups), -1, -1)]
+        for detailed, named in choices + [(0, named) for named in reversed(range(len(groups)))]:
+            lines = [_line(title, group, number < detailed) for number, (title, group) in enumerate(groups[:named])]
+            if omitted := sum(group.count for _, group in groups[named:]):
+                lines.append(f"• {omitted} omitted: the message was too long for the webhook")
+            if self._suppressed:
+                lines.append(f"• {self._suppressed} suppressed: the limit of {self._rate} messages per hour was reached")
+            if dropped:
+                lines.append(f"• {dropped} dropped: more than {MOST_WAITING} alerts were waiting to be sent")
+            # Slack's three control characters; with them a text could name a channel, or show a false link.
+            text = "\n".join([f"*{self.source}*", *lines]).replace("&", "&amp;").replace("<", "&lt;").replace(">", "&gt;")
+            if len(text) <= length:
+                break
+        return text
+
+
+def _line(title: str, group: Group, detailed: bool) -> str:
+    line = f"• {f'{group.count} times ' if group.count > 1 else ''}{title}"
+    if not detailed:
+        return line
+    ids = f" [{', '.join(group.ids)}{', …' if group.count > len(group.ids) else ''}]" if group.ids else ""
+    return f"{line}{f': {group.detail}' if group.detail else ''}{ids}"
 
 
 class Watch:

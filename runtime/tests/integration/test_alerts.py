@@ -61,6 +61,9 @@ class Webhook:
         self.status = 200
         self.silent = self.dripping = False
         self.requests = 0
+        #: Maximum characters of a text, and the status for longer ones.
+        self.longest, self.rejection = 10**9, 400
+        self.agent = ""
         self.closed = threading.Event()
         webhook = self
 
@@ -75,6 +78,10 @@ class Webhook:
                             self.wfile.write(b"X-Drop: 1\r\n")
                 if webhook.silent or webhook.dripping:
                     webhook.closed.wait()
+                    return
+                webhook.agent = self.headers["User-Agent"]
+                if len(json.loads(body)["text"]) > webhook.longest:
+                    self.send_error(webhook.rejection)
                     return
                 webhook.texts.append(json.loads(body)["text"])
                 self.send_response(webhook.status)
@@ -289,3 +296,43 @@ def test_alerts_are_posted_once_per_interval(make, webhook):
 
     assert waits == [7] * 4
     assert [text.splitlines()[1:] for text in webhook.texts] == [["• 50 times pay failed"], ["• 2 times pay failed"]]
+
+
+def test_long_message_loses_details_before_titles(make, webhook):
+    sender = make()
+    for number in range(20):
+        sender.tell(f"task{number} failed", "<" * 400, "id")
+    sender._post()
+
+    (text,) = webhook.texts
+    assert len(text) <= 4000
+    assert "• task0 failed: &lt;" in text
+    assert [line.split()[1] for line in text.splitlines()[1:]] == [f"task{number}" for number in range(20)]
+    assert webhook.agent.startswith("celery-platform/")
+
+
+@pytest.mark.parametrize(("status", "longest"), [(400, 2000), (413, 700), (422, 150)])
+def test_rejected_message_is_shortened_and_blocks_no_later_alert(make, webhook, status, longest):
+    sender = make()
+    webhook.longest, webhook.rejection = longest, status
+    for number in range(20):
+        sender.tell(f"{number} {'x' * 180} failed", "reason")
+    sender._post()
+    sender.tell("pay failed", "no stock")
+    sender._post()
+
+    shortened, later = (text.splitlines()[1:] for text in webhook.texts)
+    *named, omitted = shortened
+    assert omitted == f"• {20 - len(named)} omitted: the message was too long for the webhook"
+    assert bool(named) == (longest > 500)
+    assert later == ["• pay failed: no stock"]
+
+
+def test_alerts_are_kept_while_every_message_is_rejected(make, webhook):
+    sender = make()
+    webhook.longest = 0
+    sender.tell("pay failed", "no stock")
+    sender._post()
+    webhook.longest = 4000
+    sender._post()
+    assert [text.splitlines()[1:] for text in webhook.texts] == [["• pay failed: no stock"]]
