@@ -20,7 +20,7 @@ from kombu.exceptions import KombuError
 from redis import RedisError
 
 from celery_platform.dead_letters import Original, Store, store_of
-from celery_platform.masking import masker
+from celery_platform.masking import Mask, masked, masker
 from celery_platform.settings import BadSettings, Settings, load_settings
 
 
@@ -31,8 +31,11 @@ def shown(value: Any) -> str:
     return value if isinstance(value, str) else json.dumps(value, ensure_ascii=False)
 
 
-def read_arguments(original: Original, app: Celery) -> tuple[Any, Any]:
-    """Return the arguments of a task and its keyword arguments, or twice why they cannot be read."""
+def read_arguments(original: Original, app: Celery, mask: Mask | None = None) -> tuple[Any, Any]:
+    """Return the arguments of a task and its keyword arguments, or twice why they cannot be read.
+
+    Secrets are masked: by default, those of this process.
+    """
     try:
         accept = serialization.prepare_accept_content(app.conf.accept_content)
         body = serialization.loads(original.body, original.content_type, original.content_encoding, accept=accept)
@@ -40,7 +43,8 @@ def read_arguments(original: Original, app: Celery) -> tuple[Any, Any]:
         json.dumps([args, kwargs])
     except Exception as error:
         return (f"cannot be decoded: {type(error).__name__}",) * 2
-    return args, kwargs
+    mask = mask or masker(read_settings())
+    return masked(args, mask), masked(kwargs, mask)
 
 
 def read_settings() -> Settings:

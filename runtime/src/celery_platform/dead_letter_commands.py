@@ -13,8 +13,9 @@ from typing import Any
 import click
 from celery import Celery
 
-from celery_platform.console import check_choice, confirm, open_site, print_table, printable, read_arguments, report, shown
+from celery_platform.console import check_choice, confirm, open_site, print_table, printable, read_arguments, read_settings, report, shown
 from celery_platform.dead_letters import REASONS, DeadLetter, Letters, Store
+from celery_platform.masking import Mask, masker
 
 UNITS = {"s": 1, "m": 60, "h": 3600, "d": 86400}
 
@@ -61,8 +62,9 @@ def _chosen(letters: Letters, queue: str | None, task: str | None, since: float 
 @click.option("--json", "as_json", is_flag=True, help="Print JSON.")
 def list_(arguments: bool, as_json: bool, **filters: Any) -> None:
     """List dead letters, oldest first."""
+    mask = masker(read_settings())
     with open_site() as (app, store):
-        told = [_told(letter, app if arguments else None) for letter in _chosen(store.list(), **filters)]
+        told = [_told(letter, app if arguments else None, mask) for letter in _chosen(store.list(), **filters)]
     if as_json:
         click.echo(json.dumps(told, indent=2))
         return
@@ -77,19 +79,21 @@ def list_(arguments: bool, as_json: bool, **filters: Any) -> None:
 @click.option("--json", "as_json", is_flag=True, help="Print JSON.")
 def show(id: str, arguments: bool, as_json: bool) -> None:
     """Show one dead letter with its traceback."""
+    mask = masker(read_settings())
     with open_site() as (app, store):
         letter = store.get(id)
         if letter is None:
             raise click.ClickException(f"There is no dead letter {id}.")
-        told = _told(letter, app if arguments else None)
+        told = _told(letter, app if arguments else None, mask)
     original = letter.original
-    told |= {"content_type": original.content_type, "size": len(original.body), "traceback": letter.traceback}
+    traceback = letter.traceback and mask(letter.traceback)
+    told |= {"content_type": original.content_type, "size": len(original.body), "traceback": traceback}
     if as_json:
         click.echo(json.dumps(told, indent=2))
         return
     for name, value in told.items():
         click.echo(f"{name + ':':<14} {printable(shown(value)) if name != 'traceback' else ''}")
-    click.echo(printable(letter.traceback or "-"))
+    click.echo(printable(traceback or "-"))
 
 
 @dead_letters.command()
@@ -125,14 +129,14 @@ def _wanted(store: Store, ids: tuple[str, ...], everything: bool, filters: dict[
     return [letter.id for letter in _chosen(store.list(), **filters) if everything or letter.id in ids]
 
 
-def _told(letter: DeadLetter, app: Celery | None) -> dict[str, Any]:
+def _told(letter: DeadLetter, app: Celery | None, mask: Mask) -> dict[str, Any]:
     """Return what is shown of a dead letter; its arguments only if an application is given, which can read them."""
     told: dict[str, Any] = {
         "id": letter.id,
         "task": letter.task,
         "queue": letter.original.queue,
         "reason": letter.reason,
-        "error": f"{letter.exception}: {letter.message}",
+        "error": mask(f"{letter.exception}: {letter.message}"),
         "runs": letter.runs,
         "retries": letter.retries,
         "received": datetime.fromtimestamp(letter.received, UTC).isoformat(timespec="seconds"),
@@ -140,5 +144,5 @@ def _told(letter: DeadLetter, app: Celery | None) -> dict[str, Any]:
         "hostname": letter.hostname,
     }
     if app is not None:
-        told["args"], told["kwargs"] = read_arguments(letter.original, app)
+        told["args"], told["kwargs"] = read_arguments(letter.original, app, mask)
     return told

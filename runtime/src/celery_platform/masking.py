@@ -62,6 +62,18 @@ def masker(settings: Settings) -> Mask:
     return mask
 
 
+def masked(value: Any, mask: Mask) -> Any:
+    """Return a JSON value with known secrets masked in all its keys, strings and numbers. Unlike `without_secrets`, it keeps the rest."""
+    if isinstance(value, Mapping):
+        return {masked(name, mask): masked(item, mask) for name, item in value.items()}
+    if isinstance(value, list | tuple):
+        return [masked(item, mask) for item in value]
+    if value is None or isinstance(value, bool):
+        return value
+    hidden = mask(str(value))
+    return value if hidden == str(value) else hidden
+
+
 #: Keys whose texts are secrets, whatever their value. Not `routing_key`, `key_prefix` or `ssl_keyfile`.
 SECRET_KEYS = re.compile(
     r"passw|passphrase|pwd|secret|token|credential|(api|access|private|encryption|signing|fernet)_?key|^keys?$", re.IGNORECASE
