@@ -6,14 +6,16 @@ such a message to a delay queue that the header names, and keeps it out of every
 1. `start` binds a temporary queue beside each delay queue, which receives a copy of each message that is routed there.
 2. The operator restarts RabbitMQ, which routes the held messages again and lets go of them once the temporary queue has them. Its
    periodic retries do not: they wait for the delay queue's confirmation as well (rabbit_fifo_dlx_worker.erl, redeliver0, 3.10).
-3. `finish` sends a probe through each delay queue, because AMQP does not count held messages. Once all probes have arrived, it
-   publishes the copies of held messages without the header, discards the others, and removes the temporary queue.
+3. `finish` waits until one periodic retry has passed since `start`, so that every held message has a copy. It then sends a probe through
+   each delay queue, because AMQP does not count held messages. Once all probes have arrived, it publishes the copies of held messages
+   without the header, discards the others, and removes the temporary queues.
 
 Each step can be repeated. An interruption can run a task twice; it loses none.
 """
 
 from __future__ import annotations
 
+import math
 import sys
 import time
 from collections.abc import Iterator
@@ -31,6 +33,10 @@ from celery_platform.settings import SecretStr
 from celery_platform.versions import MAX_LEVEL, level_name
 
 COPIES = "celery_delayed_repair"
+#: A queue with one message, whose header `started` is the Unix time at which `start` had bound the queue of copies.
+STARTED = "celery_delayed_repair_started"
+#: Seconds between RabbitMQ's periodic retries (the default of dead_letter_worker_publisher_confirm_timeout).
+RETRY_INTERVAL = 180
 #: Seconds to wait for copies that were in transit when their queue was unbound.
 SILENCE = 3
 #: Seconds between two checks for probes.
@@ -49,25 +55,33 @@ def start(channel: Any, store: Store) -> int:
         channel: Of a user who may read the delay queues, and declare and bind a queue.
         store: Publishes the tasks.
     """
-    channel.queue_declare(COPIES, durable=True, auto_delete=False, arguments={"x-queue-type": "quorum"})
+    _declare(channel, COPIES)
     for exchange, key in BINDINGS:
         channel.queue_bind(COPIES, exchange, key)
+    _declare(channel, STARTED)
+    channel.queue_purge(STARTED)
+    record = channel.prepare_message(b"", headers={"started": math.ceil(time.time())}, properties={"delivery_mode": 2})
+    channel.basic_publish_confirm(record, exchange="", routing_key=STARTED)
     return sum(_repair_waiting(channel.connection, level, store) for level in range(MAX_LEVEL, 0, -1))
 
 
-def finish(channel: Any, store: Store, timeout: float) -> int:
+def finish(channel: Any, store: Store, timeout: float, retry_interval: int = RETRY_INTERVAL) -> int:
     """Publish again the tasks that were held, and remove the queue of copies; return their number.
 
     Args:
         channel: As for `start`; its user must also be able to publish to the default exchange.
         store: Publishes the tasks.
         timeout: Seconds to wait for blocked delay queues, counted from the latest progress.
+        retry_interval: Seconds that must have passed since `start`. The remainder is waited for first.
 
     Raises:
         amqp.exceptions.NotFound: if no repair was started.
         click.ClickException: if a delay queue is still blocked. No task was published, and the copies are kept.
     """
     channel.queue_declare(COPIES, passive=True)
+    if remaining := _remaining(channel.connection, retry_interval):
+        click.echo(f"Waiting {remaining} s, until RabbitMQ's periodic retry has copied all held tasks.", err=True)
+        time.sleep(remaining)
     for exchange, key in PROBE_BINDINGS:
         channel.queue_bind(COPIES, exchange, key)
     probes = {_send_probe(channel.connection, queue): queue for _, queue in PROBE_BINDINGS}
@@ -91,8 +105,24 @@ def finish(channel: Any, store: Store, timeout: float) -> int:
     for message in held.values():
         move.deliver(_original(message), store)
         message.ack()
+    channel.queue_delete(STARTED)
     channel.queue_delete(COPIES)
     return len(held)
+
+
+def _declare(channel: Any, queue: str) -> None:
+    channel.queue_declare(queue, durable=True, auto_delete=False, arguments={"x-queue-type": "quorum"})
+
+
+def _remaining(connection: Any, interval: int) -> int:
+    """Return the seconds until `interval` has passed since `start`. If an interruption left no record, return the whole interval."""
+    # The record returns to its queue when the channel closes.
+    with connection.channel() as channel:
+        _declare(channel, STARTED)
+        record = channel.basic_get(STARTED)
+    if record is None:
+        return interval
+    return min(interval, max(0, math.ceil(float(record.headers["started"]) + interval - time.time())))
 
 
 def _send_probe(connection: Any, queue: str) -> str:
@@ -182,11 +212,19 @@ def _as_user(url: str, user: str, password: str) -> str:
     show_default=True,
     help="Seconds that `finish` waits for a blocked delay queue.",
 )
+@click.option(
+    "--retry-interval",
+    type=click.IntRange(min=1),
+    default=RETRY_INTERVAL,
+    show_default=True,
+    help="Seconds between RabbitMQ's retries of held messages. Set it only if you changed dead_letter_worker_publisher_confirm_timeout.",
+)
 @click.argument("step", type=click.Choice(["start", "finish"]))
-def command(user: str | None, timeout: float, step: str) -> None:
+def command(user: str | None, timeout: float, retry_interval: int, step: str) -> None:
     """Release retries that RabbitMQ 3 has blocked as dead-letter cycles, and the countdown tasks queued behind them.
 
-    Run `start`, restart each RabbitMQ node, then run `finish`. If `finish` reports a blocked queue, repeat the last two steps.
+    Run `start`, wait three minutes, restart each RabbitMQ node, then run `finish`, which waits for any remainder of that time. If
+    `finish` reports a blocked queue, restart the nodes and run it again.
     """
     settings = read_settings()
     if not settings.uses_rabbitmq:
@@ -195,7 +233,9 @@ def command(user: str | None, timeout: float, step: str) -> None:
     with open_site() as (app, store), app.connection_for_write(url, transport_options={"declare": True}) as connection:
         connection.ensure_connection(max_retries=3)
         channel = connection.default_channel
-        repaired = start(channel, store) if step == "start" else finish(channel, store, timeout)
+        repaired = start(channel, store) if step == "start" else finish(channel, store, timeout, retry_interval)
     click.echo(f"{repaired} tasks repaired")
     if step == "start":
-        click.echo("Now restart each RabbitMQ node, one at a time. Then run: celery-platform repair-delays finish")
+        click.echo(
+            f"Wait {retry_interval} s, and restart each RabbitMQ node, one at a time. Then run: celery-platform repair-delays finish"
+        )

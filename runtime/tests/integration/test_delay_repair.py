@@ -2,17 +2,19 @@
 
 from __future__ import annotations
 
+import time
 from collections import Counter
 from collections.abc import Callable, Iterator
 from datetime import UTC, datetime
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
 from celery import Celery
 
-from celery_platform import publishing, rabbitmq_transport
+from celery_platform import delay_repair, publishing, rabbitmq_transport
 from celery_platform.versions import calculate_routing_key, level_name
-from helpers.shop import shop
+from helpers.shop import shop, store_of
 from helpers.sites import Site, cli, wait_for
 from helpers.targets import only_in_test_all
 
@@ -88,18 +90,45 @@ def test_held_and_waiting_retries_arrive_once(
 
     assert cli(shop, "repair-delays", "start", "--user=guest", input="guest\n").stdout.startswith("1 tasks repaired\n")
     wait_for("copies by a periodic retry", lambda: waiting(rabbitmq[1])["celery_delayed_repair"] > 32)
-    assert "still blocked: celery_delayed_1. " in cli(shop, "repair-delays", "finish", "--timeout=2", status=1).stderr
+    assert "still blocked: celery_delayed_1. " in cli(shop, "repair-delays", "finish", "--timeout=2", "--retry-interval=2", status=1).stderr
     # A task that expires during the restart needs a periodic retry, but a retry that overtakes a slow confirmation blocks the queue again.
     rabbitmq_node[1]("eval", SET_RETRY_INTERVAL.format(10_000))
     # A delay queue that starts before its dead letter exchange stays blocked. The operator is then told to restart again.
     for _ in range(3):
         rabbitmq_node[1]("stop_app")
         rabbitmq_node[1]("start_app")
-        run = shop.run("python", "-m", "celery_platform.cli", "repair-delays", "finish", "--timeout=15", check=False)
+        run = shop.run("python", "-m", "celery_platform.cli", "repair-delays", "finish", "--timeout=15", "--retry-interval=2", check=False)
         if "still blocked" not in run.stderr:
             break
     assert (run.returncode, run.stdout) == (0, "40 tasks repaired\n"), run.stderr
     expected = Counter([*held, *passing, "blocked", "waiting", "healthy"])
     assert arrivals(app, expected.total(), seconds=20) == expected
     wait_for("empty queues", lambda: not any(waiting(rabbitmq[1]).values()), why=lambda: waiting(rabbitmq[1]))
-    assert "celery_delayed_repair" not in waiting(rabbitmq[1])
+    assert not {delay_repair.COPIES, delay_repair.STARTED} & waiting(rabbitmq[1]).keys()
+
+
+@only_in_test_all
+def test_finish_waits_for_the_rest_of_the_retry_interval(shop, monkeypatch):
+    now, waits = [1_000_000], []
+
+    def sleep(seconds):
+        if seconds > delay_repair.SILENCE:
+            waits.append(seconds)
+        else:
+            time.sleep(delay_repair.POLL_INTERVAL)
+
+    monkeypatch.setattr(delay_repair, "time", SimpleNamespace(time=lambda: now[0], monotonic=time.monotonic, sleep=sleep))
+    rabbitmq_transport.use_transport()
+    app = shop.producer()
+    publishing.declare_delays(app)
+    with app.connection_for_write() as connection:
+        channel = connection.default_channel
+        # None: `start` was interrupted before it recorded the time. A negative time comes from a host whose clock is ahead.
+        for elapsed, expected in ((50, [130]), (180, []), (-3600, [180]), (None, [180])):
+            delay_repair.start(channel, store_of(app))
+            if elapsed is None:
+                channel.queue_delete(delay_repair.STARTED)
+            now[0] += 1000 if elapsed is None else elapsed
+            waits.clear()
+            assert delay_repair.finish(channel, store_of(app), timeout=60) == 0
+            assert waits == expected, elapsed

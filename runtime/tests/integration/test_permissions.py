@@ -42,7 +42,7 @@ def on_both(line: str, output: str) -> Step:
 STEPS = [
     on_both("config", "CELERY_PLATFORM_QUEUES"),
     on_both("generate-key", ""),
-    on_both("check --waiting", "ok: "),
+    on_both("check --waiting --broker", "ok: "),
     on_both("queues", "2 dead letters"),
     on_both("round-trip", "default: "),
     on_both("stream --seconds=1 --rate=2", '"worker": "celery@'),
@@ -57,7 +57,7 @@ STEPS = [
     on_both("requeue-legacy", "0 tasks requeued"),
     # docs/upgrading.md prescribes the administrator. The repaired tasks are published as the application's user.
     Step(f"repair-delays start --user={permissions.ADMINISTRATOR}", None, "0 tasks repaired"),
-    Step(f"repair-delays finish --user={permissions.ADMINISTRATOR}", None, "0 tasks repaired"),
+    Step(f"repair-delays finish --retry-interval=1 --user={permissions.ADMINISTRATOR}", None, "0 tasks repaired"),
 ]
 #: Commands that need more than a command line, and so have a test of their own below.
 SEPARATE = {"exporter", "move-tasks"}
