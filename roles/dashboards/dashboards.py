@@ -40,6 +40,8 @@ from grafana_foundation_sdk.models.dashboard import (
 
 FOLDER = Path(__file__).parent / "files/dashboards"
 SOURCE = DataSourceRef(type_val="prometheus", uid="${datasource}")
+#: The data source that templates/grafana-datasources.yml.j2 provisions.
+PROVISIONED = VariableOption(text="Celery Platform", value="celery-platform")
 #: Colours by the least value that has them.
 Levels = dict[float | None, str]
 NEUTRAL: Levels = {None: "green"}
@@ -130,7 +132,10 @@ class Value:
 
 
 def table(title: str, told: str, labels: dict[str, str], values: list[Value], width: int = 12, height: int = 8) -> tables.Panel:
-    """Return a table with a row for each combination of labels, whose titles are given, and a column for each value."""
+    """Return a table with a row for each combination of labels, whose titles are given, and a column for each value.
+
+    With several values, no query may be a bare metric: Grafana makes a column of `__name__`, and does not merge rows that differ in it.
+    """
     letters = dict(zip(ascii_uppercase, values, strict=False))
     columns = {f"Value #{letter}" if len(values) > 1 else "Value": value for letter, value in letters.items() if value.title}
     names = [*labels, *columns]
@@ -334,8 +339,8 @@ WORKERS = [
         "Workers defined in the inventory, and any other workers seen in the last hour.",
         {"worker": "Worker", "application": "Application"},
         [
-            Value("Up", "celery_worker_up", levels=ONE_IS_GOOD),
-            Value("Running tasks", "celery_worker_tasks_active"),
+            Value("Up", "max by (application, worker) (celery_worker_up)", levels=ONE_IS_GOOD),
+            Value("Running tasks", "max by (application, worker) (celery_worker_tasks_active)"),
         ],
     ),
     lines(
@@ -461,8 +466,8 @@ BROKERS = [
         {"instance": "Host", "role": "Role"},
         [
             Value("", 'max by (instance, role) (redis_instance_info{job="redis"})'),
-            Value("Replicas", 'redis_connected_slaves{job="redis"}'),
-            Value("Master link up", 'redis_master_link_up{job="redis"}', levels=ONE_IS_GOOD),
+            Value("Replicas", 'max by (instance) (redis_connected_slaves{job="redis"})'),
+            Value("Master link up", 'max by (instance) (redis_master_link_up{job="redis"})', levels=ONE_IS_GOOD),
         ],
         height=6,
     ),
@@ -471,9 +476,9 @@ BROKERS = [
         "A failover requires a majority of the Sentinels, such as two of three, to be reachable.",
         {"instance": "Host"},
         [
-            Value("Known Sentinels", "redis_sentinel_master_sentinels"),
-            Value("Reachable Sentinels", "redis_sentinel_master_ok_sentinels", levels={None: "red", 2: "green"}),
-            Value("Reachable replicas", "redis_sentinel_master_ok_slaves", levels=ONE_IS_GOOD),
+            Value("Known Sentinels", "max by (instance) (redis_sentinel_master_sentinels)"),
+            Value("Reachable Sentinels", "max by (instance) (redis_sentinel_master_ok_sentinels)", levels={None: "red", 2: "green"}),
+            Value("Reachable replicas", "max by (instance) (redis_sentinel_master_ok_slaves)", levels=ONE_IS_GOOD),
         ],
         height=6,
     ),
@@ -595,7 +600,7 @@ def built(name: str) -> str:
         .refresh("30s")
         .time("now-1h", "now")
         .link(dashboard.DashboardLink("Celery").type(DashboardLinkType.DASHBOARDS).tags(["celery-platform"]).keep_time(True))
-        .with_variable(dashboard.DatasourceVariable("datasource").label("Prometheus").type("prometheus"))
+        .with_variable(dashboard.DatasourceVariable("datasource").label("Prometheus").type("prometheus").current(PROVISIONED))
     )
     for variable in choices:
         page.with_variable(variable)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 import runpy
 import subprocess
 from collections.abc import Iterator
@@ -76,6 +77,37 @@ def test_no_failure_is_0_and_not_to_know_is_no_data(tmp_path: Path, series: dict
         "promql_expr_test": [{"expr": query, "eval_time": "30m", "exp_samples": samples} for query in queries],
     }
     assert len(queries) >= 4
+    (tmp_path / "test.yml").write_text(yaml.safe_dump({"tests": [test]}))
+    done = subprocess.run(["promtool", "test", "rules", "test.yml"], cwd=tmp_path, capture_output=True, text=True)
+    assert done.returncode == 0, done.stdout + done.stderr
+
+
+# --- Grafana ---
+
+
+def test_dashboards_select_the_provisioned_data_source_which_is_not_the_default():
+    template = (FOLDER.parents[1] / "templates/grafana-datasources.yml.j2").read_text()
+    (source,) = yaml.safe_load(re.sub("{{.*?}}", "", template))["datasources"]
+    assert not source.get("isDefault")
+    for file in FOLDER.glob("*.json"):
+        (variable,) = [item for item in json.loads(file.read_text())["templating"]["list"] if item["type"] == "datasource"]
+        assert variable["current"] == {"text": source["name"], "value": source["uid"]}
+
+
+def test_merged_queries_return_no_metric_name(tmp_path):
+    """Grafana does not merge rows whose `__name__` differs."""
+    panels = [panel for file in FOLDER.glob("*.json") for panel in json.loads(file.read_text())["panels"] if panel["type"] == "table"]
+    queries = [re.sub(r"\$\w+", ".*", target["expr"]) for panel in panels if len(panel["targets"]) > 1 for target in panel["targets"]]
+    metrics = {name for query in queries for name in re.findall(r"\b(?:celery|redis)_\w+", query)}
+    test = {
+        "interval": "1m",
+        "input_series": [{"series": f'{name}{{job="redis", state="failed"}}', "values": "1+1x5"} for name in metrics],
+        "promql_expr_test": [
+            {"expr": f"group by (__name__) ({query})", "eval_time": "5m", "exp_samples": [{"labels": "{}", "value": 1}]}
+            for query in queries
+        ],
+    }
+    assert len(queries) > 8
     (tmp_path / "test.yml").write_text(yaml.safe_dump({"tests": [test]}))
     done = subprocess.run(["promtool", "test", "rules", "test.yml"], cwd=tmp_path, capture_output=True, text=True)
     assert done.returncode == 0, done.stdout + done.stderr
