@@ -308,3 +308,21 @@ tests:
               runbook_url: https://ops1/prometheus/user/runbooks/CeleryEventsMissing.html
       # Its workers are stopped now; those of the other one run.
       - {eval_time: 30m, alertname: CeleryEventsMissing, exp_alerts: []}
+
+  - name: one broker reports lengths, one refuses to, and one is down
+    interval: 1m
+    input_series:
+      - {series: 'celery_broker_up{application="orders"}', values: "1x30"}
+      - {series: 'celery_queue_length{application="orders", queue="default"}', values: "0x30"}
+      - {series: 'celery_broker_up{application="library"}', values: "1x30"}
+      - {series: 'celery_broker_up{application="billing"}', values: "0x30"}
+    alert_rule_test:
+      - {eval_time: 14m, alertname: CeleryQueueLengthsMissing, exp_alerts: []}
+      - eval_time: 16m
+        alertname: CeleryQueueLengthsMissing
+        exp_alerts:
+          - exp_labels: {application: library, severity: ticket}
+            exp_annotations:
+              summary: The Celery exporter cannot read queue lengths (application library)
+              description: The broker is reachable but reports no queue lengths, so alerts on growing or stalled queues cannot fire.
+              runbook_url: https://ops1/prometheus/user/runbooks/CeleryQueueLengthsMissing.html

@@ -70,6 +70,36 @@ tests:
               description: "app1 has 9% of its memory available."
               runbook_url: https://ops1/prometheus/user/runbooks/HostMemoryLow.html
 
+  # Rules are also evaluated between two samples, when a correct clock's last sample is 30 seconds old.
+  - name: clocks that are behind, ahead, correct, corrected after a boot, and scraped slowly
+    interval: 1m
+    input_series:
+      - {series: 'node_time_seconds{job="node", instance="app1"}', values: "-90+60x30"}
+      - {series: 'scrape_duration_seconds{job="node", instance="app1"}', values: "0.1x30"}
+      - {series: 'node_time_seconds{job="node", instance="app2"}', values: "20+60x30"}
+      - {series: 'scrape_duration_seconds{job="node", instance="app2"}', values: "0.1x30"}
+      - {series: 'node_time_seconds{job="node", instance="app3"}', values: "1+60x30"}
+      - {series: 'scrape_duration_seconds{job="node", instance="app3"}', values: "0.1x30"}
+      - {series: 'node_time_seconds{job="node", instance="data1"}', values: "-500+60x4 300+60x25"}
+      - {series: 'scrape_duration_seconds{job="node", instance="data1"}', values: "0.1x30"}
+      - {series: 'node_time_seconds{job="node", instance="data2"}', values: "8+60x30"}
+      - {series: 'scrape_duration_seconds{job="node", instance="data2"}', values: "9x30"}
+    alert_rule_test:
+      - {eval_time: 9m, alertname: HostClockSkew, exp_alerts: []}
+      - eval_time: 12m30s
+        alertname: HostClockSkew
+        exp_alerts:
+          - exp_labels: {instance: app1, job: node, severity: ticket}
+            exp_annotations:
+              summary: The clock of app1 is out of sync
+              description: The clock of app1 differs from the monitoring host's by 1m 30s. Countdown and ETA tasks can run early or late.
+              runbook_url: https://ops1/prometheus/user/runbooks/HostClockSkew.html
+          - exp_labels: {instance: app2, job: node, severity: ticket}
+            exp_annotations:
+              summary: The clock of app2 is out of sync
+              description: The clock of app2 differs from the monitoring host's by 20s. Countdown and ETA tasks can run early or late.
+              runbook_url: https://ops1/prometheus/user/runbooks/HostClockSkew.html
+
   - name: a worker is restarted by a deploy, another again and again, a unit has failed
     interval: 1m
     input_series:

@@ -117,6 +117,26 @@ tests:
               description: "Queues in vhost orders have too few members and may not survive a node failure. Affected queues: 1."
               runbook_url: https://ops1/prometheus/user/runbooks/RabbitmqQuorumMemberMissing.html
 
+  - name: members are counted under the metric's old and new name
+    interval: 1m
+    input_series:
+      - {series: 'up{job="rabbitmq", instance="data1"}', values: "1x30"}
+      - {series: 'up{job="rabbitmq", instance="data2"}', values: "1x30"}
+      - {series: 'up{job="rabbitmq", instance="data3"}', values: "1x30"}
+      - {series: 'rabbitmq_detailed_raft_log_commit_index{instance="data1", vhost="orders", queue="default"}', values: "5x9 stale"}
+      - {series: 'rabbitmq_detailed_raft_commit_index{instance="data2", vhost="orders", queue="default"}', values: "5x30"}
+      - {series: 'rabbitmq_detailed_raft_commit_index{instance="data3", vhost="orders", queue="default"}', values: "5x30"}
+    alert_rule_test:
+      - {eval_time: 9m, alertname: RabbitmqQuorumMemberMissing, exp_alerts: []}
+      - eval_time: 17m
+        alertname: RabbitmqQuorumMemberMissing
+        exp_alerts:
+          - exp_labels: {severity: ticket, vhost: orders}
+            exp_annotations:
+              summary: Quorum queues in vhost orders are missing members
+              description: "Queues in vhost orders have too few members and may not survive a node failure. Affected queues: 1."
+              runbook_url: https://ops1/prometheus/user/runbooks/RabbitmqQuorumMemberMissing.html
+
   - name: a single node has a single member of each queue
     interval: 1m
     input_series:

@@ -50,6 +50,7 @@ class Collector:
         self._lock = threading.Lock()
         self._asked: Future[Look] | None = None
         self._up = True
+        self._errors: dict[str, str] = {}
 
     def look(self) -> Look | None:
         """Return what the broker tells, or None if it does not in time; a look that hangs is waited for again by the next."""
@@ -65,6 +66,10 @@ class Collector:
         if self._up != (look is not None):
             self._up = look is not None
             logger.warning("The broker is reachable again" if self._up else "The broker is unreachable: %s", *([error] if error else []))
+        if look is not None:
+            for queue, reason in look.errors.items() - self._errors.items():
+                logger.warning("Cannot read the length of queue %s: %s", queue, reason)
+            self._errors = look.errors
         return look
 
     def _look(self, asked: Future[Look]) -> None:
