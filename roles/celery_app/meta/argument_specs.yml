@@ -188,7 +188,7 @@ argument_specs:
         description: >-
           Maps task names or glob patterns to a queue and a priority (0 to 9). The first match wins, and these routes take precedence over
           the application's own. On Redis, 0 is the highest priority. RabbitMQ 4.0 (Debian 13) delivers two tasks of priority 5 to 9 for
-          each task of priority 0 to 4. RabbitMQ 3.10 (Debian 12) ignores priorities.
+          each task of priority 0 to 4. RabbitMQ 4.3 always delivers the highest number first. RabbitMQ 3.10 (Debian 12) ignores priorities.
         type: dict
         default: {}
       celery_app_soft_time_limit:

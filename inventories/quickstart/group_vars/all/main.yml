@@ -14,6 +14,7 @@ celery_app_source: examples/orders
 celery_app_application: orders.app:app
 celery_app_redis_password: "{{ vault_celery_app_redis_password }}"
 celery_app_queues: [critical, default, batch]
+# These priorities are for Redis, where 0 is the highest. RabbitMQ delivers higher numbers first, so reverse them there.
 celery_app_routes:
   orders.tasks.process_payment: {queue: critical, priority: 0}
   orders.tasks.send_email: {queue: critical, priority: 3}
