@@ -19,6 +19,7 @@ PARTS = {
         *_CONNECTIONS,
         *("queues", "serializers", "started"),
         *("limits", "compression", "serialization", "replies", "remote_control", "events", "chords", "results", "logs", "stacks"),
+        "log_handlers",
         *("systemd", "beat", "daylight_saving", "resilience", "revokes", "deliveries", "task_events", "telemetry", "alerts", "round_trip"),
     ),
     "producer": ("versions", *_CONNECTIONS, "queues", "serializers", "serialization", "chords", "results"),

@@ -1,8 +1,7 @@
-"""The log: always in the journal, also in Celery's file if it has one; with the task of each line, without secrets.
+"""Log records, formats and handlers: with the task of each line, without secrets. log_handlers.py installs the handlers.
 
 Every record passes through `Record`, also those of applications that set up logging themselves (the signal
-`setup_logging`); handlers and formats are ours only where they would be Celery's. What fails in logging fails nothing
-else.
+`setup_logging`). What fails in logging fails nothing else.
 """
 
 from __future__ import annotations
@@ -28,10 +27,11 @@ from celery import Celery, signals
 from celery._state import get_current_worker_task
 from celery.app.task import Context
 from celery.exceptions import SoftTimeLimitExceeded
-from celery.utils.log import ColorFormatter, LoggingProxy, get_multiprocessing_logger
+from celery.utils.log import LoggingProxy
 from celery.worker.consumer import consumer as celery_consumer
+from kombu.utils.encoding import safe_str
 
-from celery_platform import deprecated, systemd
+from celery_platform import deprecated
 from celery_platform.masking import Mask, masker
 from celery_platform.queues import DELAY
 from celery_platform.settings import MASK, Settings
@@ -224,24 +224,37 @@ def _print_whole_lines() -> None:
 
     Celery (celery/utils/log.py, LoggingProxy.write) makes a record of each part: print("sent", 3) becomes three.
     """
-    log, parts = LoggingProxy.write, threading.local()
+    log, thread = LoggingProxy.write, threading.local()
 
-    def write(proxy: Any, data: Any) -> int:
-        text = getattr(parts, "text", "") + str(data)
-        lines, end, parts.text = text.rpartition("\n")
+    def unfinished() -> dict[Any, str]:
+        lines: dict[Any, str] = vars(thread).setdefault("unfinished", {})
+        return lines
+
+    @functools.wraps(log)
+    def write(self: Any, data: Any) -> int:
+        if not data or self.closed:
+            return 0
+        text = safe_str(data)
+        lines, end, rest = (unfinished().pop(self, "") + text).rpartition("\n")
         if end:
-            log(proxy, lines)
-        if len(parts.text) > LONGEST_PART:
-            proxy.flush()
-        return len(str(data))
+            log(self, lines)
+        if rest:
+            unfinished()[self] = rest
+        if len(rest) > LONGEST_PART:
+            self.flush()
+        return len(text)
 
-    def flush(proxy: Any) -> None:
-        text, parts.text = getattr(parts, "text", ""), ""
-        if text:
-            log(proxy, text)
+    @functools.wraps(LoggingProxy.flush)
+    def flush(self: Any) -> None:
+        if text := unfinished().pop(self, ""):
+            log(self, text)
+
+    def flush_all(**_: Any) -> None:
+        for proxy in list(unfinished()):
+            proxy.flush()
 
     LoggingProxy.write, LoggingProxy.flush = write, flush
-    signals.task_postrun.connect(lambda **_: sys.stdout.flush(), weak=False)
+    signals.task_postrun.connect(flush_all, weak=False)
 
 
 def _time(record: logging.LogRecord) -> str:
@@ -320,6 +333,11 @@ class JsonFormatter(logging.Formatter):
 class _Handler(logging.Handler):
     """Tells shortly that a line could not be written; Python would print its unmasked arguments."""
 
+    def format(self, record: logging.LogRecord) -> str:
+        text = super().format(record)
+        # An application's format can show attributes that the record itself does not mask.
+        return text if isinstance(self.formatter, TextFormatter | JsonFormatter) else Record.mask(text)
+
     def handleError(self, record: logging.LogRecord) -> None:
         error = sys.exception()
         with contextlib.suppress(OSError, RuntimeError, ValueError):
@@ -373,64 +391,16 @@ class File(_Handler, WatchedFileHandler):
         self.reopenIfNeeded()
 
 
-def _is_celerys(handler: logging.Handler, logfile: str | None) -> bool:
-    if isinstance(handler, _Handler):
-        return True
-    if type(handler) is WatchedFileHandler:
-        return logfile is not None and handler.baseFilename == os.path.abspath(logfile)
-    return type(handler) is logging.StreamHandler and handler.stream is sys.__stderr__
-
-
-def _replace_handlers(target: logging.Logger, logfile: str | None, ours: Callable[[type[logging.Handler]], logging.Formatter]) -> None:
-    for old in [handler for handler in target.handlers if _is_celerys(handler, logfile)]:
-        target.removeHandler(old)
-        old.close()
-        # Any other formatter is one that the application chose in these same signals.
-        chosen = None if old.formatter is None or isinstance(old.formatter, ColorFormatter) else old.formatter
-        if not any(isinstance(handler, Journal) for handler in target.handlers):
-            handlers: list[logging.Handler] = [
-                Journal(),
-                *([File(logfile, encoding="utf-8", errors="backslashreplace")] if logfile else []),
-            ]
-            for handler in handlers:
-                handler.setFormatter(chosen or ours(type(handler)))
-                handler.setLevel(old.level)
-                for kept in old.filters:
-                    handler.addFilter(kept)
-                target.addHandler(handler)
-
-
 def _no_banner(instance: Any, **_: object) -> None:
     instance.quiet = True
 
 
 def install(app: Celery, settings: Settings) -> None:
-    """Give all records of this process and its children their task and masks, and Celery's loggers our handlers.
-
-    The level is Celery's (`--loglevel`) unless the settings name one.
-    """
-    mask = masker(settings)
-    Record.mask = staticmethod(mask)
+    """Give all records of this process and its children their task and masks."""
+    Record.mask = staticmethod(masker(settings))
     Record.show_arguments = settings.log_arguments and settings.encryption == "off"
     logging.setLogRecordFactory(functools.partial(_make_record, logging.getLogRecordFactory()))
     _survive_handlers()
     _print_whole_lines()
-    in_journal = systemd.stderr_is_journal()
-
-    def formatter(handler: type[logging.Handler]) -> logging.Formatter:
-        if settings.log_format == "json":
-            return JsonFormatter(mask)
-        return TextFormatter(mask, with_time=not (handler is Journal and in_journal))
-
-    level = settings.log_level if "log_level" in settings.given else None
-
-    def set_up(logger: logging.Logger, logfile: str | None = None, **_: object) -> None:
-        for target in (logger, get_multiprocessing_logger()):
-            _replace_handlers(target, logfile, formatter)
-        if level:
-            logger.setLevel(level)
-
-    signals.after_setup_logger.connect(set_up, weak=False)
-    signals.after_setup_task_logger.connect(set_up, weak=False)
     if settings.log_format == "json":
         signals.celeryd_init.connect(_no_banner, weak=False)
