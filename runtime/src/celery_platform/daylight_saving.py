@@ -22,8 +22,7 @@ from datetime import UTC, datetime, timedelta
 from importlib.util import find_spec
 from typing import Any
 
-from celery import Celery
-from celery.beat import Scheduler
+from celery import Celery, signals
 from celery.schedules import crontab, schedule
 from celery.utils.time import timezone
 
@@ -36,15 +35,29 @@ AHEAD = timedelta(hours=25)
 
 def install(app: Celery, settings: Settings) -> None:
     """Guard the schedules of this process, with RedBeat's if it is installed, and there is a Redis for them."""
-    crontab.remaining_estimate = remaining_estimate
+    crontab.remaining_estimate = _across_changes(crontab.remaining_estimate)
     schedule.remaining_estimate = _steady(schedule.remaining_estimate)
     if settings.redis_store and find_spec("redbeat"):
         guard_redbeat()
 
 
 def remaining_estimate(entry: crontab, last_run_at: datetime, **_: Any) -> timedelta:
-    """Return the real time from now to the next run, negative if it is overdue; takes the place of Celery's."""
+    """Return the real time from now to the next run, negative if it is overdue."""
     return next_run(entry, last_run_at) - _utc(entry, entry.now())
+
+
+def _across_changes(estimate: Callable[..., timedelta]) -> Callable[..., timedelta]:
+    """Return Celery's estimate for crontabs, corrected only where the clock changes."""
+
+    @functools.wraps(estimate)
+    def corrected(self: crontab, last_run_at: datetime, *args: Any, **kwargs: Any) -> timedelta:
+        left = estimate(self, last_run_at, *args, **kwargs)
+        now, zone = _utc(self, self.now()), timezone.get_timezone(self.tz)
+        moments = (_utc(self, last_run_at), now, now + left)
+        offsets = {(moment + shift).astimezone(zone).utcoffset() for moment in moments for shift in (-AHEAD, AHEAD)}
+        return left if len(offsets) == 1 else remaining_estimate(self, last_run_at)
+
+    return corrected
 
 
 def _steady(remaining: Callable[..., timedelta]) -> Callable[..., timedelta]:
@@ -52,7 +65,7 @@ def _steady(remaining: Callable[..., timedelta]) -> Callable[..., timedelta]:
 
     @functools.wraps(remaining)
     def steady(interval: schedule, last_run_at: datetime) -> timedelta:
-        if interval.relative:
+        if interval.relative or not isinstance(interval.run_every, timedelta):
             return remaining(interval, last_run_at)
         due: datetime = _utc(interval, last_run_at) + interval.run_every
         return due - _utc(interval, interval.now())
@@ -108,8 +121,9 @@ def _first_moment(wanted: datetime) -> datetime:
 
 def guard_redbeat() -> None:
     """Let RedBeat's entries be due when their schedules say so."""
-    from redbeat import RedBeatSchedulerEntry
+    from redbeat import RedBeatScheduler, RedBeatSchedulerEntry
     from redbeat.decoder import RedBeatJSONEncoder
+    from redbeat.schedulers import acquire_distributed_beat_lock
 
     def due_at(entry: Any) -> Any:
         if entry.last_run_at is None:
@@ -127,7 +141,13 @@ def guard_redbeat() -> None:
             encoded["fold"] = value.fold
         return encoded
 
-    # Once imported, RedBeat asks the scheduler of any beat for its lock.
-    Scheduler.lock_key = None
+    def acquire_lock(sender: Any, **kwargs: Any) -> None:
+        if isinstance(sender.scheduler, RedBeatScheduler):
+            acquire_distributed_beat_lock(sender=sender, **kwargs)
+
+    # Once imported, RedBeat asks the scheduler of any beat for its lock. Connecting anew also lets a standby report to systemd before
+    # it blocks, even if the application has imported RedBeat first.
+    signals.beat_init.disconnect(acquire_distributed_beat_lock)
+    signals.beat_init.connect(acquire_lock, weak=False, dispatch_uid="redbeat-lock")
     RedBeatSchedulerEntry.due_at = property(due_at)
     RedBeatJSONEncoder.default = default
