@@ -4,41 +4,35 @@ from __future__ import annotations
 
 from typing import Any
 
+from celery import Celery
 from celery.contrib.testing import app as testing
+from celery.contrib.testing import worker
 
-from celery_platform import (
-    alerts,
-    broker,
-    configuration,
-    deliveries,
-    guards,
-    limits,
-    logs,
-    publishing,
-    rabbitmq_transport,
-    resilience,
-    serialization,
-    systemd,
-    task_events,
-)
-from celery_platform.settings import load_settings
+from celery_platform import configuration, loading
+from celery_platform.settings import Settings, load_settings
 
-settings = load_settings()
-Plain = testing.TestApp
-#: What belongs to a process; all else to an application, of which the tests make many.
-ONCE = [broker, logs, systemd, resilience, task_events, alerts]
+given = load_settings()
+Plain, setup_plain_worker = testing.TestApp, worker.setup_app_for_worker
+in_force: dict[Celery, Settings] = {}
 
 
 def make(*arguments: Any, **options: Any) -> testing.TestApp:
-    """Return a test's application as the workers would load it."""
+    """Return a test's application as a producer has it."""
     app = Plain(*arguments, **options)
     # The suite has one queue, and wants no other.
     app.conf.task_create_missing_queues = False
-    configuration.apply(app, settings)
-    for part in (*ONCE, guards, rabbitmq_transport, publishing, limits, serialization, deliveries):
-        part.install(app, settings)
-    ONCE.clear()
+    in_force[app] = configuration.with_own(app, given)
+    configuration.apply(app, given)
+    loading.install(app, in_force[app], "producer")
     return app
 
 
-testing.TestApp = make
+def setup_worker(app: Celery, *arguments: Any) -> None:
+    """Add the parts that only workers have."""
+    for part in loading.parts("worker"):
+        if part not in loading.parts("producer"):
+            part.install(app, in_force[app])
+    setup_plain_worker(app, *arguments)
+
+
+testing.TestApp, worker.setup_app_for_worker = make, setup_worker

@@ -108,7 +108,7 @@ def observe(scenario: Scenario, folder: Path, environment: dict[str, str]) -> di
             process.wait(TIMEOUT)
         finally:
             process.terminate()
-    logs = "\n".join(f"--- {path.name}\n{path.read_text()[-5000:]}" for path in sorted(folder.glob("*.log")))
+    logs = "\n".join(f"--- {path.name}\n{path.read_text()[-3000:]}" for path in sorted(folder.glob("*.log")))
     assert process.returncode == 0, f"{scenario.name} failed on {environment['PROBE_APPLICATION']}\n{logs}"
     return json.loads((folder / "observations.json").read_text())
 

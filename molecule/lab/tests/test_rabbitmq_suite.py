@@ -6,15 +6,14 @@ import json
 import os
 import secrets
 import subprocess
-import sys
-import xml.etree.ElementTree as ET
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 import yaml
 
-from helpers import REPOSITORY
+from helpers import REPOSITORY, celery_source
+from helpers.celery_source import FOLDER
 from helpers.rabbit import AMQPS, RabbitCluster
 from helpers.sentinels import Servers
 from helpers.targets import only_in_drills
@@ -23,9 +22,6 @@ testinfra_hosts = ["ansible://data1"]
 pytestmark = pytest.mark.lab_rabbitmq
 
 NAME = "suite"
-FOLDER = REPOSITORY / ".lab/suite"
-PLUGINS = ["celery", "click", "order", "rerunfailures", "subtests", "timeout"]
-TOOLS = ["pytest", *(f"pytest-{name}" for name in PLUGINS), "django", "sqlalchemy"]
 #: Seconds for a file of tests; all but `test_canvas` take less than two minutes.
 LIMIT = 1500
 
@@ -54,21 +50,7 @@ RACES = {"test_replaced_task_nesting_level_0"}
 @pytest.fixture(scope="module")
 def python() -> Path:
     """Return the Python of an environment with the runtime package, and the tests of the Celery in it."""
-    python = FOLDER / "venv/bin/python"
-    if not python.exists():
-        subprocess.run([sys.executable, "-m", "venv", FOLDER / "venv"], check=True)
-    pip = [python, "-m", "pip", "--quiet", "--disable-pip-version-check"]
-    runtime = REPOSITORY / "runtime"
-    subprocess.run([*pip, "install", "--constraint", runtime / "constraints.txt", runtime, *TOOLS], check=True)
-    version = subprocess.check_output([python, "-c", "import celery; print(celery.__version__)"], text=True).strip()
-    source = FOLDER / f"celery-{version}"
-    if not source.exists():
-        subprocess.run([*pip, "download", "--no-deps", "--no-binary=celery", f"--dest={FOLDER}", f"celery=={version}"], check=True)
-        subprocess.run(["tar", "-C", FOLDER, "-xf", f"{source}.tar.gz"], check=True)
-    # Not where Celery's own source would be found before the installed one.
-    subprocess.run(["rm", "-rf", FOLDER / "t"], check=True)
-    subprocess.run(["cp", "-r", source / "t", source / "pyproject.toml", FOLDER], check=True)
-    return python
+    return celery_source.install()
 
 
 @pytest.fixture(scope="module")
@@ -129,9 +111,8 @@ def test_celerys_own_tests_pass(cluster: RabbitCluster, python: Path, environmen
         command = [python, "-m", "pytest", "-p", "helpers.celery_suite", "--tb=short", "-q", f"--junitxml={report}", file]
         with report.with_suffix(".txt").open("w") as output:
             subprocess.run(command, cwd=FOLDER, env=os.environ | environment, stdout=output, stderr=output, timeout=LIMIT)
-        for case in ET.parse(report).iter("testcase"):
-            outcome = next((child.tag for child in case if child.tag in ("failure", "error", "skipped")), "passed")
-            found.setdefault(outcome, set()).add(case.get("name", ""))
+        for name, outcome in celery_source.outcomes(report).items():
+            found.setdefault(outcome, set()).add(name.partition("::")[2])
     counts = ", ".join(f"{outcome} {len(names)}" for outcome, names in sorted(found.items()))
     with (REPOSITORY / ".lab/drills.txt").open("a") as table:
         table.write(f"Celery's own integration tests: {counts}\n")

@@ -10,10 +10,10 @@ import redis
 from helpers.authority import Authority
 from helpers.cluster import MASTER, PASSWORDS, REDIS, SENTINEL, Cluster
 from helpers.nodes import Node, wait_for
-from helpers.targets import only_in_test_all
+from helpers.targets import only_in_test_all, redis_broker_in_test_all
 
 testinfra_hosts = ["ansible://data1"]
-pytestmark = [pytest.mark.lab_redis, pytest.mark.broker("redis")]
+pytestmark = [pytest.mark.lab_redis, *redis_broker_in_test_all]
 
 BOTH = pytest.mark.parametrize("port", [REDIS, SENTINEL])
 

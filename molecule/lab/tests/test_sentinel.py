@@ -17,10 +17,10 @@ from helpers.cluster import PASSWORDS, REDIS, SENTINEL, Cluster
 from helpers.drills import RECOVERY, Report, Stream
 from helpers.flower_client import Flower
 from helpers.nodes import Node, wait_for, with_groups
-from helpers.targets import only_in_drills, only_in_test_all
+from helpers.targets import only_in_drills, only_in_test_all, redis_broker_in_test_all
 
 testinfra_hosts = ["ansible://app1"]
-pytestmark = [pytest.mark.lab_redis, pytest.mark.broker("redis")]
+pytestmark = [pytest.mark.lab_redis, *redis_broker_in_test_all]
 
 ONLY_REDIS = "--tags=redis,redis_sentinel"
 
@@ -59,6 +59,7 @@ def test_a_failover_needs_no_right_that_a_user_lacks(cluster: Cluster, failed_ov
     assert cluster.refusals() == []
 
 
+@only_in_test_all
 def test_flower_sees_tasks_after_a_failover(cluster: Cluster, failed_over: dict[str, Any]) -> None:
     flower = Flower(cluster.host(cluster.application.inventory, "ops1"), cluster.authority)
     flower.sees(cluster.application)

@@ -68,8 +68,8 @@ from celery_platform.dead_letters import (
     storable,
     store_of,
 )
+from celery_platform.messages import BROKER_HISTORY, check_task
 from celery_platform.messages import OF_FORM as OF_FORM
-from celery_platform.messages import check_task
 from celery_platform.refusals import NotSentAgain, is_permanent, is_too_large
 from celery_platform.settings import Settings
 from celery_platform.versions import MAX_NUMBER_OF_BITS_TO_USE
@@ -229,6 +229,9 @@ class CountedRequest(Request):  # type: ignore[misc]
         # Not for the task: a retry begins to count anew.
         self.earlier_runs = int(self._request_dict.pop(RUNS_HEADER, 0))
         self.runs = self.earlier_runs
+        # A countdown leaves these in `request.headers`, with dates that the task could not pass on as JSON.
+        for name in BROKER_HISTORY:
+            self._request_dict.pop(name, None)
         #: What tells its message from others of the same task: an ETA if it was put off, a nesting if it has replaced itself.
         self.attempt: dict[str, Any] = {"id": self.id, "retries": int(self._request_dict.get("retries") or 0)}
         self.attempt |= {name: str(value) for name in ("eta", "replaced_task_nesting") if (value := self._request_dict.get(name))}

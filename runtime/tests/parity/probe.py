@@ -111,4 +111,4 @@ if __name__ == "__main__":
     # Unwind on the harness's timeout, so that the workers are killed.
     signal.signal(signal.SIGTERM, lambda *_: sys.exit("Timed out"))
     observations = dict(importlib.import_module(sys.argv[1]).run())
-    Path(os.environ["PROBE_FOLDER"], "observations.json").write_text(json.dumps(observations))
+    Path(os.environ["PROBE_FOLDER"], "observations.json").write_text(json.dumps(observations, default=repr))

@@ -1,0 +1,59 @@
+"""Celery's own tests of tasks and of the canvas give the same results with and without the runtime, except for the tests listed here."""
+
+import os
+import subprocess
+from collections import Counter
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
+
+import pytest
+
+from helpers import REPOSITORY, celery_source
+from helpers.brokers import virtual_host
+from helpers.sentinels import Servers
+
+pytestmark = pytest.mark.slow
+
+FILES = ("t/integration/test_tasks.py", "t/integration/test_canvas.py")
+TIMEOUT = 2100
+#: Tests that pass on plain Celery and may fail on the runtime, with the reason.
+EXPECTED = {}
+
+
+@pytest.fixture(scope="module")
+def python():
+    return celery_source.install()
+
+
+def run_suite(python, report, broker_url, redis_port, *, runtime):
+    results = f"redis://127.0.0.1:{redis_port}/0"
+    environment = {"TEST_BROKER": broker_url, "TEST_BACKEND": results, "REDIS_HOST": "127.0.0.1", "REDIS_PORT": str(redis_port)}
+    environment["PYTHONPATH"] = f"{celery_source.FOLDER}:{REPOSITORY}/molecule"
+    if runtime:
+        settings = {"APPLICATION": "t:app", "BROKER_URL": broker_url, "RESULT_BACKEND": results}
+        settings |= {"QUEUES": '["celery"]', "DEFAULT_QUEUE": "celery"}
+        environment |= {f"CELERY_PLATFORM_{name}": value for name, value in settings.items()}
+    plugin = ["-p", "helpers.celery_suite"] if runtime else []
+    command = [python, "-m", "pytest", *plugin, "-p", "no:cacheprovider", "--tb=short", "-v", f"--junitxml={report}", *FILES]
+    with report.with_suffix(".txt").open("w") as log:
+        subprocess.run(command, cwd=celery_source.FOLDER, env=os.environ | environment, stdout=log, stderr=log, timeout=TIMEOUT)
+    return celery_source.outcomes(report)
+
+
+@pytest.mark.parametrize("broker", ["redis", "rabbitmq"])
+def test_results_match_plain_celery(python, broker, tmp_path, request):
+    with Servers(tmp_path) as servers, ExitStack() as stack, ThreadPoolExecutor() as pool:
+        runs = []
+        for side in ("plain", "runtime"):
+            port = servers.redis()
+            url = f"redis://127.0.0.1:{port}/0"
+            if broker == "rabbitmq":
+                url = stack.enter_context(virtual_host(*request.getfixturevalue("rabbitmq_node")))[0]
+            report = celery_source.FOLDER / f"{broker}-{side}.xml"
+            runs.append(pool.submit(run_suite, python, report, url, port, runtime=side == "runtime"))
+        plain, runtime = (run.result() for run in runs)
+
+    different = {name: (outcome, runtime.get(name)) for name, outcome in plain.items() if outcome != runtime.get(name)}
+    print(f"plain: {Counter(plain.values())}", f"runtime: {Counter(runtime.values())}", *different.items(), sep="\n")
+    assert Counter(plain.values())["passed"] > 250
+    assert {name for name, (outcome, _) in different.items() if outcome == "passed"} <= EXPECTED.keys()
