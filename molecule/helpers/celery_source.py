@@ -11,7 +11,7 @@ from helpers import REPOSITORY
 
 FOLDER = REPOSITORY / ".lab/suite"
 PLUGINS = ["celery", "click", "order", "rerunfailures", "subtests", "timeout"]
-TOOLS = ["pytest", *(f"pytest-{name}" for name in PLUGINS), "django", "sqlalchemy"]
+TOOLS = ["pytest", *(f"pytest-{name}" for name in PLUGINS), "django", "pydantic", "sqlalchemy"]
 
 
 def install() -> Path:

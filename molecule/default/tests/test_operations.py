@@ -18,6 +18,7 @@ from helpers.targets import only_in_test_all
 testinfra_hosts = ["ansible://celery_worker"]
 
 
+@only_in_test_all
 def test_an_earlier_release_runs_again(node: Node, orders: Celery) -> None:
     """And the later one after that, which is the one before by then."""
 
@@ -59,6 +60,7 @@ def taken_again(node: Node) -> Iterator[None]:
     assert code == 0, shown
 
 
+@only_in_test_all
 @pytest.mark.usefixtures("taken_again")
 def test_a_drained_host_finishes_its_tasks_and_takes_no_more(node: Node, orders: Celery) -> None:
     shown, code = node.type_make("drain")
