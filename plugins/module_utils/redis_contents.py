@@ -110,8 +110,8 @@ def task_id(store: Store, field: int | bytes, message: bytes) -> bytes:
         return re.sub(rb"~[0-9a-f]{32}\Z", b"", field)
     try:
         envelope = parsed(message)[0] if store.kind == "unacknowledged" else parsed(message)
-        # Celery's message protocol 1 has no ID header.
-        return bytes((envelope["headers"].get("id") or envelope["properties"]["correlation_id"]).encode())
+        # Celery's message protocol 1 has no ID header, and some clients write no headers at all.
+        return bytes(((envelope.get("headers") or {}).get("id") or envelope["properties"]["correlation_id"]).encode())
     except (TypeError, LookupError, AttributeError, ValueError):
         return hashlib.sha256(message).digest()
 

@@ -13,8 +13,8 @@ from ansible.module_utils.deployed_revision import Revision
 from ansible.module_utils.redis_client import Client, RedisError
 from ansible.module_utils.stored_items import Item, Tally
 
-#: Suffixes of a queue's lists, one for each priority step (kombu/transport/redis.py).
-PRIORITIES = ("", "\x06\x163", "\x06\x166", "\x06\x169")
+#: Suffixes of a queue's lists, one for each priority that the application's `priority_steps` may name (kombu/transport/redis.py).
+PRIORITIES = ("", *(f"\x06\x16{priority}" for priority in range(1, 10)))
 #: An application's name and a queue's name in a key.
 NAME, QUEUE = "[a-z][a-z0-9_-]{0,24}", "[A-Za-z0-9_.-]+"
 LIST = re.compile(f"({NAME}):({QUEUE})(?:\x06\x16[0-9])?")

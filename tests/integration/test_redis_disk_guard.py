@@ -129,7 +129,7 @@ def test_full_disk_refuses_senders_lets_workers_drain_and_resumes(stack, tmp_pat
     filler = fill(servers)
 
     wait_for("a refusal", lambda: "maxmemory" in refuses(client, "SET", "key", "x" * 5000))
-    keys = ["index", "unacked", "times", "tasks", "wake-up", "queue"]
+    keys = ["index", "unacked", "times", "tasks", "wake-up", "queue", *(f"queue{priority}" for priority in range(1, 10))]
     assert CLAIM.run(client, keys, 1, "tag", 0, ', "", "queue"]') == [b"queue", b"{}"]
     assert client.hdel("unacked", "tag") == 1
     assert client.info("persistence")["aof_last_write_status"] == "ok"

@@ -148,7 +148,7 @@ __redis_purposes:
     ~{prefix}celeryev.* ~{prefix}*.reply.inspect.pidbox* resetchannels &{prefix}/{database}.inspect.pidbox
     -@all +select +info +time +sadd +srem +zadd +zrem +zrangebyscore +exists +del +llen +rpop +brpop +bzpopmin
     +multi +exec +script|load +script|exists +publish
-    (%R~{prefix}* +llen +hlen +zrange) (~{prefix}* +evalsha) (&{prefix}/{database}.celeryev/* +psubscribe +punsubscribe)
+    (%R~{prefix}* +llen +hlen +zrange +zcount) (~{prefix}* +evalsha) (&{prefix}/{database}.celeryev/* +psubscribe +punsubscribe)
   # Looks at everything but passwords, and ends connections; changes neither settings nor users.
   operator: >-
     %R~* resetchannels -@all +@read +@connection -@dangerous +info +role +dbsize +scan +slowlog +latency +memory|usage

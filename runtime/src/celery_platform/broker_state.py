@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+import time
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -11,6 +12,7 @@ from celery import Celery
 from kombu.transport.redis import Channel as RedisChannel
 
 from celery_platform import broker, dead_letters
+from celery_platform.priorities import DEFAULT_STEPS, PRIORITIES, list_key
 from celery_platform.redis_transport import tasks_key, times_key
 from celery_platform.settings import Settings
 
@@ -46,19 +48,20 @@ class Redis:
     def __init__(self, settings: Settings) -> None:
         self.client: Any = broker.redis_client(settings, settings.broker_url, settings.broker_password, ANSWER_TIMEOUT)
         self.prefix = settings.key_prefix
-        steps = RedisChannel.priority_steps
-        lists = [(queue.name, step) for queue in settings.queues for step in steps]
-        self.lists = {(name, step): f"{name}{RedisChannel.sep}{step}" if step else name for name, step in lists}
+        self.lists = {(queue.name, step): list_key(queue.name, step) for queue in settings.queues for step in PRIORITIES}
         self.names = [queue.name for queue in settings.queues]
         self.visibility_timeout = settings.visibility_timeout
 
     def look(self) -> Look:
-        """Ask all at once."""
+        """Ask all at once. Scheduled tasks that are due count as waiting with priority 0, because workers take them first."""
+        now = time.time()
         with self.client.pipeline(transaction=False) as pipe:
             for key in self.lists.values():
                 pipe.llen(self.prefix + key)
             for name in self.names:
                 pipe.hlen(self.prefix + tasks_key(name))
+            for name in self.names:
+                pipe.zcount(self.prefix + times_key(name), "-inf", now)
             for name in self.names:
                 pipe.zrange(self.prefix + times_key(name), 0, 0, withscores=True)
             pipe.hlen(self.prefix + RedisChannel.unacked_key)
@@ -66,13 +69,16 @@ class Redis:
             pipe.hlen(self.prefix + dead_letters.NAME)
             *lengths, unacknowledged, first, dead = pipe.execute()
         lists, queues = len(self.lists), len(self.names)
-        lengths, scheduled, times = lengths[:lists], lengths[lists : lists + queues], lengths[lists + queues :]
+        scheduled, due, times = (lengths[lists + part * queues :][:queues] for part in range(3))
+        waiting = dict(zip(self.lists, lengths[:lists], strict=True))
+        for name, count in zip(self.names, due, strict=True):
+            waiting[name, 0] += count
         return Look(
-            lengths={(queue, str(step)): length for (queue, step), length in zip(self.lists, lengths, strict=True)},
+            lengths={(queue, str(step)): length for (queue, step), length in waiting.items() if length or step in DEFAULT_STEPS},
             unacknowledged=unacknowledged,
             first_lease=first[0][1] + self.visibility_timeout if first else None,
             dead_letters=dead,
-            scheduled=dict(zip(self.names, scheduled, strict=True)),
+            scheduled={name: max(0, total - count) for name, total, count in zip(self.names, scheduled, due, strict=True)},
             next_scheduled={name: soonest[0][1] for name, soonest in zip(self.names, times, strict=True) if soonest},
         )
 

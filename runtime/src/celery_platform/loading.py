@@ -12,14 +12,14 @@ from celery_platform import application, broker, configuration
 from celery_platform.settings import Settings, load_settings
 
 #: Modules whose `install` each role takes, in this order: a later one may wrap what an earlier one has changed. Imported only then.
-_CONNECTIONS = ("broker", "guards", "rabbitmq_transport", "publishing", "redis_transport")
+_CONNECTIONS = ("broker", "failover", "guards", "rabbitmq_transport", "publishing", "redis_transport")
 PARTS = {
     "worker": (
         "versions",
         *_CONNECTIONS,
         *("queues", "serializers", "started"),
-        *("limits", "compression", "serialization", "replies", "remote_control", "events", "chords", "results", "logs", "stacks"),
-        "log_handlers",
+        *("limits", "compression", "serialization", "scheduled_control", "replies", "remote_control", "events", "chords", "results"),
+        *("logs", "stacks", "log_handlers"),
         *("systemd", "beat", "daylight_saving", "resilience", "revokes", "deliveries", "task_events", "telemetry", "alerts", "round_trip"),
     ),
     "producer": ("versions", *_CONNECTIONS, "queues", "serializers", "serialization", "chords", "results"),

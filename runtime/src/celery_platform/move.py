@@ -12,15 +12,16 @@ import time
 from collections import Counter, deque
 from collections.abc import Iterator
 from dataclasses import replace
-from datetime import datetime
 from typing import Any
 from urllib.parse import urlsplit
 
 from celery import Celery
+from celery.utils.time import maybe_iso8601, maybe_make_aware
 from kombu.entity import Queue
 
 from celery_platform import configuration, publishing, rabbitmq_transport, redis_transport
 from celery_platform.dead_letters import PARKED_HEADER, REJECTED, RUNS_HEADER, UNREADABLE, Original, Store, storable, store_of, unreadable
+from celery_platform.priorities import PRIORITIES
 from celery_platform.queues import DELAY
 from celery_platform.refusals import is_too_large
 from celery_platform.settings import BadSettings, SecretStr, Settings
@@ -99,6 +100,9 @@ def _other(settings: Settings, url: str, password: str) -> tuple[Celery, Setting
     found = replace(settings, broker_url=url, broker_password=SecretStr(password), declare_queues=False)
     app = Celery("other", set_as_current=False)
     app.conf.update(configuration.celery_config(found))
+    if found.uses_redis_broker:
+        # kombu's own transport reads only the lists of these steps.
+        app.conf.broker_transport_options |= {"priority_steps": list(PRIORITIES)}
     rabbitmq_transport.use_transport()
     redis_transport.install(app, found)
     return app, found
@@ -163,5 +167,6 @@ def _send(original: Original, store: Store) -> None:
     """Put a task on its queue here, or where it waits for its time."""
     original = original.counted(int(original.headers.get(RUNS_HEADER) or 0))
     eta = original.headers.get("eta")
-    delay = math.ceil(datetime.fromisoformat(eta).timestamp() - time.time()) if eta else 0
+    # As in a worker, an ETA without a time zone is in UTC.
+    delay = math.ceil(maybe_make_aware(maybe_iso8601(eta)).timestamp() - time.time()) if eta else 0
     store.send(replace(original, exchange=original.queue, routing_key=original.queue), max(0, delay))

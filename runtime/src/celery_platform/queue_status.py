@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from base64 import b64decode
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import suppress
@@ -13,12 +14,12 @@ from typing import Any
 import click
 from celery import Celery
 from kombu.exceptions import OperationalError
-from kombu.transport.redis import Channel as RedisChannel
 
 from celery_platform import broker, broker_state
 from celery_platform.broker_state import ANSWER_TIMEOUT
 from celery_platform.console import open_site, print_table, read_settings, shown
 from celery_platform.messages import OF_FORM
+from celery_platform.priorities import PRIORITIES, list_key
 from celery_platform.redis_transport import tasks_key, times_key
 from celery_platform.settings import BadSettings, QueueSetting, Settings
 
@@ -99,8 +100,8 @@ def _payloads(client: Any, prefix: str, queue: str) -> Iterator[bytes]:
             for tag in tags:
                 pipe.hget(prefix + tasks_key(queue), tag)
             yield from filter(None, pipe.execute())
-    for step in RedisChannel.priority_steps:
-        key = prefix + (f"{queue}{RedisChannel.sep}{step}" if step else queue)
+    for priority in PRIORITIES:
+        key = prefix + list_key(queue, priority)
         for start in count(0, MOST_READ):
             page = client.lrange(key, start, start + MOST_READ - 1)
             yield from page
@@ -122,7 +123,9 @@ def left_tasks(app: Celery, settings: Settings) -> Counter[str]:
 def _task_name(payload: bytes) -> str:
     """Return the name of the task in a message as kombu writes it to Redis, or '' if it has none."""
     try:
-        return str(json.loads(payload)["headers"]["task"])
+        message = json.loads(payload)
+        # Message protocol 1 has the name in the body.
+        return str((message.get("headers") or {}).get("task") or json.loads(b64decode(message["body"]))["task"])
     except OF_FORM:
         return ""
 

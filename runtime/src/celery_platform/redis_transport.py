@@ -23,7 +23,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import replace
 from datetime import datetime
-from functools import partial
+from functools import lru_cache, partial
 from importlib.metadata import version
 from queue import Empty
 from types import SimpleNamespace
@@ -41,11 +41,12 @@ from kombu.utils.json import dumps, loads
 from redis import exceptions
 from redis.client import Pipeline
 
-from celery_platform import deprecated, mailbox
+from celery_platform import deprecated, failover, mailbox
 from celery_platform import kombu_redis as base
 from celery_platform.leases import TELL_INTERVAL, Leases, passes
 from celery_platform.lua import CLAIM, RELEASE, RESTORE, SCHEDULE, pieces
 from celery_platform.messages import MOST_NESTED, OF_FORM, UNREADABLE, is_plain
+from celery_platform.priorities import DEFAULT_STEPS, PRIORITIES, default_step_index, list_key, use_all_lists
 from celery_platform.refusals import is_protocol_error, within_redis_limits
 from celery_platform.settings import PREFIX, BadSettings, Settings
 
@@ -94,7 +95,7 @@ def _message(text: bytes, tag: str, queue: str) -> dict[str, Any]:
         message: dict[str, Any] = loads(bytes_to_str(text))
         properties = message["properties"]
         delivery = properties["delivery_info"]
-        if not (isinstance(delivery["exchange"], str) and isinstance(delivery["routing_key"], str)):
+        if not (isinstance(delivery["exchange"], str | None) and isinstance(delivery["routing_key"], str | None)):
             raise ValueError("The message has no valid exchange or routing key.")
         if not all(isinstance(message.get(name), str | None) for name in ("body", "content-type", "content-encoding")):
             raise ValueError("The message body, content type or content encoding is not a string.")
@@ -178,10 +179,14 @@ class QoS(redis.QoS):
         try:
             message, exchange, routing_key = loads(bytes_to_str(record))
             if started:
-                message["headers"]["redelivered"] = True
+                # Clients in other languages omit the headers, or write null or [] for them.
+                message["headers"] = (message.get("headers") or {}) | {"redelivered": True}
                 message["properties"]["delivery_info"]["redelivered"] = True
-            priority = channel._get_message_priority(message, reverse=False)
-            queues = channel._lookup(exchange, routing_key)
+            priority = 0
+            with suppress(OverflowError):
+                priority = channel._get_message_priority(message, reverse=False)
+            # A record of kombu's transport names an exchange, whose bindings may be gone.
+            queues = channel._lookup(exchange, routing_key) or [routing_key]
         except OF_FORM:
             text, _, queue = record[1:].rpartition(RECORD_ROUTE)
             queues, priority = [loads(bytes_to_str(queue[:-1]))], 0
@@ -229,12 +234,14 @@ class _Channel:
     _refused_at = -math.inf
     #: Whether no wake-up came before the latest claim.
     _unwoken = False
+    _role_checked_at = -math.inf
 
     def __init__(self, *arguments: Any, **options: Any) -> None:
         self._poll_until = time.monotonic() + POLL_AT_START
         self._no_ack: set[str] = set()
         self.leases = Leases(self)
         super().__init__(*arguments, **options)
+        use_all_lists(self)
         # From which kombu reckons when a reply is overdue, and the connection half open.
         self.brpop_timeout = IDLE_WAIT
 
@@ -283,12 +290,12 @@ class _Channel:
     def _claim(self: Any, queues: list[str], no_ack: bool = False) -> tuple[list[str], list[Any]]:
         """Return the keys and the arguments of the next claim."""
         self._tag, self.claimed_at = str(uuid4()), time.monotonic()
-        keys = [self.unacked_index_key, self.unacked_key]
-        keys += [name(queue) for name in (times_key, tasks_key, wake_key) for queue in queues]
-        keys += [self._q_for_pri(queue, step) for step in self.priority_steps for queue in queues]
+        keys = [self.global_keyprefix + self.unacked_index_key, self.global_keyprefix + self.unacked_key]
+        for queue in queues:
+            keys += _claim_keys(self.global_keyprefix, queue, self.sep)
         unrecorded = set(queues) if no_ack or not self.ack_emulation else self._no_ack
         where = [b"" if queue in unrecorded else RECORD_ROUTE + dumps(queue).encode() + b"]" for queue in queues]
-        return [self.global_keyprefix + key for key in keys], [len(queues), self._tag, self.lease - self.visibility_timeout, *where]
+        return keys, [len(queues), self._tag, self.lease - self.visibility_timeout, *where]
 
     def _brpop_read(self: Any, **_: Any) -> bool:
         """Read the reply to a claim or a wait, where kombu reads that to its BRPOP."""
@@ -307,7 +314,7 @@ class _Channel:
             if self._unwoken:
                 self._unwoken, self._poll_until = False, time.monotonic() + POLL_FOR
             key, item = reply
-            queue = bytes_to_str(key)[len(self.global_keyprefix) :].rsplit(self.sep, 1)[0]
+            queue = bytes_to_str(key)[len(self.global_keyprefix) :]
             self._queue_cycle.rotate(queue)
             payload = self._claimed = _message(item, self._tag, queue)
             self.connection._deliver(payload, queue)
@@ -406,7 +413,7 @@ class _Channel:
             for command in commands:
                 batch.add(*command)
             return
-        tag = f"{self.priority_steps.index(self.priority(self._get_message_priority(message, reverse=False)))}{uuid4()}"
+        tag = f"{default_step_index(self._get_message_priority(message, reverse=False))}{uuid4()}"
         confirmed = self.confirm_replicas and not transient
         if confirmed:
             commands.append(("wait", self.confirm_replicas, round(self.confirm_timeout * 1000)))
@@ -465,6 +472,10 @@ class _Channel:
             return
         payload, topics = dumps(message), self._get_publish_topics(exchange, routing_key)
         with self.conn_or_acquire() as client:
+            # A demoted primary accepts PUBLISH, but the new primary's subscribers never get it. Events are too frequent to check each.
+            if exchange != "celeryev" or time.monotonic() - self._role_checked_at > failover.CHECK_INTERVAL:
+                failover.require_primary(client)
+                self._role_checked_at = time.monotonic()
             listeners.count = sum(within_redis_limits(client, len(payload), partial(client.publish, topic, payload)) for topic in topics)
 
     def _size(self: Any, queue: str) -> int:
@@ -489,8 +500,22 @@ class Mailbox(pidbox.Mailbox):
         """How many workers got this thread's latest question; None if it is not known."""
         return getattr(listeners, "count", None)
 
-    def _collect(self, ticket: Any, limit: Any = None, *arguments: Any, **options: Any) -> Any:
-        return super()._collect(ticket, limit or self.asked, *arguments, **options)  # type: ignore[no-untyped-call]
+    def _collect(self, ticket: Any, limit: Any = None, timeout: Any = 1, callback: Any = None, *arguments: Any, **options: Any) -> Any:
+        collect: Any = super()._collect
+        if limit or not (asked := self.asked):
+            return collect(ticket, limit, timeout, callback, *arguments, **options)
+        replies = []
+
+        # kombu's `limit` would also count late replies to an earlier request.
+        def count(reply: Any) -> None:
+            if callback:
+                callback(reply)
+            replies.append(reply)
+            if len(replies) >= asked:
+                raise TimeoutError
+
+        unclaimed = collect(ticket, None, timeout, count, *arguments, **options)
+        return replies or unclaimed
 
 
 def _delay(message: dict[str, Any]) -> float:
@@ -511,13 +536,20 @@ def times_key(queue: str) -> str:
 
 
 def tasks_key(queue: str) -> str:
-    """Return the hash of a queue's scheduled tasks by their tags, each of which begins with the number of its priority step."""
+    """Return the hash of a queue's scheduled tasks by their tags, each of which begins with an index into DEFAULT_STEPS."""
     return f"scheduled-tasks:{queue}"
 
 
 def wake_key(queue: str) -> str:
     """Return the sorted set whose one member wakes a worker; as a set, it does not grow while nobody waits."""
     return f"wake-up:{queue}"
+
+
+@lru_cache(maxsize=1024)
+def _claim_keys(prefix: str, queue: str, separator: str) -> tuple[str, ...]:
+    """Return a queue's keys in the order of lua/claim.lua."""
+    lists = (list_key(queue, priority, separator) for priority in PRIORITIES)
+    return tuple(prefix + key for key in (times_key(queue), tasks_key(queue), wake_key(queue), *lists))
 
 
 @contextmanager
@@ -604,7 +636,7 @@ RELEASE_INTERVAL = 1
 
 def release(channel: Any, queue: str, only_due: bool = False) -> None:
     """Put all scheduled tasks of a queue into it, or only those whose time has come, for workers that do not know of them."""
-    keys = [times_key(queue), tasks_key(queue), *(channel._q_for_pri(queue, step) for step in channel.priority_steps)]
+    keys = [times_key(queue), tasks_key(queue), *(list_key(queue, step, channel.sep) for step in DEFAULT_STEPS)]
     with channel.conn_or_acquire() as client:
         while RELEASE.run(client, [channel.global_keyprefix + key for key in keys], int(only_due)):
             pass
@@ -619,6 +651,7 @@ class ReleaseDue(bootsteps.StartStopStep):  # type: ignore[misc]
 
     def start(self, consumer: Any) -> None:
         """Look again and again for tasks whose time has come."""
+        use_all_lists(consumer.task_consumer.channel)
         self.timer = consumer.timer.call_repeatedly(RELEASE_INTERVAL, self._release, (consumer,))
 
     def stop(self, consumer: Any) -> None:

@@ -15,19 +15,22 @@ when Celery writes what it keeps at once. And `Mingle.sync` (celery/worker/consu
 
 from __future__ import annotations
 
-import json
+import functools
 import logging
 import os
 from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import Any
 from urllib.parse import quote
+from uuid import UUID
 
 from celery import Celery, signals
 from celery.worker import control, state
 from celery.worker.consumer.mingle import Mingle
+from kombu.utils import json
 from kombu.utils.functional import maybe_list
 
+from celery_platform.messages import OF_FORM
 from celery_platform.settings import Settings
 
 logger = logging.getLogger(__name__)
@@ -83,10 +86,16 @@ def _entry(line: str) -> Any:
     """Return the revoke in a line, or None if there is none in it: a file may be cut where a host was switched off."""
     try:
         entry = json.loads(line)
-    except ValueError:
+    except OF_FORM:
         return None
-    fits = isinstance(entry, str) or (isinstance(entry, list) and len(entry) == 2 and isinstance(entry[0], str))
+    fits = isinstance(entry, str | UUID) or (isinstance(entry, list) and len(entry) == 2 and isinstance(entry[0], str))
     return entry if fits else None
+
+
+def stamp_pairs(headers: Any) -> list[Any]:
+    """Return a `[header, stamp]` pair for each stamp in a mapping, or in the command line's list of `header=stamp`."""
+    mapping = headers if isinstance(headers, Mapping) else dict(header.split("=")[:2] for header in headers)
+    return [[header, stamp] for header, stamps in mapping.items() for stamp in maybe_list(stamps) or ()]
 
 
 def install(app: Celery, settings: Settings) -> None:
@@ -108,7 +117,7 @@ def ask_others(_: Any, consumer: Any) -> None:
         return
     for ids in answers.values():
         if isinstance(ids, list):
-            state.revoked.update([id for id in ids[: state.REVOKES_MAX] if isinstance(id, str) and len(id) <= LONGEST])
+            state.revoked.update([id for id in ids[: state.REVOKES_MAX] if isinstance(id, str | int | UUID) and len(str(id)) <= LONGEST])
 
 
 def begin(path: Path) -> None:
@@ -119,8 +128,8 @@ def begin(path: Path) -> None:
     except OSError as error:
         logger.error("Cannot load the saved list of revoked tasks, so they may run: %s", error)
         known = []
-    state.revoked.update([entry for entry in known if isinstance(entry, str)])
-    for header, stamp in (entry for entry in known if not isinstance(entry, str)):
+    state.revoked.update([entry for entry in known if not isinstance(entry, list)])
+    for header, stamp in (entry for entry in known if isinstance(entry, list)):
         state.revoked_stamps.setdefault(header, []).append(stamp)
 
     def keep(entries: list[Any]) -> None:
@@ -131,14 +140,14 @@ def begin(path: Path) -> None:
 
     revoke, by_headers = control._revoke, control.Panel.data["revoke_by_stamped_headers"]
 
+    @functools.wraps(revoke)
     def keep_and_revoke(worker: Any, task_ids: set[str], *arguments: Any, **options: Any) -> Any:
-        keep([str(id) for id in task_ids])
+        keep([id if isinstance(id, UUID) else str(id) for id in task_ids])
         return revoke(worker, task_ids, *arguments, **options)
 
+    @functools.wraps(by_headers)
     def keep_and_revoke_by_headers(worker: Any, headers: Any, *arguments: Any, **options: Any) -> Any:
-        # The command line gives a list.
-        pairs = headers if isinstance(headers, Mapping) else dict(header.split("=")[:2] for header in headers)
-        keep([[header, stamp] for header, stamps in pairs.items() for stamp in maybe_list(stamps)])
+        keep(stamp_pairs(headers))
         return by_headers(worker, headers, *arguments, **options)
 
     control._revoke = keep_and_revoke

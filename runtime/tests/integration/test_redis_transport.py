@@ -37,7 +37,7 @@ from kombu.transport import TRANSPORT_ALIASES
 from redis._parsers.base import BaseParser
 
 import celery_platform
-from celery_platform import chords, dead_letters, guards, leases, lua, redis_transport
+from celery_platform import chords, dead_letters, guards, leases, lua, redis_transport, scheduled_control
 from celery_platform.broker import HEALTH_CHECK_INTERVAL
 from celery_platform.dead_letters import RedisStore
 from celery_platform.redis_transport import Unconfirmed
@@ -499,7 +499,7 @@ def test_a_message_of_any_form_becomes_a_dead_letter_and_stops_nothing(shop: Sit
         b"no JSON \xff\x00",
         b"[" * 2000,
         b'"text"',
-        b'{"properties": {"delivery_tag": "x", "delivery_info": {"exchange": null, "routing_key": "default"}}}',
+        b'{"properties": {"delivery_tag": "x", "delivery_info": {"exchange": 5, "routing_key": "default"}}}',
         b'{"properties": {"delivery_tag": 5}}',
         b'{"properties": {"delivery_tag": "x"}}',
     ]
@@ -735,7 +735,20 @@ def test_new_credentials_reach_the_waiting_connection(redis_url: str, server: re
 
 
 #: Names of what the sources below call commands of: clients, pipelines, and what returns one.
-CLIENTS = {"client", "pipe", "pipeline", "pubsub", "_pubsub", "redis", "redis_client", "get_redis", "_create_client", "subclient", "c"}
+CLIENTS = {
+    "client",
+    "_client",
+    "pipe",
+    "pipeline",
+    "pubsub",
+    "_pubsub",
+    "redis",
+    "redis_client",
+    "get_redis",
+    "_create_client",
+    "subclient",
+    "c",
+}
 #: Where redis-py calls a command otherwise. A lock is made of a SET and scripts.
 NAMED = {"delete": "del", "script_load": "script|load", "transaction": "watch", "register_script": "evalsha", "lock": "set"}
 
@@ -761,7 +774,7 @@ def test_the_role_allows_every_command_that_an_option_can_call(server: redis.Red
     known = {name.decode() for name in server.command_list()}
     theirs, ours = (
         (celery.backends.redis, kombu.transport.redis, redis.lock, redbeat.schedulers),
-        (chords, dead_letters, leases, lua, redis_transport),
+        (chords, dead_letters, leases, lua, redis_transport, scheduled_control),
     )
     modules = theirs + ours
     # Methods of redis-py's that are named as a command is.

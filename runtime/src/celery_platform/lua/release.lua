@@ -1,21 +1,52 @@
 -- Puts some scheduled tasks of a queue into it, for workers that do not know of them.
 --
--- KEYS: the times of the queue's scheduled tasks; these tasks; then the queue's lists, one for each priority.
--- ARGV: whether only those whose time has come (1).
--- Returns how many; none is left once that is 0.
-local time = redis.call('TIME')
-local last = ARGV[1] == '1' and time[1] + time[2] / 1000000 or '+inf'
-local tasks = redis.call('ZRANGEBYSCORE', KEYS[1], '-inf', last, 'LIMIT', 0, 100)
-for _, task in ipairs(tasks) do
-  -- Anybody who may send tasks could have written another tag.
-  local list = KEYS[3 + (tonumber(string.sub(task, 1, 1)) or 0)] or KEYS[3]
-  -- An error if it is no list: later, the task would be gone.
-  redis.call('LLEN', list)
+-- KEYS: the times of the queue's scheduled tasks; these tasks; then the queue's lists for kombu's default priority steps.
+-- ARGV: whether only those whose time has come (1). These go ahead of the backlog, in the order of their times.
+-- Returns how many. 0 means that none is left, or that MOST_AHEAD due tasks are already waiting for a worker.
+local MOST_AHEAD = 1000
+
+local function take(task)
   redis.call('ZREM', KEYS[1], task)
   local message = redis.call('HGET', KEYS[2], task)
-  if message then
-    redis.call('LPUSH', list, message)
-    redis.call('HDEL', KEYS[2], task)
-  end
+  if message then redis.call('HDEL', KEYS[2], task) end
+  return message
 end
-return #tasks
+
+if ARGV[1] ~= '1' then
+  local tasks = redis.call('ZRANGE', KEYS[1], 0, 99)
+  for _, task in ipairs(tasks) do
+    -- Anybody who may send tasks could have written another tag.
+    local list = KEYS[3 + (tonumber(string.sub(task, 1, 1)) or 0)] or KEYS[3]
+    -- An error if it is no list: later, the task would be gone.
+    redis.call('LLEN', list)
+    local message = take(task)
+    if message then redis.call('LPUSH', list, message) end
+  end
+  return #tasks
+end
+
+-- Whether a message was released earlier. A wrong guess only leaves the message at the front, where it already is.
+local function has_eta(message)
+  return message and string.find(message, '"eta": "', 1, true)
+end
+
+local time = redis.call('TIME')
+local now, list = time[1] + time[2] / 1000000, KEYS[3]
+local tasks = redis.call('ZRANGE', KEYS[1], '-inf', now, 'BYSCORE', 'LIMIT', 0, MOST_AHEAD)
+if #tasks == 0 then return 0 end
+-- LRANGE also fails if the key is not a list, before anything is removed.
+local ahead = 0
+while ahead < MOST_AHEAD and has_eta(redis.call('LRANGE', list, -ahead - 1, -ahead - 1)[1]) do ahead = ahead + 1 end
+local count = math.min(#tasks, MOST_AHEAD - ahead)
+if count == 0 then return 0 end
+local front = {}
+for position = 1, ahead do
+  front[position] = redis.call('RPOP', list)
+end
+for position = 1, count do
+  front[#front + 1] = take(tasks[position]) or nil
+end
+for position = #front, 1, -1 do
+  redis.call('RPUSH', list, front[position])
+end
+return count
