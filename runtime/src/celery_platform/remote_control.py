@@ -12,12 +12,13 @@ question names, and what some commands leave behind breaks the worker later: a t
 from __future__ import annotations
 
 import logging
-import re
 from collections.abc import Callable, Mapping
 from copy import copy
 from typing import Any
+from uuid import UUID
 
 from celery import Celery
+from celery.utils.time import rate
 from celery.worker.control import Panel
 from kombu import pidbox
 
@@ -32,42 +33,49 @@ MONITORS = "inspect"
 HARMLESS = frozenset({"heartbeat", "enable_events"})
 #: Of the type `inspect`, but `hello` revokes the tasks that it names, and `objgraph` writes files.
 NOT_HARMLESS = frozenset({"hello", "objgraph"})
-#: Ids in one command; a worker remembers as many revokes.
-MOST_IDS = 50_000
-#: Processes that one command can add or take away.
-MOST_PROCESSES = 100
+#: IDs in one command, and characters of one ID.
+MOST_IDS, LONGEST_ID = 1_000_000, 10_000
+#: Processes that one command can add. Greenlets are not limited.
+MOST_PROCESSES = 1000
 
 
 def _name(value: Any) -> bool:
     return isinstance(value, str) and 0 < len(value) <= LONGEST_NAME
 
 
-def _names(value: Any) -> bool:
-    return _name(value) or (isinstance(value, list) and len(value) <= MOST_IDS and all(map(_name, value)))
+def is_task_id(value: Any) -> bool:
+    """Return whether a value can be the ID of a task. Senders may choose a number or a UUID object instead of a string."""
+    return isinstance(value, int | UUID) or (isinstance(value, str) and len(value) <= LONGEST_ID)
+
+
+def _ids(value: Any) -> bool:
+    return value is None or is_task_id(value) or (isinstance(value, list) and len(value) <= MOST_IDS and all(map(is_task_id, value)))
 
 
 def _stamps(value: Any) -> bool:
-    if isinstance(value, dict):
-        return all(_name(header) and (_names(stamps) or is_number(stamps)) for header, stamps in value.items())
-    # As the command line gives them.
-    return isinstance(value, list) and all(_name(item) and "=" in item for item in value)
+    # A stamp can be any value, because Celery only compares it. The command line sends a list of `header=stamp`.
+    return isinstance(value, dict) or (isinstance(value, list) and all(isinstance(item, str) and "=" in item for item in value))
 
 
 def _rate(value: Any) -> bool:
-    # No sign, no exponent, no NaN, which float() would take.
-    return value is None or is_number(value) or bool(re.fullmatch(r"([0-9]{1,9}(\.[0-9]{1,9})?(/[smh])?)?", str(value)))
+    try:
+        # Celery also parses negative, infinite and NaN rates, which break its token bucket later.
+        return is_number(rate(value))
+    except (ValueError, LookupError, TypeError):
+        return False
 
 
 def _processes(value: Any) -> bool:
-    return isinstance(value, int) and is_number(value, 1, MOST_PROCESSES)
+    return isinstance(value, int) and is_number(value)
 
 
 #: Arguments of Celery's commands that stay in a worker, or are used after it has answered; what else is wrong is an error in the answer.
 FORMS: dict[str, dict[str, Callable[[Any], bool]]] = {
-    "revoke": {"task_id": _names},
-    "terminate": {"task_id": _names},
+    "revoke": {"task_id": _ids},
+    "terminate": {"task_id": _ids},
     "revoke_by_stamped_headers": {"headers": _stamps},
-    "hello": {"revoked": lambda value: value is None or value == [] or _names(value)},
+    # Before 5.7, Celery sends a mapping from IDs to times.
+    "hello": {"revoked": lambda value: _ids(list(value) if isinstance(value, dict) else value)},
     "rate_limit": {"rate_limit": _rate},
     "time_limit": dict.fromkeys(("hard", "soft"), lambda value: value is None or is_number(value)),
     "pool_grow": {"n": _processes},
@@ -140,6 +148,7 @@ def install(app: Celery, settings: Settings) -> None:
         by_monitor = False
 
         def listen(self, channel: Any = None, callback: Any = None) -> Mailboxes:
+            callback = callback or self.handle_message
             mailboxes = (self.mailbox, False), (of_monitors(self.mailbox), True)
             return Mailboxes([self._consumer(mailbox, by_monitor, channel or self.channel, callback) for mailbox, by_monitor in mailboxes])
 
@@ -196,8 +205,12 @@ def unfit(method: str, arguments: Mapping[str, Any], queues: set[str], state: An
     for name, fits in FORMS.get(method, {}).items():
         if name in arguments and not fits(arguments[name]):
             return f"the argument {name} is invalid"
-    if method in ("add_consumer", "cancel_consumer") and arguments.get("queue") not in queues:
+    # The worker's own queues include its direct queue and broadcast queues.
+    if method in ("add_consumer", "cancel_consumer") and arguments.get("queue") not in queues | set(state.app.amqp.queues):
         return f"the queue is not declared in {PREFIX}QUEUES"
+    size = max(arguments.get(name) or 0 for name in FORMS[method]) if method in ("pool_grow", "autoscale") else 0
+    if size > MOST_PROCESSES and not state.consumer.pool.is_green:
+        return f"one command can add at most {MOST_PROCESSES} processes"
     if method == "pool_shrink" and arguments.get("n", 1) >= state.consumer.pool.num_processes:
         return "the pool must keep at least one process"
     return ""

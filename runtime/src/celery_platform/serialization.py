@@ -9,9 +9,9 @@ What is sealed is bound to what it belongs to: a body to its task's name and id,
 keeps to their id, the text of a dead letter to its id. It is opened as nothing else. Other headers are not authenticated: who may
 write to the broker can send an old message again, with another ETA or number of retries.
 
-Arguments and results are hidden in headers, events, replies to `celery inspect`, and logs; without encryption, headers
-show them. The texts of exceptions and of tracebacks are left alone: an application that puts arguments into them shows
-them in logs and events.
+Arguments and results are hidden in headers, events, replies to `celery inspect`, and logs; without encryption, headers and
+replies to the application's own processes show them. The texts of exceptions and of tracebacks are left alone: an
+application that puts arguments into them shows them in logs and events.
 
 Both ends need the keys: processes that send tasks or read results are producers (producer.py), with the same credential.
 
@@ -165,7 +165,7 @@ def install(app: Celery, settings: Settings) -> None:
         _send_encrypted(app)
         app.steps["consumer"].add(DiscreetConsumer)
     if settings.encryption != "off" or not settings.log_arguments:
-        _hide_arguments(app)
+        _hide_arguments(app, encrypted=settings.encryption != "off")
 
 
 def _register(ring: KeyRing, settings: Settings) -> None:
@@ -315,11 +315,11 @@ class BindingBackend:
             return super().on_chord_part_return(request, *arguments, **options)  # type: ignore[misc]
 
 
-def _hide_arguments(app: Celery) -> None:
+def _hide_arguments(app: Celery, encrypted: bool) -> None:
     app.events.dispatcher_cls = DiscreetDispatcher
     # Cached if the application used it while it was imported.
     vars(app.events).pop("Dispatcher", None)
-    mailbox.change(app, node_cls=DiscreetNode)
+    mailbox.change(app, node_cls=DiscreetNode if encrypted else MonitorDiscreetNode)
 
 
 def _hidden(fields: Mapping[str, Any], names: frozenset[str]) -> dict[str, Any]:
@@ -344,6 +344,16 @@ class DiscreetNode(Node):
     def reply(self, data: Any, *args: Any, **options: Any) -> None:
         """Send a reply."""
         super().reply(_without_arguments(data), *args, **options)  # type: ignore[no-untyped-call]
+
+
+class MonitorDiscreetNode(DiscreetNode):
+    """Hides arguments from monitoring clients only. The application's processes can read them in the broker anyway."""
+
+    def reply(self, data: Any, *args: Any, **options: Any) -> None:
+        """Send a reply."""
+        own: Any = self.mailbox
+        reply: Any = Node.reply if options.get("exchange") == own.reply_exchange.name else DiscreetNode.reply
+        reply(self, data, *args, **options)
 
 
 def _without_arguments(value: Any) -> Any:

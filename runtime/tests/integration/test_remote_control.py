@@ -102,7 +102,7 @@ WRONG: list[tuple[str, dict[str, Any]]] = [
     ("revoke", {"task_id": [{"a": 1}]}),
     ("revoke", {"task_id": "x" * 100_000}),
     ("revoke", {"task_id": "1", "terminate": True, "signal": "NONE"}),
-    ("revoke_by_stamped_headers", {"headers": {"order": {"a": 1}}}),
+    ("revoke_by_stamped_headers", {"headers": ["order"]}),
     ("revoke_by_stamped_headers", {"headers": "order"}),
     ("add_consumer", {"queue": "own"}),
     ("add_consumer", {"queue": {"a": 1}}),
