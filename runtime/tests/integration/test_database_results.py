@@ -1,0 +1,98 @@
+"""Results in PostgreSQL while it restarts, through django-celery-results and SQLAlchemy."""
+
+import os
+import shutil
+import subprocess
+import sys
+import tempfile
+from pathlib import Path
+
+import pytest
+
+from helpers.sites import free_port, wait_for
+
+PROGRAMS = max(Path("/usr/lib/postgresql").glob("*/bin"), default=None)
+pytestmark = [pytest.mark.slow, pytest.mark.skipif(PROGRAMS is None, reason="needs Debian's postgresql package")]
+
+DJANGO = """
+SECRET_KEY = "test"
+INSTALLED_APPS = ["django_celery_results"]
+DATABASES = {{"default": {{"ENGINE": "django.db.backends.postgresql", "HOST": "127.0.0.1", "PORT": {port}, "USER": "postgres"}}}}
+DATABASES["default"]["NAME"] = "postgres"
+"""
+SHOP = """
+import os, time
+from celery import Celery
+
+app = Celery("shop", backend={backend!r})
+
+@app.task(name="work")
+def work():
+    print("started", file=open("ran", "a"))
+    while not os.path.exists("go"):
+        time.sleep(0.05)
+    print("ended", file=open("ran", "a"))
+    return 7
+"""
+
+
+class Postgres:
+    def __init__(self, folder):
+        self.folder, self.port = folder, free_port()
+        self.user = {"user": "postgres", "group": "postgres"} if os.geteuid() == 0 else {}
+        if self.user:
+            shutil.chown(folder, **self.user)
+        self.run("initdb", "--no-sync", "--auth=trust", "--username=postgres")
+
+    def run(self, program, *arguments, check=True):
+        command = [PROGRAMS / program, "-D", f"{self.folder}/data", *arguments]
+        subprocess.run(command, cwd=self.folder, check=check, stdout=subprocess.DEVNULL, **self.user)
+
+    def start(self):
+        self.run("pg_ctl", "--wait", "--log=log", "-o", f"-F -h 127.0.0.1 -p {self.port} -k {self.folder}", "start")
+
+    def stop(self, check=True):
+        self.run("pg_ctl", "--mode=fast", "stop", check=check)
+
+
+@pytest.fixture(scope="module")
+def postgres():
+    # Its user cannot enter pytest's directories.
+    with tempfile.TemporaryDirectory() as folder:
+        server = Postgres(folder)
+        server.start()
+        yield server
+        server.stop(check=False)
+
+
+@pytest.fixture(scope="module")
+def packages(tmp_path_factory):
+    folder = tmp_path_factory.mktemp("packages")
+    install = [Path(sys.executable).with_name("uv"), "pip", "install", "--quiet", f"--python={sys.executable}", f"--target={folder}"]
+    subprocess.run([*install, "--no-deps", "django-celery-results", "sqlalchemy", "psycopg", "psycopg-binary"], check=True)
+    return folder
+
+
+@pytest.mark.parametrize(("library", "pool"), [("django", "prefork"), ("django", "threads"), ("sqlalchemy", "prefork")])
+def test_result_is_stored_after_a_database_restart(site, redis_url, postgres, packages, library, pool):
+    site.environment["PYTHONPATH"] += f":{packages}"
+    site.set(broker_url=f"{redis_url}/0", queues='["default"]')
+    site.write(SHOP.format(backend="django-db" if library == "django" else f"db+postgresql+psycopg://postgres@127.0.0.1:{postgres.port}"))
+    if library == "django":
+        (site.folder / "site_settings.py").write_text(DJANGO.format(port=postgres.port))
+        site.environment["DJANGO_SETTINGS_MODULE"] = "site_settings"
+        site.run("python", "-m", "django", "migrate")
+    ran = site.folder / "ran"
+    with site.worker(f"--pool={pool}", "--without-mingle"):
+        id = site.producer().send_task("work").id
+        wait_for("the start", ran.exists, why=site.log)
+        postgres.stop()
+        (site.folder / "go").touch()
+        # More attempts than Celery and the libraries make by themselves.
+        wait_for("the retries", lambda: site.log().count("Failed operation _store_result") > 5 or "raised" in site.log(), why=site.log)
+        postgres.start()
+        wait_for("the outcome", lambda: "succeeded" in site.log() or "dead letter" in site.log(), why=site.log)
+    assert "dead letter" not in site.log()
+    setup = "import django; django.setup(); " if library == "django" else ""
+    assert site.run("python", "-c", f"{setup}from shop import app; print(app.AsyncResult({id!r}).result)").stdout == "7\n"
+    assert ran.read_text().split() == ["started", "ended"]
