@@ -10,7 +10,7 @@ The last is told as other failures of chords are: to the body's result and errba
 part ended in time, only parts that end SENDING seconds after another can tell. Can go when Celery does all that.
 
 Celery before 5.7 keeps counters as long as results. There `set_chord_size`, which senders call, is patched as well: both keep
-them for `chord_expires`, and a chord that is dropped after that is not told.
+them for at least `chord_expires`, and a chord that is dropped after that is not told.
 """
 
 from __future__ import annotations
@@ -26,6 +26,8 @@ from celery import Celery, maybe_signature, states
 from celery.backends.redis import RedisBackend
 from celery.exceptions import ChordError
 
+from celery_platform.failover import Demoted
+from celery_platform.leases import passes
 from celery_platform.settings import Settings
 
 logger = logging.getLogger(__name__)
@@ -42,6 +44,9 @@ def install(app: Celery, settings: Settings) -> None:
     """Guard the chords of this process; those of other result backends than Redis are left as they are."""
     has_expires = hasattr(RedisBackend, "chord_expires")
     part_return, set_size = RedisBackend.on_chord_part_return, RedisBackend.set_chord_size
+    # Every application of a process calls this, and nested wrappers would multiply the retries.
+    if hasattr(part_return, "guards_chords"):
+        return
 
     @functools.wraps(part_return)
     def on_chord_part_return(backend: Any, request: Any, *arguments: Any, **options: Any) -> Any:
@@ -52,11 +57,12 @@ def install(app: Celery, settings: Settings) -> None:
         return returned
 
     @functools.wraps(set_size)
-    def set_chord_size(backend: Any, group: str, size: int) -> None:
-        set_size(backend, group, size)
-        with _surviving(group):
-            keep_counters(backend, group)
+    def set_chord_size(backend: Any, group_id: str, chord_size: int) -> None:
+        set_size(backend, group_id, chord_size)
+        with _surviving(group_id):
+            keep_counters(backend, group_id)
 
+    vars(on_chord_part_return)["guards_chords"] = True
     RedisBackend.on_chord_part_return = on_chord_part_return
     if not has_expires:
         RedisBackend.set_chord_size = set_chord_size
@@ -81,7 +87,9 @@ def count_part(part_return: Callable[..., Any], backend: Any, request: Any, *arg
         try:
             return part_return(backend, request, *arguments, **options)
         except Exception as error:
-            if not (backend.always_retry and backend.exception_safe_to_retry(error)):
+            # Before 5.7, an unordered chord counts a part each time, so only a write that Redis refused can be repeated.
+            repeatable = backend._chord_zset or hasattr(backend, "chord_expires") or isinstance(error, Demoted) or passes(error)
+            if not (repeatable and backend.always_retry and backend.exception_safe_to_retry(error)):
                 raise
             logger.warning("Cannot record a finished header task of chord %s. Retrying in %d s: %s", request.group, claim + 1, error)
             time.sleep(claim + 1)
@@ -96,11 +104,14 @@ def keep_counters(backend: Any, group: str) -> None:
     """
     results, difference, size = (backend.get_key_for_group(group, f".{key}") for key in "jts")
     seconds = backend.prepare_expires(backend.app.conf["result_chord_expires"], int)
+    # Celery keeps the counters as long as results, or for ever. That time is never shortened.
+    if not backend.expires or (seconds or 0) <= backend.expires:
+        return
     with backend.client.pipeline() as pipe:
         (pipe.zcard if backend._chord_zset else pipe.llen)(results)
         ended, more, parts = pipe.get(difference).get(size).execute()
         # One whose parts have all ended has failed if it is still there.
-        if seconds and ended < int(parts or 0) + int(more or 0):
+        if ended < int(parts or 0) + int(more or 0):
             pipe.expire(results, seconds).expire(difference, seconds).expire(size, seconds).execute()
 
 

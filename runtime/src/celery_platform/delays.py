@@ -13,6 +13,7 @@ from datetime import UTC, datetime
 from typing import Any
 
 from celery import Celery, signals
+from celery.utils.time import maybe_iso8601, maybe_make_aware
 from kombu.entity import Exchange, Queue
 from kombu.transport import pyamqp
 
@@ -30,13 +31,20 @@ def install(app: Celery, declares: bool) -> None:
     sender = functools.cache(lambda: own or app.amqp._create_task_sender())
 
     def send_task_message(
-        producer: Any, name: str, message: Any, exchange: Any = None, routing_key: str | None = None, queue: Any = None, **options: Any
+        producer: Any,
+        name: str,
+        message: Any,
+        exchange: Any = None,
+        routing_key: str | None = None,
+        queue: Any = None,
+        *more: Any,
+        **options: Any,
     ) -> Any:
         if seconds := _seconds(message.headers.get("eta")):
             queue = app.amqp.queues[queue] if isinstance(queue, str) else queue
             routing_key = calculate_routing_key(seconds, queue.routing_key if queue else routing_key or "")
             exchange, queue = Exchange(level_name(MAX_LEVEL), type="topic"), None
-        return sender()(producer, name, message, exchange=exchange, routing_key=routing_key, queue=queue, **options)
+        return sender()(producer, name, message, exchange, routing_key, queue, *more, **options)
 
     app.amqp.send_task_message = send_task_message
     if declares:
@@ -47,8 +55,9 @@ def install(app: Celery, declares: bool) -> None:
 
 
 def _seconds(eta: str | None) -> int:
-    """Return in how many whole seconds a task is to run; 0 for now."""
-    return max(0, math.ceil((datetime.fromisoformat(eta) - datetime.now(UTC)).total_seconds())) if eta else 0
+    """Return in how many whole seconds a task is to run; 0 for now. As in a worker, a time without a zone is in UTC."""
+    seconds = math.ceil((maybe_make_aware(maybe_iso8601(eta)) - datetime.now(UTC)).total_seconds()) if eta else 0
+    return min(max(0, int(seconds)), 2**MAX_NUMBER_OF_BITS_TO_USE - 1)
 
 
 def level_name(level: int, *_: Any) -> str:

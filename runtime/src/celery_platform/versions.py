@@ -127,6 +127,7 @@ def unsubscribe_later() -> None:
     the same connection. redis-py 5.3, which Celery 5.4 gets, then waits for a lock that this thread holds. Here the next command does so.
     """
 
+    @functools.wraps(ResultConsumer.cancel_for)
     def cancel_for(consumer: Any, task_id: str) -> None:
         key = consumer._get_key_for_task(task_id)
         if key in consumer.subscribed_to:
