@@ -7,7 +7,6 @@ import importlib.util
 import inspect
 import logging
 import os
-import socket
 import sys
 import traceback
 from collections.abc import Iterator, Mapping
@@ -21,7 +20,8 @@ from celery.app.utils import find_app
 from celery.beat import Scheduler
 from celery.utils.imports import import_from_cwd, load_extension_class_names, symbol_by_name
 
-from celery_platform import early_binding, systemd
+# The application must be imported after `execution` has patched Celery, and after `monkey` has noted the state of the process.
+from celery_platform import early_binding, execution, monkey, systemd  # noqa: F401
 from celery_platform.masking import masker
 from celery_platform.settings import BadSettings, load_settings
 
@@ -52,7 +52,7 @@ def find(name: str) -> Celery:
     taken for a setting that is not set (celery/utils/collections.py).
 
     Raises:
-        BadApplication: if the module holds no such application, or patches the standard library.
+        BadApplication: if the module holds no such application.
         Exception: whatever the import of the module raises.
     """
     module_name, colon, attribute = name.partition(":")
@@ -69,12 +69,6 @@ def find(name: str) -> Celery:
     app = found if isinstance(found, Celery) else _of_flask(_called(found, module, attribute))
     if not isinstance(app, Celery):
         raise BadApplication(_wrong(module, attribute))
-    # Celery is imported by now, so its timer sleeps without gevent, and all greenlets with it: the worker would never consume.
-    if (patched_by := socket.socket.__module__.partition(".")[0]) in ("gevent", "eventlet"):
-        raise BadApplication(
-            f"module {module.__name__} monkey-patches the standard library with {patched_by}, which is not supported; "
-            "use a module that defines the Celery or Flask application without patching"
-        )
     len(app.conf)
     return app
 
@@ -167,12 +161,15 @@ def load_tasks(app: Celery) -> list[str]:
     Django's settings must have a SECRET_KEY, too: a worker would start without it, and fail in the first task that signs.
 
     Raises:
-        BadApplication: if a task is sent in a form that no worker takes.
+        BadApplication: if a task is sent in a form that no worker takes, or the workers' pool cannot work.
         Exception: whatever a module raises.
     """
+    from celery_platform import pools
+
     # Celery logs the traceback of what it then raises.
     logging.getLogger("celery.utils.dispatch.signal").setLevel(logging.CRITICAL)
     app.loader.init_worker()
+    pools.check(app)
     app.finalize(auto=True)
     _ = app.backend, app.connection_for_read().get_transport_cls()
     if "DJANGO_SETTINGS_MODULE" in os.environ and "django.conf" in sys.modules:

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import functools
 import logging
+import os
 from collections.abc import Callable
 from contextlib import suppress
 from types import SimpleNamespace
@@ -15,14 +16,14 @@ from typing import Any
 
 from billiard.common import _should_have_exited
 from billiard.einfo import ExceptionWithTraceback
-from celery import Celery, signals
+from celery import Celery, Task, bootsteps, signals
 from celery.events.dispatcher import EventDispatcher
 from celery.exceptions import WorkerShutdown, WorkerTerminate
 from celery.worker.request import Request
 from redis._parsers.base import BaseParser
 from redis.exceptions import BusyLoadingError
 
-from celery_platform import deprecated
+from celery_platform import deprecated, execution
 from celery_platform.refusals import is_permanent
 from celery_platform.settings import Settings
 
@@ -40,6 +41,7 @@ def install(app: Celery, settings: Settings) -> None:
     signals.worker_init.connect(lambda **_: fail_on_exit(app), weak=False)
     signals.worker_init.connect(lambda **_: fail_on_memory_error(), weak=False)
     signals.worker_init.connect(lambda **_: declare_delays_once(), weak=False)
+    app.steps["worker"].add(WakeLoop)
     wait_for_busy_redis()
     keep_events()
 
@@ -60,11 +62,10 @@ def fail_on_exit(app: Celery) -> None:
     exit as well, so it is stored as a TaskExited. Can go when Celery makes a failure of it in each pool.
     """
     for task in app.tasks.values():
-        task.run = _failing_on_exit(task.run)
+        execution.wrap(task, _failing_on_exit)
 
 
-def _failing_on_exit(run: Callable[..., Any]) -> Callable[..., Any]:
-    @functools.wraps(run)
+def _failing_on_exit(_: Task, run: Callable[..., Any]) -> Callable[..., Any]:
     def run_and_fail_on_exit(*args: Any, **kwargs: Any) -> Any:
         try:
             return run(*args, **kwargs)
@@ -97,6 +98,35 @@ def fail_on_memory_error() -> None:
         return on_failure(request, exc_info, *arguments, **options)
 
     Request.on_failure = on_any_failure
+
+
+class WakeLoop(bootsteps.StartStopStep):  # type: ignore[misc]
+    """Wakes the event loop when a thread or greenlet of the pool has an acknowledgement for it.
+
+    Before 5.7, kombu (kombu/asynchronous/hub.py, call_soon) sleeps on for a second or more, and the finished task's slot stays empty
+    until then. Can go with support for kombu 5.6.
+    """
+
+    requires = ("celery.worker.components:Pool",)
+    descriptor: int | None = None
+
+    def register_with_event_loop(self, worker: Any, hub: Any) -> None:
+        """Watch the descriptor. Celery calls this again after each lost connection."""
+        # The prefork pool, which alone has the semaphore, reports in the loop itself.
+        if hasattr(hub, "_waker") or worker.pool.uses_semaphore:
+            return
+        if self.descriptor is None:
+            descriptor = self.descriptor = os.eventfd(0, os.EFD_CLOEXEC | os.EFD_NONBLOCK)
+            call_soon = hub.call_soon
+
+            @functools.wraps(call_soon)
+            def call_and_wake(callback: Any, *args: Any) -> Any:
+                promise = call_soon(callback, *args)
+                os.eventfd_write(descriptor, 1)
+                return promise
+
+            hub.call_soon = call_and_wake
+        hub.add_reader(self.descriptor, os.eventfd_read, self.descriptor)
 
 
 # --- Connections ---

@@ -15,14 +15,14 @@ from celery_platform.settings import Settings, load_settings
 _CONNECTIONS = ("broker", "failover", "guards", "rabbitmq_transport", "publishing", "redis_transport")
 PARTS = {
     "worker": (
-        "versions",
+        *("pools", "versions", "coroutines", "gevent_pool", "keepalive"),
         *_CONNECTIONS,
         *("queues", "serializers", "started"),
         *("limits", "compression", "serialization", "scheduled_control", "replies", "remote_control", "events", "chords", "results"),
         *("logs", "stacks", "log_handlers"),
         *("systemd", "beat", "daylight_saving", "resilience", "revokes", "deliveries", "task_events", "telemetry", "alerts", "round_trip"),
     ),
-    "producer": ("versions", *_CONNECTIONS, "queues", "serializers", "serialization", "chords", "results"),
+    "producer": ("versions", "coroutines", *_CONNECTIONS, "queues", "serializers", "serialization", "chords", "results"),
     "monitor": (*_CONNECTIONS, "compression"),
 }
 

@@ -1,6 +1,6 @@
 """Retries, circuit breakers and rate limits of tasks, chosen by the names of the tasks.
 
-They are put around `run` of the tasks that match, in a worker, before its pool starts: nothing changes for other tasks,
+They are put around the tasks that match (execution.py), in a worker, before its pool starts: nothing changes for other tasks,
 nor for a task that is called as a function. Celery's own tasks (celery.*) and ours are never touched.
 
 A task whose turn it is not is put off: published again with its id, its queue and its place in chains and chords, for
@@ -33,7 +33,7 @@ from celery import Celery, signals
 from celery.app.task import Task
 from celery.exceptions import Retry
 
-from celery_platform import deprecated
+from celery_platform import deprecated, execution
 from celery_platform.application import BUILT_IN
 from celery_platform.queues import DELAY
 from celery_platform.rate_limits import RateLimit
@@ -140,16 +140,10 @@ def send_again(task: Task, countdown: int, retries: int, *, turn: float | None =
 
 
 def protect(task: Task, retries: Retries | None, breaker: CircuitBreaker | None, limit: RateLimit | None) -> None:
-    """Put what a task needs around its `run`."""
-    run = task.run
+    """Apply retries, a circuit breaker and a rate limit to a task's executions in a worker."""
 
-    @functools.wraps(run)
-    def protected(*args: Any, **kwargs: Any) -> Any:
+    def protected(run: execution.Body, /, *args: Any, **kwargs: Any) -> Any:
         request = task.request
-        if request.called_directly or request.is_eager or "celery_platform_protected" in vars(request):
-            return run(*args, **kwargs)
-        # The task may call its own `run`.
-        request.celery_platform_protected = True
         # In both places, but tools that trace tasks may leave headers of their own alone in the second one.
         had_turn = bool(vars(request).pop(TURN_HEADER, None))
         (request.headers or {}).pop(TURN_HEADER, None)
@@ -157,7 +151,7 @@ def protect(task: Task, retries: Retries | None, breaker: CircuitBreaker | None,
             # Before the breaker, which may choose this run for its trial.
             if limit:
                 limit.take(had_turn)
-            return breaker.call(run, *args, **kwargs) if breaker else run(*args, **kwargs)
+            return breaker.call(lambda: run(*args, **kwargs)) if breaker else run(*args, **kwargs)
         except PutOff as later:
             send_again(task, later.countdown, request.retries, turn=later.turn)
             raise Retry(f"Deferred for {later.countdown} s: {later.reason}", when=later.countdown) from None
@@ -168,7 +162,7 @@ def protect(task: Task, retries: Retries | None, breaker: CircuitBreaker | None,
             send_again(task, countdown, request.retries + 1)
             raise Retry(exc=error, when=countdown) from error
 
-    task.run = protected
+    execution.wrap(task, lambda _, run: functools.partial(protected, run))
 
 
 def first_match(name: str, globs: Iterable[str]) -> str | None:
@@ -212,5 +206,5 @@ def install(app: Celery, settings: Settings) -> None:
         # What a signal raises is only logged.
         import_module("celery_platform.circuits")
     if settings.retry_tasks or settings.breakers or settings.rate_limits:
-        # All tasks are there by then, and the pool is not yet, whose processes take `run` as it is when they start.
+        # All tasks are there by then, and the pool is not yet, whose processes build their tracers when they start.
         signals.worker_init.connect(lambda **_: protect_tasks(app, settings), weak=False)

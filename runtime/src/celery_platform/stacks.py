@@ -1,6 +1,7 @@
 """Logs where a task stands when it hits a time limit, before it is told or killed.
 
-Under prefork, that is: Celery enforces no time limit with threads and solo.
+That applies to prefork. With gevent, the stack is that of the exception that has stopped the task. Celery enforces no time limit with
+threads and solo.
 """
 
 from __future__ import annotations
@@ -12,7 +13,9 @@ import os
 import re
 import select
 import signal
+import sys
 import time
+import traceback
 from pathlib import Path
 from typing import Any
 
@@ -20,6 +23,7 @@ from celery import Celery, signals
 from celery.app.task import Context
 from celery.worker.request import Request
 
+from celery_platform import monkey
 from celery_platform.logs import task_fields
 from celery_platform.settings import Settings
 
@@ -63,6 +67,15 @@ class Stacks:
         return BELOW_TASK.sub("", stack.decode(errors="replace").strip())
 
 
+def _stack_of_timeout() -> str:
+    """Return the frames of a task that gevent's Timeout has just stopped, or an empty text in other pools."""
+    if monkey.patched_by() != "gevent" or (error := sys.exception()) is None:
+        return ""
+    frames = traceback.extract_tb(error.__traceback__)
+    start = max((index + 1 for index, frame in enumerate(frames) if frame.filename.endswith("/celery/app/trace.py")), default=0)
+    return "".join(traceback.format_list(frames[start:])).rstrip()
+
+
 def install(app: Celery, settings: Settings) -> None:
     """Let the workers of an application do so."""
     signals.celeryd_init.connect(log_stacks, weak=False)
@@ -85,7 +98,7 @@ def log_stacks(**_: object) -> None:
                 "Soft" if soft else "Hard",
                 self.name,
                 self.id,
-                stacks.of(self.worker_pid) or "(the process did not respond)",
+                _stack_of_timeout() or stacks.of(self.worker_pid) or "(the process did not respond)",
                 extra=task_fields(self.name, Context(self.request_dict)),
             )
         except Exception:

@@ -2,11 +2,13 @@
 
 A worker is alive while the loop of its consumer turns and its pool works, or while it looks for its broker. A pool works
 while a child of it is up, and while no task waits for one that is free. With the solo pool, tasks run in the loop: there a
-worker is alive while a task runs, too. Beat is alive while its scheduler ticks.
+worker is alive while a task runs, too. With the gevent pool, a task can block the loop: there a worker is alive while a task runs that
+has not reached its time limit. Beat is alive while its scheduler ticks.
 """
 
 from __future__ import annotations
 
+import _socket
 import faulthandler
 import functools
 import logging
@@ -16,12 +18,14 @@ import struct
 import sys
 import threading
 import time
+from contextlib import closing
 from pathlib import Path
 from typing import Any
 
 from celery import Celery, bootsteps, signals
 from celery.worker import state
 
+from celery_platform import gevent_pool, monkey
 from celery_platform.settings import Settings
 
 logger = logging.getLogger(__name__)
@@ -53,7 +57,8 @@ def _send(message: str) -> None:
             Path(file).write_text(f"{message}\n")
         return
     # A leading @ is systemd's way to write a socket in the abstract namespace.
-    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM | socket.SOCK_CLOEXEC) as channel:
+    # gevent's socket would ignore the timeout below, and cannot wait in a signal handler.
+    with closing(_socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM | socket.SOCK_CLOEXEC)) as channel:
         # Where nobody reads, the kernel waits. Python, with the timeout that beat gives all sockets, would try again without a pause.
         channel.settimeout(None)
         patience = READY_PATIENCE if "READY=1" in message else PATIENCE
@@ -142,7 +147,7 @@ class SignsOfLife(bootsteps.StartStopStep):  # type: ignore[misc]
         if self.interval:
             # What a stuck worker was doing when systemd ends it (SIGABRT) then stands in the journal.
             faulthandler.enable()
-            threading.Thread(target=self._stand_in_for_the_loop, args=(self.interval,), daemon=True, name="signs-of-life").start()
+            monkey.repeat_in_native_thread(self.interval, self._stand_in_for_the_loop)
 
     def start(self, consumer: Any) -> None:
         """Give a sign of life from the consumer's loop, again and again."""
@@ -173,11 +178,9 @@ class SignsOfLife(bootsteps.StartStopStep):  # type: ignore[misc]
         done = sum(state.total_count.values()) - len(state.active_requests)
         notify(f"WATCHDOG=1\nSTATUS=Consuming {self.queues}; {len(state.active_requests)} tasks running, {done} done")
 
-    def _stand_in_for_the_loop(self, interval: float) -> None:
-        pause = threading.Event()
-        while not pause.wait(interval):
-            if not self.consuming or (self.solo and state.active_requests):
-                notify("WATCHDOG=1")
+    def _stand_in_for_the_loop(self) -> None:
+        if not self.consuming or (self.solo and state.active_requests) or (gevent_pool.has_task_in_time() and not self.stuck):
+            notify("WATCHDOG=1")
 
 
 def _ready(**_: Any) -> None:

@@ -5,8 +5,6 @@ from __future__ import annotations
 import json
 import os
 import re
-import subprocess
-import sys
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -419,14 +417,6 @@ def test_a_flask_application_that_does_not_know_its_celery_application(broken: S
     (broken.folder / "shop_tasks.py").write_text(f"{GOOD}\n@app.task\ndef sell():\n    pass\n")
     broken.write("from types import SimpleNamespace\nimport shop_tasks\nweb = SimpleNamespace(extensions={})\n")
     assert cli(broken, "check").stdout == "ok: 1 tasks in shop:web\n"
-
-
-@only_in_test_all
-def test_one_that_patches_the_standard_library_for_gevent_is_told(broken: Site) -> None:
-    uv = Path(sys.executable).with_name("uv")
-    subprocess.run([uv, "pip", "install", "--quiet", f"--python={sys.executable}", f"--target={broken.folder}", "gevent"], check=True)
-    broken.write(f"from gevent import monkey\nmonkey.patch_all()\n{GOOD}")
-    assert "module shop monkey-patches the standard library with gevent" in cli(broken, "check", status=1).stderr
 
 
 def test_a_factory_that_is_called_once_more_gives_the_same_application(site: Site, redis_url: str) -> None:

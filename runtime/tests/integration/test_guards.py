@@ -25,6 +25,7 @@ import pytest
 import redis
 from amqp.exceptions import AccessRefused, ChannelError, NotFound
 from celery import Celery
+from celery.app import trace
 from celery.exceptions import QueueNotFound
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
@@ -102,7 +103,7 @@ def test_a_pool_ends_a_task_by_an_exception_of_its_own(module: str) -> None:
 
     guards.fail_on_exit(app)
     with pytest.raises(own):
-        app.tasks["waits"].run()
+        trace.build_tracer("waits", app.tasks["waits"], app=app)("1", (), {})
 
 
 # --- Countdowns to quorum queues ---

@@ -19,7 +19,7 @@ import redis
 from celery import Celery, Task, chain, chord
 from pybreaker import STATE_CLOSED, STATE_HALF_OPEN
 
-from celery_platform import rate_limits, resilience, shared_store
+from celery_platform import execution, rate_limits, resilience, shared_store
 from celery_platform.circuits import CircuitBreaker, SharedCircuit
 from celery_platform.dead_letters import RabbitStore, RedisStore
 from celery_platform.rate_limits import RateLimit
@@ -404,7 +404,7 @@ def test_other_tasks_and_tasks_called_as_functions_are_untouched(redis_url: str)
 
     settings = {"retry_tasks": ["net.*", "celery.*"], "breakers": {"net.*": Breaker()}, "rate_limits": {"net.*": "1/h"}}
     resilience.protect_tasks(app, Settings(application="x", broker_url=redis_url, **settings))
-    assert [name for name, task in app.tasks.items() if "run" in vars(task)] == ["net.away"]
+    assert [name for name, task in app.tasks.items() if execution._LAYERS in vars(task)] == ["net.away"]
     for _ in range(2):
         with pytest.raises(ConnectionError, match="gone"):
             away()

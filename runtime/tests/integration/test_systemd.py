@@ -18,7 +18,7 @@ from helpers.sites import Site, free_port, wait_for
 from helpers.targets import only_in_test_all
 
 SHOP = """
-import os, time
+import ctypes, os, time
 from celery import Celery
 from celery.worker.control import control_command
 
@@ -33,6 +33,11 @@ def hold():
     open("started", "w").close()
     while not os.path.exists("gate"):
         time.sleep(0.05)
+
+@app.task(name="block")
+def block():
+    open("started", "w").close()
+    ctypes.CDLL(None).sleep(600)
 
 @control_command()
 def stick(state, **_):
@@ -50,7 +55,7 @@ def systemd_site(site: Site, redis_url: str, tmp_path: Path) -> tuple[Site, Mana
     return site, manager
 
 
-@pytest.mark.parametrize("pool", ["prefork", pytest.param("threads", marks=only_in_test_all), pytest.param("solo", marks=only_in_test_all)])
+@pytest.mark.parametrize("pool", ["prefork", *(pytest.param(pool, marks=only_in_test_all) for pool in ("threads", "solo", "gevent"))])
 def test_a_worker_is_alive_while_its_loop_turns_and_only_then(systemd_site: tuple[Site, Manager], pool: str) -> None:
     site, manager = systemd_site
     with site.worker(f"--pool={pool}", "--queues=default") as worker:
@@ -68,7 +73,21 @@ def test_a_worker_is_alive_while_its_loop_turns_and_only_then(systemd_site: tupl
         wait_for("silence", lambda: manager.silent() > 2.5, seconds=10)
         worker.send_signal(signal.SIGABRT)
         assert worker.wait(5) == -signal.SIGABRT
-    assert re.search(r"shop.py.* in stick", site.log()), "where it was stuck"
+    # faulthandler shows only the greenlet that is running.
+    assert pool == "gevent" or re.search(r"shop.py.* in stick", site.log()), "where it was stuck"
+
+
+@pytest.mark.slow
+def test_gevent_task_that_never_yields_is_covered_until_its_time_limit(systemd_site):
+    site, manager = systemd_site
+    with site.worker("--pool=gevent", "--queues=default") as worker:
+        site.producer().send_task("block", time_limit=8)
+        wait_for("the task's start", (site.folder / "started").exists)
+        wait_for_signs(manager, 6)
+        wait_for("silence", lambda: manager.silent() > 2.5, seconds=30)
+        worker.send_signal(signal.SIGABRT)
+        assert worker.wait(5) == -signal.SIGABRT
+    assert re.search(r"shop.py.* in block", site.log())
 
 
 def test_a_worker_that_stops_has_the_time_that_its_tasks_were_given(systemd_site: tuple[Site, Manager]) -> None:

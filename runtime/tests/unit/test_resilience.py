@@ -12,6 +12,7 @@ import kombu.exceptions
 import pytest
 import redis
 from celery import Celery
+from celery.app import trace
 from celery.exceptions import Reject
 
 from celery_platform import resilience
@@ -65,7 +66,6 @@ def test_a_task_that_cannot_be_sent_again_is_not_lost(late: bool, permanent: boo
 
     resilience.protect_tasks(app, Settings(application="x", broker_url="memory://", retry_tasks=["net.*"]))
     argument = object() if permanent else "JSON"
-    away.push_request(id="1", args=[argument], kwargs={}, called_directly=False)
-    with pytest.raises(Reject) as rejected:
-        away.run(argument)
-    assert rejected.value.requeue is (late and not permanent)
+    rejected = trace.build_tracer(away.name, app.tasks[away.name], app=app)("1", [argument], {}, {"id": "1"}).info.retval
+    assert isinstance(rejected, Reject)
+    assert rejected.requeue is (late and not permanent)
