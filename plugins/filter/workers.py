@@ -7,6 +7,8 @@ from collections.abc import Iterable
 from typing import Any
 
 INTEGER_KEYS = ("concurrency", "concurrency_max", "cpu_weight", "max_memory_per_child", "soft_time_limit", "time_limit")
+#: The runtime package's default. Here it is only the lower bound of an autoscaling worker.
+DEFAULT_CONCURRENCY = 2
 #: Python and Celery alone need more than this many bytes. A lower limit is a number without its unit.
 MIN_MEMORY = 32 * 2**20
 #: systemd.unit(5). A template (name@.service) cannot be a dependency.
@@ -56,7 +58,7 @@ def workers_without_grace(workers: Iterable[dict[str, Any]], soft: int, hard: in
     ]
 
 
-def workers_that_cannot_grow(workers: Iterable[dict[str, Any]], concurrency: int, pool: str) -> list[str]:
+def workers_that_cannot_grow(workers: Iterable[dict[str, Any]], concurrency: int | None, pool: str) -> list[str]:
     """Return the names of workers whose `concurrency_max` is not above their concurrency, or whose pool does not grow with the load.
 
     Args:
@@ -66,24 +68,44 @@ def workers_that_cannot_grow(workers: Iterable[dict[str, Any]], concurrency: int
     """
     return [
         worker.get("name", "")
-        for worker in workers
-        if worker.get("pool", pool) != "prefork" or int(worker["concurrency_max"]) <= int(worker.get("concurrency", concurrency))
+        for worker in (_with_defaults(worker, concurrency, pool) for worker in workers)
+        if "concurrency_max" in worker and (worker["pool"] != "prefork" or worker["concurrency_max"] <= worker["concurrency"])
     ]
 
 
-def worker_options(worker: dict[str, Any], concurrency: int, pool: str) -> list[str]:
+def _with_defaults(worker: dict[str, Any], concurrency: int | None, pool: str) -> dict[str, Any]:
+    """Return a worker with the pool and concurrency that the inventory gives it. A missing key is left to the application."""
+    worker = _normalized({"concurrency": concurrency, "pool": None if pool == "application" else pool}) | _normalized(worker)
+    return {"concurrency": DEFAULT_CONCURRENCY, "pool": "prefork"} | worker if "concurrency_max" in worker else worker
+
+
+def pool_options(workers: Iterable[dict[str, Any]], pool: str) -> list[str]:
+    """Return the options that tell `celery-platform check` which pools the workers use.
+
+    Args:
+        workers: entries of `celery_worker_list`.
+        pool: the pool of workers that set none, or `application`.
+    """
+    pools = sorted({_with_defaults(worker, None, pool).get("pool", "") for worker in workers})
+    # Without any option, the command checks the application's own choice.
+    return [f"--pool={name}" for name in pools] if any(pools) else []
+
+
+def worker_options(worker: dict[str, Any], concurrency: int | None, pool: str) -> list[str]:
     """Return the options of `celery worker` that make it the worker of an inventory's entry, but for its name and its log.
 
     Args:
         worker: entry of `celery_worker_list`.
-        concurrency: what holds where it says none.
-        pool: what holds where it says none.
+        concurrency: the value for a worker that sets none. None leaves it to the application.
+        pool: the same for the pool, which `application` leaves to the application.
     """
-    worker = _normalized({"concurrency": concurrency} | _normalized(worker))
-    concurrency = worker["concurrency"]
-    options = [f"--queues={','.join(worker['queues'])}", f"--pool={worker.get('pool', pool)}", f"--concurrency={concurrency}"]
+    worker = _with_defaults(worker, concurrency, pool)
+    options = [
+        f"--queues={','.join(worker['queues'])}",
+        *(f"--{name}={worker[name]}" for name in ("pool", "concurrency") if name in worker),
+    ]
     if "concurrency_max" in worker:
-        options.append(f"--autoscale={worker['concurrency_max']},{concurrency}")
+        options.append(f"--autoscale={worker['concurrency_max']},{worker['concurrency']}")
     options += [f"--{name.replace('_', '-')}={worker[name]}" for name in ("soft_time_limit", "time_limit") if name in worker]
     if "max_memory_per_child" in worker:
         options.append(f"--max-memory-per-child={worker['max_memory_per_child'] * 1024}")
@@ -142,6 +164,7 @@ class FilterModule:
             "environment_of_workers": environment_of_workers,
             "invalid_memory_limits": invalid_memory_limits,
             "invalid_unit_names": invalid_unit_names,
+            "pool_options": pool_options,
             "queues_by_time_limit": queues_by_time_limit,
             "release_search_path": release_search_path,
             "worker_options": worker_options,

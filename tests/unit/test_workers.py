@@ -10,7 +10,9 @@ from celery.bin import celery, worker
 
 from filter.workers import (
     environment_of_workers,
+    pool_options,
     queues_by_time_limit,
+    worker_options,
     worker_units,
     workers_that_cannot_grow,
     workers_without_grace,
@@ -54,6 +56,27 @@ def test_workers_that_cannot_grow() -> None:
     assert workers_that_cannot_grow(workers[:1], 2, "solo") == ["good"]
 
 
+def test_pool_and_concurrency_are_passed_only_if_the_inventory_sets_them():
+    worker = {"name": "one", "queues": ["default"]}
+    assert worker_options(worker, None, "application") == ["--queues=default"]
+    assert worker_options(worker, 2, "prefork")[1:] == ["--pool=prefork", "--concurrency=2"]
+    assert worker_options(worker | {"pool": "gevent", "concurrency": 500}, 2, "solo")[1:] == ["--pool=gevent", "--concurrency=500"]
+    assert worker_options(worker | {"concurrency_max": 8}, None, "application")[1:] == [
+        "--pool=prefork",
+        "--concurrency=2",
+        "--autoscale=8,2",
+    ]
+    assert workers_that_cannot_grow([worker | {"concurrency_max": 2}, {"name": "two", "concurrency_max": 3}], None, "application") == [
+        "one"
+    ]
+
+
+def test_check_is_given_each_pool_once():
+    assert pool_options([{}, {"pool": None}], "application") == []
+    assert pool_options([{}, {"pool": "gevent"}, {"pool": "gevent"}], "application") == ["--pool=", "--pool=gevent"]
+    assert pool_options([{}, {"pool": "gevent"}], "threads") == ["--pool=gevent", "--pool=threads"]
+
+
 def test_a_value_that_is_no_text_is_found_though_another_worker_has_one() -> None:
     workers = [{"environment": {"A": 1, "B": "x"}}, {"environment": None}, {}, {"environment": {"A": "1"}}]
     assert environment_of_workers(workers) == {"A": 1, "B": "x"}
@@ -82,7 +105,7 @@ def test_a_workers_own_environment_and_arguments_are_part_of_its_command(tmp_pat
 
     plain = command(1)
     assert plain.startswith("/opt/celery/orders/current/venv/bin/celery -A ")
-    assert plain.endswith(" --logfile=/var/log/celery/orders/one.log --queues=default --pool=prefork --concurrency=2")
+    assert plain.endswith(" --logfile=/var/log/celery/orders/one.log --queues=default")
     given = command(2, environment={"A": "b $c", "EMPTY": ""}, arguments=["--tenant=$x 'y'", "--z"])
     assert given == rf"/usr/bin/env A=b\x20$$c EMPTY= {plain} --tenant=$$x\x20\x27y\x27 --z"
 

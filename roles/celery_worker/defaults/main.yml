@@ -6,9 +6,9 @@
 celery_worker_list:
   - name: default
     queues: [default]
-# Processes (or threads) of a worker that does not say.
-celery_worker_concurrency: 2
-celery_worker_pool: prefork
+# For workers that set no concurrency or pool. By default, the application's worker_concurrency and worker_pool apply, else 2 and prefork.
+celery_worker_concurrency: null
+celery_worker_pool: application
 # Seconds that a stopping worker is given beyond its time limit.
 celery_worker_stop_margin: 30
 # Seconds without a sign of life after which a worker is taken to be stuck, and restarted.

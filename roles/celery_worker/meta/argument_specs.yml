@@ -21,7 +21,7 @@ argument_specs:
             elements: str
             required: true
           concurrency:
-            description: Number of pool processes or threads, 1 or more.
+            description: Number of pool processes, threads or greenlets, 1 or more.
             type: int
           concurrency_max:
             description: Maximum number of processes for autoscaling with the C(prefork) pool. An idle worker scales down to C(concurrency).
@@ -29,7 +29,7 @@ argument_specs:
           pool:
             description: Celery pool that runs the worker's tasks.
             type: str
-            choices: [prefork, threads, solo]
+            choices: [prefork, threads, solo, gevent]
           soft_time_limit:
             description: Soft time limit for this worker's tasks in seconds. Overrides C(celery_app_soft_time_limit).
             type: int
@@ -60,14 +60,16 @@ argument_specs:
             type: list
             elements: str
       celery_worker_concurrency:
-        description: Number of pool processes or threads for workers that do not set C(concurrency).
+        description: >-
+          Number of pool processes, threads or greenlets for workers that do not set C(concurrency). By default, the application's
+          C(worker_concurrency), or else 2.
         type: int
-        default: 2
       celery_worker_pool:
-        description: Celery pool for workers that do not set C(pool).
+        description: >-
+          Celery pool for workers that do not set C(pool). C(application) uses the application's C(worker_pool), or else C(prefork).
         type: str
-        default: prefork
-        choices: [prefork, threads, solo]
+        default: application
+        choices: [application, prefork, threads, solo, gevent]
       celery_worker_stop_margin:
         description: Seconds beyond its time limit that a stopping worker has to finish its tasks.
         type: int

@@ -78,7 +78,7 @@ rules:
     found: __celery_worker_without_grace
     allowed: a soft_time_limit below the time_limit for each worker. A worker that omits a limit uses the application's value
   - variable: celery_worker_concurrency
-    that: celery_worker_concurrency | int >= 1
+    that: celery_worker_concurrency is none or celery_worker_concurrency | int >= 1
     allowed: 1 or more
   - variable: celery_app_queues
     that: site_queue_names | reject('in', __celery_worker_consumed_queues) | length == 0
