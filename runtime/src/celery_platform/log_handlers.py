@@ -185,7 +185,7 @@ def _patch_logging(destinations: Destinations) -> None:
             _written.reset(token)
 
     logging.Logger.callHandlers = call_and_copy  # type: ignore[method-assign]
-    logging.StreamHandler.emit = emit_and_note  # type: ignore[method-assign]
+    logging.StreamHandler.emit = emit_and_note  # type: ignore[method-assign, assignment]
 
 
 def install(app: Celery, settings: Settings) -> None:

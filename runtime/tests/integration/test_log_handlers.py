@@ -137,6 +137,30 @@ def test_formatters_of_receivers_apply_to_both_and_are_masked(site):
         assert "******** line of library ********\n" in text
 
 
+FORMATS = """
+app.conf.update(worker_log_format="%(asctime)s|%(message)s", worker_task_log_format="%(asctime)s|%(task_name)s|%(message)s")
+app.conf.update(worker_log_datefmt="date", worker_task_log_datefmt="task date")
+"""
+
+
+@pytest.mark.parametrize("setup", ["", pytest.param(SETUPS["setup_logging"], marks=pytest.mark.slow)], ids=["celery", "setup_logging"])
+def test_application_formats_are_kept(site, setup):
+    journal, file = logs_of(site, FORMATS + setup)
+
+    assert {"date|line of library ********", "task date|work|line of task"} <= set(file.splitlines())
+    assert (journal == file) is not bool(setup)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("log_format", ["text", "json"])
+def test_inventory_format_overrides_the_applications(site, log_format):
+    journal, file = logs_of(site, FORMATS, log_format=log_format)
+
+    assert "date|" not in journal + file
+    assert file.startswith("{") is (log_format == "json")
+    assert "line of task" in file
+
+
 @pytest.mark.slow
 def test_setup_logging_gets_the_inventorys_level(site):
     code = "signals.setup_logging.connect(lambda loglevel, **_: logging.warning('level %s', loglevel), weak=False)"

@@ -12,7 +12,7 @@ from probe import Service, note, notes, outcome, wait
 
 SITE = {"brokers": ["redis"]}
 app = Celery("log_hooks")
-app.conf.worker_redirect_stdouts_level = "ERROR"
+app.conf.update(worker_redirect_stdouts_level="ERROR", worker_log_format="%(asctime)s|%(message)s", worker_log_datefmt="date")
 
 
 class Notes(logging.Handler):
@@ -76,5 +76,7 @@ def run():
         worker.kill()
     yield "signal arguments", notes("signals")
     yield "task formatter", Path("file.log").read_text().count("<work> from the task\n")
+    lines = Path("file.log").read_text().splitlines()
+    yield "format and date format", [line.startswith("date|") for line in lines if line.endswith("|whole line")]
     yield "written text", sorted(records[:5])
     yield "print with several arguments", [message for _, _, message in records[5:]]
