@@ -501,7 +501,7 @@ def test_many_mistakes_are_told_at_once(judge: Judge) -> None:
         ("celery_app_queues", "queues that at least one worker consumes"),
         ("celery_worker_list", "queues that are listed in celery_app_queues"),
         ("celery_worker_list", "a concurrency of 1 or more"),
-        ("celery_beat_scheduler", "redbeat.RedBeatScheduler, because beat runs on several hosts (one, two)"),
+        ("celery_beat_max_interval", "at most 10 seconds with RedBeat or several beat hosts"),
         ("group redis", "a single host. To use several hosts"),
         ("redis_replication_password", "at least 24 characters"),
         ("redis_sentinel_password", "at least 24 characters"),
@@ -509,7 +509,7 @@ def test_many_mistakes_are_told_at_once(judge: Judge) -> None:
     result = judge(
         {
             "redis_bindd": [],
-            "celery_beat_scheduler": "django_celery_beat.schedulers:DatabaseScheduler",
+            "celery_beat_max_interval": 60,
             "redis_port": 0,
             "celery_app_source": "/no/such/folder",
             "celery_app_soft_time_limit": 1000,
@@ -537,10 +537,13 @@ def test_several_hosts_with_beat_share_a_lock(judge: Judge) -> None:
     assert judge(worker_hosts=hosts, beat_hosts=hosts).problems == []
 
     problem = judge({"celery_beat_max_interval": 60}, worker_hosts=hosts, beat_hosts=hosts).about("celery_beat_max_interval")
-    assert problem.allowed == "at most 10 seconds with RedBeat, because its lock expires 30 seconds after each tick"
+    assert (
+        problem.allowed
+        == "at most 10 seconds with RedBeat or several beat hosts, because RedBeat's lock expires 30 seconds after each tick"
+    )
 
     without_redis = {"celery_app_broker_url": "amqp://orders@rabbit:5672/orders", "celery_app_result_backend": ""}
-    problem = judge(without_redis, worker_hosts=hosts, beat_hosts=hosts).about("celery_beat_scheduler")
+    problem = judge(without_redis, worker_hosts=hosts, beat_hosts=hosts).about("group celery_beat")
     assert "neither the broker nor the result backend is Redis" in problem.allowed
 
 

@@ -6,15 +6,16 @@ argument_specs:
       - Runs beat, which sends the periodic tasks, as the sandboxed systemd service C(celery-<application>-beat.service).
     options:
       celery_beat_max_interval:
-        description: Maximum number of seconds that beat sleeps between checks of the schedule. Defaults to 60, or to 5 with RedBeat.
+        description: >-
+          Maximum number of seconds that beat sleeps between checks of the schedule. Defaults to the application's
+          C(beat_max_loop_interval) or the scheduler's own interval, but at most 60. With RedBeat or several beat hosts, it is at most 5.
         type: int
       celery_beat_scheduler:
         description: >-
           Scheduler class, such as django_celery_beat.schedulers:DatabaseScheduler. If empty, beat uses the application's
-          C(beat_scheduler), or else Celery's file-based scheduler. Several beat hosts require redbeat.RedBeatScheduler, which is then the
-          default and stores the schedule and a lock in Redis. One instance is active, and another takes over within 35 seconds if it
-          stops.
+          C(beat_scheduler). Without that, it uses Celery's file-based scheduler on one host, and redbeat.RedBeatScheduler on several.
         type: str
+        default: ""
       celery_beat_watchdog:
         description: >-
           Seconds without a scheduler tick before systemd considers beat stuck and restarts it. Allow for ticks that wait for the broker.

@@ -4,8 +4,8 @@ rules:
     that: celery_beat_max_interval | int >= 1
     allowed: 1 or more seconds
   - variable: celery_beat_max_interval
-    that: celery_beat_scheduler != __celery_beat_redbeat or celery_beat_max_interval | int <= 10
-    allowed: at most 10 seconds with RedBeat, because its lock expires 30 seconds after each tick
+    that: (celery_beat_scheduler != __celery_beat_redbeat and not __celery_beat_shares_lock) or celery_beat_max_interval | int <= 10
+    allowed: at most 10 seconds with RedBeat or several beat hosts, because RedBeat's lock expires 30 seconds after each tick
   # Beat notifies the watchdog once per tick.
   - variable: celery_beat_watchdog
     that: celery_beat_watchdog == 0 or celery_beat_max_interval | int < celery_beat_watchdog < 10 ** 9
@@ -18,8 +18,10 @@ rules:
       or [celery_app_broker_url, celery_app_result_backend] | select('match', '(rediss?|sentinel)://') | length > 0
     allowed: >-
       a scheduler other than RedBeat. RedBeat stores its schedule and lock in Redis, but neither the broker nor the result backend is Redis
-  - variable: celery_beat_scheduler
-    that: __celery_beat_hosts | length == 1 or celery_beat_scheduler == __celery_beat_redbeat
-    allowed: >-
-      {{ __celery_beat_redbeat }}, because beat runs on several hosts ({{ __celery_beat_hosts | join(', ') }}). With any other scheduler,
-      each host would send every periodic task
+  - variable: group celery_beat
+    that: >-
+      not __celery_beat_shares_lock
+      or [celery_app_broker_url, celery_app_result_backend] | select('match', '(rediss?|sentinel)://') | length > 0
+    problem: has several hosts ({{ __celery_beat_hosts | join(', ') }})
+    file: hosts.yml
+    allowed: a single host. Several hosts share a lock in Redis, but neither the broker nor the result backend is Redis

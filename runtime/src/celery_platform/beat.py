@@ -1,4 +1,4 @@
-"""Lets several beats share a schedule, of which one is active: settings of RedBeat (`beat --scheduler=redbeat.RedBeatScheduler`).
+"""Settings of RedBeat, the default scheduler of several beats. beat_service.py runs other schedulers under the same lock.
 
 RedBeat keeps the schedule, and when each entry last ran, in Redis, beside a lock that the active beat extends with each
 tick. When it is gone, the lock runs out and another one takes over. A beat that finds its lock lost ends, and stands by
@@ -10,6 +10,7 @@ A beat that ticks tells so by the event `beat-tick`: the active one of several, 
 from __future__ import annotations
 
 import contextlib
+import functools
 import logging
 import socket
 import threading
@@ -105,6 +106,7 @@ def install(app: Celery, settings: Settings) -> None:
     def watch(sender: Any, **_: Any) -> None:
         tick = sender.scheduler.tick
 
+        @functools.wraps(tick)
         def tick_and_note(*args: Any, **options: Any) -> Any:
             pause = tick(*args, **options)
             ticked.set()

@@ -19,7 +19,7 @@ PARTS = {
         *_CONNECTIONS,
         *("queues", "serializers", "started"),
         *("limits", "compression", "serialization", "scheduled_control", "replies", "remote_control", "events", "chords", "results"),
-        *("logs", "stacks", "log_handlers"),
+        *("logs", "stacks", "log_handlers", "beat_service"),
         *("systemd", "beat", "daylight_saving", "resilience", "revokes", "deliveries", "task_events", "telemetry", "alerts", "round_trip"),
     ),
     "producer": ("versions", "coroutines", *_CONNECTIONS, "queues", "serializers", "serialization", "chords", "results"),

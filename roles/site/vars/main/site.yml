@@ -129,7 +129,7 @@ site_app_uses_own_sentinel: "{{ [celery_app_broker_url, celery_app_result_backen
   | select('match', 'sentinel://') | length > 0 }}"
 site_queue_names: "{{ celery_app_queues | select('string') + celery_app_queues | select('mapping') | map(attribute='name') }}"
 # Seconds that beat sleeps at most, and with a scheduler that has its own time.
-site_beat_interval: 60
+site_beat_interval: "{{ 5 if __celery_beat_shares_lock else 60 }}"
 site_beat_intervals: {redbeat.RedBeatScheduler: 5}
 
 # The runtime package's settings by name (runtime/src/celery_platform/settings.py): what services and producers get as
