@@ -823,7 +823,7 @@ def test_what_the_sandbox_lets_the_application_do_costs_what_is_told(tmp_path: P
         assert shown.stderr == ""
         costs[" ".join(names)] = float(re.findall(r"level for .*: ([0-9.]+)", shown.stdout)[0])
     base, whole = costs.pop(""), costs.pop(" ".join(allowed))
-    stated = {name: float(cost) for name, cost in re.findall(r"^\| `([a-z]+)` \|.*\| ([0-9.]+) \|$", readme, re.MULTILINE)}
+    stated = {name: float(cost) for name, cost in re.findall(r"^\| `([a-z_]+)` \|.*\| ([0-9.]+) \|$", readme, re.MULTILINE)}
     ends = re.findall(r"([0-9.]+) with no exceptions and ([0-9.]+) with all", readme)[0]
 
     assert base <= 1.5

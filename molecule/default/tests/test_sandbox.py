@@ -63,7 +63,7 @@ def test_the_sandbox_lets_the_application_do_what_is_allowed_and_tells_what_is_n
     node.host.check_output("systemctl daemon-reload")
 
     assert found == expected
-    assert {name: exposures[f"['{name}']"] for name in REFUSED} == pytest.approx(prices, abs=0.21)
+    assert {name: exposures[f"['{name}']"] for name in REFUSED} == pytest.approx({name: prices[name] for name in REFUSED}, abs=0.21)
     assert exposures["[]"] <= 1.5
     assert [error for _, error in REFUSED.values() if error not in readme] == []
 
@@ -75,6 +75,7 @@ def sandbox(allowed: list[str]) -> str:
     environment.filters |= {**escape.FilterModule().filters(), "comment": str, "regex_replace": str, "combine": combine, "flatten": flatten}
     environment.filters["bool"] = bool
     settings = {"celery_app_name": "orders", "celery_app_user": "celery-orders", "celery_app_sandbox_allow": allowed}
+    settings |= {"celery_app_umask": "0077", "__celery_app_directory_mode": "0750"}
     lines = environment.get_template("services.conf.j2").render(settings).splitlines()
     return "\n".join(line for line in lines if not line.startswith(("EnvironmentFile=", "WorkingDirectory="))) + "\n"
 

@@ -116,7 +116,11 @@ celery_app_writable_paths: []
 celery_app_state_folders: []
 # Files in the source that it writes to (db.sqlite3, app.log), likewise.
 celery_app_state_files: []
-# What the sandbox lets the application do, of proc, processes, jit, nice, devices and netlink; what each is for, and costs: README.md.
+# Umask of workers, beat and celery-exec, in quotes. "0027" lets the group read new files, and "0007" also lets it write them.
+celery_app_umask: "{{ __celery_app_default_umask }}"
+# With the allowance shared_files: an existing group, such as www-data, that the services join and share the state folders with.
+celery_app_shared_group: ""
+# Sandbox restrictions to lift: proc, processes, jit, nice, devices, netlink, shared_files, browser. README.md explains each.
 celery_app_sandbox_allow: []
 # Where the services may connect to: groups, hosts, networks, or everywhere. Their brokers, their result backend, the host's resolvers and
 # the host itself are always among it.

@@ -303,14 +303,26 @@ argument_specs:
         type: list
         elements: str
         default: []
+      celery_app_umask:
+        description: >-
+          Umask of workers, beat and C(celery-exec), as a quoted octal number such as C("0027"). Defaults to C("0077"), or to C("0022") in
+          containers.
+        type: str
+      celery_app_shared_group:
+        description: >-
+          Existing group, such as C(www-data), that the services join and that C(celery_app_state_folders) are shared with. Requires the
+          allowance C(shared_files). If empty, the folders are shared with the group of C(celery_app_user).
+        type: str
+        default: ""
       celery_app_sandbox_allow:
         description: >-
           Sandbox restrictions to lift; the role's README lists the security cost of each. The values allow system statistics in /proc
           (proc), other users' processes (processes), just-in-time compilers (jit), scheduling priority and CPU affinity (nice), devices
-          such as GPUs (devices), and listing network interfaces (netlink).
+          such as GPUs (devices), listing network interfaces (netlink), sharing files with other users (shared_files), and headless
+          browsers (browser). Containers accept only shared_files and browser.
         type: list
         elements: str
-        choices: [proc, processes, jit, nice, devices, netlink]
+        choices: [proc, processes, jit, nice, devices, netlink, shared_files, browser]
         default: []
       celery_app_egress:
         description: >-

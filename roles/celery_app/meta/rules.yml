@@ -93,9 +93,20 @@ rules:
       and celery_app_image is match('^[a-z0-9][a-z0-9.-]*(:[0-9]+)?(/[a-z0-9._-]+)+(:[A-Za-z0-9._-]+|@sha256:[0-9a-f]{64})$'))
     allowed: a full image name with a tag or digest (registry.example/shop:1.4) if celery_app_runtime is container; otherwise ""
   - variable: celery_app_sandbox_allow
-    that: celery_app_runtime == 'service' or celery_app_sandbox_allow | length == 0
-    found: celery_app_sandbox_allow
-    allowed: an empty list if celery_app_runtime is container. Use celery_app_podman_options to relax the container's sandbox
+    that: celery_app_runtime == 'service' or celery_app_sandbox_allow | reject('in', ['shared_files', 'browser']) | length == 0
+    found: celery_app_sandbox_allow | reject('in', ['shared_files', 'browser'])
+    allowed: >-
+      only shared_files and browser if celery_app_runtime is container. Use celery_app_podman_options to relax the container's sandbox
+  # YAML reads an unquoted 0027 as the number 23, which has no leading zero.
+  - variable: celery_app_umask
+    that: celery_app_umask | string is match('^0?0[0-7]{2}\Z')
+    allowed: an octal number in quotes that leaves the owner's permissions intact, such as "0077", "0027", "0007" or "0022"
+  - variable: celery_app_shared_group
+    that: celery_app_shared_group == '' or celery_app_shared_group is match('^[A-Za-z_][A-Za-z0-9_.-]{0,31}\Z')
+    allowed: the name of a group, such as www-data, or ""
+  - variable: celery_app_shared_group
+    that: celery_app_shared_group == '' or 'shared_files' in celery_app_sandbox_allow
+    allowed: an empty value, unless celery_app_sandbox_allow contains shared_files
   - variable: celery_app_deploy_serial
     that: "[celery_app_deploy_serial] | flatten | map('string') | reject('match', '^([1-9][0-9]*|[1-9][0-9]?%|100%)$') | length == 0"
     allowed: a number of hosts, a percentage (50%), or a list of these ([1, 100%])

@@ -19,3 +19,7 @@
     __celery_app_ran_commands_earlier: "{{ __celery_app_rollback is not defined and celery_app_deploy_commands | length > 0
       and __celery_app_checked.new_release | default(false) }}"
     __celery_app_earlier_commands: An earlier run executed the deploy commands of this release, and their changes were not reverted.
+
+# Again, because systemd closes the state directory whenever it starts a process of a revision that shares nothing.
+- name: Configure the state directory
+  ansible.builtin.import_tasks: share.yml

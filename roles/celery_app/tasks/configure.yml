@@ -8,9 +8,12 @@
 # Those that systemd creates for other services: here it does not know whose they are.
 - name: Create directories for containerized services
   config_files:
-    files: "{{ ([site_app_state, site_app_state ~ '/tmp', site_app_logs] + site_app_state_folders)
-      | entries('path', state='directory', owner=celery_app_user, group=celery_app_user, mode='0750') }}"
+    files: "{{ ([site_app_logs] + ([] if __celery_app_shares_state else [site_app_state, site_app_state ~ '/tmp'] + site_app_state_folders))
+      | entries('path', state='directory', owner=celery_app_user, group=celery_app_user, mode=__celery_app_directory_mode) }}"
   when: site_app_in_container
+
+- name: Configure the state directory
+  ansible.builtin.import_tasks: share.yml
 
 # systemd reads what is secret as root, before a service has its user.
 - name: Configure the new revision, log rotation and celery-exec

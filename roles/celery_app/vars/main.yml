@@ -12,6 +12,12 @@ __celery_app_taken_names:
 __celery_app_packages: "{{ ['logrotate'] + (['catatonit', 'podman'] + (['runc'] if site_app_uses_runc else []) if site_app_in_container
   else ['python3-packaging', 'python3-venv'] + celery_app_packages) }}"
 __celery_app_etc: "/etc/celery/{{ celery_app_name }}"
+__celery_app_default_umask: "{{ '0022' if site_app_in_container else '0077' }}"
+__celery_app_shares_state: "{{ 'shared_files' in celery_app_sandbox_allow and celery_app_state_folders | length > 0
+  and celery_app_umask is not search('77$') }}"
+# For the logs, and for a container's state. With another umask or with shared files, the group may include a web server.
+__celery_app_directory_mode: "{{ '0750' if celery_app_umask == __celery_app_default_umask and 'shared_files' not in celery_app_sandbox_allow
+  else '0700' }}"
 __celery_app_revision_contents: "{{ ['celery.env', 'platform.conf', 'release', 'run' if site_app_in_container else 'secret.env']
   + __celery_app_credentials | map('regex_replace', '^', 'credentials/') + __celery_app_worker_units + __celery_app_beat_units }}"
 __celery_app_worker_units: "{{ celery_worker_list | worker_units('units/' ~ site_app_units ~ '-worker', site_app_unit_type)

@@ -71,14 +71,17 @@ site_app_in_container: "{{ celery_app_runtime == 'container' }}"
 site_app_unit_type: "{{ 'container' if site_app_in_container else 'service' }}"
 # How `podman run` lets a container be what a service of the host is: its user, network, settings, folders and certificates.
 site_app_podman_options: "{{ __site_app_podman_runtime + __site_app_podman_sandbox + __site_app_volumes | volume_options
-  + (['--group-add=' ~ pki_client_group] if site_runtime_connections.tls_key_file else []) + celery_app_podman_options }}"
+  + __site_app_groups | map('regex_replace', '^', '--group-add=') + __site_app_podman_allowances + celery_app_podman_options }}"
+__site_app_groups: "{{ [pki_client_group if site_runtime_connections.tls_key_file else '', celery_app_shared_group] | select }}"
+# Browsers keep rendered pages in /dev/shm, which Podman limits to 64 MB.
+__site_app_podman_allowances: "{{ ['--shm-size=1g'] if 'browser' in celery_app_sandbox_allow else [] }}"
 # With no-new-privileges, crun stacks its AppArmor profile on the container's, which then denies the signals that enforce time limits
 # (podman-container-tools/container-libs#805). The inventory may name another runtime, and only crun runs without cgroups.
 site_app_uses_runc: "{{ celery_app_podman_options | join(' ') is not search('(^| )--(runtime[= ]|cgroups[= ]disabled)') }}"
 __site_app_podman_runtime: "{{ ['--runtime=runc'] if site_app_uses_runc else [] }}"
 __site_app_podman_sandbox:
   [--read-only, --cap-drop=all, --security-opt=no-new-privileges, --network=host, --env-host, --env=HOME,
-   "--env=PATH=/opt/app/venv/bin:/usr/local/bin:/usr/bin:/bin", "--user={{ celery_app_user }}"]
+   "--env=PATH={{ '/opt/app' | release_search_path }}", "--user={{ celery_app_user }}", "--umask={{ celery_app_umask }}"]
 __site_app_volumes: "{{ ['/etc/passwd:ro', '/etc/group:ro', site_app_state, site_app_logs] + celery_app_writable_paths
   + __site_app_tls_files | map('dirname') | map('regex_replace', '$', ':ro') }}"
 __site_app_tls_files: "{{ ['tls_ca_file', 'tls_cert_file', 'tls_key_file'] | map('extract', site_runtime_connections) | select }}"
