@@ -76,8 +76,11 @@ def _is_copy(cls: Any, attribute: str, setting: str) -> bool:
 
 
 def has_own(task: Any, attribute: str) -> bool:
-    """Return whether a task sets an option of `Task.from_config` itself, instead of following the application's setting."""
-    return attribute in vars(task) or not _is_copy(type(task), attribute, dict(task.from_config)[attribute])
+    """Return whether a task sets an option itself, instead of following the application's setting."""
+    if setting := dict(task.from_config).get(attribute):
+        return attribute in vars(task) or not _is_copy(type(task), attribute, setting)
+    # Celery copies the time limits only from 5.7 on.
+    return getattr(task, attribute) is not None
 
 
 def update_tasks(app: Celery, values: Mapping[str, Any]) -> None:
