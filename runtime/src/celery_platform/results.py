@@ -4,7 +4,7 @@ Owns a patch of `ResultConsumer._reconnect_pubsub` (celery/backends/redis.py, 5.
 them: who waits is not told of one that is stored in between. Can go when Celery looks once it has subscribed.
 
 Also owns patches of `RedisBackend._set` and `_store_result`, which take a result that is too large for Redis for a lost connection,
-and of `ResultConsumer.drain_events`, which does not notice a failover behind one endpoint (failover.py).
+and of `ResultConsumer.drain_events`, `RedisBackend.delete` and `add_to_chord`, for a failover behind one endpoint (failover.py).
 """
 
 from __future__ import annotations
@@ -81,7 +81,10 @@ def look_after_reconnect() -> None:
 
 @functools.cache
 def follow_failovers() -> None:
-    """Move a waiter's subscription from a demoted primary, which reports no error but may never publish the result."""
+    """Move a waiter's subscription from a demoted primary, which reports no error but may never publish the result.
+
+    Also repeat the two writes that Celery does not retry, `forget()` and `replace()` in a chord, if a demoted primary refused them.
+    """
     drain_events = ResultConsumer.drain_events
 
     @functools.wraps(drain_events)
@@ -96,7 +99,17 @@ def follow_failovers() -> None:
                     raise failover.Demoted("The subscription is older than the latest failover.")
         return drain_events(consumer, *arguments, **options)
 
+    def repeating(write: Callable[..., Any]) -> Callable[..., Any]:
+        @functools.wraps(write)
+        def write_to_primary(*arguments: Any, **options: Any) -> Any:
+            with suppress(failover.Demoted):
+                return write(*arguments, **options)
+            return write(*arguments, **options)
+
+        return write_to_primary
+
     ResultConsumer.drain_events = drain_from_primary
+    RedisBackend.delete, RedisBackend.add_to_chord = repeating(RedisBackend.delete), repeating(RedisBackend.add_to_chord)
 
 
 @functools.cache

@@ -12,7 +12,7 @@ import redis
 from celery import Celery
 from redbeat.schedulers import get_redis
 
-from celery_platform import beat, failover, results
+from celery_platform import beat, failover, results, versions
 from celery_platform.settings import Settings
 from helpers.sentinels import Servers
 from helpers.sites import cli, free_port, wait_for
@@ -117,6 +117,7 @@ def test_control_command_reaches_subscribers_of_the_new_primary(endpoint):
 def test_waiter_gets_a_result_that_only_the_new_primary_has(endpoint, monkeypatch):
     monkeypatch.setattr(failover, "CHECK_INTERVAL", 0.1)
     reader, worker = (Celery(backend=endpoint.url, set_as_current=False) for _ in range(2))
+    versions.install(reader, endpoint.settings)
     results.install(reader, endpoint.settings)
     worker.backend.store_result("one", None, "STARTED")
     with ThreadPoolExecutor() as pool:
@@ -125,6 +126,15 @@ def test_waiter_gets_a_result_that_only_the_new_primary_has(endpoint, monkeypatc
         endpoint.fail_over()
         worker.backend.store_result("one", 7, "SUCCESS")
         assert waiting.result() == 7
+
+
+def test_chord_counter_is_written_to_the_new_primary(endpoint):
+    app = Celery(backend=endpoint.url, set_as_current=False)
+    results.install(app, endpoint.settings)
+    app.backend.get_state("opens a connection")
+    endpoint.fail_over()
+    app.backend.add_to_chord("group", None)
+    assert endpoint.new.get("celery-taskset-meta-group.t") == b"1"
 
 
 @pytest.mark.parametrize("endpoint", [True], indirect=True)
@@ -177,6 +187,7 @@ def test_worker_survives_and_no_good_task_fails(site, endpoint, transport, pool)
         (site.folder / "go").touch()
         wait_for("the worker to notice", lambda: "Connection to broker lost" in site.log() or worker.poll(), why=site.log)
         endpoint.redirect()
+        versions.install(app, endpoint.settings)
         results.install(app, endpoint.settings)
         sent.append(app.send_task("work", ("after",)))
         assert [str(result.get(timeout=60, propagate=False)) for result in sent] == ["running", "bad", "after"]

@@ -1,0 +1,56 @@
+"""Patches of Celery keep its calling conventions, and the application's own settings."""
+
+from datetime import UTC, datetime, timedelta
+from types import SimpleNamespace
+
+import pytest
+from celery import Celery
+from celery.backends.redis import RedisBackend
+from kombu import Exchange, Queue
+from kombu.transport import pyamqp
+from redis.exceptions import ConnectionError, ResponseError
+
+from celery_platform import chords, delays, results
+
+
+@pytest.mark.parametrize(("kind", "delayed"), [("topic", True), ("direct", False)])
+def test_celery_5_4_delays_a_naive_eta_except_to_a_direct_exchange(monkeypatch, kind, delayed):
+    monkeypatch.setattr(pyamqp.Transport, "qos_semantics_matches_spec", pyamqp.Transport.qos_semantics_matches_spec)
+    app = Celery(set_as_current=False)
+    app.amqp.send_task_message = lambda producer, name, message, exchange, routing_key, queue: routing_key
+    delays.install(app, declares=False)
+    eta = (datetime.now(UTC) + timedelta(seconds=1500)).replace(tzinfo=None).isoformat()
+    queue = Queue("work", Exchange("work", type=kind), routing_key="work")
+    key = app.amqp.send_task_message(None, "task", SimpleNamespace(headers={"eta": eta}), queue=queue)
+    assert key.startswith("0." * 17 + "1.") if delayed else key is None
+
+
+@pytest.mark.parametrize(
+    ("own", "expected"),
+    [({}, (True, 20)), ({"result_backend_max_retries": 2}, (True, 2)), ({"result_backend_always_retry": False}, (False, float("inf")))],
+)
+def test_retry_settings_of_the_application_are_kept(own, expected):
+    app = Celery(backend="redis://127.0.0.1:1", set_as_current=False)
+    app.conf.update(own)
+    results.keep_trying(app.backend)
+    assert (app.backend.always_retry, app.backend.max_retries) == expected
+    assert app.backend.exception_safe_to_retry(ConnectionError())
+    assert not app.backend.exception_safe_to_retry(ResponseError("unknown command"))
+
+
+def test_chords_are_patched_once_per_process(monkeypatch):
+    for name in ("on_chord_part_return", "set_chord_size"):
+        monkeypatch.setattr(RedisBackend, name, getattr(RedisBackend, name))
+    chords.install(None, None)
+    patched = RedisBackend.on_chord_part_return
+    chords.install(None, None)
+    assert RedisBackend.on_chord_part_return is patched
+
+
+@pytest.mark.parametrize("result_expires", [None, 7200])
+def test_chord_counters_never_expire_before_results(result_expires):
+    app = Celery(backend="redis://127.0.0.1:1", set_as_current=False)
+    app.conf.update(result_expires=result_expires, result_chord_expires=3600)
+    # Without a client, any attempt to change an expiry raises.
+    app.backend.client = None
+    assert chords.keep_counters(app.backend, "group") is None
