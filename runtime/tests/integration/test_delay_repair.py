@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import time
 from collections import Counter
 from collections.abc import Callable, Iterator
@@ -23,6 +24,10 @@ pytestmark = pytest.mark.parametrize("shop", ["rabbitmq unrestricted"], indirect
 
 
 SET_RETRY_INTERVAL = "application:set_env(rabbit, dead_letter_worker_publisher_confirm_timeout, {})."
+RESTART_QUEUE = (
+    '{{ok, Q}} = rabbit_amqqueue:lookup(rabbit_misc:r(<<"{vhost}">>, queue, <<"{queue}">>)), '
+    "ok = rabbit_quorum_queue:stop_server(amqqueue:get_pid(Q)), ok = rabbit_quorum_queue:restart_server(amqqueue:get_pid(Q))."
+)
 
 
 def send(app: Celery, id: str, countdown: int, *visited: int) -> None:
@@ -93,13 +98,16 @@ def test_held_and_waiting_retries_arrive_once(
     assert "still blocked: celery_delayed_1. " in cli(shop, "repair-delays", "finish", "--timeout=2", "--retry-interval=2", status=1).stderr
     # A task that expires during the restart needs a periodic retry, but a retry that overtakes a slow confirmation blocks the queue again.
     rabbitmq_node[1]("eval", SET_RETRY_INTERVAL.format(10_000))
-    # A delay queue that starts before its dead letter exchange stays blocked. The operator is then told to restart again.
+    rabbitmq_node[1]("stop_app")
+    rabbitmq_node[1]("start_app")
     for _ in range(3):
-        rabbitmq_node[1]("stop_app")
-        rabbitmq_node[1]("start_app")
         run = shop.run("python", "-m", "celery_platform.cli", "repair-delays", "finish", "--timeout=15", "--retry-interval=2", check=False)
         if "still blocked" not in run.stderr:
             break
+        # A delay queue that starts before its dead letter exchange stays blocked, and a single node can lose that race at every start.
+        # In a cluster, the queue gets a new leader on a running node, which this imitates.
+        for queue in re.findall(r"celery_delayed_\d+", run.stderr):
+            rabbitmq_node[1]("eval", RESTART_QUEUE.format(vhost=rabbitmq[0].rpartition("/")[2], queue=queue))
     assert (run.returncode, run.stdout) == (0, "40 tasks repaired\n"), run.stderr
     expected = Counter([*held, *passing, "blocked", "waiting", "healthy"])
     assert arrivals(app, expected.total(), seconds=20) == expected
