@@ -30,6 +30,7 @@ TASKS = ["shop.mail", "shop.report"]
 APPLICATION = """
 from celery import Celery
 app = Celery("shop")
+app.conf.broker_transport_options = {"priority_steps": list(range(10))}
 
 @app.task
 def mail(number): pass
@@ -57,7 +58,7 @@ letter = DeadLetter(id=original.id, task=original.task, original=original, recei
 store_of(app, load_settings()).add(letter)
 mail.delay(1)
 for number in range(3):
-    mail.apply_async((number,), queue="batch", priority=3 * number)
+    mail.apply_async((number,), queue="batch", priority=4 * number)
 for number in range(2):
     report.apply_async((number,), queue="batch", countdown=86400)
 for number in range(4):

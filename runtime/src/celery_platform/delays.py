@@ -59,7 +59,7 @@ def install(app: Celery, declares: bool) -> None:
 def _seconds(eta: str | None) -> int:
     """Return in how many whole seconds a task is to run; 0 for now. As in a worker, a time without a zone is in UTC."""
     seconds = math.ceil((maybe_make_aware(maybe_iso8601(eta)) - datetime.now(UTC)).total_seconds()) if eta else 0
-    return min(max(0, int(seconds)), 2**MAX_NUMBER_OF_BITS_TO_USE - 1)
+    return int(min(max(0, seconds), 2**MAX_NUMBER_OF_BITS_TO_USE - 1))
 
 
 def level_name(level: int, *_: Any) -> str:

@@ -8,9 +8,14 @@ from concurrent.futures import ThreadPoolExecutor
 from uuid import uuid4
 
 import kombu
+import pytest
 import redis
 
+from celery_platform import remote_control
 from celery_platform.redis_transport import release, tasks_key, times_key
+from celery_platform.scheduled_control import MOST_TASKS
+from celery_platform.serialization import generate_key
+from celery_platform.settings import MASK
 from helpers.sites import Site, cli, wait_for
 from helpers.targets import only_in_test_all
 
@@ -82,6 +87,27 @@ def test_scheduled_tasks_can_be_seen_and_stopped(site: Site, redis_url: str) -> 
     assert [task["id"] for task in json.loads(cli(site, "scheduled", "list", "--json").stdout)] == ["c"]
     assert site.run("celery", "-A", "celery_platform.worker:app", "purge", "--force").stdout.count("1 message")
     assert server.keys("shop:scheduled*") == []
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("encryption", ["off", "on"])
+def test_inspect_scheduled_is_bounded_and_hides_arguments(site, redis_url, encryption):
+    site.write(SHOP)
+    site.set(broker_url=f"{redis_url}/0", queues='["default"]', key_prefix="shop:", encryption=encryption)
+    site.secret(encryption_keys=generate_key())
+    site.run("python", "-c", SEND.format(7, "a").replace("60", "6000"))
+    server, times, tasks = redis.Redis.from_url(redis_url), "shop:scheduled:default", "shop:scheduled-tasks:default"
+    [message] = server.hvals(tasks)
+    others = {"0not a message": b"\xff"} | {f"0copy {number}": message for number in range(MOST_TASKS)}
+    server.hset(tasks, mapping=others)
+    server.zadd(times, {tag: time.time() + 9000 + number for number, tag in enumerate(others)})
+    application, monitor = site.producer(), site.producer()
+    monitor.control.mailbox = remote_control.of_monitors(monitor.control.mailbox)
+    with site.worker("--without-mingle"):
+        for app, args in ((application, [7] if encryption == "off" else MASK), (monitor, MASK)):
+            [entries] = app.control.inspect(timeout=60, limit=1).scheduled().values()
+            assert [entry["request"]["args"] for entry in entries] == [args] * (MOST_TASKS - 1)
+    assert f"only the first {MOST_TASKS} scheduled tasks" in site.log()
 
 
 def test_a_countdown_that_is_sent_to_workers_of_others_waits_there(site: Site, redis_url: str) -> None:
