@@ -36,7 +36,7 @@ ROLES = Path(__file__).resolve().parents[2] / "roles"
 NOT_DEPLOYED = re.compile(
     r"celery_app_(source|requirements|lock_\w+|exclude|include|python|python_path|install|image|uv|vendor|build_\w+|keep_releases"
     r"|deploy_\w+|rollback_commands)|(lab|image|compose|site|redis_backup|redis_restore)_\w+|pki_(ca_directory|next_ca|replace)"
-    r"|rabbitmq_(upgrade|earlier_clients)"
+    r"|rabbitmq_(upgrade|earlier_clients|managed_consumer_timeout)"
 )
 #: Variables and keys that hold secrets. A rotation changes them, and a host must not learn digests of other hosts' secrets.
 SECRET = re.compile(r"(^|_)(password|requirepass|passphrase|cookie|keys|credentials|secret_environment|webhook|watchdog_url)$")

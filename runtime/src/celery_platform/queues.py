@@ -54,7 +54,9 @@ def celery_config(settings: Settings) -> dict[str, Any]:
 def _queue(name: str, settings: Settings) -> Queue:
     if settings.uses_rabbitmq:
         # Delayed delivery to quorum queues needs a topic exchange; with a direct one a countdown blocks the worker.
-        return Queue(name, Exchange(name, type="topic"), routing_key=name, queue_arguments={"x-queue-type": "quorum"})
+        # From RabbitMQ 4.2.6, even a passive declaration needs a permission on the queue, which producers do not have.
+        options: dict[str, Any] = {"queue_arguments": {"x-queue-type": "quorum"}, "no_declare": not settings.declare_queues}
+        return Queue(name, Exchange(name, type="topic"), routing_key=name, **options)
     return Queue(name, Exchange(name), routing_key=name)
 
 

@@ -141,3 +141,13 @@ def test_positional_exchange_is_mapped_to_its_entrance(connect):
     channel.queue_bind(name, "amq.fanout")
     channel.basic_publish(Message(b"1"), "default")
     assert channel.basic_get(name).body == b"1"
+
+
+@pytest.mark.parametrize("shop", ["rabbitmq"], indirect=True)
+def test_publishing_declares_no_predefined_queue(shop, connect, monkeypatch):
+    """From RabbitMQ 4.2.6, a producer may not even declare a queue passively."""
+    app = shop.producer()
+    monkeypatch.setattr(rabbitmq_transport.Channel, "queue_declare", lambda *_, **options: pytest.fail(f"Declared {options}"))
+    app.send_task("works", ignore_result=True)
+    channel = connect(PLAIN).channel()
+    assert wait_for("the task", lambda: channel.basic_get("default")).headers["task"] == "works"
