@@ -7,7 +7,15 @@
 - name: Check that the application starts with its settings
   ansible.builtin.command: >-
     {{ compose_directory }}/compose run --rm --no-deps -T {{ celery_worker_list[0].name }} celery-platform check
+  register: __compose_checked
   changed_when: false
+
+- name: Show the warnings of the check
+  ansible.builtin.debug:
+    msg: "{{ __compose_warnings }}"
+  vars:
+    __compose_warnings: "{{ (__compose_checked.stderr_lines + __compose_checked.stdout_lines) | select('match', 'Warning: ') }}"
+  when: __compose_checked is not skipped and __compose_warnings | length > 0
 
 # Podman may refuse a container whose predecessor it has just removed.
 - name: Start the containers

@@ -98,6 +98,8 @@ __redis_queue_keys:
   queues: "~{prefix}{queue}*"
   scheduled: "%W~{prefix}scheduled:{queue} %W~{prefix}scheduled-tasks:{queue}"
   bindings: "~{prefix}_kombu.binding.{queue} ~{prefix}_kombu.binding_permanent.{queue}"
+# The queues that Celery's worker_direct gives each worker.
+__redis_direct_queues: "*.dq2"
 __redis_wrong_names: "{{ __redis_group_addresses | unique | map('extract', __common_probe.host.wrong_names) | select('defined') }}"
 # --- Rules for users, measured with an empty ACL LOG ---
 # Redis refuses an ACL file that names a command it does not know, as this one before 7.2.

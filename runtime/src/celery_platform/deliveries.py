@@ -577,6 +577,9 @@ class CountingConsumer(Consumer):  # type: ignore[misc]
         delivery = message.delivery_info
         tag, route = delivery.get("consumer_tag"), (delivery.get("exchange"), delivery.get("routing_key"))
         by_tag = (name for name, its in self.task_consumer._active_tags.items() if its == tag)
+        if is_broadcast(message):
+            # The queue's own name differs for each worker, but a replay reaches them all.
+            return Original.of(message, route[1])
         by_route = (name for name, queue in self.app.amqp.queues.items() if (queue.exchange.name, queue.routing_key) == route)
         return Original.of(message, next(by_tag, None) or next(by_route, None) or str(route[1]))
 

@@ -22,6 +22,10 @@ def name_of(entity: Any) -> Any:
     return getattr(entity, "name", entity)
 
 
+def _is_per_worker(queue: Any) -> bool:
+    return bool(_UNIQUE.search(queue.name)) and isinstance(queue, Broadcast)
+
+
 def _topic_matches(pattern: str, key: str) -> bool:
     words = {"*": r"\.[^.]*", "#": r"(\.[^.]*)*"}
     return re.fullmatch("".join(words.get(word, re.escape(f".{word}")) for word in pattern.split(".")), f".{key}") is not None
@@ -50,9 +54,9 @@ class Topology:
         self._routing_key = default_routing_key or self.default_queue
         if isinstance(queues, Mapping):
             queues = [item if isinstance(item, Queue) else self._from_options(name, item) for name, item in queues.items()]
-        found = [Queue(item) if isinstance(item, str) else item for item in queues or ()]
+        found: list[Any] = [Queue(item) if isinstance(item, str) else item for item in queues or ()]
         #: The exchange of each Broadcast queue, by the name under which tasks are sent to it.
-        self.broadcasts = {item.alias: item.exchange.name for item in found if isinstance(item, Broadcast) and _UNIQUE.search(item.name)}
+        self.broadcasts: dict[str, str] = {item.alias: item.exchange.name for item in found if _is_per_worker(item)}
         self.queues = {item.name: item for item in found if item.alias not in self.broadcasts}
 
     @staticmethod
