@@ -12,7 +12,7 @@
 
 - name: Show the warnings of the check
   ansible.builtin.debug:
-    msg: "{{ __compose_warnings }}"
+    msg: "{{ __compose_warnings | join('\n') }}"
   vars:
     __compose_warnings: "{{ (__compose_checked.stderr_lines + __compose_checked.stdout_lines) | select('match', 'Warning: ') }}"
   when: __compose_checked is not skipped and __compose_warnings | length > 0

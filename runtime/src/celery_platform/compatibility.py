@@ -47,7 +47,7 @@ def findings(app: Celery, settings: Settings) -> Iterator[Finding]:
 
 def _destinations(app: Celery, router: queues.Router) -> Iterator[Finding]:
     """Yield the tasks and schedule entries whose own options lead to no declared queue, or to several."""
-    senders: list[tuple[str, str, Any]] = [
+    senders: list[tuple[str, Any, Any]] = [
         (f"task {name}", name, {option: getattr(task, option, None) for option in ("queue", "exchange", "routing_key")})
         for name, task in app.tasks.items()
         if not name.startswith(BUILT_IN)

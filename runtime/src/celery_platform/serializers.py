@@ -6,6 +6,7 @@ import functools
 from typing import Any
 
 from celery import Celery
+from celery.backends.base import Backend
 from kombu.exceptions import DecodeError
 from kombu.utils import json
 
@@ -19,21 +20,22 @@ def install(app: Celery, settings: Settings) -> None:
         # Celery uses the serializer of tasks, but monitors do not load the application.
         mailbox.change(app, accept=["json"], serializer="json")
     if app.conf.result_serializer != "json" and settings.encryption_keys is None:
-        app._get_backend = functools.partial(_reading_json, app._get_backend)
+        _fall_back_to_json()
 
 
-def _reading_json(get_backend: Any) -> Any:
-    backend = get_backend()
-    decode = backend.decode
+@functools.cache
+def _fall_back_to_json() -> None:
+    # On the class, because a producer may be configured while it creates its backend.
+    decode = Backend.decode
 
-    def decode_either(payload: Any) -> Any:
+    @functools.wraps(decode)
+    def decode_either(backend: Any, payload: Any) -> Any:
         try:
-            return decode(payload)
+            return decode(backend, payload)
         except DecodeError as error:
             try:
                 return json.loads(payload)
             except ValueError:
                 raise error from None
 
-    backend.decode = decode_either
-    return backend
+    Backend.decode = decode_either
