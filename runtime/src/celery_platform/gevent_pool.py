@@ -23,6 +23,7 @@ from typing import Any
 
 from billiard.einfo import ExceptionInfo
 from celery import Celery, bootsteps, signals
+from celery.backends.redis import RedisBackend
 from celery.worker import pidbox, state
 from kombu.utils import eventio
 
@@ -101,6 +102,7 @@ class Dispatch(bootsteps.Step):  # type: ignore[misc]
         self.worker, self.pool, self.hub = worker, worker.pool, worker.hub
         self.waiting: deque[Any] = deque()
         self.killed: set[int] = set()
+        self.backends: list[RedisBackend] = []
         self.process_task, worker.process_task = worker.process_task, self._receive
         for name in ("on_apply", "terminate_job", "flush", "on_stop"):
             setattr(self.pool, name, functools.partial(getattr(self, f"_{name}"), getattr(self.pool, name)))
@@ -136,7 +138,7 @@ class Dispatch(bootsteps.Step):  # type: ignore[misc]
 
         def run(*args: Any, **kwargs: Any) -> Any:
             try:
-                return target(*args, **kwargs)
+                return self._with_backend(functools.partial(target, *args, **kwargs))
             except Exception:
                 # An error outside the task's body, which the pool would only print. The message would occupy a slot for ever.
                 errors.append(ExceptionInfo())
@@ -153,6 +155,19 @@ class Dispatch(bootsteps.Step):  # type: ignore[misc]
         _deadlines[id(greenlet)] = time.monotonic() + (options.get("timeout") or self.pool.timeout or math.inf)
         greenlet.rawlink(self._on_exit)
         return greenlet
+
+    def _with_backend(self, run: Callable[[], Any]) -> Any:
+        """Lend a task the Redis result backend of an earlier one. Celery would create a backend and a connection for each greenlet."""
+        local = self.worker.app._local
+        if self.backends:
+            local.backend = self.backends.pop()
+        result = run()
+        backend = getattr(local, "backend", None)
+        # A backend that has subscribed to results has unread messages, and possibly a greenlet that reads them.
+        if isinstance(backend, RedisBackend) and backend.result_consumer._pubsub is None:
+            del local.backend
+            self.backends.append(backend)
+        return result
 
     def _wait_for_acknowledgement(self) -> None:
         """Wait until the event loop has sent an early acknowledgement, because a task that never yields would delay it."""

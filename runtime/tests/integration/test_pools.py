@@ -12,7 +12,8 @@ from pathlib import Path
 import pytest
 import redis
 
-from helpers.sites import cli, wait_for
+from helpers.brokers import lasting_redis
+from helpers.sites import cli, free_port, wait_for
 
 SHOP = """
 import ctypes, os, sys, time
@@ -229,6 +230,27 @@ def test_gevent_worker_acknowledges_early_before_the_task_blocks(shop):
         wait_for("the task", lambda: lines(shop, "started"), seconds=60)
         worker.send_signal(signal.SIGKILL)
     assert_not_redelivered(shop, app, ["30"])
+
+
+@slow
+def test_gevent_tasks_reuse_result_connections_and_survive_an_outage(shop, tmp_path):
+    port = free_port()
+    shop.set(result_backend=f"redis://127.0.0.1:{port}/0")
+    server, app = redis.Redis(port=port), shop.producer()
+    with shop.worker("--pool=gevent", *QUIET):
+        with lasting_redis(port, tmp_path):
+            app.send_task("pool").get(timeout=60)
+            before = server.info("stats")["total_connections_received"]
+            for _ in range(20):
+                app.send_task("pool").get(timeout=60)
+            assert server.info("stats")["total_connections_received"] - before < 10
+            task_id = app.send_task("gated", (1,)).id
+            wait_for("the task", lambda: lines(shop, "started"), seconds=60)
+        (shop.folder / "gate").touch()
+        wait_for("its end", lambda: lines(shop, "ended"))
+        time.sleep(2)
+        with lasting_redis(port, tmp_path):
+            wait_for("its result", lambda: app.AsyncResult(task_id).successful(), seconds=60, why=shop.log)
 
 
 @slow
