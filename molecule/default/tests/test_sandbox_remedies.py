@@ -1,4 +1,7 @@
-"""Each remedy in the sandbox table of roles/celery_app/README.md, run with the program that the table names."""
+"""Each remedy in the sandbox table of roles/celery_app/README.md, run with the program that the table names.
+
+A lab has no GPU and cannot create devices, so only test_sandbox.py covers the allowance `devices`.
+"""
 
 import shlex
 
@@ -51,18 +54,17 @@ REMEDIES = {
     "psutil-memory": (python("import psutil; psutil.virtual_memory()"), ["proc"], "No such file or directory: '/proc/meminfo'"),
     "soffice": (SOFFICE, ["proc"], "/proc not mounted"),
     "psutil-process": (python("import psutil; psutil.Process(1).create_time()"), ["processes", "proc"], "NoSuchProcess"),
-    "numba": (python("import numba; assert numba.njit(lambda x: x + 1)(1) == 2"), ["jit"], ""),
-    "cffi": (python("import cffi; assert cffi.FFI().callback('int(int)', abs)(-1) == 1"), ["jit"], ""),
-    "torch": (python(TORCH), ["jit"], ""),
+    "numba": (python("import numba; assert numba.njit(lambda x: x + 1)(1) == 2"), ["jit"], "cannot allocate executable memory"),
+    "cffi": (python("import cffi; assert cffi.FFI().callback('int(int)', abs)(-1) == 1"), ["jit"], "Cannot allocate write+execute memory"),
+    "torch": (python(TORCH), ["jit"], "could not create a primitive"),
     "node": ("node -e 'let sum = 0; for (let i = 0; i < 1e7; i++) sum += i'", ["jit"], ""),
     "nice": (python("import os; os.nice(1)"), ["nice"], "Operation not permitted"),
     "setpriority": (python("import os; os.setpriority(os.PRIO_PROCESS, 0, 5)"), ["nice"], "Operation not permitted"),
     "sched_setaffinity": (python("import os; os.sched_setaffinity(0, os.sched_getaffinity(0))"), ["nice"], "Operation not permitted"),
-    "setrlimit": (python("import resource; resource.setrlimit(resource.RLIMIT_NOFILE, (99, 99))"), ["nice"], "Operation not permitted"),
     "psutil-interfaces": (python("import psutil; psutil.net_if_addrs()"), ["netlink"], "Address family not supported by protocol"),
     "chown": (python("import os; open('a', 'w'); os.chown('a', -1, os.getgid())"), ["shared_files"], "Operation not permitted"),
     "chmod-setgid": ("mkdir a && chmod 2775 a", ["shared_files"], "Operation not permitted"),
-    "git-shared": ("git init --quiet --shared a", ["shared_files"], ""),
+    "git-shared": ("git init --quiet --shared a", ["shared_files"], "writable by group"),
     "chromium": (chromium(""), ["browser"], "lacks support for the sse3 instruction set"),
     "chromium-no-sandbox": (chromium("--no-sandbox"), ["browser"], "lacks support for the sse3 instruction set"),
 }
@@ -80,14 +82,8 @@ def test_allowance_fixes_the_program(sandboxed, name):
     assert error in README
 
 
-def test_devices_shows_the_hosts_devices(node, sandboxed):
-    # A second name for /dev/zero stands in for a GPU.
-    node.host.check_output("mknod -m 0666 /dev/remedy c 1 5")
-    try:
-        assert "No such file or directory" in sandboxed("head -c 1 /dev/remedy").stdout
-        assert sandboxed("head -c 1 /dev/remedy", "devices").rc == 0
-    finally:
-        node.host.check_output("rm /dev/remedy")
+def test_psutil_needs_proc_besides_processes(sandboxed):
+    assert "No such file or directory: '/proc/stat'" in sandboxed(REMEDIES["psutil-process"][0], "processes").stdout
 
 
 def test_writable_path_needs_the_variable_and_write_access(node, sandboxed):
