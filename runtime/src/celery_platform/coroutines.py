@@ -53,7 +53,7 @@ def _awaiting(task: Task, body: execution.Body) -> execution.Body:
     functions = list(_wrapped(task.run))
     own = functions[-1]
     call = _failing_if_discarded(task, body, own) if inspect.iscoroutinefunction(own) else body
-    has_sync_call = body is task and not inspect.iscoroutinefunction(type(task).__call__)
+    has_sync_call = type(task).__call__ is not Task.__call__ and not inspect.iscoroutinefunction(type(task).__call__)
     is_generator = inspect.isgeneratorfunction(own)
 
     def call_and_await(*args: Any, **kwargs: Any) -> Any:

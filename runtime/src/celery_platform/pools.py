@@ -10,6 +10,7 @@ from __future__ import annotations
 import importlib.util
 import inspect
 import logging
+import os
 import sys
 import warnings
 from typing import Any
@@ -129,7 +130,9 @@ def _given_pools() -> list[str]:
             pools.append(word)
         elif word not in POOL_OPTIONS and word.startswith(("--pool=", "-P")):
             pools.append(word.removeprefix("--pool=").removeprefix("-P"))
-    return pools
+    # Celery's command line takes the option's default from this variable.
+    default = os.environ.get("CELERY_WORKER_POOL", "")
+    return [pool or default for pool in pools] or ([default] if default else [])
 
 
 def _restart_arguments() -> list[str]:

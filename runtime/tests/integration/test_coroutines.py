@@ -122,6 +122,14 @@ class Awaits(Task):
 async def async_call():
     return 1
 
+class Returns(Task):
+    def __call__(self):
+        return super().__call__()
+
+@task(base=Returns, bind=True)
+async def sync_call(self):
+    return self.request.id
+
 class Discards(Task):
     def __call__(self):
         self.run()
@@ -199,6 +207,7 @@ def test_async_tasks_run_and_fail_like_other_tasks(shop, pool):
         first = call("echo")
         assert first[0] == "hello\n"
         assert call("identity", task_id="mine") == ["mine"]
+        assert call("sync_call", task_id="also mine") == "also mine"
         assert call("has_no_loop") is True
         assert [call("retries"), call("flaky")] == [2, 1]
         assert [repr(call("autoretries", kind)) for kind in ("key", "index")] == ["KeyError(2)", "IndexError(0)"]
@@ -210,6 +219,7 @@ def test_async_tasks_run_and_fail_like_other_tasks(shop, pool):
         assert repr(call("fails", link_error=app.signature("errback"))) == "ValueError('bad')"
         assert [type(call(name)).__name__ for name in ("exits", "cancelled")] == ["TaskExited"] * 2
         assert call("echo") == first, "the connection has survived all tasks"
+    assert shop.log().count("without awaiting it") == 1, "only for the base class that returns the coroutine"
     assert (shop.folder / "errback").read_text() == "x"
     assert {name: letter["error"].partition(":")[0] for name, letter in dead_letters(shop).items() if name != "autoretries"} == {
         "fails": "ValueError",

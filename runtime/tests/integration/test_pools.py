@@ -126,6 +126,13 @@ def test_check_rejects_a_pool_that_cannot_work(shop, source, error):
 
 
 @slow
+def test_celerys_environment_variable_chooses_the_pool(shop):
+    shop.environment["CELERY_WORKER_POOL"] = "gevent"
+    with shop.worker(*QUIET):
+        assert shop.producer().send_task("pool").get(timeout=60) == ["gevent.hub"] * 2
+
+
+@slow
 def test_module_that_patches_works_in_check_beat_and_commands(shop):
     shop.write(f"{PATCHES}{SHOP}\napp.conf.beat_schedule = {{'often': {{'task': 'sleeps', 'schedule': 0.5, 'args': (0,)}}}}")
     checked = cli(shop, "check", "--scheduler=")
