@@ -121,9 +121,10 @@ class Dispatch(bootsteps.Step):  # type: ignore[misc]
         flush()
 
     def _terminate_job(self, terminate_job: Callable[..., None], pid: int, signal: int | None = None) -> None:
-        if pid in self.pool._pool_map:
-            self.killed.add(pid)
+        # This raises NotImplementedError on Celery 5.4. Later versions kill the greenlet after the next switch.
         terminate_job(pid, signal)
+        if pid in _deadlines:
+            self.killed.add(pid)
 
     def _on_apply(self, on_apply: Callable[..., Any], target: Callable[..., Any], *args: Any, **options: Any) -> Any:
         accept, succeed, fail = (options.get(name) for name in ("accept_callback", "callback", "error_callback"))

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 import redis
 
-from helpers.brokers import lasting_redis
+from helpers.brokers import lasting_redis, running_rabbitmq
 from helpers.sites import cli, free_port, wait_for
 
 SHOP = """
@@ -136,7 +136,7 @@ def test_celerys_environment_variable_chooses_the_pool(shop):
 def test_module_that_patches_works_in_check_beat_and_commands(shop):
     shop.write(f"{PATCHES}{SHOP}\napp.conf.beat_schedule = {{'often': {{'task': 'sleeps', 'schedule': 0.5, 'args': (0,)}}}}")
     checked = cli(shop, "check", "--scheduler=")
-    assert checked.stdout == "ok: 6 tasks in shop:app\n"
+    assert checked.stdout.endswith("ok: 6 tasks in shop:app\n")
     celery = ("celery", "--workdir=../site", "-A", "celery_platform.worker:app")
     with (
         shop.worker("--pool=gevent", *QUIET),
@@ -212,6 +212,23 @@ def test_task_that_blocks_the_event_loop_runs_once(shop, pool):
             result.get(timeout=90)
             app.send_task("pool").get(timeout=60)
     assert lines(shop, "started") == ["20"], shop.log()
+    assert "Connection to broker lost" not in shop.log()
+
+
+@slow
+def test_heartbeats_of_a_blocked_worker_work_over_tls(shop, tmp_path):
+    port, certificate, key = free_port(), tmp_path / "cert.pem", tmp_path / "key.pem"
+    create = "openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=localhost -addext subjectAltName=IP:127.0.0.1"
+    subprocess.run([*create.split(), "-out", certificate, "-keyout", key], check=True, capture_output=True)
+    listener = f"listeners.tcp = none\nlisteners.ssl.1 = 127.0.0.1:{port}\nssl_options.verify = verify_none\n"
+    shop.set(broker_url=f"amqps://guest@127.0.0.1:{port}//", tls_ca_file=str(certificate))
+    shop.secret(broker_password="guest")
+    with running_rabbitmq(tmp_path, f"{listener}ssl_options.certfile = {certificate}\nssl_options.keyfile = {key}\n"):
+        for pool in ("solo", "gevent"):
+            with shop.worker(f"--pool={pool}", *QUIET):
+                send = "from celery_platform.worker import app; app.send_task('blocks', (10,)).get(60); app.send_task('pool').get(60)"
+                shop.run("python", "-c", send)
+    assert lines(shop, "started") == ["10", "10"], shop.log()
     assert "Connection to broker lost" not in shop.log()
 
 

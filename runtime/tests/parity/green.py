@@ -9,7 +9,7 @@ if "worker" in sys.argv or "check" in sys.argv:
 
 import time
 
-from celery import Celery, chord, current_task, signals
+from celery import VERSION, Celery, chord, current_task, signals
 from probe import note, notes, outcome, wait, worker
 
 SITE = {}
@@ -65,10 +65,11 @@ def run():
         yield "soft limit", outcome(sleeps.apply_async((2,), soft_time_limit=1))
         limited = sleeps.apply_async((600,), time_limit=1)
         yield "hard limit", [outcome(limited), notes(f"cleaned-{limited.id}", 1)]
-        revoked = sleeps.delay(600)
-        notes(f"started-{revoked.id}", 1)
-        revoked.revoke(terminate=True)
-        yield "terminate", [outcome(revoked), notes(f"cleaned-{revoked.id}", 1)]
+        if VERSION[:2] >= (5, 5):
+            revoked = sleeps.delay(600)
+            notes(f"started-{revoked.id}", 1)
+            revoked.revoke(terminate=True)
+            yield "terminate", [outcome(revoked), notes(f"cleaned-{revoked.id}", 1)]
         (stats,) = wait("the statistics", app.control.inspect(timeout=5, limit=1).stats).values()
         yield "pool", stats["pool"]
         last = sleeps.delay(3)
