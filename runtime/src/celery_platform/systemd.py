@@ -199,10 +199,11 @@ def _watch_beat(sender: Any, **_: Any) -> None:
     if getattr(sender.scheduler, "lock_key", None):
         threading.Thread(target=stand_by, daemon=True, name="signs-of-life").start()
 
+    @functools.wraps(tick)
     def tick_and_sign(*args: Any, **kwargs: Any) -> Any:
         ticking.set()
         pause = tick(*args, **kwargs)
-        notify(f"WATCHDOG=1\nSTATUS=Next task in {pause:.0f} s at the latest")
+        notify(f"WATCHDOG=1\nSTATUS=Next task in {pause or 0:.0f} s at the latest")
         return pause
 
     sender.scheduler.tick = tick_and_sign

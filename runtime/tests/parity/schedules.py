@@ -21,8 +21,12 @@ class Own(Scheduler):
     # RedBeat's receiver of beat_init would take this for its own attribute.
     lock_key, lock_timeout, lock = "own", 5, None
 
+    def tick(self, extra=None):
+        # Celery accepts None for "do not sleep".
+        return super().tick() or None
+
     def apply_async(self, entry, **options):
-        note("sent", [entry.name, entry.args, self.lock])
+        note("sent", [entry.name, entry.args, self.lock, str(inspect.signature(self.tick)), self.tick.__name__])
 
 
 class Later(ffwd):
