@@ -58,7 +58,7 @@ STARTED := $(shell date +%s)
 part    = printf '%-52s %10s s\n' '$(1)' $$(($$(date +%s) - $(2)))
 
 .DEFAULT_GOAL := help
-.PHONY: help inventory lab-hosts deploy demo status dead-letters discard releases rollback drain undrain backup restore rotate replace-ca upgrade drill compose ssh environment secrets vendor destroy lab-snapshot lab-restore check check-unit check-python test parts test-vm redises packages debian-packages lint unit coverage molecule test-all drills bench bench-converge bench-scale docs docs-site clean
+.PHONY: help inventory lab-hosts deploy demo status dead-letters discard releases rollback drain undrain backup restore rotate replace-ca upgrade drill compose ssh environment secrets vendor destroy lab-snapshot lab-restore check check-unit check-python test parts test-runtime test-vm redises packages debian-packages lint unit coverage molecule test-all drills bench bench-converge bench-scale docs docs-site clean
 
 help: ## List the targets
 	@awk -F ':.*## ' '/^##@ / {print "\n" substr($$0, 5)} /^[a-z-]+:.*## / {printf "  make %-15s%s\n", $$1, $$2}' Makefile
@@ -244,6 +244,10 @@ parts: ## List the parts of test-all; run one with make test-<part>
 
 test-%: packages
 	@$(BIN)/python tests/run_part.py $*
+
+test-runtime: packages
+	@$(call install,postgresql)
+	@$(BIN)/python tests/run_part.py runtime
 
 test-vm: packages ## Boot a deployed host under QEMU, and cut its power
 	@$(call install,$(VM_PACKAGES))

@@ -11,8 +11,9 @@ import pytest
 
 from helpers.sites import free_port, wait_for
 
-PROGRAMS = max(Path("/usr/lib/postgresql").glob("*/bin"), default=None)
-pytestmark = [pytest.mark.slow, pytest.mark.skipif(PROGRAMS is None, reason="needs Debian's postgresql package")]
+#: `make test-runtime` installs them.
+PROGRAMS = max(Path("/usr/lib/postgresql").glob("*/bin"), default=Path("/usr/lib/postgresql/bin"))
+pytestmark = pytest.mark.slow
 
 DJANGO = """
 SECRET_KEY = "test"
