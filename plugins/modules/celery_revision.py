@@ -290,7 +290,8 @@ class Site:
         if not command or self.wanted == self.running():
             return
         code, out, error = self._module.run_command(["timeout", str(CHECK_TIME), *command])
-        older = [word for word in command if word.partition("=")[0] not in BROKER_OPTIONS]
+        # An older release cannot run the gevent pool, so its check must keep failing.
+        older = [word for word in command if word.partition("=")[0] not in (*BROKER_OPTIONS, "--pool") or word == "--pool=gevent"]
         if code == 2 and "No such option" in error and older != command:
             if "--broker" in command:
                 self._module.warn(f"{self.application}: This release is too old to check the broker. Deploy a new release to check it.")

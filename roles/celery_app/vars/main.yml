@@ -25,7 +25,10 @@ __celery_app_worker_units: "{{ celery_worker_list | worker_units('units/' ~ site
 __celery_app_beat_units: "{{ ['units/' ~ site_app_units ~ '-beat.' ~ site_app_unit_type] if 'celery_beat' in group_names else [] }}"
 __celery_app_cli: [celery-exec, --application, "{{ celery_app_name }}", celery-platform]
 __celery_app_check_options: "{{ __celery_app_check_strict + (__celery_app_check_limits if celery_app_broker_url is match('amqp') else [])
-  + ['--scheduler=' ~ celery_beat_scheduler if 'celery_beat' in group_names else ''] }}"
+  + ['--scheduler=' ~ celery_beat_scheduler if 'celery_beat' in group_names else ''] + __celery_app_check_pools }}"
+# A host without workers must not fail for a pool that it never uses.
+__celery_app_check_pools: "{{ celery_worker_list | pool_options(celery_worker_pool) if 'celery_worker' in group_names
+  else ['--pool=none'] }}"
 # A managed server must respond. The inventory's own servers are exempt, because the run configures or repairs them after the check.
 # So is a rollback, which changes no server.
 __celery_app_check_strict: "{{ ['--broker'] + __celery_app_check_servers | selectattr(1, 'in', site_app_own_urls | select) | map('first')

@@ -7,6 +7,7 @@
 - name: Check that the application starts with its settings
   ansible.builtin.command: >-
     {{ compose_directory }}/compose run --rm --no-deps -T {{ celery_worker_list[0].name }} celery-platform check
+    {{ celery_worker_list | pool_options(celery_worker_pool) | join(' ') }}
   register: __compose_checked
   changed_when: false
 

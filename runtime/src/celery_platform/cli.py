@@ -117,6 +117,15 @@ def _worker_limits(_: click.Context, __: click.Parameter, values: tuple[str, ...
     metavar="NAME=SECONDS",
     help="A worker's own time limit, to compare with the consumer timeout. Can be repeated.",
 )
+# pools.py reads this option from the command line, as it does for `celery worker`.
+@click.option(
+    "--pool",
+    multiple=True,
+    expose_value=False,
+    metavar="NAME",
+    help="A pool that workers are started with. An empty value, the default, is the application's choice, and `none` is for a host "
+    "without workers. Can be repeated.",
+)
 def check(
     scheduler: str | None,
     waiting: bool,

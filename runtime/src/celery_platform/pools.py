@@ -79,8 +79,8 @@ def _settle(own: Any, *, tasks_loaded: bool) -> None:
         raise application.BadApplication(f"the application monkey-patches the standard library with eventlet, but {NO_EVENTLET}")
     pools = set()
     if (program, subcommand) in ((CELERY, "worker"), (CLI, "check")):
-        # `check` gets one option for each kind of worker; an empty value leaves the choice to the application.
-        pools = {given or (_kind(own) if own else patched or "prefork") for given in _given_pools() or [""]}
+        # `check` gets one option for each kind of worker; an empty value leaves the choice to the application. `none`: no workers.
+        pools = {given or (_kind(own) if own else patched or "prefork") for given in _given_pools() or [""]} - {"none"}
     if "eventlet" in pools:
         raise application.BadApplication(f"{NO_EVENTLET}. {FIX}")
     if "gevent" in pools and importlib.util.find_spec("gevent") is None:

@@ -133,6 +133,18 @@ def test_celerys_environment_variable_chooses_the_pool(shop):
 
 
 @slow
+def test_check_validates_the_pools_of_the_inventory(shop):
+    (shop.folder / "patches.py").write_text(PATCHES)
+    shop.write(f"{SHOP}\napp.conf.update(worker_pool='eventlet', imports=['patches'])")
+    for option in ("--pool=gevent", "--pool=none"):
+        assert cli(shop, "check", option).stdout.endswith("tasks in shop:app\n")
+    assert "eventlet pool is not supported" in cli(shop, "check", "--pool=", "--pool=gevent", status=1).stderr
+    assert "breaks the prefork pool" in cli(shop, "check", "--pool=gevent", "--pool=prefork", status=1).stderr
+    shop.write(f"{SHOP}\nsys.modules['gevent'] = None")
+    assert "gevent, which is not installed" in cli(shop, "check", "--pool=gevent", status=1).stderr
+
+
+@slow
 def test_module_that_patches_works_in_check_beat_and_commands(shop):
     shop.write(f"{PATCHES}{SHOP}\napp.conf.beat_schedule = {{'often': {{'task': 'sleeps', 'schedule': 0.5, 'args': (0,)}}}}")
     checked = cli(shop, "check", "--scheduler=")

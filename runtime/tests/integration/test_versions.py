@@ -25,7 +25,7 @@ UV = Path(sys.executable).with_name("uv")
 #: With PYTHONDONTWRITEBYTECODE, each worker would compile Celery again.
 INSTALL = ("pip", "install", "--quiet", "--compile-bytecode")
 #: Packages that the parity scenarios import.
-OF_SCENARIOS = ("gevent", "msgpack")
+OF_SCENARIOS = ("asgiref", "gevent", "msgpack", "pybreaker")
 #: Beside each, the newest that fits of all else that the runtime package asks for: with 5.7, the newest there is. LOWEST: the lowest.
 LOWEST = "lowest"
 VERSIONS = (LOWEST, "5.4", "5.5", "5.6", "5.7")
