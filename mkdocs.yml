@@ -35,6 +35,7 @@ nav:
       - docs/cli.md
       - docs/metrics.md
       - docs/compatibility.md
+      - docs/pools.md
       - docs/promises.md
       - Roles: [roles/*/README.md]
       - Runtime package: runtime/README.md

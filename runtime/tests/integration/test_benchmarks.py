@@ -30,10 +30,11 @@ def test_long_benchmark_imports_and_parses_its_options(name, tmp_path):
     ("name", "options", "result"),
     [
         ("exporter", "--rate=50 --queues=2 --seconds=20", r"[1-9]\d* events/s of [1-9]\d* tasks/s"),
+        ("gevent_pool", "--tasks=20 --concurrency=10 --pairs=1 --broker=redis", r"redis: median ratio \d"),
         ("leases", "--kills=1", r"1 kills, a lease of \d+ s: again after [1-9]"),
         ("redis_transport", "--only-kills --kills=1", r"atomic\W+1\W+[1-9]\d*\W+0\W"),
     ],
-    ids=["exporter", "leases", "redis_transport"],
+    ids=["exporter", "gevent_pool", "leases", "redis_transport"],
 )
 def test_benchmark_reports_a_measurement(name, options, result, tmp_path):
     output = run(REPOSITORY / f"bench/{name}.py", tmp_path, *options.split())
