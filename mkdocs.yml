@@ -26,6 +26,7 @@ nav:
   - How-to guides:
       - docs/application.md
       - docs/existing-hosts.md
+      - docs/managed-brokers.md
       - docs/operations.md
       - docs/upgrading.md
       - docs/troubleshooting.md

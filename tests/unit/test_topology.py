@@ -108,7 +108,7 @@ def test_users_of_redis_have_what_is_their_applications(tmp_path: Path) -> None:
     monitoring = rules["monitoring"]
     for name in APPLICATIONS:
         assert f"~{name}:_kombu.binding.celeryev" in monitoring
-        assert f"(%R~{name}:* +llen +hlen +zrange)" in monitoring
+        assert f"(%R~{name}:* +llen +hlen +zrange +zcount)" in monitoring
         assert f"&{name}:/0.inspect.pidbox" in monitoring
     assert monitoring.count("resetkeys") == monitoring.count("resetchannels") == 1
 

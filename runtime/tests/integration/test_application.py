@@ -352,7 +352,7 @@ def test_a_task_that_no_worker_would_take_is_told(broken: Site) -> None:
         "from shop import app\n@app.task(name='sell', serializer='pickle')\ndef sell():\n    pass\n"
     )
     told = cli(broken, "check", status=1).stderr
-    assert told.startswith("task sell has serializer='pickle', but only json is allowed (pickle is not supported")
+    assert told.startswith("task sell has serializer='pickle', but pickle is not supported")
 
 
 FACTORY = """

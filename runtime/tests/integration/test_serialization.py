@@ -6,6 +6,7 @@ import base64
 import json
 import os
 import pickle
+import re
 import socket
 import threading
 from collections.abc import Callable, Iterator
@@ -342,6 +343,7 @@ def test_migrating_reads_plain_text_and_shows_no_argument_of_other_producers(red
     app = producer(site)
 
     sent = foreign.send_task("shop.again", [SECRET])
+    sends = rb'"LPUSH"|"HSET" "scheduled-tasks:'
     with watch_redis(redis_url) as seen, site.worker("--without-mingle", "--loglevel=DEBUG"):
         assert app.AsyncResult(app.AsyncResult(sent.id).get(timeout=20)).get(timeout=20) == SECRET
         with foreign.producer_or_acquire() as raw:
@@ -353,10 +355,10 @@ def test_migrating_reads_plain_text_and_shows_no_argument_of_other_producers(red
         written = [
             line
             for line in seen().splitlines()
-            if b'"PUBLISH"' in line or (b'"LPUSH"' in line and not (b"no_such_task" in line or b"short" in line))
+            if b'"PUBLISH"' in line or (re.search(sends, line) and not (b"no_such_task" in line or b"short" in line))
         ]
 
-    assert len([line for line in written if b'"LPUSH"' in line]) == 2
+    assert len([line for line in written if re.search(sends, line)]) == 2
     assert not readable(b"".join(written) + stored(f"{redis_url}/1"))
     assert SECRET not in site.log()
 

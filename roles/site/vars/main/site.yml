@@ -134,6 +134,9 @@ site_queue_names: "{{ celery_app_queues | select('string') + celery_app_queues |
 # Seconds that beat sleeps at most, and with a scheduler that has its own time.
 site_beat_interval: "{{ 5 if __celery_beat_shares_lock else 60 }}"
 site_beat_intervals: {redbeat.RedBeatScheduler: 5}
+# Options of beat's command line that yield to the application's settings. hostvars has no role defaults.
+site_beat_default_options: "{{ ['schedule'] + (['max-interval'] if celery_beat_max_interval == __celery_beat_default_interval
+  and hostvars[inventory_hostname].celery_beat_max_interval is not defined else []) }}"
 
 # The runtime package's settings by name (runtime/src/celery_platform/settings.py): what services and producers get as
 # CELERY_PLATFORM_*, and the preflight judges; what is none is left out. All others are set in celery_app_settings, which wins over these:
