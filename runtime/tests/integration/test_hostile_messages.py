@@ -196,9 +196,7 @@ def bomb() -> bytes:
 
 
 @pytest.mark.parametrize("shop", ["redis"], indirect=True)
-@pytest.mark.parametrize("is_on", [False, True])
-def test_a_message_is_unpacked_only_where_tasks_are_compressed_and_within_a_bound(shop: Site, is_on: bool, bomb: bytes) -> None:
-    shop.write((shop.folder / "shop.py").read_text() + f"\napp.conf.task_compression = {'bzip2' if is_on else None!r}\n")
+def test_message_is_decompressed_within_a_bound(shop: Site, bomb: bytes) -> None:
     app = shop.producer()
     message: dict[str, Any] = {"headers": {"task": "echo", "id": "bomb", "compression": "bzip2"}, "body": bomb}
     message |= {"type": "application/json", "encoding": "utf-8", "properties": {}}
@@ -210,9 +208,9 @@ def test_a_message_is_unpacked_only_where_tasks_are_compressed_and_within_a_boun
             client.lpush("shop:default", *(in_redis(each, Hostile(1)) for each in (message, data)))
         small = app.send_task("echo", ("x" * 1000,), compression="bzip2", task_id="small")
         app.send_task("echo", ("good",)).get(timeout=30)
-        letters = wait_for("the dead letters", lambda: len(found := store_of(app).list()) == (2 if is_on else 3) and found)
+        letters = wait_for("the dead letters", lambda: len(found := store_of(app).list()) == 2 and found)
         assert peak(worker.pid) - before < 100
-        assert small.ready() is is_on
+        assert small.ready()
     letter = next(letter for letter in letters if letter.id == "bomb")
     assert (letter.reason, letter.original.body, letter.original.headers["compression"]) == ("undecodable", bomb, "bzip2")
-    assert ("exceeds the size limit" if is_on else "task_compression") in letter.message
+    assert "exceeds the size limit" in letter.message

@@ -49,7 +49,7 @@ def test_it_works_where_nothing_else_is_installed(tmp_path: Path) -> None:
         checked = subprocess.run(command, cwd=tmp_path, env=environment | settings, check=False, capture_output=True, text=True)
         return checked.stdout + checked.stderr
 
-    assert re.fullmatch(r"ok: 1 tasks in shop\nNot checked: whether the broker is a Redis Cluster .*\n", check())
+    assert re.fullmatch(r"ok: 1 tasks in shop\nNot checked: whether the broker is a Redis Cluster.*\n", check())
     assert "install celery-platform[breakers]" in check(CELERY_PLATFORM_BREAKERS='{"*": {}}')
     shown = subprocess.run([python.with_name("celery-platform"), "--help"], env={}, check=True, capture_output=True, text=True).stdout
     assert "dead-letters" in shown

@@ -77,7 +77,7 @@ def run():
         yield "state with track_started=True", outcome(tracked.delay())[1]
         yield "task aborted before its start", outcome(aborted)
         yield "custom state stored before the start", outcome(flagged)
-        yield "expired task", outcome(revoked)
+        yield "expired task", revoked.state
         unstored.delay()
         yield "state with ignore_result", notes("unstored", 1)
         yield "process killed", outcome(dies.delay("late"))

@@ -11,7 +11,7 @@ from celery.exceptions import Ignore, Reject
 from celery.worker.request import Request
 from probe import TIMEOUT, attempt, note, notes, outcome, seconds, wait, worker
 
-SITE = {"ci": ["rabbitmq"]}
+SITE = {"ci": ["redis"]}
 app = Celery("lifecycle")
 app.conf.task_default_queue = "default"
 
