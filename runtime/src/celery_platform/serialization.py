@@ -1,4 +1,4 @@
-"""JSON only, encrypted if wanted, and no arguments of tasks where they need not be.
+"""JSON that is encrypted if wanted, and no arguments of tasks where they need not be.
 
 Encryption (CELERY_PLATFORM_ENCRYPTION) covers the bodies of task messages and whole results: state, result, traceback,
 children, and what `result_extended` adds. It does not cover what a broker or a monitor needs to see: names and ids of

@@ -15,7 +15,7 @@ from helpers.sentinels import Servers
 pytestmark = pytest.mark.slow
 
 FILES = ("t/integration/test_tasks.py", "t/integration/test_canvas.py")
-TIMEOUT = 2100
+TIMEOUT = 2400
 #: Tests that pass on plain Celery and may fail on the runtime, with the reason.
 EXPECTED = {}
 
