@@ -18,6 +18,7 @@ from celery.events.event import get_exchange
 
 from celery_platform import remote_control
 from helpers.hostile import Hostile, deep, liar
+from helpers.shop import store_of
 from helpers.sites import Site, wait_for
 from helpers.targets import on_redis_first, only_in_test_all
 from helpers.watchers import monitoring, running, sites
@@ -242,7 +243,7 @@ def test_no_event_and_no_command_ends_a_service(sites: tuple[Site, Site], count:
         wait_for("the task in Flower", lambda: "SUCCESS" in get(f"task/{result.id}"))
         wait_for("the worker's heartbeat", lambda: metrics.scrape().get(("celery_worker_up", NODE)) == 1)
         # Not even what cannot be decoded is a dead letter.
-        assert metrics.scrape()["celery_dead_letters", ""] == 0
+        assert store_of(app).list() == []
         after = memory(worker.pid), memory(metrics.process.pid)
     print(f"{count} sent; MiB before {before}, after {after}")
     assert all(now - then < 60 for then, now in zip(before, after, strict=True))
