@@ -88,7 +88,7 @@ def _entry(line: str) -> Any:
         entry = json.loads(line)
     except OF_FORM:
         return None
-    fits = isinstance(entry, str | UUID) or (isinstance(entry, list) and len(entry) == 2 and isinstance(entry[0], str))
+    fits = isinstance(entry, str | int | UUID) or (isinstance(entry, list) and len(entry) == 2 and isinstance(entry[0], str))
     return entry if fits else None
 
 
@@ -142,7 +142,7 @@ def begin(path: Path) -> None:
 
     @functools.wraps(revoke)
     def keep_and_revoke(worker: Any, task_ids: set[str], *arguments: Any, **options: Any) -> Any:
-        keep([id if isinstance(id, UUID) else str(id) for id in task_ids])
+        keep([id if isinstance(id, int | UUID) else str(id) for id in task_ids])
         return revoke(worker, task_ids, *arguments, **options)
 
     @functools.wraps(by_headers)

@@ -56,7 +56,7 @@ def test_a_worker_that_starts_later_learns_of_it(request: pytest.FixtureRequest,
         revoked = app.send_task("note", ("revoked",), queue="later").id
         app.send_task("note", ("wanted",), queue="later")
         assert app.control.revoke(revoked, reply=True, limit=1, timeout=10)
-        with liar(app, lambda: [{"a": 1}, 5, "x" * 100_000, None]), site.worker("--queues=later", "--hostname=two@here"):
+        with liar(app, lambda: [{"a": 1}, 5.5, "x" * 100_000, None]), site.worker("--queues=later", "--hostname=two@here"):
             ran = site.folder / "ran"
             wait_for("the task that is wanted", lambda: ran.exists() and "wanted" in ran.read_text())
             (answer,) = app.control.broadcast("revoked", destination=["two@here"], reply=True, timeout=10)

@@ -17,7 +17,7 @@ def test_what_is_kept_is_bounded_and_may_be_damaged(tmp_path: Path, monkeypatch:
         Revokes(path).keep([str(number), "0"])
     Revokes(path).keep([["order", 7]])
     with path.open("ab") as file:
-        file.write(b'\xff\n[1]\n7\n"3"\n"cut o')
+        file.write(b'\xff\n[1]\n7.5\n"3"\n"cut o')
     assert Revokes(path).load() == ["2", "3", ["order", 7]]
     Revokes(path).keep(["4"])
     assert Revokes(path).load() == ["3", ["order", 7], "4"]
@@ -29,3 +29,8 @@ def test_what_is_kept_is_bounded_and_may_be_damaged(tmp_path: Path, monkeypatch:
         assert len(kept.splitlines()) <= 7
         assert "x" not in kept
     assert revokes.load() == ["17", "18", "19"]
+
+
+def test_numeric_id_survives_a_restart(tmp_path):
+    Revokes(tmp_path / "revoked").keep([17, "17"])
+    assert Revokes(tmp_path / "revoked").load() == [17, "17"]
