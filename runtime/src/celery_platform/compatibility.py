@@ -19,7 +19,7 @@ APPLIED_ONCE = ("broker_url", "broker_transport_options", "result_backend", "tas
 
 
 class Finding(NamedTuple):
-    """A Celery setting that is not in force, the reason, and the fix. Without a fix, tasks behave as the application intends."""
+    """A Celery setting that does not apply, the reason, and the fix. Without a fix, tasks behave as the application intends."""
 
     setting: str
     reason: str
@@ -77,7 +77,7 @@ def report(app: Celery, settings: Settings) -> None:
         if fix and setting not in settings.accept_overrides:
             refused.append(printable(mask(f"{setting}: {reason}. {fix}.")))
         else:
-            click.echo(printable(mask(f"Warning: the application's {setting} is not in force: {reason}")), err=True)
+            click.echo(printable(mask(f"Warning: the application's {setting} does not apply: {reason}")), err=True)
     if refused:
         advice = "To deploy with such a difference anyway, list the setting under accept_overrides in celery_app_settings."
         raise click.ClickException("\n".join([f"{settings.application} would not behave as it does on plain Celery.", *refused, advice]))

@@ -145,7 +145,7 @@ def guard_redbeat() -> None:
         if isinstance(sender.scheduler, RedBeatScheduler):
             acquire_distributed_beat_lock(sender=sender, **kwargs)
 
-    # Once imported, RedBeat asks the scheduler of any beat for its lock. Connecting anew also lets a standby report to systemd before
+    # Once imported, RedBeat asks the scheduler of any beat for its lock. Reconnecting also lets a standby report to systemd before
     # it blocks, even if the application has imported RedBeat first.
     signals.beat_init.disconnect(acquire_distributed_beat_lock)
     signals.beat_init.connect(acquire_lock, weak=False, dispatch_uid="redbeat-lock")

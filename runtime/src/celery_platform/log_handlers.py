@@ -151,7 +151,7 @@ def _patch_celery(destinations: Destinations) -> None:
             return setup_subsystem(self, *args, **kwargs)
         call = inspect.signature(setup_subsystem).bind(self, *args, **kwargs)
         if "log_level" in settings.given:
-            # In place of --loglevel, so that signal receivers get the level that is in force.
+            # In place of --loglevel, so that signal receivers get the effective level.
             call.arguments["loglevel"] = settings.log_level
         receivers = setup_subsystem(*call.args, **call.kwargs)
         logfile, hostname = call.arguments.get("logfile"), call.arguments.get("hostname")

@@ -376,7 +376,7 @@ class Settings:
 
     #: Names of the settings that were set; the others have their defaults.
     given: frozenset[str] = frozenset()
-    #: The application's own time limits and `task_track_started`, by Celery's names, if they are in force.
+    #: The application's own time limits and `task_track_started`, by Celery's names, unless overridden.
     own: Mapping[str, Any] = field(default_factory=dict)
 
     def __post_init__(self) -> None:

@@ -68,7 +68,7 @@ def test_setting_that_cannot_be_honoured_fails_until_it_is_accepted(environment,
     setting = refusal.value.message.splitlines()[1].partition(":")[0]
     environment(**inventory, accept_overrides=f'["{setting}"]')
     report(own)
-    assert f"Warning: the application's {setting} is not in force" in capsys.readouterr().err
+    assert f"Warning: the application's {setting} does not apply" in capsys.readouterr().err
 
 
 def test_undeclared_queue_of_a_task_fails(environment):
@@ -96,7 +96,7 @@ def test_harmless_override_is_a_warning(environment, capsys, own, late, setting)
     environment()
     report(own, late=late)
     (line,) = capsys.readouterr().err.splitlines()
-    assert line.startswith(f"Warning: the application's {setting} is not in force")
+    assert line.startswith(f"Warning: the application's {setting} does not apply")
 
 
 @pytest.mark.parametrize(
