@@ -71,7 +71,7 @@ celery_app_queues: [default]
 # package's, which is named.
 celery_app_default_queue: # default
 # Queue and priority (0 to 9) by task name, globs allowed; the first match wins. In Redis, 0 is the most urgent one. RabbitMQ
-# 4.0 (Debian 13) hands out two of 5 to 9 for each one of 0 to 4; 4.3 the highest number first; 3.10 (Debian 12) knows none.
+# 4.0 (Debian 13) favours 5 to 9 over 0 to 4 by 2:1; 4.3 delivers the highest first; 3.10 (Debian 12) ignores priorities.
 celery_app_routes: {}
 # Seconds until a task is told to stop, and until its process is killed.
 celery_app_soft_time_limit: # 600

@@ -19,7 +19,7 @@ from celery_platform.settings import BadSettings, Settings
 
 #: The options of the command line, separated by commas, that yield to the application's settings: `schedule`, `max-interval`.
 DEFAULT_OPTIONS = "BEAT_DEFAULT_OPTIONS"
-#: Set if there are several beats: the scheduler to run. If it is empty, the application's scheduler runs, or else that of `--scheduler`.
+#: Set if there are several beats: the scheduler to run. If it is empty, the application's scheduler runs, or else the `--scheduler` value.
 LOCKED_SCHEDULER = "BEAT_LOCKED_SCHEDULER"
 
 

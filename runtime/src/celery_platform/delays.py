@@ -41,7 +41,7 @@ def install(app: Celery, declares: bool) -> None:
         **options: Any,
     ) -> Any:
         queue = app.amqp.queues[queue] if isinstance(queue, str) else queue
-        # As in Celery 5.5: a direct exchange, such as that of broadcasts, cannot route the key of a delayed message.
+        # As in Celery 5.5: a direct exchange, such as the broadcast exchange, cannot route the key of a delayed message.
         is_direct = queue is not None and queue.exchange is not None and queue.exchange.type == "direct"
         if not is_direct and (seconds := _seconds(message.headers.get("eta"))):
             routing_key = calculate_routing_key(seconds, queue.routing_key if queue else routing_key or "")

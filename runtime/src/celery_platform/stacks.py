@@ -1,6 +1,6 @@
 """Logs where a task stands when it hits a time limit, before it is told or killed.
 
-That applies to prefork. With gevent, the stack is that of the exception that has stopped the task. Celery enforces no time limit with
+That applies to prefork. With gevent, the stack comes from the exception that stopped the task. Celery enforces no time limit with
 threads and solo.
 """
 
