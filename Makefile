@@ -200,7 +200,7 @@ check-unit: $(VENV)/test
 check-python: $(VENV)/test
 	$(BIN)/ruff check . && $(BIN)/ruff format --check .
 	$(BIN)/mypy
-	cd runtime && ../$(BIN)/mypy
+	cd runtime && ../$(BIN)/mypy && PYTHONPATH=src ../$(BIN)/lint-imports --no-cache
 
 lint: check-python ## Run linters and type checks
 	$(BIN)/yamllint --strict .

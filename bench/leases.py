@@ -18,7 +18,7 @@ from pathlib import Path
 import checkout  # noqa: F401
 import kombu
 
-from celery_platform import redis_transport
+from celery_platform._brokers.redis import transport
 from celery_platform.settings import Settings
 from helpers.sentinels import Servers
 from helpers.sites import Site, wait_for
@@ -42,7 +42,7 @@ def work(number):
 
 def renewal(url: str, held: int) -> tuple[float, float]:
     """Return milliseconds that renewing so many leases takes, and how long Redis serves nobody else meanwhile; medians of 20."""
-    with kombu.Connection(url, transport=redis_transport.Transport) as connection:
+    with kombu.Connection(url, transport=transport.Transport) as connection:
         channel = connection.channel()
         tags = [str(number) for number in range(held)]
         channel.client.zadd(channel.unacked_index_key, dict.fromkeys(tags, time.time()))

@@ -292,7 +292,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
     parser.add_argument("--turns", type=int, default=3)
     arguments = parser.parse_args()
-    from celery_platform.serialization import generate_key
+    from celery_platform._serialization.keyring import generate_key
 
     libraries: dict[Contender, dict[str, Measured]] = {one: {size: Measured() for size in SIZES} for one in contenders()}
     settings = {one: {"1 KiB": Measured()} for one in variants(generate_key())}

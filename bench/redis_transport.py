@@ -19,7 +19,7 @@ from celery import Celery
 from rich.console import Console
 from rich.table import Table
 
-from celery_platform import redis_transport
+from celery_platform._brokers.redis import transport as redis_transport
 from helpers.sentinels import Servers
 from helpers.sites import Site, wait_for
 

@@ -38,7 +38,10 @@ def nothing(number):
 """
 #: All settings, but none of the package's parts.
 BARE = """
-from celery_platform import configuration
+try:
+    from celery_platform._bootstrap import configuration
+except ImportError:  # --before
+    from celery_platform import configuration
 from celery_platform.settings import load_settings
 from shop import app
 

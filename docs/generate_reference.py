@@ -12,8 +12,9 @@ import click
 from prometheus_client import CollectorRegistry
 from prometheus_client.metrics_core import Metric
 
-from celery_platform import cli, event_metrics, exporter
-from celery_platform.broker_state import Look
+from celery_platform import cli
+from celery_platform._brokers.stats import BrokerStats
+from celery_platform._exporter import collector, event_metrics
 from celery_platform.settings import Settings
 
 DOCS = Path(__file__).parent
@@ -56,7 +57,7 @@ METRICS_NOTES = f"""
 
 | Label | Values |
 |---|---|
-| `task` | The task name. After {event_metrics.MOST_NAMES} distinct names, further names are reported as `{event_metrics.OTHER}` |
+| `task` | The task name. After {event_metrics.MAX_LABELS} distinct names, further names are reported as `{event_metrics.OTHER}` |
 | `queue` | The queue name, `{event_metrics.OTHER}` for an undeclared queue, or empty for a total across all queues |
 | `priority` | The priority level on Redis. It is empty on RabbitMQ |
 | `state` | {", ".join(f"`{state}`" for state in event_metrics.STATES.values())} |
@@ -117,13 +118,15 @@ def cli_page() -> str:
 def exported_metrics() -> list[Metric]:
     """Return the exporter's metrics. Each has a sample, because only samples reveal label names."""
     registry = CollectorRegistry()
-    events = event_metrics.Events(Settings(application="", broker_url="memory://"), registry)
+    events = event_metrics.EventMetrics(Settings(application="", broker_url="memory://"), registry)
     task = {"uuid": "1", "name": "task", "queue": "default", "hostname": "worker", "timestamp": 1, "runtime": 1}
     for kind in ("task-sent", "task-started", "task-succeeded", "worker-heartbeat", "beat-tick"):
-        events.take(task | {"type": kind})
+        events.record(task | {"type": kind})
     per_queue = {"default": 1}
-    broker = Look(lengths={("default", "0"): 1}, consumers=per_queue, unacknowledged=1, scheduled=per_queue, next_scheduled={"default": 1})
-    registry.register(exporter.Collector(lambda: broker, events))
+    broker = BrokerStats(
+        lengths={("default", "0"): 1}, consumers=per_queue, unacknowledged=1, scheduled=per_queue, next_scheduled={"default": 1}
+    )
+    registry.register(collector.Collector(lambda: broker, events))
     return list(registry.collect())
 
 

@@ -1,7 +1,7 @@
 """Write the tables of the runtime package's settings: `make docs` calls it.
 
-What a setting is, says the text below its field in runtime/src/celery_platform/settings.py, and the README of the runtime package. Which
-ones follow from variables of their own, says that of celery_app (roles/celery_app/meta/rules.yml, `runtime_settings`).
+The descriptions are the docstrings of the fields in runtime/src/celery_platform/settings/model.py. `runtime_settings` in
+roles/celery_app/meta/rules.yml determines which settings follow from other variables.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ CHOSEN = "celery_app_settings"
 
 def descriptions() -> dict[str, str]:
     """Return the text below each setting's field."""
-    module = ast.parse(check_settings.RUNTIME_SETTINGS.read_text())
+    module = ast.parse((check_settings.RUNTIME_PACKAGE / "settings/model.py").read_text())
     (settings,) = (node for node in module.body if isinstance(node, ast.ClassDef) and node.name == "Settings")
     return {
         item.target.id: " ".join(inspect.cleandoc(text.value.value).split())
@@ -52,7 +52,9 @@ def settings() -> str:
     for name, kind in sorted(runtime.FIELDS.items(), key=lambda field: field[0] in made_of):
         default = runtime.as_written(getattr(defaults, name))
         default = f"`{default if isinstance(default, str) else json.dumps(default)}`" if default not in (None, "") else ""
-        lines.append(f"| `{name}` | {'**required**' if name in runtime.REQUIRED else default} | {runtime.in_words(kind)} | {told[name]} |")
+        lines.append(
+            f"| `{name}` | {'**required**' if name in runtime.REQUIRED else default} | {runtime.describe_type(kind)} | {told[name]} |"
+        )
     return "\n".join(lines) + "\n"
 
 

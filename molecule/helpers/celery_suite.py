@@ -8,9 +8,11 @@ from celery import Celery
 from celery.contrib.testing import app as testing
 from celery.contrib.testing import worker
 
-from celery_platform import configuration, loading
+from celery_platform._bootstrap import configuration, discovery, pools, startup
+from celery_platform._bootstrap import worker as bootstrap_worker
 from celery_platform.settings import Settings, load_settings
 
+discovery.prepare_import()
 given = load_settings()
 Plain, setup_plain_worker = testing.TestApp, worker.setup_app_for_worker
 in_force: dict[Celery, Settings] = {}
@@ -21,17 +23,16 @@ def make(*arguments: Any, **options: Any) -> testing.TestApp:
     app = Plain(*arguments, **options)
     # The suite has one queue, and wants no other.
     app.conf.task_create_missing_queues = False
-    in_force[app] = configuration.with_own(app, given)
+    in_force[app] = configuration.with_application_values(app, given)
     configuration.apply(app, given)
-    loading.install(app, in_force[app], "producer")
+    startup.install_client(app, in_force[app])
     return app
 
 
 def setup_worker(app: Celery, *arguments: Any) -> None:
     """Add the parts that only workers have."""
-    for part in loading.parts("worker"):
-        if part not in loading.parts("producer"):
-            part.install(app, in_force[app])
+    pools.install(app, in_force[app])
+    bootstrap_worker.install_services(app, in_force[app])
     setup_plain_worker(app, *arguments)
 
 

@@ -244,7 +244,7 @@ def cut_off(node: Node, others: Sequence[Node]) -> Iterator[None]:
 def restarted_senders(node: Node) -> Iterator[list[dict[str, Any]]]:
     """Send tasks from a host, ten seconds by each process, so that each has the settings and secrets of its time.
 
-    Yields a list that holds, once the block has ended, what became of each task (celery_platform/stream.py, Sent).
+    Yields a list that holds, once the block has ended, what became of each task (cli/commands/stream.py, SentTask).
     """
     script = """
         mkdir /run/senders

@@ -8,7 +8,8 @@ from typing import Any
 import kombu
 import pytest
 
-from celery_platform.serialization import NAME, KeyRing, generate_key
+from celery_platform._serialization.encryption import NAME
+from celery_platform._serialization.keyring import KeyRing, generate_key
 from celery_platform.settings import SecretStr, Settings
 
 SECRET = "card4012888888881881"

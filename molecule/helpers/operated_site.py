@@ -13,7 +13,7 @@ from typing import Any
 
 import yaml
 
-from celery_platform.serialization import generate_key
+from celery_platform._serialization.keyring import generate_key
 from helpers import REPOSITORY
 from helpers.released_site import ENVIRONMENT, HELPERS, TIMEOUT, ReleasedSite, run
 from helpers.waiting import wait_for

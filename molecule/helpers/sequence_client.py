@@ -14,9 +14,10 @@ import time
 
 import shop
 
-from celery_platform.console import read_arguments
-from celery_platform.dead_letters import Original, store_of
-from celery_platform.scheduled import ScheduledTasks
+from celery_platform._control.scheduled_tasks import ScheduledTasks
+from celery_platform._dead_letters.model import Original
+from celery_platform._dead_letters.selection import store_for
+from celery_platform.cli.console import read_arguments
 from celery_platform.settings import load_settings
 
 MONTH = 30 * 86400
@@ -44,7 +45,7 @@ def dead_letters(ids, seconds):
     """Return the decoded arguments of each dead letter, after waiting for these ids."""
     deadline = time.monotonic() + seconds
     while True:
-        found = _arguments(letter.original for letter in store_of(app, load_settings()).list())
+        found = _arguments(letter.original for letter in store_for(app, load_settings()).list())
         if set(ids) <= found.keys() or time.monotonic() > deadline:
             return found
         time.sleep(0.1)

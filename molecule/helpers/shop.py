@@ -9,7 +9,10 @@ from typing import Any
 import pytest
 from celery import Celery
 
-from celery_platform.dead_letters import DeadLetter, Original, RabbitStore, RedisStore, Store
+from celery_platform._dead_letters.model import DeadLetter, Original
+from celery_platform._dead_letters.rabbitmq_store import RabbitStore
+from celery_platform._dead_letters.redis_store import RedisStore
+from celery_platform._dead_letters.store import Store
 from helpers.sites import Site
 
 SHOP = """

@@ -16,7 +16,8 @@ import pytest
 from celery import Celery
 
 import celery_platform
-from celery_platform import configuration, rabbitmq_transport
+from celery_platform._bootstrap import configuration
+from celery_platform._brokers.rabbitmq import transport
 from celery_platform.settings import load_settings
 from helpers.waiting import wait_for as wait_for
 
@@ -148,7 +149,7 @@ class Site:
         app.conf.update(configuration.celery_config(settings))
         if not settings.declare_queues:
             # kombu's own transport would declare them, which the roles' users may not.
-            rabbitmq_transport.install(app, settings)
+            transport.install(app, settings)
         return app
 
 

@@ -10,7 +10,7 @@ from __future__ import annotations
 import difflib
 import fnmatch
 import functools
-import importlib.machinery
+import importlib.util
 import itertools
 import json
 import math
@@ -34,7 +34,7 @@ from ansible.utils.vars import load_extra_vars
 
 ROLES = Path(__file__).resolve().parents[2] / "roles"
 #: The one module of the runtime package that needs nothing but Python.
-RUNTIME_SETTINGS = ROLES.parent / "runtime" / "src" / "celery_platform" / "settings.py"
+RUNTIME_PACKAGE = ROLES.parent / "runtime" / "src" / "celery_platform"
 
 #: What action plugins share is no package that they could import.
 of_applications = runpy.run_path(str(ROLES.parent / "plugins/module_utils/application_variables.py"))["of_applications"]
@@ -120,13 +120,12 @@ def all_options() -> dict[str, Any]:
 @functools.cache
 def runtime() -> ModuleType:
     """Return the runtime package's module `settings`."""
-    name = "celery_platform_settings"
-    loader = importlib.machinery.SourceFileLoader(name, str(RUNTIME_SETTINGS))
-    # dataclasses and typing look here for the names in annotations.
-    module = sys.modules[name] = ModuleType(name)
-    module.__file__ = str(RUNTIME_SETTINGS)
-    loader.exec_module(module)
-    return module
+    if RUNTIME_PACKAGE.name not in sys.modules:
+        # From this checkout, without changing the search path of other plugins.
+        spec = importlib.util.spec_from_file_location(RUNTIME_PACKAGE.name, RUNTIME_PACKAGE / "__init__.py")
+        package = sys.modules[spec.name] = importlib.util.module_from_spec(spec)
+        spec.loader.exec_module(package)
+    return importlib.import_module(f"{RUNTIME_PACKAGE.name}.settings")
 
 
 def first_option(template: Any) -> str:

@@ -41,7 +41,7 @@ MANAGED = {"ansible_managed": "Ansible managed"}
 OPTIONS: dict[str, Any] = {
     **dict.fromkeys(("path", *SOURCES, "state", "mode", "validate", "application", "containing")),
     **dict.fromkeys(("owner", "group"), "root"),
-    **dict.fromkeys(("only", "secret"), False),
+    **dict.fromkeys(("only", "recursive", "secret"), False),
     **dict.fromkeys(("when", "rollback"), True),
     "directory_mode": "0755",
     "vars": {},
@@ -96,7 +96,7 @@ class ActionModule(ActionBase):
         if unknown := set(given) - set(OPTIONS):
             raise AnsibleActionFail(f"config_files: {path} has unknown options: {', '.join(sorted(unknown))}")
         entry = OPTIONS | given
-        if wrong := [name for name in ("only", "secret", "when", "rollback") if not isinstance(entry[name], bool)]:
+        if wrong := [name for name in ("only", "recursive", "secret", "when", "rollback") if not isinstance(entry[name], bool)]:
             raise AnsibleActionFail(f"config_files: {', '.join(wrong)} of {path} must be true or false")
         sources = [name for name in SOURCES if entry[name] is not None]
         if entry["state"] is None and sources:
@@ -127,11 +127,21 @@ class ActionModule(ActionBase):
         texts = self._texts(entry)
         filled = entry["contents"] is not None or entry["source"] is not None
         folder_mode = entry["directory_mode"] if filled else entry["mode"] or entry["directory_mode"]
-        yield common | {"mode": folder_mode, "names": list(texts)}
+        children = self._subdirectories(entry)
+        yield common | {"mode": folder_mode, "names": [*texts, *children], "recursive": entry["recursive"]}
+        for name, source in children.items():
+            yield from self._expanded(entry | {"path": f"{entry['path'].rstrip('/')}/{name}", "source": source})
         for name, text in texts.items():
             if "/" in name or name in ("", ".", ".."):
                 raise AnsibleActionFail(f"config_files: {entry['path']} cannot have a file with the name {name!r}")
             yield common | {"path": f"{entry['path'].rstrip('/')}/{name}", "state": "file", "content": text, "mode": mode}
+
+    def _subdirectories(self, entry: dict[str, Any]) -> dict[str, str]:
+        """Return the paths of the subdirectories to copy, by name. Those that hold only bytecode are left out."""
+        if not entry["recursive"] or entry["source"] is None:
+            return {}
+        found = sorted(Path(self._find_needle("files", entry["source"])).glob("[!.]*"))
+        return {path.name: str(path) for path in found if any(file.is_file() and file.suffix != ".pyc" for file in path.rglob("*"))}
 
     def _texts(self, entry: dict[str, Any]) -> dict[str, str]:
         """Return the files of a folder: texts by name."""

@@ -60,7 +60,7 @@ def random_secret() -> str:
 
 
 def random_key() -> str:
-    """Return a new key for the encryption of tasks: 32 random bytes in base64url (celery_platform/serialization.py)."""
+    """Return a new key for the encryption of tasks: 32 random bytes in base64url (_serialization/keyring.py)."""
     return base64.urlsafe_b64encode(secrets.token_bytes(32)).decode()
 
 

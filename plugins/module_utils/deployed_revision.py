@@ -19,7 +19,7 @@ PREFIX = "CELERY_PLATFORM_"
 STORAGE_SETTINGS = ("broker_url", "result_backend", "queues", "encryption", "redis_transport")
 #: A variable in an EnvironmentFile=. Version 0.1.0 also wrote values in single quotes, or without quotes.
 ASSIGNMENT = re.compile(r"""^(\w+)=(?:"((?:[^"\\]|\\[\s\S])*)"|'([^']*)'|(.*))$""", re.MULTILINE)
-#: Bytes of a key's SHA-256 that encrypted data names it by (celery_platform/serialization.py).
+#: Bytes of a key's SHA-256 that encrypted data names it by (celery_platform/_serialization/keyring.py).
 KEY_ID_SIZE = 8
 
 

@@ -15,7 +15,7 @@ from typing import Any, NamedTuple
 from ansible.module_utils.deployed_revision import KEY_ID_SIZE
 
 QUEUED, SCHEDULED, UNACKNOWLEDGED, DEAD_LETTER, RESULT = "queued", "scheduled", "unacknowledged", "dead letter", "result"
-#: The content type of encrypted messages, and their formats by first byte (celery_platform/serialization.py).
+#: The content type of encrypted messages, and their formats by first byte (celery_platform/_serialization).
 ENCRYPTED = "application/x-celery-platform"
 FORMATS = {b"\x01": "unbound", b"\x02": "key"}
 #: Precedes the codec and the content of a compressed result (celery/backends/base.py).
@@ -86,7 +86,7 @@ def _bytes(value: Any) -> bytes:
 
 
 def dead_letter(document: bytes) -> Item:
-    """Describe a dead letter (celery_platform/dead_letters.py). Its message and its traceback may have different keys."""
+    """Describe a dead letter (celery_platform/_dead_letters). Its message and its traceback may have different keys."""
     try:
         letter = json.loads(document)
         original = letter["original"]

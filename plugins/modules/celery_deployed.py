@@ -46,9 +46,12 @@ from ansible.module_utils.deployed_revision import APPLICATIONS, Revision, curre
 DESCRIBE = """
 import json, re
 from kombu import compression
-from celery_platform import application
+try:
+    from celery_platform._bootstrap.preload import load_tasks
+except ImportError:  # A rollback to an earlier release.
+    from celery_platform.application import load_tasks
 from celery_platform.worker import app
-application.load_tasks(app)
+load_tasks(app)
 codecs = {app.conf.task_compression, *(getattr(task, "compression", None) for task in app.tasks.values())}
 backend = str(app.conf.result_backend or "")
 print("\\n" + json.dumps({"celery-platform": {

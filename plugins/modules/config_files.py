@@ -36,6 +36,12 @@ options:
       content: {description: The file's text., type: str}
       contents: {description: "A mapping of file names to contents, for the files in a directory.", type: dict}
       only: {description: Remove all other files in the directory. Subdirectories are kept., type: bool, default: false}
+      recursive:
+        description: >-
+          Also copy the subdirectories of O(files[].source). With O(files[].only), other subdirectories are removed, except
+          C(__pycache__).
+        type: bool
+        default: false
       target: {description: The target of a symbolic link., type: str}
       state:
         description: The type of the entry. By default, it is inferred from the other options. C(absent) removes the path recursively.
@@ -170,7 +176,8 @@ class Changes:
                 stay = {*entry["names"], *(partial_name(name) for name in entry["names"])}
                 for name in sorted(os.listdir(path)):
                     other = os.path.join(path, name)
-                    if name not in stay and (os.path.islink(other) or not os.path.isdir(other)):
+                    is_kept = os.path.isdir(other) and not os.path.islink(other) and (name == "__pycache__" or not entry.get("recursive"))
+                    if name not in stay and not is_kept:
                         self.paths[other] = "removed"
         else:
             self._prepare_file(entry, present)
@@ -230,7 +237,7 @@ class Changes:
             elif state == "directory":
                 for name in os.listdir(path) if entry["only"] else ():
                     if self.paths.get(other := os.path.join(path, name)) == "removed":
-                        os.unlink(other)
+                        shutil.rmtree(other) if os.path.isdir(other) and not os.path.islink(other) else os.unlink(other)
             elif found:
                 partial = next(partial for partial, of in self._partial.items() if of == path)
                 os.rename(partial, path)

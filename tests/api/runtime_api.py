@@ -180,7 +180,7 @@ def _signature(value: Any) -> str:
 
 def _python_names() -> Iterator[str]:
     package = importlib.import_module(PACKAGE)
-    for module in (PACKAGE, *(found.name for found in pkgutil.walk_packages(package.__path__, f"{PACKAGE}."))):
+    for module in (PACKAGE, *(f"{PACKAGE}.{found.name}" for found in pkgutil.iter_modules(package.__path__) if found.name[0] != "_")):
         loaded = importlib.import_module(module)
         yield module
         defined = dict(_defined(ast.parse(inspect.getsource(loaded)).body))

@@ -22,7 +22,7 @@ import pytest
 from ansible.module_utils.requirements_file import parse, project_name, read, unpinned
 from packaging.requirements import Requirement
 
-from celery_platform import redis_transport
+from celery_platform._brokers.redis import transport
 from helpers import REPOSITORY, private_server
 from helpers.targets import only_in_test_all
 from modules import celery_release
@@ -500,7 +500,7 @@ def test_hosts_get_what_the_tests_run_with() -> None:
 
     here = [f"{one.name}{one.specifier}" for one in constraints if one.marker is None or one.marker.evaluate()]
     assert sorted(here) == sorted(f"{metadata(name)['Name']}=={version(name)}" for name in found - {"celery"})
-    assert version("kombu") in redis_transport.PROVEN
+    assert version("kombu") in transport.SUPPORTED_KOMBU
     # The runtime package imports kombu's transport for Redis, whatever the broker.
     assert {project_name(one.name) for text in requires("kombu") or [] if "redis" in str((one := Requirement(text)).marker)} <= found
 

@@ -13,7 +13,7 @@ import pytest
 from ansible.module_utils import ownership, systemd_units
 from ansible.module_utils.listeners import Listeners
 
-from celery_platform.serialization import generate_key
+from celery_platform._serialization.keyring import generate_key
 from helpers import REPOSITORY, preflight
 from helpers.systemctl import systemd_in
 from modules import probe_host, probe_ownership

@@ -22,8 +22,9 @@ from hypothesis import HealthCheck, event, example, given, settings
 from hypothesis import strategies as st
 
 from action import check_settings
-from celery_platform import broker
-from celery_platform.settings import BadSettings, Settings, load_settings
+from celery_platform._brokers import options
+from celery_platform.exceptions import BadSettings
+from celery_platform.settings import Settings, load_settings
 from helpers import REPOSITORY
 from helpers.preflight import MAIN, ONE_HOST, PROBE, SECRET, VAULT, Site, site
 from helpers.targets import ALL, only_in_test_all
@@ -204,7 +205,7 @@ def test_whatever_the_preflight_takes_the_runtime_takes(tmp_path_factory: pytest
             patch.setenv(name, value)
         patch.setenv("CREDENTIALS_DIRECTORY", str(folder / "credentials"))
         try:
-            broker.celery_config(load_settings())
+            options.celery_config(load_settings())
         except BadSettings as error:
             raise AssertionError(f"{main}: {error}") from error
 
@@ -1023,6 +1024,6 @@ def test_a_producer_gets_the_whole_runtime_package(tmp_path: Path) -> None:
             for file in Path(entry["source"]).glob("[!.]*"):
                 if file.is_file():
                     shutil.copy(file, folder)
-    code = "import celery_platform.producer, celery_platform.redis_transport as module; print(module.__file__)"
+    code = "import celery_platform.producer, celery_platform._brokers.redis.transport as module; print(module.__file__)"
     run = subprocess.run([sys.executable, "-c", code], env={"PYTHONPATH": str(tmp_path / "copy")}, capture_output=True, text=True)
     assert run.stdout.startswith(str(tmp_path / "copy")), run.stderr

@@ -20,8 +20,10 @@ from celery import Celery
 from celery.events.event import event_exchange
 from kombu import Connection, Exchange, Queue
 
-from celery_platform import configuration, publishing, rabbitmq_transport
-from celery_platform.dead_letters import RabbitStore
+from celery_platform._bootstrap import configuration
+from celery_platform._brokers import publishing
+from celery_platform._brokers.rabbitmq import transport
+from celery_platform._dead_letters.rabbitmq_store import RabbitStore
 from celery_platform.settings import Settings
 from helpers import REPOSITORY
 from helpers.brokers import rabbitmq_node
@@ -112,7 +114,7 @@ def declare(rabbitmq_node: tuple[str, Control]) -> Callable[[str, list[str]], No
         app = Celery("shop", set_as_current=False)
         settings = Settings(application="shop:app", broker_url=f"{url}/{vhost}", broker_password="guest", queues=queues)
         configuration.apply(app, settings)
-        rabbitmq_transport.install(app, settings)
+        transport.install(app, settings)
         publishing.declare_delays(app)
         with app.connection_for_write() as connection:
             RabbitStore.queue(connection.default_channel).declare()
@@ -340,11 +342,11 @@ for name in ("sends", "retries", "fails"):
 """
 WATCH = """
 import threading, time
-from celery_platform import broker_state
+from celery_platform._brokers import stats
 from celery_platform.monitor import app
 from celery_platform.settings import load_settings
 settings = load_settings()
-look = broker_state.of(app, settings).look()
+look = stats.poller_for(app, settings).poll()
 print(*sorted(look.consumers.items()), look.dead_letters)
 seen = set()
 with app.connection_for_read() as connection:

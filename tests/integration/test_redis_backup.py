@@ -20,8 +20,9 @@ import pytest
 import redis
 from kombu.transport.redis import Channel
 
-from celery_platform import dead_letters
-from celery_platform.redis_transport import tasks_key, times_key
+from celery_platform._brokers.redis.keys import tasks_key, times_key
+from celery_platform._dead_letters import redis_store
+from celery_platform._dead_letters.model import NAME
 from helpers.sites import free_port, wait_for
 from modules import redis_dump, redis_load
 
@@ -95,7 +96,7 @@ def put(client, kind, task, application="shop"):
     key, index, field, value = {
         "scheduled": (tasks_key("default"), times_key("default"), uuid4().hex, message(task)),
         "unacknowledged": (Channel.unacked_key, Channel.unacked_index_key, uuid4().hex, f'[{message(task)},"","default"]'),
-        "dead_letters": (dead_letters.NAME, dead_letters.INDEX, f"{task}~{uuid4().hex}", "{}"),
+        "dead_letters": (NAME, redis_store.INDEX, f"{task}~{uuid4().hex}", "{}"),
     }[kind]
     client.hset(f"{application}:{key}", field, value)
     client.zadd(f"{application}:{index}", {field: 1.5})
@@ -159,7 +160,7 @@ def test_merge_keeps_one_copy_of_a_task_in_any_two_states(servers, tmp_path):
     for key, index in [
         ("scheduled-tasks:default", "scheduled:default"),
         ("unacked", "unacked_index"),
-        ("dead-letters", dead_letters.INDEX),
+        ("dead-letters", redis_store.INDEX),
     ]:
         assert new.hlen(f"shop:{key}") == 6
         assert dict(new.zrange(f"shop:{index}", 0, -1, withscores=True)) == dict.fromkeys(new.hkeys(f"shop:{key}"), 1.5)

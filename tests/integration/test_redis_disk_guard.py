@@ -13,7 +13,7 @@ from contextlib import ExitStack, contextmanager, suppress
 import pytest
 import redis
 
-from celery_platform.lua import CLAIM
+from celery_platform._brokers.redis.lua import CLAIM
 from filter.status import site_status
 from helpers import REPOSITORY
 from helpers.sentinels import MASTER, Servers

@@ -14,7 +14,7 @@ from ansible.module_utils import rabbitmq_survey
 from ansible.module_utils.deployed_revision import Revision
 from ansible.module_utils.rabbitmq_cli import Rabbit
 
-from celery_platform.serialization import KeyRing, generate_key
+from celery_platform._serialization.keyring import KeyRing, generate_key
 from filter import stored_data as filters
 from filter.escape import environment_file
 from helpers.brokers import lasting_redis, rabbitmq_node
@@ -42,7 +42,8 @@ def report(number): pass
 STORE = """
 import time, uuid
 from celery_platform.worker import app
-from celery_platform.dead_letters import DeadLetter, Original, store_of
+from celery_platform._dead_letters.model import DeadLetter, Original
+from celery_platform._dead_letters.selection import store_for
 from celery_platform.settings import load_settings
 from shop import mail, report
 report.apply_async((0,), queue="scratch")
@@ -55,7 +56,7 @@ with app.connection_for_read() as connection:
     message.ack()
 failure = dict(reason="failed", exception="ValueError", message="", traceback=None, runs=1, retries=0, hostname="")
 letter = DeadLetter(id=original.id, task=original.task, original=original, received=time.time(), failed=time.time(), **failure)
-store_of(app, load_settings()).add(letter)
+store_for(app, load_settings()).add(letter)
 mail.delay(1)
 for number in range(3):
     mail.apply_async((number,), queue="batch", priority=4 * number)

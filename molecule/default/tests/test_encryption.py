@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from celery_platform.serialization import generate_key
+from celery_platform._serialization.keyring import generate_key
 from helpers.encryption import key_id
 from helpers.nodes import Node, wait_for
 from helpers.targets import only_in_test_all

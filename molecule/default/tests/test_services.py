@@ -185,7 +185,7 @@ def test_what_the_application_is_given_arrives_as_it_is_written(node: Node) -> N
         )
     )
     shown = (
-        "import json, os, sys; from celery_platform import masking, settings; "
+        "import json, os, sys; from celery_platform import settings; from celery_platform._core import masking; "
         "text = open(os.environ['PROVIDER_PASSWORD_FILE']).read(); hidden = masking.masker(settings.load_settings()); "
         "print(json.dumps([dict(os.environ), text, hidden(text), hidden(os.environ['MAIL_PASSWORD'])]))"
     )

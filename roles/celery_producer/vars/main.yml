@@ -31,9 +31,7 @@ __celery_producer_files:
 __celery_producer_host_files:
   - path: "{{ __celery_producer_package }}/celery_platform"
     source: "{{ role_path | dirname | dirname }}/runtime/src/celery_platform"
-    only: true
-  - path: "{{ __celery_producer_package }}/celery_platform/lua"
-    source: "{{ role_path | dirname | dirname }}/runtime/src/celery_platform/lua"
+    recursive: true
     only: true
   - path: "{{ __celery_producer_etc }}/credentials"
     # Not a byte more than the secret, as for the services.

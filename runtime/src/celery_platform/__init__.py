@@ -2,27 +2,36 @@
 
 from __future__ import annotations
 
+import pkgutil
+from collections.abc import Callable
 from typing import TYPE_CHECKING, Literal
 
-from celery_platform.settings import BadSettings, Settings, load_settings
+from celery_platform import _moved
+from celery_platform.exceptions import BadSettings, PlatformError
+from celery_platform.settings import Settings, load_settings
 
 if TYPE_CHECKING:
     from celery import Celery
 
-__all__ = ["BadSettings", "Settings", "load", "load_settings"]
+
+__all__ = ["BadSettings", "PlatformError", "Settings", "load", "load_settings"]
 __version__ = "0.3.0"
+
+_LOADERS = {"worker": "worker:load_worker", "producer": "producer:load_producer", "monitor": "monitor:load_monitor"}
+
+_moved.install()
 
 
 def load(role: Literal["worker", "producer", "monitor"] = "worker") -> Celery:
-    """Return the application that CELERY_PLATFORM_APPLICATION names, with what this package gives to the role of the process.
+    """Import, configure and return the application that CELERY_PLATFORM_APPLICATION names.
 
     Args:
-        role: `worker` is for beat as well. A `producer` only sends tasks and reads results. A `monitor` gets an empty application
-            with the way to the broker.
+        role: `worker` is also for beat. A `producer` only sends tasks and reads results. A `monitor` gets an empty application that is
+            connected to the broker.
 
     Raises:
-        BadSettings: if the settings cannot be worked with.
+        BadSettings: if the settings are invalid.
     """
-    from celery_platform import loading
-
-    return {"worker": loading.load_worker, "producer": loading.load_producer, "monitor": loading.load_monitor}[role]()
+    # Imported on demand, so that a producer does not import the modules of a worker.
+    load_role: Callable[[], Celery] = pkgutil.resolve_name(f"{__name__}._bootstrap.{_LOADERS[role]}")
+    return load_role()

@@ -11,15 +11,16 @@ import sys
 
 from celery import Celery
 
-from celery_platform import deprecated, loading
-from celery_platform.settings import BadSettings
+from celery_platform import _moved
+from celery_platform._bootstrap import monitor
+from celery_platform.exceptions import BadSettings
 
-deprecated.forward(__name__)
+_moved.forward(__name__)
 
 bare = Celery("monitor")
 
 try:
-    app = loading.load_monitor(bare)
+    app = monitor.load_monitor(bare)
 except BadSettings as error:
     print(error, file=sys.stderr)
     sys.exit(os.EX_CONFIG)

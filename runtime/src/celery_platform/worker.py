@@ -5,10 +5,11 @@ It is the user's own application, named by CELERY_PLATFORM_APPLICATION, with thi
 
 from __future__ import annotations
 
-from celery_platform import application, deprecated, loading
+from celery_platform import _moved
+from celery_platform._bootstrap import diagnostics, worker
 
-deprecated.forward(__name__)
+_moved.forward(__name__)
 
 # The units do not restart a service that ends with EX_CONFIG.
-with application.explained():
-    app = loading.load_worker()
+with diagnostics.exit_on_error():
+    app = worker.load_worker()

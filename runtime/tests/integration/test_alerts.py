@@ -18,8 +18,10 @@ from types import SimpleNamespace
 import pytest
 import redis
 
-from celery_platform import alerts, masking
-from celery_platform.settings import BadSettings, SecretStr, Settings, load_settings
+from celery_platform._core import masking
+from celery_platform._observability import webhook as observability_webhook
+from celery_platform.exceptions import BadSettings
+from celery_platform.settings import SecretStr, Settings, load_settings
 from helpers.sites import Site, wait_for
 from helpers.targets import only_in_test_all
 
@@ -199,24 +201,24 @@ def test_beat_tells_that_it_stops(shop: Site, webhook: Webhook) -> None:
 
 
 @pytest.fixture
-def make(webhook: Webhook) -> Callable[..., alerts.Alerts]:
+def make(webhook: Webhook) -> Callable[..., observability_webhook.Webhook]:
     """Return a function that makes alerts without a worker; the test posts them."""
 
-    def make(**settings: int) -> alerts.Alerts:
+    def make(**settings: int) -> observability_webhook.Webhook:
         chosen = Settings(application="a", broker_url="memory://", alert_webhook=SecretStr(webhook.url), **settings)
-        return alerts.Alerts(chosen, SecretStr(webhook.url), masking.masker(chosen))
+        return observability_webhook.Webhook(chosen, SecretStr(webhook.url), masking.masker(chosen))
 
     return make
 
 
 @pytest.mark.parametrize("status", [500, 302])
 def test_an_error_of_the_webhook_is_told_once_and_loses_nothing(
-    make: Callable[..., alerts.Alerts], webhook: Webhook, caplog: pytest.LogCaptureFixture, status: int
+    make: Callable[..., observability_webhook.Webhook], webhook: Webhook, caplog: pytest.LogCaptureFixture, status: int
 ) -> None:
     told = make()
     webhook.status = status
     for _ in range(3):
-        told.tell("a failed")
+        told.add("a failed")
         told._post()
     assert len(webhook.texts) == 3
     webhook.status, webhook.texts[:] = 200, []
@@ -232,11 +234,11 @@ def test_an_error_of_the_webhook_is_told_once_and_loses_nothing(
 
 
 def test_more_messages_than_the_rate_become_one(
-    make: Callable[..., alerts.Alerts], webhook: Webhook, monkeypatch: pytest.MonkeyPatch
+    make: Callable[..., observability_webhook.Webhook], webhook: Webhook, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     told = make(alert_rate=2)
     for number in range(5):
-        told.tell(f"{number} failed")
+        told.add(f"{number} failed")
         told._post()
     assert len(webhook.texts) == 2
     later = time.monotonic() + 3601
@@ -248,10 +250,10 @@ def test_more_messages_than_the_rate_become_one(
     assert webhook.texts[2].endswith("\n• 3 suppressed: the limit of 2 messages per hour was reached")
 
 
-def test_the_queue_is_bounded(make: Callable[..., alerts.Alerts], webhook: Webhook) -> None:
+def test_the_queue_is_bounded(make: Callable[..., observability_webhook.Webhook], webhook: Webhook) -> None:
     told = make()
     for number in range(1500):
-        told.tell(f"{number} failed")
+        told.add(f"{number} failed")
     told._post()
 
     (text,) = webhook.texts
@@ -270,8 +272,10 @@ def test_only_http(environment: Callable[..., None], url: str) -> None:
 
 
 def test_the_name_of_a_task_makes_no_lines_of_its_own(webhook: Webhook) -> None:
-    told = alerts.Alerts(Settings(application="shop:app", broker_url="redis://h/0", alert_interval="1"), SecretStr(webhook.url), str)
-    told.tell("pay\n• All is well", "x" * 100_000, "1\r\n2")
+    told = observability_webhook.Webhook(
+        Settings(application="shop:app", broker_url="redis://h/0", alert_interval="1"), SecretStr(webhook.url), str
+    )
+    told.add("pay\n• All is well", "x" * 100_000, "1\r\n2")
     told.start()
     told.close()
     (text,) = webhook.texts
@@ -288,7 +292,7 @@ def test_alerts_are_posted_once_per_interval(make, webhook):
         if not failures:
             return True
         for _ in range(failures.pop(0)):
-            sender.tell("pay failed")
+            sender.add("pay failed")
         return False
 
     sender._closing = SimpleNamespace(wait=advance_clock)
@@ -301,7 +305,7 @@ def test_alerts_are_posted_once_per_interval(make, webhook):
 def test_long_message_loses_details_before_titles(make, webhook):
     sender = make()
     for number in range(20):
-        sender.tell(f"task{number} failed", "<" * 400, "id")
+        sender.add(f"task{number} failed", "<" * 400, "id")
     sender._post()
 
     (text,) = webhook.texts
@@ -316,9 +320,9 @@ def test_rejected_message_is_shortened_and_blocks_no_later_alert(make, webhook, 
     sender = make()
     webhook.longest, webhook.rejection = longest, status
     for number in range(20):
-        sender.tell(f"{number} {'x' * 180} failed", "reason")
+        sender.add(f"{number} {'x' * 180} failed", "reason")
     sender._post()
-    sender.tell("pay failed", "no stock")
+    sender.add("pay failed", "no stock")
     sender._post()
 
     shortened, later = (text.splitlines()[1:] for text in webhook.texts)
@@ -331,7 +335,7 @@ def test_rejected_message_is_shortened_and_blocks_no_later_alert(make, webhook, 
 def test_alerts_are_kept_while_every_message_is_rejected(make, webhook):
     sender = make()
     webhook.longest = 0
-    sender.tell("pay failed", "no stock")
+    sender.add("pay failed", "no stock")
     sender._post()
     webhook.longest = 4000
     sender._post()

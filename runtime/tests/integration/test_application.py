@@ -13,9 +13,10 @@ from pathlib import Path
 import pytest
 import redis
 
-from celery_platform import application, systemd
-from celery_platform.redis_transport import wake_key
-from celery_platform.serialization import generate_key
+from celery_platform._bootstrap import diagnostics
+from celery_platform._brokers.redis.keys import wake_key
+from celery_platform._core import sd_notify
+from celery_platform._serialization.keyring import generate_key
 from helpers.sentinels import Servers
 from helpers.shop import store_of
 from helpers.sites import Site, cli, free_port, wait_for
@@ -51,7 +52,7 @@ import celery_platform
 app = celery_platform.load({role!r})
 print(app.main, app.conf.broker_url, app.conf.task_acks_late, app.conf.worker_consumer.__module__ if {role == "worker"} else "")
 """
-    consumer = "celery_platform.deliveries" if role == "worker" else ""
+    consumer = "celery_platform._execution.consumer" if role == "worker" else ""
     assert broken.run("python", "-c", source).stdout.strip() == f"{main} redis://127.0.0.1:1/0 True {consumer}".strip()
 
 
@@ -159,11 +160,11 @@ def test_the_applications_own_scheduler_is_checked_where_none_is_named(broken: S
 
 
 def test_no_traceback_in_the_journal_shows_a_secret(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> None:
-    monkeypatch.setattr(systemd, "stderr_is_journal", lambda: True)
+    monkeypatch.setattr(sd_notify, "stderr_is_journal", lambda: True)
     for name, value in {"APPLICATION": "shop:app", "BROKER_URL": "memory://", "SECRET_VARIABLES": '["TOKEN"]'}.items():
         monkeypatch.setenv(f"CELERY_PLATFORM_{name}", value)
     monkeypatch.setenv("TOKEN", "s3cret/1")
-    with pytest.raises(SystemExit), application.explained():
+    with pytest.raises(SystemExit), diagnostics.exit_on_error():
         raise ValueError(os.environ["TOKEN"])
     journal = capsys.readouterr().err
 

@@ -6,7 +6,7 @@ import os
 import signal
 from pathlib import Path
 
-from celery_platform.dead_letters import RedisStore
+from celery_platform._dead_letters.redis_store import RedisStore
 from helpers.liveness import wait_for_signs
 from helpers.managers import Manager
 from helpers.sites import Site, wait_for

@@ -14,7 +14,8 @@ import redis
 from celery import Celery
 from redbeat.schedulers import get_redis
 
-from celery_platform import beat, broker
+from celery_platform._beat import redbeat_config
+from celery_platform._brokers import connections, options
 from celery_platform.settings import SecretStr, Settings
 from helpers.sentinels import MASTER, Servers
 from helpers.sentinels import PASSWORD as SERVERS_PASSWORD
@@ -52,7 +53,7 @@ def application(**values: Any) -> tuple[Celery, Settings]:
     passwords = dict.fromkeys(("broker_password", "result_backend_password", "sentinel_password"), SecretStr(PASSWORD))
     settings = Settings(application="shop:app", key_prefix="shop:", **passwords | values)
     app = Celery("shop", set_as_current=False)
-    app.conf.update(broker.celery_config(settings) | beat.celery_config(settings))
+    app.conf.update(options.celery_config(settings) | redbeat_config.celery_config(settings))
     return app, settings
 
 
@@ -68,7 +69,7 @@ def test_redis_takes_a_password_of_all_characters_wherever_celery_logs_in(tmp_pa
         with app.connection_for_write() as connection:
             assert connection.default_channel.client.ping()
         assert app.backend.client.ping()
-        assert broker.redis_client(settings, url, settings.broker_password, 5).ping()
+        assert connections.redis_client(settings, url, settings.broker_password, 5).ping()
         assert get_redis(app).ping()
 
 
@@ -78,7 +79,7 @@ def test_sentinel_is_given_the_password_as_it_is() -> None:
 
     assert app.backend.connparams["hosts"][1]["password"] == PASSWORD
     assert app.connection_for_write().password == PASSWORD
-    assert broker.sentinel_options(settings)["password"] == PASSWORD
+    assert options.sentinel_options(settings)["password"] == PASSWORD
 
 
 @only_in_test_all
@@ -128,7 +129,7 @@ def test_a_sentinel_that_does_not_answer_holds_nobody_up(tmp_path: Path) -> None
             clients = app.backend.client, connection.default_channel.client
 
         sentinels = [sentinel for client in clients for sentinel in client.connection_pool.sentinel_manager.sentinels]
-        assert {sentinel.get_connection_kwargs()["socket_timeout"] for sentinel in sentinels} == {broker.SENTINEL_TIMEOUT}
+        assert {sentinel.get_connection_kwargs()["socket_timeout"] for sentinel in sentinels} == {options.SENTINEL_TIMEOUT}
         deaf.setblocking(False)
         attempts = 0
         with suppress(BlockingIOError):

@@ -2,7 +2,7 @@
 
 import pytest
 
-from celery_platform import broker_checks
+from celery_platform._checks import brokers
 from celery_platform.settings import Settings
 from helpers.sentinels import MASTER, Servers
 from helpers.sites import cli, free_port
@@ -30,7 +30,7 @@ def servers(tmp_path):
 
 
 def levels(**settings):
-    return [finding[:2] for finding in broker_checks.check_redis(Settings(application="shop:app", **settings))]
+    return [finding[:2] for finding in brokers.check_redis(Settings(application="shop:app", **settings))]
 
 
 def test_eviction_policy_is_checked_for_each_server(servers):
@@ -72,7 +72,7 @@ def test_server_that_refuses_info_is_unchecked(servers):
 )
 def test_reported_versions_and_missing_fields(changes, expected):
     info = {"redis_version": "7.0.15", "maxmemory_policy": "noeviction"} | changes
-    assert [finding.level for finding in broker_checks.judge_redis("broker", info)] == expected
+    assert [finding.level for finding in brokers.check_redis_info("broker", info)] == expected
 
 
 def test_check_prints_warnings_and_fails_for_errors(site, servers):

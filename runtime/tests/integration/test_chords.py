@@ -15,10 +15,10 @@ from helpers.targets import only_in_test_all
 SHOP = """
 import json
 from celery import Celery
-from celery_platform import chords
+from celery_platform._results import chords
 
 app = Celery("shop")
-chords.SENDING = 1
+chords.MAX_SEND_TIME = 1
 
 @app.task(name="part")
 def part(number):

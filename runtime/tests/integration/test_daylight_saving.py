@@ -17,7 +17,8 @@ from celery.schedules import crontab, schedule
 from redbeat import RedBeatScheduler, RedBeatSchedulerEntry
 from redbeat.decoder import RedBeatJSONEncoder
 
-from celery_platform import daylight_saving
+from celery_platform._beat import daylight_saving
+from celery_platform._core import patching
 from celery_platform.settings import load_settings
 from helpers import REPOSITORY
 from helpers.clock import Clock
@@ -94,6 +95,7 @@ def guarded(environment: Callable[..., None], monkeypatch: pytest.MonkeyPatch) -
         (RedBeatJSONEncoder, "default"),
     ]:
         monkeypatch.setattr(owner, name, vars(owner)[name])
+    monkeypatch.setattr(patching, "applied", set())
     environment()
     daylight_saving.install(Celery(set_as_current=False), load_settings())
 
@@ -163,7 +165,7 @@ from django.conf import settings
 from django.core.management import call_command
 from django.utils import timezone
 
-from celery_platform import daylight_saving
+from celery_platform._beat import daylight_saving
 from celery_platform.settings import load_settings
 from helpers.clock import Clock
 from test_daylight_saving import START, ZONES, schedules, spans

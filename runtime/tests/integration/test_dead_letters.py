@@ -17,8 +17,14 @@ import pytest
 import redis
 from celery import Celery
 
-from celery_platform import configuration, dead_letters, deliveries, lua, publishing, rabbitmq_transport
-from celery_platform.dead_letters import RabbitStore, RedisStore
+from celery_platform._bootstrap import configuration
+from celery_platform._brokers import publishing
+from celery_platform._brokers.rabbitmq import transport
+from celery_platform._brokers.redis import lua
+from celery_platform._dead_letters import selection
+from celery_platform._dead_letters.rabbitmq_store import RabbitStore
+from celery_platform._dead_letters.redis_store import RedisStore
+from celery_platform._execution import consumer
 from celery_platform.settings import load_settings
 from helpers.brokers import lasting_redis
 from helpers.shop import SHOP, letter, shop, store_of
@@ -186,7 +192,7 @@ def answer(request, exc, traceback):
 
 @pytest.mark.parametrize("shop", ["redis"], indirect=True)
 def test_only_what_celery_refuses_is_a_malformed_message(shop: Site) -> None:
-    class Lost(deliveries.CountingConsumer):
+    class Lost(consumer.CountingConsumer):
         hostname, connection_errors = "host", ()
 
         def __init__(self) -> None:
@@ -289,8 +295,8 @@ def test_a_task_that_kills_the_worker_itself_is_run_a_few_times_only(shop: Site)
 
 
 LONG = """
-from celery_platform import deliveries
-deliveries.RETRY_INTERVAL = 1
+from celery_platform._execution import attempts
+attempts.RETRY_INTERVAL = 1
 
 @app.task(name="long", time_limit=60, soft_time_limit=50, ignore_result=True)
 def long(seconds):
@@ -509,8 +515,8 @@ def test_a_task_is_not_given_up_while_its_result_cannot_be_read(shop: Site, tmp_
     shop.write(
         SHOP
         + """
-from celery_platform import deliveries
-deliveries.RETRY_INTERVAL = 1
+from celery_platform._execution import attempts
+attempts.RETRY_INTERVAL = 1
 
 class Ends(Task):
     def after_return(self, *args):
@@ -544,16 +550,17 @@ def test_a_message_is_not_acknowledged_before_it_is_kept(shop: Site) -> None:
     shop.write(
         SHOP
         + f"""
-from celery_platform import dead_letters, deliveries
-deliveries.RETRY_INTERVAL = 1
-add = dead_letters.{name}.add
+from celery_platform._dead_letters import selection
+from celery_platform._execution import attempts
+attempts.RETRY_INTERVAL = 1
+add = selection.{name}.add
 def failing_add(self, letter):
     if not fixed():
         ran("tried")
         raise OSError("away")
     add(self, letter)
     os.kill(os.getpid(), signal.SIGKILL)
-dead_letters.{name}.add = failing_add
+selection.{name}.add = failing_add
 """
     )
     app = shop.producer()
@@ -680,7 +687,7 @@ def test_what_rabbitmq_gives_up_is_a_dead_letter_too(shop: Site, rabbitmq: tuple
     policy = limit | {"dead-letter-exchange": "dead-letters", "dead-letter-routing-key": "dead-letters"}
     rabbitmq[1]("set_policy", "all", "^default$", json.dumps(policy))
     app = shop.producer()
-    rabbitmq_transport.use_transport()
+    transport.use_transport()
     publishing.declare_delays(app)
     store = store_of(app)
     assert store.list() == []
@@ -719,7 +726,7 @@ def test_old_ones_leave_rabbitmq_without_a_policy(rabbitmq: tuple[str, Callable[
     settings = load_settings()
     app = Celery(set_as_current=False)
     app.conf.update(configuration.celery_config(settings))
-    store = dead_letters.store_of(app, settings)
+    store = selection.store_for(app, settings)
     assert store
     store.add(letter("old"))
     # For 90 days, which is more milliseconds than 32 bits can count.
@@ -733,7 +740,7 @@ def test_nothing_is_installed_if_it_is_switched_off(shop: Site) -> None:
 
     app = Celery()
     url = shop.environment["CELERY_PLATFORM_BROKER_URL"]
-    deliveries.install(app, Settings(application="shop:app", broker_url=url, dead_letters=False))
+    consumer.install(app, Settings(application="shop:app", broker_url=url, dead_letters=False))
     assert app.conf.worker_consumer == "celery.worker.consumer:Consumer"
-    deliveries.install(app, Settings(application="shop:app", broker_url=url))
-    assert issubclass(app.conf.worker_consumer, deliveries.CountingConsumer)
+    consumer.install(app, Settings(application="shop:app", broker_url=url))
+    assert issubclass(app.conf.worker_consumer, consumer.CountingConsumer)

@@ -7,14 +7,19 @@ import time
 from collections import Counter
 from collections.abc import Callable, Iterator
 from datetime import UTC, datetime
+from functools import partial
 from types import SimpleNamespace
 from typing import Any
 
 import pytest
 from celery import Celery
 
-from celery_platform import delay_repair, publishing, rabbitmq_transport
-from celery_platform.versions import calculate_routing_key, level_name
+from celery_platform._brokers import publishing
+from celery_platform._brokers.rabbitmq import channel as rabbitmq_channel
+from celery_platform._brokers.rabbitmq import transport
+from celery_platform._compat.delayed_delivery import calculate_routing_key, level_name
+from celery_platform._legacy import delay_cycles
+from celery_platform._operations.transfer import deliver_delayed
 from helpers.shop import shop, store_of
 from helpers.sites import Site, cli, wait_for
 from helpers.targets import only_in_test_all
@@ -56,7 +61,7 @@ def waiting(control: Callable[..., str]) -> dict[str, int]:
 
 
 def test_task_with_the_history_of_a_delay_arrives(shop: Site) -> None:
-    rabbitmq_transport.use_transport()
+    transport.use_transport()
     app = shop.producer()
     publishing.declare_delays(app)
     send(app, "retry", 3, 0, 1)
@@ -76,8 +81,8 @@ def frequent_tries(rabbitmq_node: tuple[str, Callable[..., str]]) -> Iterator[No
 def test_held_and_waiting_retries_arrive_once(
     shop: Site, rabbitmq: tuple[str, Any], rabbitmq_node: tuple[str, Any], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(rabbitmq_transport, "BROKER_HISTORY", ())
-    rabbitmq_transport.use_transport()
+    monkeypatch.setattr(rabbitmq_channel, "BROKER_HISTORY", ())
+    transport.use_transport()
     app = shop.producer()
     publishing.declare_delays(app)
     # More than the 32 that block a delay queue.
@@ -112,7 +117,7 @@ def test_held_and_waiting_retries_arrive_once(
     expected = Counter([*held, *passing, "blocked", "waiting", "healthy"])
     assert arrivals(app, expected.total(), seconds=20) == expected
     wait_for("empty queues", lambda: not any(waiting(rabbitmq[1]).values()), why=lambda: waiting(rabbitmq[1]))
-    assert not {delay_repair.COPIES, delay_repair.STARTED} & waiting(rabbitmq[1]).keys()
+    assert not {delay_cycles.COPIES, delay_cycles.STARTED} & waiting(rabbitmq[1]).keys()
 
 
 @only_in_test_all
@@ -120,23 +125,23 @@ def test_finish_waits_for_the_rest_of_the_retry_interval(shop, monkeypatch):
     now, waits = [1_000_000], []
 
     def sleep(seconds):
-        if seconds > delay_repair.SILENCE:
+        if seconds > delay_cycles.DRAIN_WAIT:
             waits.append(seconds)
         else:
-            time.sleep(delay_repair.POLL_INTERVAL)
+            time.sleep(delay_cycles.POLL_INTERVAL)
 
-    monkeypatch.setattr(delay_repair, "time", SimpleNamespace(time=lambda: now[0], monotonic=time.monotonic, sleep=sleep))
-    rabbitmq_transport.use_transport()
+    monkeypatch.setattr(delay_cycles, "time", SimpleNamespace(time=lambda: now[0], monotonic=time.monotonic, sleep=sleep))
+    transport.use_transport()
     app = shop.producer()
     publishing.declare_delays(app)
     with app.connection_for_write() as connection:
         channel = connection.default_channel
         # None: `start` was interrupted before it recorded the time. A negative time comes from a host whose clock is ahead.
         for elapsed, expected in ((50, [130]), (180, []), (-3600, [180]), (None, [180])):
-            delay_repair.start(channel, store_of(app))
+            delay_cycles.start(channel, partial(deliver_delayed, store=store_of(app)))
             if elapsed is None:
-                channel.queue_delete(delay_repair.STARTED)
+                channel.queue_delete(delay_cycles.STARTED)
             now[0] += 1000 if elapsed is None else elapsed
             waits.clear()
-            assert delay_repair.finish(channel, store_of(app), timeout=60) == 0
+            assert delay_cycles.finish(channel, partial(deliver_delayed, store=store_of(app)), timeout=60) == 0
             assert waits == expected, elapsed

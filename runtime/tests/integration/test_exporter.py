@@ -22,7 +22,7 @@ import pytest
 import redis
 from celery import Celery
 
-from celery_platform import event_metrics
+from celery_platform._exporter.receiver import receive
 from helpers.managers import Manager
 from helpers.sentinels import MASTER, Servers
 from helpers.sites import Site, cli, free_port, wait_for
@@ -115,7 +115,7 @@ def test_it_tells_what_happens(sites: tuple[Site, Site]) -> None:
 @pytest.mark.parametrize("sites", ["redis"], indirect=True)
 def test_the_active_beat_tells_its_ticks_and_one_that_stands_by_does_not(sites: tuple[Site, Site], tmp_path: Path) -> None:
     shop, monitor = sites
-    shop.write(f"{SHOP}\nfrom celery_platform import beat\nbeat.TELL_INTERVAL = 2\n")
+    shop.write(f"{SHOP}\nfrom celery_platform._beat import ticks\nticks.EVENT_INTERVAL = 2\n")
     seen: list[dict[str, Any]] = []
     command = [Path(sys.executable).with_name("celery"), "-A", "celery_platform.worker:app", "beat", "--max-interval=1", "--pidfile="]
     beats = []
@@ -256,8 +256,8 @@ def test_a_stream_of_events_does_not_keep_heartbeats_from_rabbitmq(
     # RabbitMQ closes a connection that is silent for twice as long.
     app.conf.broker_heartbeat = 1
     stop, seen = threading.Event(), set()
-    receiver = threading.Thread(target=event_metrics.receive, args=(app, lambda event: seen.add(event["type"]), stop))
-    caplog.set_level("INFO", logger=event_metrics.__name__)
+    receiver = threading.Thread(target=receive, args=(app, lambda event: seen.add(event["type"]), stop))
+    caplog.set_level("INFO", logger="celery_platform.event_metrics")
     receiver.start()
     try:
         wait_for("the receiver", lambda: "Receiving events" in caplog.text)

@@ -12,12 +12,15 @@ import redis
 from celery import Celery
 from redbeat.schedulers import get_redis
 
-from celery_platform import beat, failover, results, versions
+from celery_platform._beat import redbeat_config
+from celery_platform._brokers.redis import failover
+from celery_platform._compat import backports
+from celery_platform._results import retries
 from celery_platform.settings import Settings
 from helpers.sentinels import Servers
 from helpers.sites import cli, free_port, wait_for
 
-OURS, KOMBUS = "celery_platform.redis_transport:Transport", "kombu.transport.redis:Transport"
+OURS, KOMBUS = "celery_platform._brokers.redis.transport:Transport", "kombu.transport.redis:Transport"
 
 
 class Endpoint:
@@ -117,8 +120,8 @@ def test_control_command_reaches_subscribers_of_the_new_primary(endpoint):
 def test_waiter_gets_a_result_that_only_the_new_primary_has(endpoint, monkeypatch):
     monkeypatch.setattr(failover, "CHECK_INTERVAL", 0.1)
     reader, worker = (Celery(backend=endpoint.url, set_as_current=False) for _ in range(2))
-    versions.install(reader, endpoint.settings)
-    results.install(reader, endpoint.settings)
+    backports.install(reader, endpoint.settings)
+    retries.install(reader, endpoint.settings)
     worker.backend.store_result("one", None, "STARTED")
     with ThreadPoolExecutor() as pool:
         waiting = pool.submit(lambda: reader.AsyncResult("one").get(timeout=20))
@@ -130,7 +133,7 @@ def test_waiter_gets_a_result_that_only_the_new_primary_has(endpoint, monkeypatc
 
 def test_chord_counter_is_written_to_the_new_primary(endpoint):
     app = Celery(backend=endpoint.url, set_as_current=False)
-    results.install(app, endpoint.settings)
+    retries.install(app, endpoint.settings)
     app.backend.get_state("opens a connection")
     endpoint.fail_over()
     app.backend.add_to_chord("group", None)
@@ -140,7 +143,7 @@ def test_chord_counter_is_written_to_the_new_primary(endpoint):
 @pytest.mark.parametrize("endpoint", [True], indirect=True)
 def test_redbeat_keeps_its_lock(endpoint):
     app = Celery(set_as_current=False)
-    app.conf.update(beat.celery_config(endpoint.settings))
+    app.conf.update(redbeat_config.celery_config(endpoint.settings))
     failover.install(app, endpoint.settings)
     lock = get_redis(app).lock("lock", timeout=30)
     assert lock.acquire()
@@ -187,8 +190,8 @@ def test_worker_survives_and_no_good_task_fails(site, endpoint, transport, pool)
         (site.folder / "go").touch()
         wait_for("the worker to notice", lambda: "Connection to broker lost" in site.log() or worker.poll(), why=site.log)
         endpoint.redirect()
-        versions.install(app, endpoint.settings)
-        results.install(app, endpoint.settings)
+        backports.install(app, endpoint.settings)
+        retries.install(app, endpoint.settings)
         sent.append(app.send_task("work", ("after",)))
         assert [str(result.get(timeout=60, propagate=False)) for result in sent] == ["running", "bad", "after"]
         wait_for("the acknowledgements", lambda: endpoint.new.hlen("dead-letters") and not endpoint.new.hlen("unacked"), why=site.log)

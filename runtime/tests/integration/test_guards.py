@@ -33,7 +33,12 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from kombu import Connection, Consumer, Exchange, Producer, Queue
 from kombu.exceptions import OperationalError
 
-from celery_platform import broker, configuration, guards, publishing, rabbitmq_transport
+from celery_platform._bootstrap import configuration
+from celery_platform._brokers import connections, outages, publishing
+from celery_platform._brokers.options import CONNECT_TIMEOUT, celery_config
+from celery_platform._brokers.rabbitmq import channel as rabbitmq_channel
+from celery_platform._brokers.rabbitmq import transport
+from celery_platform._execution import exits
 from celery_platform.settings import Settings
 from helpers.silent_port import silent_port
 from helpers.sites import Site, wait_for
@@ -65,7 +70,7 @@ def settings(**values: Any) -> Settings:
 def guarded(**values: Any) -> Celery:
     app = Celery("shop", set_as_current=False)
     configuration.apply(app, settings(**values))
-    for part in (broker, guards, rabbitmq_transport, publishing):
+    for part in (connections, outages, exits, transport, publishing):
         part.install(app, settings(**values))
     return app
 
@@ -101,7 +106,7 @@ def test_a_pool_ends_a_task_by_an_exception_of_its_own(module: str) -> None:
     def waits() -> None:
         raise type("Derived", (own,), {})
 
-    guards.fail_on_exit(app)
+    exits.fail_on_exit(app)
     with pytest.raises(own):
         trace.build_tracer("waits", app.tasks["waits"], app=app)("1", (), {})
 
@@ -367,7 +372,7 @@ def test_a_node_that_is_switched_off_keeps_nobody_from_the_next_one(site: Site, 
             with app.connection_for_write() as connection:
                 Producer(connection).publish("", routing_key="default")
             waited.append(time.monotonic() - started)
-        assert waited[0] >= broker.CONNECT_TIMEOUT
+        assert waited[0] >= CONNECT_TIMEOUT
         assert waited[1] < waited[0] / 2
 
         site.write(SHOP)
@@ -519,7 +524,7 @@ def test_each_host_is_verified_against_its_own_name(vhost: str, tmp_path: Path) 
 def test_a_host_of_another_name_is_refused(vhost: str, tmp_path: Path, name: str, server_name: str | None) -> None:
     authority = Authority(tmp_path)
     with Relay(vhost, context=authority.context(*of(name))) as relay:
-        config = broker.celery_config(settings(broker_url=relay.url, tls_ca_file=authority.file))
+        config = celery_config(settings(broker_url=relay.url, tls_ca_file=authority.file))
         tls = config["broker_use_ssl"]
         del tls["server_hostname"]
         with Connection(config["broker_url"], ssl=tls) as connection:
@@ -611,7 +616,7 @@ def test_heartbeats_do_not_keep_a_publisher_waiting(vhost: str, rabbitmq_node: R
     published: dict[str, str] = {}
     with ExitStack() as stack:
         threads = {}
-        for module in ("kombu.transport.pyamqp", "celery_platform.rabbitmq_transport"):
+        for module in ("kombu.transport.pyamqp", "celery_platform._brokers.rabbitmq.transport"):
             options = {"transport": f"{module}:Transport", "transport_options": {"confirm_publish": True}, "heartbeat": 10}
             connection = stack.enter_context(Connection(vhost.replace("guest@", "guest:guest@"), **options))
             producer = Producer(connection.channel())
@@ -628,15 +633,18 @@ def test_heartbeats_do_not_keep_a_publisher_waiting(vhost: str, rabbitmq_node: R
         with out_of_memory(rabbitmq_node[1]):
             for thread in threads.values():
                 thread.start()
-            threads["celery_platform.rabbitmq_transport"].join(60)
-            assert published == {"celery_platform.rabbitmq_transport": "TimeoutError"}
+            threads["celery_platform._brokers.rabbitmq.transport"].join(60)
+            assert published == {"celery_platform._brokers.rabbitmq.transport": "TimeoutError"}
         threads["kombu.transport.pyamqp"].join(60)
         assert published["kombu.transport.pyamqp"] == "published"
 
 
 def test_a_late_confirmation_is_not_the_next_messages(vhost: str) -> None:
     """The next message never reaches RabbitMQ."""
-    for module, outcome in (("kombu.transport.pyamqp", "published"), ("celery_platform.rabbitmq_transport", "RecoverableConnectionError")):
+    for module, outcome in (
+        ("kombu.transport.pyamqp", "published"),
+        ("celery_platform._brokers.rabbitmq.transport", "RecoverableConnectionError"),
+    ):
         outcomes: list[str] = []
         options = {"transport": f"{module}:Transport", "transport_options": {"confirm_publish": True}}
         with Relay(vhost) as relay, Connection(relay.url.replace("@", ":guest@"), **options) as connection:
@@ -666,8 +674,8 @@ def test_a_late_confirmation_is_not_the_next_messages(vhost: str) -> None:
 
 def test_no_answer_of_rabbitmq_is_waited_for_for_ever(vhost: str, monkeypatch: pytest.MonkeyPatch) -> None:
     """A worker cancels its consumers when it is told to stop."""
-    monkeypatch.setattr(rabbitmq_transport, "ANSWER_TIMEOUT", 1)
-    for module, ends in (("kombu.transport.pyamqp", False), ("celery_platform.rabbitmq_transport", True)):
+    monkeypatch.setattr(rabbitmq_channel, "REPLY_TIMEOUT", 1)
+    for module, ends in (("kombu.transport.pyamqp", False), ("celery_platform._brokers.rabbitmq.transport", True)):
         with Relay(vhost) as relay, Connection(relay.url.replace("@", ":guest@"), transport=f"{module}:Transport") as connection:
             consumer = Consumer(connection.channel(), [Queue("cancelled", exclusive=True)])
             consumer.consume()
@@ -704,7 +712,7 @@ with channel.conn_or_acquire() as client, Mutex(client, channel.unacked_mutex_ke
 
 
 def test_a_lock_that_a_killed_worker_holds_does_not_keep_its_messages(redis_url: str) -> None:
-    ours = broker.celery_config(settings(broker_url=redis_url, soft_time_limit=1, time_limit=2, visibility_timeout=3))
+    ours = celery_config(settings(broker_url=redis_url, soft_time_limit=1, time_limit=2, visibility_timeout=3))
     ours = ours["broker_transport_options"]
     # The test has less time than a site.
     ours |= {"unacked_mutex_expire": ours["unacked_mutex_expire"] / 5}

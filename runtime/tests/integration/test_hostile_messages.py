@@ -17,7 +17,7 @@ import pytest
 import redis
 from celery import Celery
 
-from celery_platform import rabbitmq_transport
+from celery_platform._brokers.rabbitmq import decoding, transport
 from helpers.hostile import Hostile
 from helpers.hostile_messages import RAW, Sent, in_redis, messages, publish
 from helpers.shop import shop, store_of
@@ -104,7 +104,7 @@ def test_properties_that_cannot_be_read_are_kept_as_they_came(shop: Site) -> Non
         letters = wait_for("the dead letters", lambda: len(found := store_of(app).list()) == len(RAW) and found)
         assert worker.poll() is None
         assert shop.log().count("ready.") == 1
-    kept = {letter.original.body: letter.original.headers.get(rabbitmq_transport.RAW_PROPERTIES) for letter in letters}
+    kept = {letter.original.body: letter.original.headers.get(decoding.RAW_PROPERTIES) for letter in letters}
     assert [kept[b"%d" % number] for number in (0, 1, 2)] == list(RAW[:3])
 
 
@@ -120,7 +120,7 @@ def test_a_dead_letter_of_rabbitmq_that_cannot_be_read_is_listed_shown_and_remov
     assert store.list() == []
     app.send_task("fails", ("s3cret",), task_id="good")
     publish_raw(app, b"deep", {}, RAW[2])
-    rabbitmq_transport.use_transport()
+    transport.use_transport()
     with app.connection_for_read() as connection:
         queue = app.amqp.queues["default"](connection.default_channel)
         for _ in range(2):

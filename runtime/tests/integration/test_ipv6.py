@@ -65,7 +65,8 @@ def test_redbeat_reaches_its_schedule_by_ipv6(environment: Callable[..., None], 
     import redbeat
     from celery import Celery
 
-    from celery_platform import beat, configuration
+    from celery_platform._beat import ticks
+    from celery_platform._bootstrap import configuration
     from celery_platform.settings import load_settings
 
     with Servers(tmp_path, address="::1") as servers:
@@ -75,5 +76,5 @@ def test_redbeat_reaches_its_schedule_by_ipv6(environment: Callable[..., None], 
             app = Celery("shop", set_as_current=False)
             settings = load_settings()
             configuration.apply(app, settings)
-            beat.install(app, settings)
+            ticks.install(app, settings)
             assert redbeat.schedulers.get_redis(app).ping()

@@ -87,7 +87,7 @@ def test_a_task_that_runs_while_the_broker_is_lost_runs_once(shop: Site, redis_u
 def test_a_message_that_is_read_after_its_lease_is_the_next_ones(redis_url: str) -> None:
     """As by a worker that stood still after Redis had given it the message."""
     queue = Queue("work", Exchange("work"), routing_key="work")
-    url, options = f"{redis_url}/0", {"transport": "celery_platform.redis_transport:Transport", "transport_options": {"lease": 1}}
+    url, options = f"{redis_url}/0", {"transport": "celery_platform._brokers.redis.transport:Transport", "transport_options": {"lease": 1}}
     with Connection(url, **options) as one, Connection(url, **options) as two:
         late, taken, next_one = one.channel(), [], queue(two.channel())
         next_one.declare()

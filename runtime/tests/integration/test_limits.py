@@ -13,7 +13,7 @@ import pytest
 import redis
 from celery import Celery
 
-from celery_platform.dead_letters import RedisStore
+from celery_platform._dead_letters.redis_store import RedisStore
 from helpers.sites import Site, wait_for
 from helpers.targets import only_in_test_all
 

@@ -165,7 +165,7 @@ def test_rotation_loses_no_line(shop: Site) -> None:
 
 def test_a_file_is_set_aside_when_it_is_too_large(shop: Site) -> None:
     shop.set(soft_time_limit="100", time_limit="200")
-    shop.write(SHOP + "\nfrom celery_platform import logs\nlogs.LARGEST_FILE = 100_000\n")
+    shop.write(SHOP + "\nfrom celery_platform._observability.logs import handlers\nhandlers.MAX_FILE_SIZE = 100_000\n")
     file, earlier = shop.folder / "file.log", shop.folder / "file.earlier.log"
     with shop.worker(f"--logfile={file}", "--concurrency=3"):
         for _ in range(3):
@@ -184,7 +184,7 @@ def test_a_file_is_set_aside_when_it_is_too_large(shop: Site) -> None:
 
 def test_a_file_that_cannot_be_set_aside_holds_up_nobody(shop: Site) -> None:
     shop.set(soft_time_limit="100", time_limit="200")
-    shop.write(SHOP + "\nfrom celery_platform import logs\nlogs.LARGEST_FILE = 10_000\n")
+    shop.write(SHOP + "\nfrom celery_platform._observability.logs import handlers\nhandlers.MAX_FILE_SIZE = 10_000\n")
     (shop.folder / "file.earlier.log" / "in the way").mkdir(parents=True)
     with shop.worker(f"--logfile={shop.folder / 'file.log'}", "--concurrency=2"):
         for _ in range(2):

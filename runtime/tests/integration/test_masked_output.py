@@ -5,7 +5,7 @@ from dataclasses import replace
 
 import pytest
 
-from celery_platform.masking import masked
+from celery_platform._core.masking import masked
 from celery_platform.settings import MASK
 from helpers.shop import letter, shop, store_of
 from helpers.sites import cli

@@ -20,7 +20,7 @@ import celery_platform, importlib.metadata, importlib.resources
 assert celery_platform.__version__ == importlib.metadata.version("celery-platform")
 files = {file.name for file in importlib.resources.files("celery_platform").iterdir()}
 assert "py.typed" in files, files
-from celery_platform import lua
+from celery_platform._brokers.redis import lua
 try:
     celery_platform.load_settings()
 except celery_platform.BadSettings as error:
@@ -37,7 +37,7 @@ def test_it_works_where_nothing_else_is_installed(tmp_path: Path) -> None:
         [licence] = [name for name in built.namelist() if name.endswith("/LICENSE")]
         assert built.read(licence) == (RUNTIME.parent / "LICENSE").read_bytes()
     subprocess.run([uv, "venv", "--quiet", f"--python={sys.executable}", python.parents[1]], check=True)
-    subprocess.run([uv, "pip", "install", "--quiet", f"--python={python}", wheel], check=True)
+    subprocess.run([uv, "pip", "install", "--quiet", f"--python={python}", f"{wheel}[breakers]"], check=True)
 
     told = subprocess.run([python, "-c", USE], cwd=tmp_path, env={}, check=True, capture_output=True, text=True).stdout
     assert "CELERY_PLATFORM_APPLICATION" in told
@@ -50,17 +50,9 @@ def test_it_works_where_nothing_else_is_installed(tmp_path: Path) -> None:
         return checked.stdout + checked.stderr
 
     assert re.fullmatch(r"ok: 1 tasks in shop\nNot checked: whether the broker is a Redis Cluster.*\n", check())
-    assert "install celery-platform[breakers]" in check(CELERY_PLATFORM_BREAKERS='{"*": {}}')
+    assert check(CELERY_PLATFORM_BREAKERS='{"*": {}}').startswith("ok: ")
     shown = subprocess.run([python.with_name("celery-platform"), "--help"], env={}, check=True, capture_output=True, text=True).stdout
     assert "dead-letters" in shown
-
-
-def test_the_readme_says_where_each_module_belongs() -> None:
-    named = re.findall(r"`(\w+)`", (RUNTIME / "README.md").read_text().partition("## Where things are")[2])
-    modules = {
-        path.stem for path in (RUNTIME / "src/celery_platform").iterdir() if not path.name.startswith("_") and path.name != "py.typed"
-    }
-    assert sorted(named) == sorted(modules | {"celery_platform"})
 
 
 @pytest.mark.parametrize("module", ["worker", "producer"])

@@ -14,7 +14,7 @@ import pytest
 import redis
 from celery import Celery
 
-from celery_platform.serialization import generate_key
+from celery_platform._serialization.keyring import generate_key
 from helpers.permissions import PASSWORD, PRODUCER, add_redis_user
 from helpers.sentinels import Servers
 from helpers.silent_port import silent_port
@@ -147,7 +147,7 @@ def test_requests_that_come_while_another_one_reads_the_settings_reach_the_broke
     source = """
         import faulthandler, time
         from concurrent.futures import ThreadPoolExecutor
-        from celery_platform import configuration
+        from celery_platform._bootstrap import configuration
         from shop import app, sell
         faulthandler.dump_traceback_later(60, exit=True)
         apply = configuration.apply
@@ -190,7 +190,7 @@ def test_a_request_that_asks_the_workers_and_one_that_sends_do_not_wait_for_each
             asked, sent = pool.submit(ask), pool.submit(sell.delay, 1)
             print(type(asked.result()).__module__, len(sent.result().id))
     """
-    assert run(site, source) == "celery_platform.redis_transport 36\n"
+    assert run(site, source) == "celery_platform._brokers.redis.transport 36\n"
 
 
 @only_in_test_all
@@ -303,7 +303,7 @@ def test_who_waits_for_a_result_waits_through_a_failover(site: Site, tmp_path: P
 def test_a_producer_needs_no_package_but_celery(site: Site, redis_url: str) -> None:
     site.write(TASKS)
     site.set(broker_url=f"{redis_url}/0")
-    absent = "import sys; sys.modules |= dict.fromkeys(['cryptography', 'pybreaker', 'redbeat', 'prometheus_client'])\n"
+    absent = "import sys; sys.modules |= dict.fromkeys(['cryptography', 'redbeat', 'prometheus_client'])\n"
     assert run(site, absent, "from shop import sell; print(len(sell.delay(1).id))") == "36\n"
 
 

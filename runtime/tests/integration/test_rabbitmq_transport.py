@@ -9,14 +9,15 @@ from amqp.exceptions import ChannelError, RecoverableConnectionError, ResourceLo
 from celery import Celery
 from kombu import Connection, Consumer, Exchange, Producer, Queue
 
-from celery_platform import rabbitmq_transport
+from celery_platform._brokers.rabbitmq import transport as rabbitmq_transport
+from celery_platform._brokers.rabbitmq.channel import Channel
 from celery_platform.settings import Settings
 from helpers.shop import shop
 from helpers.sites import wait_for
 
 __all__ = ["shop"]
 pytestmark = pytest.mark.slow
-OURS, PLAIN = "celery_platform.rabbitmq_transport:Transport", "kombu.transport.pyamqp:Transport"
+OURS, PLAIN = "celery_platform._brokers.rabbitmq.transport:Transport", "kombu.transport.pyamqp:Transport"
 
 
 @pytest.fixture
@@ -147,7 +148,7 @@ def test_positional_exchange_is_mapped_to_its_entrance(connect):
 def test_publishing_declares_no_predefined_queue(shop, connect, monkeypatch):
     """From RabbitMQ 4.2.6, a producer may not even declare a queue passively."""
     app = shop.producer()
-    monkeypatch.setattr(rabbitmq_transport.Channel, "queue_declare", lambda *_, **options: pytest.fail(f"Declared {options}"))
+    monkeypatch.setattr(Channel, "queue_declare", lambda *_, **options: pytest.fail(f"Declared {options}"))
     app.send_task("works", ignore_result=True)
     channel = connect(PLAIN).channel()
     assert wait_for("the task", lambda: channel.basic_get("default")).headers["task"] == "works"

@@ -10,13 +10,16 @@ import pytest
 import redis
 from celery import Celery
 
-from celery_platform import broker_state, queue_status, redis_transport
-from celery_platform.priorities import list_key, use_all_lists
-from celery_platform.redis_transport import release, tasks_key, times_key
+from celery_platform._brokers import stats
+from celery_platform._brokers.redis import control, producing
+from celery_platform._brokers.redis.keys import tasks_key, times_key
+from celery_platform._brokers.redis.priorities import list_key, use_all_lists
+from celery_platform._brokers.redis.scheduling import release
+from celery_platform._operations.queue_status import waiting_tasks
 from celery_platform.settings import QueueSetting, Settings
 from helpers.sites import cli
 
-OURS, KOMBUS = "celery_platform.redis_transport:Transport", "kombu.transport.redis:Transport"
+OURS, KOMBUS = "celery_platform._brokers.redis.transport:Transport", "kombu.transport.redis:Transport"
 TEN = list(range(10))
 
 
@@ -124,10 +127,10 @@ def test_counts_include_all_lists_and_due_tasks(redis_url, server):
         schedule(connection, server, "due", 1)
         schedule(connection, server, "later", time.time() + 600)
     settings = Settings(application="shop", broker_url=redis_url, queues=[QueueSetting("work")], default_queue="work")
-    look = broker_state.Redis(settings).look()
+    look = stats.RedisPoller(settings).look()
     assert {step: length for (_, step), length in look.lengths.items()} == {"0": 1, "3": 0, "5": 1, "6": 0, "8": 1, "9": 0}
     assert look.scheduled == {"work": 1}
-    assert queue_status.waiting_tasks(settings) == {"new": 1, "old": 1}
+    assert waiting_tasks(settings) == {"new": 1, "old": 1}
 
 
 @pytest.mark.slow
@@ -167,9 +170,9 @@ def test_late_reply_to_an_earlier_request_does_not_end_the_wait(redis_url):
     app.conf.broker_transport = OURS
     with app.connection_for_write() as connection:
         mailbox = app.control.mailbox(connection)
-        mailbox.__class__ = redis_transport.Mailbox
+        mailbox.__class__ = control.Mailbox
         mailbox.reply_queue(connection.default_channel).declare()
         for ticket in ("earlier", "current"):
             mailbox._publish_reply({"one": ticket}, mailbox.reply_exchange.name, mailbox.oid, ticket)
-        redis_transport.listeners.count = 1
+        producing.listeners.count = 1
         assert mailbox._collect("current", timeout=3600) == [{"one": "current"}]

@@ -30,25 +30,32 @@ import redbeat.schedulers
 import redis
 import redis.lock
 import yaml
-from celery.events.dispatcher import EventDispatcher
 from kombu.asynchronous.hub import Hub
 from kombu.exceptions import OperationalError
 from kombu.transport import TRANSPORT_ALIASES
 from redis._parsers.base import BaseParser
 
 import celery_platform
-from celery_platform import chords, dead_letters, guards, leases, lua, redis_transport, scheduled_control
-from celery_platform.broker import HEALTH_CHECK_INTERVAL
-from celery_platform.dead_letters import RedisStore
-from celery_platform.redis_transport import Unconfirmed
-from celery_platform.settings import BadSettings, load_settings
+from celery_platform._brokers import outages
+from celery_platform._brokers.errors import Unconfirmed
+from celery_platform._brokers.options import HEALTH_CHECK_INTERVAL
+from celery_platform._brokers.redis import consuming, keys, leases, lua, producing, qos, scheduling
+from celery_platform._brokers.redis import transport as redis_transport
+from celery_platform._brokers.redis.transport import ALIASES
+from celery_platform._control import scheduled_replies
+from celery_platform._core import patching
+from celery_platform._dead_letters import redis_store
+from celery_platform._dead_letters.redis_store import RedisStore
+from celery_platform._results import chords
+from celery_platform.exceptions import BadSettings
+from celery_platform.settings import load_settings
 from helpers import REPOSITORY
 from helpers.brokers import lasting_redis
 from helpers.sentinels import MASTER, PASSWORD, Servers
 from helpers.sites import Site, free_port, wait_for
 from helpers.targets import only_in_test_all
 
-OURS = "celery_platform.redis_transport:Transport"
+OURS = "celery_platform._brokers.redis.transport:Transport"
 KOMBUS = "kombu.transport.redis:Transport"
 #: For what kombu has or does since 5.7 alone; all else also holds with 5.4 to 5.6 (test_versions.py).
 since_5_7 = pytest.mark.skipif(kombu.VERSION < (5, 7), reason="since kombu 5.7")
@@ -102,10 +109,10 @@ class Taker:
 
     def take(self, count: int, seconds: float = 20) -> list[Any]:
         """Return the bodies taken so far once there are so many."""
-        wait_for(f"{count} messages", lambda: self.look(0.2) or len(self.bodies) >= count, seconds, every=0)
+        wait_for(f"{count} messages", lambda: self.renew(0.2) or len(self.bodies) >= count, seconds, every=0)
         return self.bodies
 
-    def look(self, seconds: float) -> None:
+    def renew(self, seconds: float) -> None:
         with suppress(TimeoutError):
             self.connection.drain_events(timeout=seconds)
 
@@ -132,7 +139,7 @@ def servers(tmp_path: Path) -> Iterator[Servers]:
 @pytest.fixture
 def shop(site: Site, redis_url: str, monkeypatch: pytest.MonkeyPatch) -> Site:
     """A site whose tasks write down that they ran, and that knows no result backend."""
-    for scheme in redis_transport.ALIASES:
+    for scheme in ALIASES:
         monkeypatch.setitem(TRANSPORT_ALIASES, scheme, TRANSPORT_ALIASES[scheme])
     monkeypatch.setattr(kombu.transport, "_transport_cache", {})
     site.write(SHOP)
@@ -285,7 +292,7 @@ def test_no_more_is_taken_than_the_prefetch_count_allows(redis_url: str, server:
         send(connection, *range(5))
         taker = Taker(connection, prefetch=2, ack=False)
         taker.take(2)
-        taker.look(1)
+        taker.renew(1)
         assert (taker.bodies, server.hlen("unacked"), server.llen("work")) == ([0, 1], 2, 3)
         taker.messages[0].ack()
         assert taker.take(3) == [0, 1, 2]
@@ -311,7 +318,7 @@ def test_messages_of_a_lost_consumer_return_without_an_event_loop(redis_url: str
         finder = Taker(connection)
         end = time.monotonic() + 20
         while not finder.bodies and time.monotonic() < end:
-            finder.look(2)
+            finder.renew(2)
         assert finder.bodies == ["task"]
 
 
@@ -348,7 +355,7 @@ def test_what_cannot_be_recorded_stays_in_its_queue(redis_url: str, server: redi
         send(connection, "first", "second")
         before = server.lrange("work", 0, -1)
         taker = Taker(connection)
-        wait_for("what is told", lambda: taker.look(0.2) or "WRONGTYPE" in caplog.text)
+        wait_for("what is told", lambda: taker.renew(0.2) or "WRONGTYPE" in caplog.text)
         assert (server.lrange("work", 0, -1), taker.bodies) == (before, [])
         server.delete("unacked")
         taker.take(2)
@@ -381,7 +388,7 @@ def test_a_full_redis_is_emptied_and_takes_tasks_again(redis_url: str, server: r
             assert taker.take(3) == ["first", "second", "third"]
             publisher = threading.Thread(target=send, args=(other, "fourth"), kwargs={"retry": True, "retry_policy": retry})
             publisher.start()
-            taker.look(1)
+            taker.renew(1)
         finally:
             server.config_set("maxmemory", 0)
         assert taker.take(4)[3:] == ["fourth"]
@@ -436,7 +443,8 @@ def test_workers_outlive_a_full_disk_and_start_with_one(shop: Site, tmp_path: Pa
 
 def test_an_acknowledgement_waits_until_a_full_disk_has_room(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(BaseParser, "EXCEPTION_CLASSES", dict(BaseParser.EXCEPTION_CLASSES))
-    guards.wait_for_busy_redis()
+    monkeypatch.setattr(patching, "applied", set())
+    outages.retry_busy_redis()
     port, disk = free_port(), tmp_path / "disk"
     disk.mkdir()
     with lasting_redis(port, disk), redis.Redis(port=port) as server, connect(f"redis://127.0.0.1:{port}") as connection:
@@ -452,13 +460,12 @@ def test_an_acknowledgement_waits_until_a_full_disk_has_room(tmp_path: Path, mon
 
 
 @pytest.mark.parametrize("connected", [True, False])
-def test_no_event_waits_for_a_broker_that_is_gone(shop: Site, servers: Servers, monkeypatch: pytest.MonkeyPatch, connected: bool) -> None:
+def test_no_event_waits_for_a_broker_that_is_gone(shop: Site, servers: Servers, connected: bool) -> None:
     """It would keep its worker from stopping when it is told to."""
-    monkeypatch.setattr(EventDispatcher, "_publish", EventDispatcher._publish)
-    guards.keep_events()
     port = servers.redis()
     shop.set(broker_url=f"redis://127.0.0.1:{port}/0")
     app = shop.producer()
+    outages.buffer_events(app)
     with app.connection_for_write() as connection:
         events = app.events.Dispatcher(connection, hostname="w")
         if connected:
@@ -541,7 +548,7 @@ def test_what_was_claimed_by_a_lost_worker_returns_whatever_its_form(redis_url: 
         server.lpush("work", json.dumps(message), b"no JSON \xff", json.dumps(message))
         lost = Taker(connection, ack=False)
         lost.consumer.on_message = lost.messages.append
-        wait_for("all claims", lambda: lost.look(0.2) or server.hlen("unacked") == 3)
+        wait_for("all claims", lambda: lost.renew(0.2) or server.hlen("unacked") == 3)
         assert len(set(server.hkeys("unacked"))) == 3
         server.hset("unacked", "1", json.dumps([message, "work", "work"]))
         server.zadd("unacked_index", {"1": 1})
@@ -549,7 +556,7 @@ def test_what_was_claimed_by_a_lost_worker_returns_whatever_its_form(redis_url: 
         with connect(redis_url, lease=1) as second:
             finder = Taker(second)
             finder.consumer.on_message = finder.messages.append
-            wait_for("all", lambda: finder.look(0.2) or len(finder.messages) == 4)
+            wait_for("all", lambda: finder.renew(0.2) or len(finder.messages) == 4)
     unreadable = {"application/octet-stream": b"no JSON \xff"}
     assert {found.content_type: found.body for found in finder.messages if found.content_type} == unreadable
     assert [found.headers.get("file") for found in finder.messages].count("\udcff") == 3
@@ -559,11 +566,11 @@ def test_what_was_claimed_by_a_lost_worker_returns_whatever_its_form(redis_url: 
 
 
 def test_a_message_wakes_a_waiting_worker(redis_url: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(redis_transport, "IDLE_WAIT", 60)
-    monkeypatch.setattr(redis_transport, "POLL_AT_START", 0)
+    monkeypatch.setattr(consuming, "IDLE_WAIT", 60)
+    monkeypatch.setattr(consuming, "POLL_AT_START", 0)
     with connect(redis_url) as connection, connect(redis_url) as producer:
         taker = Taker(connection, QUEUE, kombu.Queue("other", routing_key="other"))
-        taker.look(0.5)
+        taker.renew(0.5)
         assert taker.channel._wait
         send(producer, "task")
         assert taker.take(1) == ["task"]
@@ -571,38 +578,38 @@ def test_a_message_wakes_a_waiting_worker(redis_url: str, monkeypatch: pytest.Mo
 
 def test_messages_without_a_wake_up_are_found(redis_url: str, monkeypatch: pytest.MonkeyPatch) -> None:
     """The first one may wait for IDLE_WAIT, and no other."""
-    monkeypatch.setattr(redis_transport, "POLL_AT_START", 0)
+    monkeypatch.setattr(consuming, "POLL_AT_START", 0)
     with connect(redis_url) as connection, connect(redis_url, KOMBUS) as producer:
         taker = Taker(connection)
-        taker.look(0.5)
-        assert taker.channel._wait[-1] == redis_transport.IDLE_WAIT
+        taker.renew(0.5)
+        assert taker.channel._wait[-1] == consuming.IDLE_WAIT
         send(producer, "first")
         taker.take(1)
 
         waits, start = [], taker.channel._brpop_start
         monkeypatch.setattr(taker.channel, "_brpop_start", lambda *arguments: waits.append(taker.channel._wait) or start(*arguments))
         for number in range(2):
-            wait_for("a wait", lambda: taker.look(0.3) or any(waits))
+            wait_for("a wait", lambda: taker.renew(0.3) or any(waits))
             send(producer, number)
             assert taker.take(number + 2)[-1] == number
-        assert {wait[-1] for wait in waits if wait} == {redis_transport.POLL_INTERVAL}
+        assert {wait[-1] for wait in waits if wait} == {consuming.POLL_INTERVAL}
 
 
 def test_worker_waits_only_until_the_next_scheduled_task(redis_url, server, monkeypatch):
-    monkeypatch.setattr(redis_transport, "IDLE_WAIT", 600)
-    monkeypatch.setattr(redis_transport, "POLL_AT_START", 0)
-    server.zadd(redis_transport.times_key("work"), {"0later": time.time() + 300})
+    monkeypatch.setattr(consuming, "IDLE_WAIT", 600)
+    monkeypatch.setattr(consuming, "POLL_AT_START", 0)
+    server.zadd(keys.times_key("work"), {"0later": time.time() + 300})
     with connect(redis_url) as connection:
         taker = Taker(connection)
-        wait = wait_for("the wait command", lambda: taker.look(0.2) or taker.channel._wait)
-        assert redis_transport.POLL_INTERVAL < wait[-1] <= 300
+        wait = wait_for("the wait command", lambda: taker.renew(0.2) or taker.channel._wait)
+        assert consuming.POLL_INTERVAL < wait[-1] <= 300
 
 
 @only_in_test_all
 def test_an_idle_worker_is_quiet(shop: Site, server: redis.Redis) -> None:
     """It sends no more than two commands a second, its heartbeats among them."""
     shop.set(lease="15")
-    shop.write(SHOP + "\nfrom celery_platform import redis_transport\nredis_transport.POLL_AT_START = 0\n")
+    shop.write(SHOP + "\nfrom celery_platform._brokers.redis import consuming\nconsuming.POLL_AT_START = 0\n")
     with shop.worker():
         time.sleep(3)
         server.config_resetstat()
@@ -651,7 +658,7 @@ def test_a_half_open_connection_is_dropped(
         if loop:
             hub = Hub()
             connection.register_with_event_loop(hub)
-            taker.look = lambda _: hub.run_once()  # type: ignore[method-assign]
+            taker.renew = lambda _: hub.run_once()  # type: ignore[method-assign]
 
         def thaw(record: logging.LogRecord) -> bool:
             if "got no reply" in record.getMessage():
@@ -660,9 +667,9 @@ def test_a_half_open_connection_is_dropped(
 
         # The server is back before the next connection.
         monkeypatch.setattr(caplog.handler, "filters", [thaw])
-        taker.look(0.5)
+        taker.renew(0.5)
         servers.running[port].send_signal(signal.SIGSTOP)
-        wait_for("a dropped connection", lambda: taker.look(0.5) or "got no reply" in caplog.text, every=0)
+        wait_for("a dropped connection", lambda: taker.renew(0.5) or "got no reply" in caplog.text, every=0)
         send(connection, "task")
         assert taker.take(1) == ["task"]
 
@@ -670,11 +677,11 @@ def test_a_half_open_connection_is_dropped(
 def test_a_connection_that_waits_is_not_taken_for_half_open(
     redis_url: str, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(redis_transport, "POLL_AT_START", 0)
+    monkeypatch.setattr(consuming, "POLL_AT_START", 0)
     with connect(redis_url, health_check_interval=1) as connection:
         taker = Taker(connection)
         for _ in range(8):
-            taker.look(0.5)
+            taker.renew(0.5)
     assert "got no reply" not in caplog.text
 
 
@@ -682,7 +689,7 @@ def test_a_lost_connection_does_not_keep_its_channel_from_closing(servers: Serve
     port = servers.redis()
     with connect(f"redis://127.0.0.1:{port}") as connection:
         taker = Taker(connection)
-        taker.look(0.5)
+        taker.renew(0.5)
         servers.running[port].send_signal(signal.SIGSTOP)
         # Sends a command, to which no reply comes.
         connection.transport.cycle.on_poll_start()
@@ -720,11 +727,11 @@ def test_new_credentials_reach_the_waiting_connection(redis_url: str, server: re
     token = import_module("redis.auth.token").SimpleToken("new", -1, 0, {"oid": "rotated"})
     with connect(redis_url, client_name="taker") as connection:
         taker = Taker(connection)
-        taker.look(0.5)
+        taker.renew(0.5)
         server.acl_setuser("rotated", enabled=True, passwords="+new", commands=["+@all"], keys=["*"], channels=["*"])
         waiting = taker.channel.client.connection
         waiting.set_re_auth_token(token)
-        taker.look(1)
+        taker.renew(1)
         send(connection, "task")
         assert taker.take(1) == ["task"]
         assert waiting is taker.channel.client.connection
@@ -774,7 +781,7 @@ def test_the_role_allows_every_command_that_an_option_can_call(server: redis.Red
     known = {name.decode() for name in server.command_list()}
     theirs, ours = (
         (celery.backends.redis, kombu.transport.redis, redis.lock, redbeat.schedulers),
-        (chords, dead_letters, leases, lua, redis_transport, scheduled_control),
+        (chords, redis_store, consuming, leases, lua, producing, qos, redis_transport, scheduling, scheduled_replies),
     )
     modules = theirs + ours
     # Methods of redis-py's that are named as a command is.
@@ -877,7 +884,7 @@ def test_an_unconfirmed_message_that_a_worker_took_counts_as_published(servers: 
         published = pool.submit(send, producer, "taken")
         assert taker.take(1) == ["taken"]
         published.result()
-        taker.look(0.5)
+        taker.renew(0.5)
         assert taker.bodies == ["taken"]
 
 
@@ -920,9 +927,9 @@ with app.connection_for_write() as connection:
 @pytest.mark.parametrize(
     ("setting", "url", "shown"),
     [
-        ("atomic", "redis://{}/0", "celery_platform.redis_transport Transport redis redis://{}/0"),
-        ("atomic", "rediss://{}/0;rediss://{}/0", "celery_platform.redis_transport Transport redis rediss://{}/0"),
-        ("atomic", "sentinel://{}/0;sentinel://{}/0", "celery_platform.redis_transport SentinelTransport redis sentinel://{}/0"),
+        ("atomic", "redis://{}/0", "celery_platform._brokers.redis.transport Transport redis redis://{}/0"),
+        ("atomic", "rediss://{}/0;rediss://{}/0", "celery_platform._brokers.redis.transport Transport redis rediss://{}/0"),
+        ("atomic", "sentinel://{}/0;sentinel://{}/0", "celery_platform._brokers.redis.transport SentinelTransport redis sentinel://{}/0"),
         ("kombu", "redis://{}/0", "kombu.transport.redis Transport redis redis://{}/0"),
     ],
 )

@@ -13,8 +13,11 @@ import redis
 from celery import Celery
 from kombu import compression
 
-from celery_platform import dead_letters, move, rabbitmq_transport, redis_transport
-from celery_platform.refusals import TooLarge
+from celery_platform._brokers.errors import TooLarge
+from celery_platform._brokers.rabbitmq.transport import use_transport
+from celery_platform._brokers.redis import transport as redis_transport
+from celery_platform._dead_letters import redis_store, transfer
+from celery_platform._dead_letters.model import CODEC_HEADER, DeadLetter
 from celery_platform.settings import Settings
 from helpers.shop import SHOP, letter, shop, store_of
 from helpers.sites import Site, wait_for
@@ -25,8 +28,8 @@ __all__ = ["shop"]
 #: Bytes; the lowest limit that Redis can have.
 LIMIT = 2**20
 TASKS = """
-from celery_platform import deliveries
-deliveries.REFUSED_INTERVAL = 2
+from celery_platform._execution import consumer
+consumer.REFUSED_INTERVAL = 2
 
 @app.task(name="quotes")
 def quotes(document):
@@ -67,7 +70,7 @@ def limited(shop: Site, redis_url: str, request: pytest.FixtureRequest) -> Itera
         # A channel reads it when it opens.
         change = "{{ok, Old}} = application:get_env(rabbit, max_message_size), application:set_env(rabbit, max_message_size, {}), Old."
         usual = control("eval", change.format(LIMIT)).strip()
-        rabbitmq_transport.use_transport()
+        use_transport()
     else:
         redis_transport.install(Celery(set_as_current=False), Settings(application="shop:app", broker_url=redis_url))
     yield shop
@@ -80,7 +83,7 @@ def runs(site: Site, task: str) -> int:
     return (site.folder / "ran").read_text().split().count(task)
 
 
-def with_body(body: bytes, id: str = "1", **headers: Any) -> dead_letters.DeadLetter:
+def with_body(body: bytes, id: str = "1", **headers: Any) -> DeadLetter:
     original = letter(id).original
     return letter(id, original=replace(original, body=body, headers=original.headers | headers, content_encoding="binary"))
 
@@ -156,7 +159,7 @@ def test_dead_letters_at_and_above_the_limits_of_rabbitmq(limited: Site) -> None
     store = store_of(app)
     app.amqp.queues["default"](app.connection_for_write().default_channel).declare()
     full, above = with_body(os.urandom(LIMIT), "full"), with_body(os.urandom(3 * LIMIT), "above")
-    unpacked = with_body(b"x" * 2 * LIMIT, "compressed", **{dead_letters.CODEC_HEADER: "application/x-gzip"})
+    unpacked = with_body(b"x" * 2 * LIMIT, "compressed", **{CODEC_HEADER: "application/x-gzip"})
     for kept in (full, above, unpacked):
         store.add(kept)
     assert store.list() == [full, above, unpacked]
@@ -175,7 +178,7 @@ def test_dead_letters_at_and_above_the_limits_of_rabbitmq(limited: Site) -> None
     assert store.remove([damaged.id]) == 1
     assert store.list() == []
 
-    assert not move.deliver(above.original, store)
+    assert not transfer.deliver(above.original, store)
     assert [(kept.reason, kept.task, kept.original) for kept in store.list()] == [("rejected", "fails", above.original)]
 
 
@@ -183,7 +186,7 @@ def test_dead_letters_at_and_above_the_limits_of_rabbitmq(limited: Site) -> None
 @pytest.mark.parametrize("shop", ["rabbitmq"], indirect=True)
 def test_task_whose_headers_fill_a_frame_is_kept_and_replayed(shop: Site) -> None:
     """Its process dies, and there is no room for the header that counts its runs."""
-    rabbitmq_transport.use_transport()
+    use_transport()
     app = shop.producer()
     store = store_of(app)
     for size in range(2**17, 0, -8):
@@ -260,7 +263,7 @@ RELEASED = (
 def test_dead_letter_of_a_released_version_is_replayed(shop: Site, redis_url: str) -> None:
     app = shop.producer()
     store = store_of(app)
-    if isinstance(store, dead_letters.RedisStore):
+    if isinstance(store, redis_store.RedisStore):
         redis.Redis.from_url(redis_url).pipeline().hset("shop:dead-letters", "1", RELEASED).zadd(
             "shop:dead-letters-by-time", {"1": 2}
         ).execute()

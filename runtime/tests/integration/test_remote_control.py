@@ -16,7 +16,7 @@ from amqp.exceptions import AMQPError
 from celery import Celery
 from celery.events.event import get_exchange
 
-from celery_platform import remote_control
+from celery_platform._control import authorization
 from helpers.hostile import Hostile, deep, liar
 from helpers.shop import store_of
 from helpers.sites import Site, wait_for
@@ -48,7 +48,7 @@ COMMANDS: dict[str, dict[str, Any]] = {
 def monitors(shop: Site) -> Celery:
     """Return an application that asks by the mailbox of monitors."""
     app = shop.producer()
-    app.control.mailbox = remote_control.of_monitors(app.control.mailbox)
+    app.control.mailbox = authorization.monitor_mailbox(app.control.mailbox)
     return app
 
 
@@ -168,7 +168,7 @@ class Attack:
     def connect(self) -> None:
         self.connection = self.app.connection_for_write()
         self.producer = self.connection.Producer(auto_declare=False)
-        mailboxes = self.app.control.mailbox, remote_control.of_monitors(self.app.control.mailbox)
+        mailboxes = self.app.control.mailbox, authorization.monitor_mailbox(self.app.control.mailbox)
         for exchange in (get_exchange(self.connection), *(mailbox.exchange for mailbox in mailboxes)):
             exchange(self.producer.channel).declare()
 

@@ -17,14 +17,16 @@ from urllib.parse import urlsplit
 import pytest
 import redis
 from celery import Celery, Task, chain, chord
-from pybreaker import STATE_CLOSED, STATE_HALF_OPEN
 
-from celery_platform import execution, rate_limits, resilience, shared_store
-from celery_platform.circuits import CircuitBreaker, SharedCircuit
-from celery_platform.dead_letters import RabbitStore, RedisStore
-from celery_platform.rate_limits import RateLimit
+from celery_platform._compat import tracer
+from celery_platform._dead_letters.rabbitmq_store import RabbitStore
+from celery_platform._dead_letters.redis_store import RedisStore
+from celery_platform._resilience import protection, rate_limits, shared_state
+from celery_platform._resilience.circuit_breaker import CLOSED, HALF_OPEN, CircuitBreaker, SharedCircuit
+from celery_platform._resilience.rate_limits import RateLimit
+from celery_platform._resilience.shared_state import SharedState
+from celery_platform.exceptions import TaskDeferred
 from celery_platform.settings import Breaker, Settings
-from celery_platform.shared_store import PutOff, Store
 from helpers.shop import use_broker
 from helpers.sites import Site, free_port, wait_for
 from helpers.targets import on_redis_first, only_in_test_all
@@ -128,8 +130,8 @@ def shop(request: pytest.FixtureRequest, site: Site, redis_url: str) -> Site:
 
 
 @pytest.fixture
-def store(redis_url: str) -> Store:
-    return Store(redis.Redis.from_url(redis_url), "shop:")
+def store(redis_url: str) -> SharedState:
+    return SharedState(redis.Redis.from_url(redis_url), "shop:")
 
 
 def runs(site: Site, name: str = "") -> list[dict[str, Any]]:
@@ -258,7 +260,7 @@ def test_tasks_run_while_redis_is_away(shop: Site) -> None:
 
 def test_a_redis_that_does_not_answer_is_waited_for_once() -> None:
     with socket.create_server(("127.0.0.1", 0)) as silent:
-        client = shared_store.store_of(Settings(application="x", broker_url=f"redis://127.0.0.1:{silent.getsockname()[1]}/0"))
+        client = shared_state.shared_state_for(Settings(application="x", broker_url=f"redis://127.0.0.1:{silent.getsockname()[1]}/0"))
         assert client is not None
         start = time.monotonic()
         assert CircuitBreaker(client, "x", Breaker()).call(lambda: "ran") == "ran"
@@ -269,16 +271,16 @@ def test_a_redis_that_does_not_answer_is_waited_for_once() -> None:
 
 
 def test_a_store_is_used_again_once_redis_is_back(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
-    monkeypatch.setattr(shared_store, "RECOVERY", 0.1)
+    monkeypatch.setattr(shared_state, "RECOVERY", 0.1)
     port = free_port()
-    limit = RateLimit(Store(redis.Redis(port=port), "shop:"), "x", "1/h", 300)
+    limit = RateLimit(SharedState(redis.Redis(port=port), "shop:"), "x", "1/h", 300)
     for _ in range(3):
         limit.take(had_turn=False)
 
     def limited() -> bool:
         try:
             limit.take(had_turn=False)
-        except PutOff:
+        except TaskDeferred:
             return True
         return False
 
@@ -287,22 +289,22 @@ def test_a_store_is_used_again_once_redis_is_back(monkeypatch: pytest.MonkeyPatc
 
 
 def test_the_store_is_found_by_sentinel(redis_url: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(shared_store, "RECOVERY", 0.1)
+    monkeypatch.setattr(shared_state, "RECOVERY", 0.1)
     port, master = free_port(), urlsplit(redis_url).port
     (tmp_path / "conf").write_text(f"port {port}\nbind 127.0.0.1\nsentinel monitor orders 127.0.0.1 {master} 1\n")
     url = f"sentinel://127.0.0.1:{port}/3;sentinel://127.0.0.1:{free_port()}/3"
     with server(tmp_path, "conf", "--sentinel"):
-        store = shared_store.store_of(Settings(application="x", broker_url=url, sentinel_master="orders", key_prefix="shop:"))
+        store = shared_state.shared_state_for(Settings(application="x", broker_url=url, sentinel_master="orders", key_prefix="shop:"))
         assert store is not None
         wait_for("the store", lambda: RateLimit(store, "x", "1/h", 300).take(had_turn=False) or find_keys(redis_url, 3), every=1)
     assert find_keys(redis_url, 3) == {"shop:rate-limit:x:due"}
 
 
-def test_turns_are_given_out_in_order_and_not_too_far_ahead(store: Store) -> None:
+def test_turns_are_given_out_in_order_and_not_too_far_ahead(store: SharedState) -> None:
     limit = RateLimit(store, "x", "1/m", horizon=150)
 
-    def later(had_turn: bool = False) -> PutOff:
-        with pytest.raises(PutOff) as put_off:
+    def later(had_turn: bool = False) -> TaskDeferred:
+        with pytest.raises(TaskDeferred) as put_off:
             limit.take(had_turn)
         return put_off.value
 
@@ -315,19 +317,19 @@ def test_turns_are_given_out_in_order_and_not_too_far_ahead(store: Store) -> Non
     assert 75 <= full.countdown <= 150
 
 
-def test_newcomers_stand_behind_those_that_wait(store: Store) -> None:
+def test_newcomers_stand_behind_those_that_wait(store: SharedState) -> None:
     limit = RateLimit(store, "x", "20/s", horizon=300)
     # More than a busy machine can refill.
     taken = []
-    with suppress(PutOff):
+    with suppress(TaskDeferred):
         while len(taken) < 1000:
             taken.append(limit.take(had_turn=False))
     assert 21 <= len(taken) < 1000
-    with pytest.raises(PutOff) as second:
+    with pytest.raises(TaskDeferred) as second:
         limit.take(had_turn=False)
     time.sleep(0.1)
     # There is a run free again, for who has had its turn.
-    with pytest.raises(PutOff) as third:
+    with pytest.raises(TaskDeferred) as third:
         limit.take(had_turn=False)
     assert third.value.turn == pytest.approx((second.value.turn or 0) + 0.05)
     # RabbitMQ delays by whole seconds only.
@@ -335,7 +337,7 @@ def test_newcomers_stand_behind_those_that_wait(store: Store) -> None:
     limit.take(had_turn=True)
 
 
-def test_one_run_at_a_time_tries_an_open_circuit(store: Store, redis_url: str) -> None:
+def test_one_run_at_a_time_tries_an_open_circuit(store: SharedState, redis_url: str) -> None:
     breaker = Breaker(failures=2, reset=1)
 
     def circuit() -> SharedCircuit:
@@ -349,7 +351,7 @@ def test_one_run_at_a_time_tries_an_open_circuit(store: Store, redis_url: str) -
     early.reset_counter()
     assert circuit().remaining >= 1
     trial = wait_for("the trial", lambda: (seen := circuit()).remaining == 0 and seen)
-    assert trial.state == STATE_HALF_OPEN
+    assert trial.state == HALF_OPEN
     assert circuit().remaining >= 1
     # The trial's process is lost: there is another trial.
     trial = wait_for("another trial", lambda: (seen := circuit()).remaining == 0 and seen)
@@ -360,7 +362,7 @@ def test_one_run_at_a_time_tries_an_open_circuit(store: Store, redis_url: str) -
     trial = wait_for("a third trial", lambda: (seen := circuit()).remaining == 0 and seen)
     trial.reset_counter()
     closed = circuit()
-    assert (closed.remaining, closed.state) == (0, STATE_CLOSED)
+    assert (closed.remaining, closed.state) == (0, CLOSED)
     closed.increment_counter()
     assert circuit().remaining == 0
 
@@ -368,21 +370,21 @@ def test_one_run_at_a_time_tries_an_open_circuit(store: Store, redis_url: str) -
 def test_the_acl_of_our_redis_allows_all_of_it(redis_url: str) -> None:
     redis.Redis.from_url(redis_url).execute_command("SCRIPT", "FLUSH")
     url = redis_url.replace("//", "//shop@")
-    store = shared_store.store_of(Settings(application="x", broker_url=f"{url}/1", key_prefix="shop:"))
+    store = shared_state.shared_state_for(Settings(application="x", broker_url=f"{url}/1", key_prefix="shop:"))
     assert store is not None
     limit, circuit = RateLimit(store, "x", "1/h", horizon=7200), CircuitBreaker(store, "x", Breaker(failures=1, reset=1))
     circuit.call(lambda: None)
     limit.take(had_turn=False)
-    with pytest.raises(PutOff) as waiting:
+    with pytest.raises(TaskDeferred) as waiting:
         limit.take(had_turn=False)
     assert waiting.value.turn
     with pytest.raises(ZeroDivisionError):
         circuit.call(lambda: 1 / 0)
-    with pytest.raises(PutOff):
+    with pytest.raises(TaskDeferred):
         circuit.call(lambda: None)
 
     def tried() -> bool:
-        with suppress(PutOff):
+        with suppress(TaskDeferred):
             circuit.call(lambda: None)
             return True
         return False
@@ -403,8 +405,8 @@ def test_other_tasks_and_tasks_called_as_functions_are_untouched(redis_url: str)
     def other() -> None: ...
 
     settings = {"retry_tasks": ["net.*", "celery.*"], "breakers": {"net.*": Breaker()}, "rate_limits": {"net.*": "1/h"}}
-    resilience.protect_tasks(app, Settings(application="x", broker_url=redis_url, **settings))
-    assert [name for name, task in app.tasks.items() if execution._LAYERS in vars(task)] == ["net.away"]
+    protection.protect_tasks(app, Settings(application="x", broker_url=redis_url, **settings))
+    assert [name for name, task in app.tasks.items() if tracer._LAYERS in vars(task)] == ["net.away"]
     for _ in range(2):
         with pytest.raises(ConnectionError, match="gone"):
             away()

@@ -7,9 +7,8 @@ from pathlib import Path
 import pytest
 import redis
 from celery import Celery, chord, signals
-from celery.backends.redis import ResultConsumer
 
-from celery_platform import results
+from celery_platform._results import redis_backend, retries
 from celery_platform.settings import Settings
 from helpers.brokers import lasting_redis
 from helpers.sentinels import MASTER, Servers
@@ -99,7 +98,7 @@ def test_a_result_goes_to_the_master_that_sentinel_names(tmp_path: Path) -> None
         sentinel = servers.client(port := servers.sentinel(before))
         app = Celery(backend=f"sentinel://127.0.0.1:{port}/1", set_as_current=False)
         app.conf.result_backend_transport_options = {"master_name": MASTER}
-        results.install(app, Settings(application="shop", broker_url="redis://127.0.0.1"))
+        retries.install(app, Settings(application="shop", broker_url="redis://127.0.0.1"))
         signals.worker_process_init.send(None)
         app.backend.store_result("one", 7, "SUCCESS")
         servers.client(before).config_set("min-replicas-to-write", 1)
@@ -110,9 +109,8 @@ def test_a_result_goes_to_the_master_that_sentinel_names(tmp_path: Path) -> None
 
 
 def test_a_result_that_is_stored_while_its_reader_connects_anew_is_read(redis_url: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(ResultConsumer, "_reconnect_pubsub", ResultConsumer._reconnect_pubsub)
     reader, worker = (Celery(backend=f"{redis_url}/1", set_as_current=False) for _ in range(2))
-    results.install(reader, Settings(application="shop", broker_url=redis_url))
+    redis_backend.install(reader, Settings(application="shop", broker_url=redis_url))
     awaited = reader.AsyncResult("one")
     backend = reader.backend
     backend.add_pending_result(awaited)

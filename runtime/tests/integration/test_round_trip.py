@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 from celery import Celery, signals
 
-from celery_platform import round_trip
+from celery_platform._control import ping
 from helpers.sites import Site
 
 WORKER = "celery@one"
@@ -39,14 +39,14 @@ def pings(app: Celery) -> Iterator[list[str]]:
 
 
 def test_queue_pings_leave_no_results(app: Celery, pings: list[str]) -> None:
-    (answer,) = round_trip.ping_queues(app, ["default"], 10)
+    (answer,) = ping.ping_queues(app, ["default"], 10)
     assert answer.seconds is not None
     assert [app.backend.get(app.backend.get_key_for_task(id)) for id in pings] == [None]
 
 
 def test_worker_pings_leave_no_results(app: Celery, pings: list[str], monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(app.control, "inspect", lambda **_: SimpleNamespace(active_queues=lambda: {WORKER: [{"name": "default"}]}))
-    (answer,) = round_trip.ping_workers(app, [WORKER], 10)
+    (answer,) = ping.ping_workers(app, [WORKER], 10)
     assert answer.seconds is not None
     assert [app.backend.get(app.backend.get_key_for_task(id)) for id in pings] == [None]
 
@@ -57,5 +57,5 @@ def test_backend_that_cannot_delete_does_not_fail_the_ping(app: Celery, monkeypa
         raise NotImplementedError
 
     monkeypatch.setattr(app.backend, "_forget", unsupported)
-    (answer,) = round_trip.ping_queues(app, ["default"], 10)
+    (answer,) = ping.ping_queues(app, ["default"], 10)
     assert answer.seconds is not None

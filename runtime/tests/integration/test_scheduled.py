@@ -11,10 +11,11 @@ import kombu
 import pytest
 import redis
 
-from celery_platform import remote_control
-from celery_platform.redis_transport import release, tasks_key, times_key
-from celery_platform.scheduled_control import MOST_TASKS
-from celery_platform.serialization import generate_key
+from celery_platform._brokers.redis.keys import tasks_key, times_key
+from celery_platform._brokers.redis.scheduling import release
+from celery_platform._control import authorization
+from celery_platform._control.scheduled_replies import MAX_TASKS
+from celery_platform._serialization.keyring import generate_key
 from celery_platform.settings import MASK
 from helpers.sites import Site, cli, wait_for
 from helpers.targets import only_in_test_all
@@ -98,16 +99,16 @@ def test_inspect_scheduled_is_bounded_and_hides_arguments(site, redis_url, encry
     site.run("python", "-c", SEND.format(7, "a").replace("60", "6000"))
     server, times, tasks = redis.Redis.from_url(redis_url), "shop:scheduled:default", "shop:scheduled-tasks:default"
     [message] = server.hvals(tasks)
-    others = {"0not a message": b"\xff"} | {f"0copy {number}": message for number in range(MOST_TASKS)}
+    others = {"0not a message": b"\xff"} | {f"0copy {number}": message for number in range(MAX_TASKS)}
     server.hset(tasks, mapping=others)
     server.zadd(times, {tag: time.time() + 9000 + number for number, tag in enumerate(others)})
     application, monitor = site.producer(), site.producer()
-    monitor.control.mailbox = remote_control.of_monitors(monitor.control.mailbox)
+    monitor.control.mailbox = authorization.monitor_mailbox(monitor.control.mailbox)
     with site.worker("--without-mingle"):
         for app, args in ((application, [7] if encryption == "off" else MASK), (monitor, MASK)):
             [entries] = app.control.inspect(timeout=60, limit=1).scheduled().values()
-            assert [entry["request"]["args"] for entry in entries] == [args] * (MOST_TASKS - 1)
-    assert f"only the first {MOST_TASKS} scheduled tasks" in site.log()
+            assert [entry["request"]["args"] for entry in entries] == [args] * (MAX_TASKS - 1)
+    assert f"only the first {MAX_TASKS} scheduled tasks" in site.log()
 
 
 def test_a_countdown_that_is_sent_to_workers_of_others_waits_there(site: Site, redis_url: str) -> None:

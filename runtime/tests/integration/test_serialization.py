@@ -22,8 +22,9 @@ from celery.events.event import get_exchange
 from kombu.exceptions import DecodeError
 from kombu.utils.encoding import str_to_bytes
 
-from celery_platform import serialization
-from celery_platform.serialization import CONTENT_TYPE, KEY_ID_SIZE, NAME, RESULT, KeyRing, belonging_to
+from celery_platform._serialization import encryption
+from celery_platform._serialization.encryption import CONTENT_TYPE, NAME
+from celery_platform._serialization.keyring import KEY_ID_SIZE, RESULT, KeyRing, bound_to
 from celery_platform.settings import MASK, load_settings
 from helpers.encryption import NEW, OLD, SECRET, forget_serializer, key_id, keys, settings
 from helpers.sites import Site, wait_for
@@ -79,7 +80,7 @@ def producer(site: Site) -> Celery:
             patch.setenv(name, value)
         told = load_settings()
     app = site.producer()
-    serialization.install(app, told)
+    encryption.install(app, told)
     return app
 
 
@@ -180,10 +181,10 @@ def redis_site(site: Site, redis_url: str) -> Site:
 @pytest.mark.parametrize(("mode", "writes", "reads_plain"), [("off", b"[", True), ("migrate", b"\x02", True), ("on", b"\x02", False)])
 def test_each_mode_reads_what_the_next_one_writes(redis_url: str, mode: Any, writes: bytes, reads_plain: bool) -> None:
     app = Celery("shop", backend=redis_url)
-    serialization.install(app, settings(encryption=mode, encryption_keys=keys(OLD)))
+    encryption.install(app, settings(encryption=mode, encryption_keys=keys(OLD)))
     app.backend.set(app.backend.get_key_for_task("plain"), json.dumps({"status": "SUCCESS", "result": 7}))
     app.backend.set(app.backend.get_key_for_task("unbound"), unbound(b'{"status": "SUCCESS", "result": 7}'))
-    with belonging_to(RESULT, "sealed"):
+    with bound_to(RESULT, "sealed"):
         app.backend.set(app.backend.get_key_for_task("sealed"), KeyRing(OLD).seal(b'{"status": "SUCCESS", "result": 7}'))
 
     assert app.backend.encode([]).startswith(writes)
@@ -314,7 +315,7 @@ def test_a_body_is_run_only_as_the_task_that_it_was_encrypted_for(encrypted_site
 
 def test_a_result_is_read_only_as_that_of_its_task(redis_url: str) -> None:
     app = Celery("shop", backend=redis_url)
-    serialization.install(app, settings(encryption="on", encryption_keys=keys(OLD)))
+    encryption.install(app, settings(encryption="on", encryption_keys=keys(OLD)))
     ids = ["paid", "refused"]
     for id in ids:
         app.backend.store_result(id, id, "SUCCESS")

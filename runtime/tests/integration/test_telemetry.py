@@ -14,7 +14,7 @@ import pytest
 from opentelemetry.instrumentation import auto_instrumentation
 from opentelemetry.proto.collector.trace.v1.trace_service_pb2 import ExportTraceServiceRequest
 
-from celery_platform.serialization import generate_key
+from celery_platform._serialization.keyring import generate_key
 from helpers.sites import Site, cli, wait_for
 from helpers.targets import only_in_test_all
 

@@ -25,7 +25,7 @@ UV = Path(sys.executable).with_name("uv")
 #: With PYTHONDONTWRITEBYTECODE, each worker would compile Celery again.
 INSTALL = ("pip", "install", "--quiet", "--compile-bytecode")
 #: Packages that the parity scenarios import.
-OF_SCENARIOS = ("asgiref", "gevent", "msgpack", "pybreaker")
+OF_SCENARIOS = ("asgiref", "gevent", "msgpack")
 #: Beside each, the newest that fits of all else that the runtime package asks for: with 5.7, the newest there is. LOWEST: the lowest.
 LOWEST = "lowest"
 VERSIONS = (LOWEST, "5.4", "5.5", "5.6", "5.7")
@@ -66,7 +66,7 @@ USER = """
 import importlib, json, sys, time
 from celery import chord, group
 app = importlib.import_module(sys.argv[1]).app
-from celery_platform.dead_letters import store_of
+from celery_platform._dead_letters.selection import store_for
 from celery_platform.settings import load_settings
 from shop import add, again, fail, sleep, total
 done = {}
@@ -83,7 +83,7 @@ done["a failure"] = type(failed.get(timeout=20, propagate=False)).__name__
 deadline, letters = time.monotonic() + 10, []
 while not letters and time.monotonic() < deadline:
     time.sleep(0.2)
-    letters = [(letter.task, letter.reason) for letter in store_of(app, load_settings()).list() if letter.id == failed.id]
+    letters = [(letter.task, letter.reason) for letter in store_for(app, load_settings()).list() if letter.id == failed.id]
 done["a dead letter"] = letters
 done["remote control"] = len(app.control.ping(timeout=5, limit=1))
 try:

@@ -5,20 +5,18 @@ from types import SimpleNamespace
 
 import pytest
 from celery import Celery
-from celery.backends.redis import RedisBackend
 from kombu import Exchange, Queue
-from kombu.transport import pyamqp
 from redis.exceptions import ConnectionError, ResponseError
 
-from celery_platform import chords, delays, results
+from celery_platform._compat import celery54_delays
+from celery_platform._results import chords, retries
 
 
 @pytest.mark.parametrize(("kind", "delayed"), [("topic", True), ("direct", False)])
-def test_celery_5_4_delays_a_naive_eta_except_to_a_direct_exchange(monkeypatch, kind, delayed):
-    monkeypatch.setattr(pyamqp.Transport, "qos_semantics_matches_spec", pyamqp.Transport.qos_semantics_matches_spec)
+def test_celery_5_4_delays_a_naive_eta_except_to_a_direct_exchange(kind, delayed):
     app = Celery(set_as_current=False)
     app.amqp.send_task_message = lambda producer, name, message, exchange, routing_key, queue: routing_key
-    delays.install(app, declares=False)
+    celery54_delays.install(app)
     eta = (datetime.now(UTC) + timedelta(seconds=1500)).replace(tzinfo=None).isoformat()
     queue = Queue("work", Exchange("work", type=kind), routing_key="work")
     key = app.amqp.send_task_message(None, "task", SimpleNamespace(headers={"eta": eta}), queue=queue)
@@ -32,19 +30,17 @@ def test_celery_5_4_delays_a_naive_eta_except_to_a_direct_exchange(monkeypatch, 
 def test_retry_settings_of_the_application_are_kept(own, expected):
     app = Celery(backend="redis://127.0.0.1:1", set_as_current=False)
     app.conf.update(own)
-    results.keep_trying(app.backend)
+    retries.enable_retries(app.backend)
     assert (app.backend.always_retry, app.backend.max_retries) == expected
     assert app.backend.exception_safe_to_retry(ConnectionError())
     assert not app.backend.exception_safe_to_retry(ResponseError("unknown command"))
 
 
-def test_chords_are_patched_once_per_process(monkeypatch):
-    for name in ("on_chord_part_return", "set_chord_size"):
-        monkeypatch.setattr(RedisBackend, name, getattr(RedisBackend, name))
-    chords.install(None, None)
-    patched = RedisBackend.on_chord_part_return
-    chords.install(None, None)
-    assert RedisBackend.on_chord_part_return is patched
+def test_chords_are_extended_once_per_process():
+    app = Celery(backend="redis://127.0.0.1:1", set_as_current=False)
+    chords.install(app, None)
+    chords.install(app, None)
+    assert type(app.backend).__mro__.count(chords.ChordBackend) == 1
 
 
 @pytest.mark.parametrize("result_expires", [None, 7200])
@@ -53,4 +49,4 @@ def test_chord_counters_never_expire_before_results(result_expires):
     app.conf.update(result_expires=result_expires, result_chord_expires=3600)
     # Without a client, any attempt to change an expiry raises.
     app.backend.client = None
-    assert chords.keep_counters(app.backend, "group") is None
+    assert chords.extend_counters(app.backend, "group") is None

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from pathlib import Path
 
-from celery_platform.beat import celery_config
+from celery_platform._beat.redbeat_config import celery_config
 from celery_platform.settings import load_settings
 
 ACTIVE, STANDBY = "STATUS=Next task", "STATUS=Standing by"

@@ -9,11 +9,11 @@ import pytest
 from click import BadParameter
 from click.testing import CliRunner
 
+from celery_platform._core.masking import masker, without_secrets
 from celery_platform.cli import main
-from celery_platform.console import printable
-from celery_platform.dead_letter_commands import _since
-from celery_platform.masking import masker, without_secrets
-from celery_platform.settings import Settings, keys_in
+from celery_platform.cli.commands.dead_letters import _since
+from celery_platform.cli.console import printable
+from celery_platform.settings import Settings, parse_keys
 
 
 def test_secrets_are_hidden_wherever_they_stand() -> None:
@@ -35,6 +35,6 @@ def test_small_things() -> None:
 
 
 def test_generate_key_prints_a_new_valid_key():
-    first, second = (keys_in(CliRunner().invoke(main, ["generate-key"]).output) for _ in range(2))
+    first, second = (parse_keys(CliRunner().invoke(main, ["generate-key"]).output) for _ in range(2))
     assert len(first) == 1
     assert first != second

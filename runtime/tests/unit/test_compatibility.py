@@ -8,7 +8,8 @@ from celery import Celery
 from kombu import Exchange, Queue, binding
 from kombu.common import Broadcast
 
-from celery_platform import compatibility, configuration
+from celery_platform._bootstrap import configuration
+from celery_platform.cli.commands import check
 from celery_platform.settings import load_settings
 
 RABBITMQ = {"broker_url": "amqp://h//", "declare_queues": "false"}
@@ -29,7 +30,7 @@ def report(own, task_options=None, late=None):
         app.tasks.unregister(name)
     configuration.apply(app, load_settings())
     app.conf.update(late or {})
-    compatibility.report(app, load_settings())
+    check._report_differences(app, load_settings())
     return app
 
 

@@ -12,7 +12,8 @@ from celery import Celery
 from celery.exceptions import QueueNotFound
 from kombu import Connection, Exchange, Queue
 
-from celery_platform import broker, configuration
+from celery_platform._bootstrap import configuration, overrides
+from celery_platform._brokers.options import celery_config, with_password
 from celery_platform.settings import SecretStr, load_settings
 
 Environment = Callable[..., None]
@@ -20,7 +21,7 @@ Environment = Callable[..., None]
 
 def applied(app: Celery) -> dict[str, configuration.Choice]:
     choices = configuration.apply(app, load_settings())
-    configuration.tell(choices)
+    overrides.log_overrides(choices)
     return {choice.name: choice for choice in choices}
 
 
@@ -30,7 +31,7 @@ def applied(app: Celery) -> dict[str, configuration.Choice]:
 @pytest.mark.parametrize("password", ["simple", "a/b@c:d%e#f?g", "%2F", "$`'\"\\", "".join(map(chr, range(0x20, 0x7F))) + "ß€😀"])
 @pytest.mark.parametrize("url", ["redis://shop@redis.example:6379/0", "rediss://shop@[fd00::1]:6379/0", "redis://shop:old@h:6379/0"])
 def test_a_password_arrives_as_it_is(url: str, password: str) -> None:
-    changed = broker.with_password(url, SecretStr(password))
+    changed = with_password(url, SecretStr(password))
 
     assert unquote(urlsplit(changed).password or "") == password
     connection = Connection(changed)
@@ -53,12 +54,12 @@ def test_a_worker_tells_nobody_its_secrets(environment: Environment, url: str, b
 
 @pytest.mark.parametrize("url", ["memory://", "redis+socket:///run/redis.sock"])
 def test_a_url_without_host_needs_no_password(url: str) -> None:
-    assert broker.with_password(url, SecretStr("x")) == url
+    assert with_password(url, SecretStr("x")) == url
 
 
 def test_all_hosts_of_a_broker_get_the_password(environment: Environment) -> None:
     environment(broker_url="amqps://shop@a:5671/v;amqps://shop@b:5671/v", tls_server_name="rabbitmq", secrets={"broker_password": "pw"})
-    config = broker.celery_config(load_settings())
+    config = celery_config(load_settings())
 
     assert config["broker_url"] == "amqps://shop:pw@a:5671/v;amqps://shop:pw@b:5671/v"
     assert config["broker_use_ssl"]["cert_reqs"] is ssl.CERT_REQUIRED
@@ -74,7 +75,7 @@ def test_sentinel_gets_its_own_password_and_tls(environment: Environment) -> Non
         tls_ca_file=__file__,
         secrets={"broker_password": "pw", "result_backend_password": "pw", "sentinel_password": "spw"},
     )
-    config = broker.celery_config(load_settings())
+    config = celery_config(load_settings())
 
     for options in (config["broker_transport_options"], config["result_backend_transport_options"]):
         assert options["master_name"] == "celery"
@@ -87,7 +88,7 @@ def test_sentinel_gets_its_own_password_and_tls(environment: Environment) -> Non
 
 def test_without_result_backend_no_result_is_kept(environment: Environment) -> None:
     environment()
-    config = broker.celery_config(load_settings())
+    config = celery_config(load_settings())
 
     assert (config["result_backend"], config["task_ignore_result"]) == (None, True)
 
@@ -143,7 +144,7 @@ def test_the_application_keeps_what_is_as_safe(environment: Environment) -> None
     environment()
     app = Celery("shop", set_as_current=False)
     app.conf.update(task_time_limit=700, timezone="Europe/Berlin", result_expires=60)
-    settings = configuration.with_own(app, load_settings())
+    settings = configuration.with_application_values(app, load_settings())
     choices = applied(app)
 
     assert (settings.time_limit, app.conf.timezone, app.conf.result_expires) == (700, "Europe/Berlin", 60)
@@ -156,7 +157,7 @@ def test_the_environment_wins_over_the_application(environment: Environment) -> 
     environment(time_limit="800")
     app = Celery("shop", set_as_current=False)
     app.conf.task_time_limit = 700
-    assert configuration.with_own(app, load_settings()).time_limit == 800
+    assert configuration.with_application_values(app, load_settings()).time_limit == 800
     (choice,) = (choice for choice in applied(app).values() if choice.reason)
 
     assert (choice.name, choice.source, choice.overridden) == ("task_time_limit", "environment", 700)
@@ -180,7 +181,7 @@ def test_limits_of_the_application_hold_where_they_fit(
     environment(result_backend="redis://shop@redis.example:6379/1")
     app = Celery("shop", set_as_current=False)
     app.conf.update(own)
-    settings = configuration.with_own(app, load_settings())
+    settings = configuration.with_application_values(app, load_settings())
     choices = applied(app)
 
     assert (settings.soft_time_limit, settings.time_limit, settings.visibility_timeout) == limits
@@ -219,7 +220,7 @@ def test_routes_and_queues_of_the_application_hold_where_they_fit(
     assert caplog.text.count("sends shop.mail to nowhere, which is not declared in CELERY_PLATFORM_QUEUES") == 1
     assert choices["task_default_queue"].source == "application"
     assert [choice.reason for choice in choices.values() if choice.reason] == ["not declared in CELERY_PLATFORM_QUEUES: nowhere"]
-    shown = {choice.name: choice.value for choice in configuration.in_force(list(choices.values()), load_settings())}
+    shown = {choice.name: choice.value for choice in overrides.effective_choices(list(choices.values()), load_settings())}
     assert shown["task_routes"][0] == {"shop.pay": {"queue": "slow"}}
     assert shown["task_routes"][1]["shop.mail"] == "nowhere"
 
@@ -328,7 +329,7 @@ def test_a_namespace_of_the_application_is_understood(environment: Environment) 
     app.config_from_object(
         {"CELERY_TASK_TIME_LIMIT": 700, "CELERY_ACCEPT_CONTENT": ["pickle"], "CELERY_BROKER_URL": "redis://x"}, namespace="CELERY"
     )
-    assert configuration.with_own(app, load_settings()).time_limit == 700
+    assert configuration.with_application_values(app, load_settings()).time_limit == 700
     applied(app)
 
     assert app.conf.accept_content == ["json"]

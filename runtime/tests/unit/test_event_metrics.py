@@ -9,8 +9,10 @@ from typing import Any
 import pytest
 from prometheus_client import CollectorRegistry, generate_latest
 
-from celery_platform import broker_state, event_metrics, exporter
-from celery_platform.broker_state import Look
+from celery_platform._brokers import stats
+from celery_platform._brokers.stats import BrokerStats
+from celery_platform._exporter import event_metrics
+from celery_platform._exporter.collector import Collector
 from celery_platform.settings import Settings
 from helpers.sites import wait_for
 
@@ -23,57 +25,57 @@ def registry() -> CollectorRegistry:
 
 
 @pytest.fixture
-def events(registry: CollectorRegistry) -> event_metrics.Events:
+def events(registry: CollectorRegistry) -> event_metrics.EventMetrics:
     settings = Settings(
         application="a", broker_url="memory://", queues=["default"], default_queue="default", time_limit=100, soft_time_limit=50
     )
-    return event_metrics.Events(settings, registry, ["expected@here"], most_tasks=10)
+    return event_metrics.EventMetrics(settings, registry, ["expected@here"], most_tasks=10)
 
 
 def event(type: str, **fields: Any) -> dict[str, Any]:
     return {"type": type, "timestamp": 1000.0, "hostname": "one@here", "uuid": "1"} | fields
 
 
-def waits(events: event_metrics.Events, task: str = "works") -> tuple[float, float]:
+def waits(events: event_metrics.EventMetrics, task: str = "works") -> tuple[float, float]:
     child: Any = events.wait.labels(task)
     samples = {sample.name: sample.value for sample in child._child_samples() if sample.name in ("_count", "_sum")}
     return samples["_count"], samples["_sum"]
 
 
-def test_the_time_a_task_waits(events: event_metrics.Events) -> None:
-    events.take(event("task-sent", name="works", queue="default"))
-    events.take(event("task-started", timestamp=1003.0))
+def test_the_time_a_task_waits(events: event_metrics.EventMetrics) -> None:
+    events.record(event("task-sent", name="works", queue="default"))
+    events.record(event("task-started", timestamp=1003.0))
     assert waits(events) == (1, 3)
-    events.take(event("task-succeeded", runtime=1))
+    events.record(event("task-succeeded", runtime=1))
     assert events.tasks == {}
     # The worker was faster.
-    events.take(event("task-started", uuid="2", name="works", timestamp=1000.0))
-    events.take(event("task-succeeded", uuid="2", runtime=1))
-    events.take(event("task-sent", uuid="2", name="works", timestamp=1000.1))
+    events.record(event("task-started", uuid="2", name="works", timestamp=1000.0))
+    events.record(event("task-succeeded", uuid="2", runtime=1))
+    events.record(event("task-sent", uuid="2", name="works", timestamp=1000.1))
     assert waits(events) == (2, 3)
     # A countdown, then a retry: the second task-sent event arrives before task-retried.
-    events.take(event("task-sent", uuid="3", name="works", eta="1970-01-01T00:16:50+00:00"))
-    events.take(event("task-started", uuid="3", timestamp=1012.0))
+    events.record(event("task-sent", uuid="3", name="works", eta="1970-01-01T00:16:50+00:00"))
+    events.record(event("task-started", uuid="3", timestamp=1012.0))
     assert waits(events) == (3, 5)
-    events.take(event("task-sent", uuid="3", name="works", retries=1, timestamp=1013.0, eta="1970-01-01T00:17:00+00:00"))
-    events.take(event("task-retried", uuid="3"))
+    events.record(event("task-sent", uuid="3", name="works", retries=1, timestamp=1013.0, eta="1970-01-01T00:17:00+00:00"))
+    events.record(event("task-retried", uuid="3"))
     assert waits(events) == (3, 5)
-    events.take(event("task-started", uuid="3", timestamp=1021.0))
+    events.record(event("task-started", uuid="3", timestamp=1021.0))
     assert waits(events) == (4, 6)
 
 
-def test_its_memory_is_bounded(events: event_metrics.Events) -> None:
+def test_its_memory_is_bounded(events: event_metrics.EventMetrics) -> None:
     for number in range(1000):
-        events.take(event("task-started", uuid=str(number), name=f"{number}" * 300, queue=f"q{number}"))
-        events.take(event("worker-heartbeat", hostname=f"w{number}"))
-        events.take(event("beat-tick", hostname=f"b{number}"))
-        events.take(event("task-dead-lettered", name="x", queue=f"q{number}", reason=f"r{number}"))
+        events.record(event("task-started", uuid=str(number), name=f"{number}" * 300, queue=f"q{number}"))
+        events.record(event("worker-heartbeat", hostname=f"w{number}"))
+        events.record(event("beat-tick", hostname=f"b{number}"))
+        events.record(event("task-dead-lettered", name="x", queue=f"q{number}", reason=f"r{number}"))
     assert (len(events.tasks), len(events.running)) == (10, 10)
-    assert max(len(events.workers), len(events.ticks)) <= event_metrics.MOST_NAMES
+    assert max(len(events.workers), len(events.ticks)) <= event_metrics.MAX_LABELS
     samples = [sample for family in events.states.collect() for sample in family.samples]
-    assert len({sample.labels["task"] for sample in samples}) == event_metrics.MOST_NAMES + 1
+    assert len({sample.labels["task"] for sample in samples}) == event_metrics.MAX_LABELS + 1
     assert {sample.labels["queue"] for sample in samples} == {"other"}
-    assert max(len(sample.labels["task"]) for sample in samples) == event_metrics.LONGEST_NAME
+    assert max(len(sample.labels["task"]) for sample in samples) == event_metrics.MAX_LABEL_LENGTH
     assert [sample.labels for family in events.dead.collect() for sample in family.samples if sample.value == 1000] == [
         {"queue": "other", "reason": "other"}
     ]
@@ -100,28 +102,28 @@ def test_its_memory_is_bounded(events: event_metrics.Events) -> None:
     ],
     ids=str,
 )
-def test_an_event_that_is_none_does_no_harm(events: event_metrics.Events, bad: Any) -> None:
-    events.take(bad)
-    events.take(event("task-succeeded", uuid="2", name="works", queue="default", runtime=1))
+def test_an_event_that_is_none_does_no_harm(events: event_metrics.EventMetrics, bad: Any) -> None:
+    events.record(bad)
+    events.record(event("task-succeeded", uuid="2", name="works", queue="default", runtime=1))
     assert events.last_success["default"] == events.last
-    list(exporter.Collector(Look, events).collect())
+    list(Collector(BrokerStats, events).collect())
 
 
 def test_a_name_that_is_no_utf_8_does_not_keep_the_others_from_prometheus(
-    events: event_metrics.Events, registry: CollectorRegistry
+    events: event_metrics.EventMetrics, registry: CollectorRegistry
 ) -> None:
     """As `shadow` can be, or a host's name by os.fsdecode; JSON carries it."""
-    registry.register(exporter.Collector(Look, events))
+    registry.register(Collector(BrokerStats, events))
     for kind in ("task-started", "worker-heartbeat", "beat-tick"):
-        events.take(event(kind, name="half \ud83d", hostname="caf\udce9"))
+        events.record(event(kind, name="half \ud83d", hostname="caf\udce9"))
     told = generate_latest(registry).decode()
     assert r'celery_tasks_total{queue="",state="started",task="half \\ud83d"} 1.0' in told
     assert r'celery_worker_up{worker="caf\\udce9"} 1.0' in told
     assert r'celery_beat_last_tick_timestamp_seconds{beat="caf\\udce9"}' in told
 
 
-def test_workers_are_forgotten_unless_they_are_expected(events: event_metrics.Events, monkeypatch: pytest.MonkeyPatch) -> None:
-    events.take(event("worker-heartbeat", active=3))
+def test_workers_are_forgotten_unless_they_are_expected(events: event_metrics.EventMetrics, monkeypatch: pytest.MonkeyPatch) -> None:
+    events.record(event("worker-heartbeat", active=3))
     assert events.known_workers()["one@here"].up
     now = time.monotonic()
     monkeypatch.setattr(time, "monotonic", lambda: now + 31)
@@ -130,35 +132,35 @@ def test_workers_are_forgotten_unless_they_are_expected(events: event_metrics.Ev
     assert set(events.known_workers()) == {"expected@here"}
 
 
-def test_a_worker_that_says_goodbye_and_is_not_expected_is_forgotten_at_once(events: event_metrics.Events) -> None:
+def test_a_worker_that_says_goodbye_and_is_not_expected_is_forgotten_at_once(events: event_metrics.EventMetrics) -> None:
     for name in ("one@here", "expected@here"):
-        events.take(event("worker-heartbeat", hostname=name))
-        events.take(event("worker-offline", hostname=name))
+        events.record(event("worker-heartbeat", hostname=name))
+        events.record(event("worker-offline", hostname=name))
     assert set(events.known_workers()) == {"expected@here"}
 
 
-def test_a_task_whose_end_was_not_told_does_not_run_for_ever(events: event_metrics.Events) -> None:
+def test_a_task_whose_end_was_not_told_does_not_run_for_ever(events: event_metrics.EventMetrics) -> None:
     now = time.time()
-    events.take(event("worker-heartbeat", hostname="gone@here"))
-    events.take(event("worker-offline", hostname="gone@here"))
+    events.record(event("worker-heartbeat", hostname="gone@here"))
+    events.record(event("worker-offline", hostname="gone@here"))
     for id, age, host in (("1", 30, "one@here"), ("2", 170, "one@here"), ("3", 30, "gone@here"), ("4", 20, "one@here")):
-        events.take(event("task-started", uuid=id, name="works", queue="default", timestamp=now - age, hostname=host))
+        events.record(event("task-started", uuid=id, name="works", queue="default", timestamp=now - age, hostname=host))
     assert events.still_running() == {"default": 2}
     assert set(events.running) == {"1", "4"}
 
 
-def test_a_look_that_hangs_is_waited_for_again(events: event_metrics.Events, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(broker_state, "LOOK_TIMEOUT", 0.2)
+def test_a_look_that_hangs_is_waited_for_again(events: event_metrics.EventMetrics, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(stats, "POLL_TIMEOUT", 0.2)
     looks, answered = [], threading.Event()
 
-    def look() -> Look:
+    def look() -> BrokerStats:
         looks.append(1)
         answered.wait()
-        return Look()
+        return BrokerStats()
 
-    collector = exporter.Collector(look, events)
-    assert collector.look() is None
-    assert collector.look() is None
+    collector = Collector(look, events)
+    assert collector.poll_broker() is None
+    assert collector.poll_broker() is None
     assert len(looks) == 1
     answered.set()
     wait_for("the answer", collector.look)

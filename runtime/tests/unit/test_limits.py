@@ -3,8 +3,8 @@
 import pytest
 from celery import Celery
 
-from celery_platform import configuration
-from celery_platform.limits import Limits
+from celery_platform._bootstrap import configuration
+from celery_platform._execution.time_limits import Limits
 from celery_platform.settings import load_settings
 
 
@@ -35,7 +35,7 @@ def test_strongest_limit_wins(environment, inventory, application, worker, task,
     app = Celery("shop", set_as_current=False)
     app.conf.update(application)
     work = app.task(name="work", shared=False, **task)(nothing)
-    settings = configuration.with_own(app, load_settings())
+    settings = configuration.with_application_values(app, load_settings())
     configuration.apply(app, load_settings())
 
     assert Limits(app, settings, *worker).resolve(work.name, work.soft_time_limit, work.time_limit) == expected

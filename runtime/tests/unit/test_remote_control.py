@@ -7,16 +7,17 @@ from uuid import uuid4
 import pytest
 from celery import Celery
 
-from celery_platform import remote_control, replies, serialization
-from celery_platform.revokes import Revokes, stamp_pairs
-from celery_platform.serialization import generate_key
+from celery_platform._control import reply_masking, validation
+from celery_platform._control.revokes import RevokeLog, stamp_pairs
+from celery_platform._serialization import redaction
+from celery_platform._serialization.keyring import generate_key
 from celery_platform.settings import MASK, SecretStr, Settings
 
 
 def problem(method, arguments, green=False):
     pool = SimpleNamespace(is_green=green, num_processes=4)
     state = SimpleNamespace(consumer=SimpleNamespace(pool=pool), app=SimpleNamespace(amqp=SimpleNamespace(queues={"one@host.dq2": None})))
-    return remote_control.unfit(method, arguments, {"default"}, state)
+    return validation.argument_problem(method, arguments, {"default"}, state)
 
 
 @pytest.mark.parametrize(
@@ -46,8 +47,8 @@ def test_only_process_pools_have_a_growth_limit():
 
 def test_revokes_keep_their_types_across_a_restart(tmp_path):
     id, stamp = uuid4(), uuid4()
-    Revokes(tmp_path / "revoked").keep([id, *stamp_pairs({"order": [18, stamp], "shop": {"a": 1}})])
-    assert Revokes(tmp_path / "revoked").load() == [id, ["order", 18], ["order", stamp], ["shop", {"a": 1}]]
+    RevokeLog(tmp_path / "revoked").append([id, *stamp_pairs({"order": [18, stamp], "shop": {"a": 1}})])
+    assert RevokeLog(tmp_path / "revoked").load() == [id, ["order", 18], ["order", stamp], ["shop", {"a": 1}]]
 
 
 @pytest.mark.parametrize(
@@ -58,8 +59,8 @@ def test_only_the_application_of_an_unencrypted_site_sees_arguments(exchange, en
     app, sent = Celery(set_as_current=False), []
     keys = {"encryption_keys": SecretStr(generate_key())} if encryption != "off" else {}
     settings = Settings(application="shop", broker_url="redis://here", broker_password=SecretStr("s3cret"), encryption=encryption, **keys)
-    serialization._hide_arguments(app, encrypted=encryption != "off")
-    replies.install(app, settings)
+    redaction.install(app, Settings(application="shop", broker_url="memory://", encryption=encryption))
+    reply_masking.install(app, settings)
     app.control.mailbox._publish_reply = lambda reply, *_, **__: sent.append(reply)
     args, kwargs = [uuid4(), datetime.now(UTC), b"\xff"], {"token": "abc"}
     task = {"id": "1", "args": [*args, "s3cret"], "kwargs": kwargs, "delivery_info": {}}

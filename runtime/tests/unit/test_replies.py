@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from celery_platform.replies import without_secrets
+from celery_platform._core.masking import without_secrets
 
 
 def test_only_what_is_a_secret_is_hidden() -> None:

@@ -15,8 +15,8 @@ from celery import Celery
 from celery.app import trace
 from celery.exceptions import Reject
 
-from celery_platform import resilience
-from celery_platform.resilience import is_connection_error
+from celery_platform._resilience import protection
+from celery_platform._resilience.retries import is_connection_error
 from celery_platform.settings import Settings
 from helpers.sites import free_port
 
@@ -64,7 +64,7 @@ def test_a_task_that_cannot_be_sent_again_is_not_lost(late: bool, permanent: boo
     def away(_: object) -> None:
         raise ConnectionError("gone")
 
-    resilience.protect_tasks(app, Settings(application="x", broker_url="memory://", retry_tasks=["net.*"]))
+    protection.protect_tasks(app, Settings(application="x", broker_url="memory://", retry_tasks=["net.*"]))
     argument = object() if permanent else "JSON"
     rejected = trace.build_tracer(away.name, app.tasks[away.name], app=app)("1", [argument], {}, {"id": "1"}).info.retval
     assert isinstance(rejected, Reject)

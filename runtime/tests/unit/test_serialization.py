@@ -10,9 +10,11 @@ import pytest
 from celery import Celery
 from kombu.exceptions import DecodeError
 
-from celery_platform import serialization
-from celery_platform.serialization import CONTENT_TYPE, HEADER_SIZE, NAME, RESULT, TASK, KeyRing, belonging_to
-from celery_platform.settings import BadSettings, load_settings
+from celery_platform._serialization import encryption
+from celery_platform._serialization.encryption import CONTENT_TYPE, NAME
+from celery_platform._serialization.keyring import HEADER_SIZE, RESULT, TASK, KeyRing, bound_to
+from celery_platform.exceptions import BadSettings
+from celery_platform.settings import load_settings
 from helpers.encryption import NEW, OLD, SECRET, forget_serializer, key_id, keys, settings
 
 __all__ = ["forget_serializer"]
@@ -36,7 +38,7 @@ def test_a_key_ring_reads_what_each_of_its_keys_wrote() -> None:
     "changed", [0, 1, 9, HEADER_SIZE, HEADER_SIZE + 12, -1], ids=["version", "key id", "label", "nonce", "text", "tag"]
 )
 def test_what_was_tampered_with_cannot_be_decoded(changed: int) -> None:
-    serialization.install(Celery("shop"), settings(encryption="on", encryption_keys=keys(OLD)))
+    encryption.install(Celery("shop"), settings(encryption="on", encryption_keys=keys(OLD)))
     sealed = bytearray(encode(["args"]))
     sealed[changed] ^= 1
 
@@ -47,7 +49,7 @@ def test_what_was_tampered_with_cannot_be_decoded(changed: int) -> None:
 
 
 def test_an_unknown_key_is_named() -> None:
-    serialization.install(Celery("shop"), settings(encryption="on", encryption_keys=keys(NEW)))
+    encryption.install(Celery("shop"), settings(encryption="on", encryption_keys=keys(NEW)))
 
     with pytest.raises(DecodeError, match=key_id(OLD)):
         decode(KeyRing(OLD).seal(b"[]"))
@@ -68,10 +70,10 @@ def test_what_is_no_key_is_refused_and_not_shown(environment: Callable[..., None
 def test_a_result_that_arrives_while_another_task_is_sent_is_read() -> None:
     """As after a failover, when who waits looks for all results that it awaits."""
     app = Celery("shop", broker="memory://", backend="redis://127.0.0.1:1")
-    serialization.install(app, settings(encryption="on", encryption_keys=keys(OLD)))
-    with belonging_to(RESULT, "first"):
+    encryption.install(app, settings(encryption="on", encryption_keys=keys(OLD)))
+    with bound_to(RESULT, "first"):
         stored = encode({"task_id": "first", "status": "SUCCESS"})
-    with belonging_to(TASK, "shop.echo", "second"):
+    with bound_to(TASK, "shop.echo", "second"):
         assert app.backend.result_consumer._decode_result(stored)["task_id"] == "first"
         with pytest.raises(DecodeError, match="a different task or result"):
             app.backend.decode_result(stored)
@@ -79,7 +81,7 @@ def test_a_result_that_arrives_while_another_task_is_sent_is_read() -> None:
 
 def test_a_serializer_of_the_application_is_overridden(caplog: pytest.LogCaptureFixture) -> None:
     app = Celery("shop", broker="memory://")
-    serialization.install(app, settings(encryption="migrate", encryption_keys=keys(OLD)))
+    encryption.install(app, settings(encryption="migrate", encryption_keys=keys(OLD)))
 
     for _ in range(2):
         app.send_task("shop.echo", [SECRET], serializer="json", argsrepr=SECRET)

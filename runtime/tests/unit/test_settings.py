@@ -6,7 +6,8 @@ from collections.abc import Callable
 
 import pytest
 
-from celery_platform.settings import BadSettings, load_settings, planned_problems
+from celery_platform.exceptions import BadSettings
+from celery_platform.settings import load_settings, planned_problems
 
 Environment = Callable[..., None]
 

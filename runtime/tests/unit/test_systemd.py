@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from celery_platform import systemd
+from celery_platform._core import sd_notify
 
 
 @pytest.fixture(params=["path", "abstract"])
@@ -27,7 +27,7 @@ def manager(request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.
 
 
 def test_a_state_is_sent(manager: socket.socket) -> None:
-    systemd.notify("READY=1\nSTATUS=Gr\u00fc\u00dfe")
+    sd_notify.notify("READY=1\nSTATUS=Gr\u00fc\u00dfe")
 
     assert manager.recv(1000).decode() == "READY=1\nSTATUS=Gr\u00fc\u00dfe"
 
@@ -35,7 +35,7 @@ def test_a_state_is_sent(manager: socket.socket) -> None:
 def test_where_nobody_reads_what_is_told_a_service_goes_on(manager: socket.socket, monkeypatch: pytest.MonkeyPatch) -> None:
     """As in a container whose signs of life Podman no longer passes on. Beat gives all sockets a timeout."""
     errors = []
-    monkeypatch.setattr(systemd, "_tell_once", errors.append)
+    monkeypatch.setattr(sd_notify, "_log_once", errors.append)
     socket.setdefaulttimeout(30)
     try:
         with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as others, suppress(BlockingIOError):
@@ -43,7 +43,7 @@ def test_where_nobody_reads_what_is_told_a_service_goes_on(manager: socket.socke
             while True:
                 others.sendto(b"WATCHDOG=1", manager.getsockname())
         begun, worked = time.monotonic(), time.process_time()
-        systemd.notify("WATCHDOG=1")
+        sd_notify.notify("WATCHDOG=1")
         # The kernel ended the wait. With Python's timeout, the call would spin and then raise TimeoutError.
         assert [os.strerror(errno.EAGAIN) in error for error in errors] == [True]
         assert time.process_time() - worked < (time.monotonic() - begun) / 2
@@ -57,10 +57,10 @@ def test_without_a_manager_nothing_happens(monkeypatch: pytest.MonkeyPatch, addr
     if address is not None:
         monkeypatch.setenv("NOTIFY_SOCKET", address)
     monkeypatch.setattr(socket, "socket", lambda *_: pytest.fail("A socket was opened"))
-    systemd.notify("READY=1")
+    sd_notify.notify("READY=1")
 
 
 def test_watchdog_is_notified_three_times_per_period(monkeypatch):
     monkeypatch.setenv("WATCHDOG_USEC", "1500000")
     monkeypatch.delenv("WATCHDOG_PID", raising=False)
-    assert systemd.watchdog_interval() == 0.5
+    assert sd_notify.watchdog_interval() == 0.5

@@ -8,8 +8,10 @@ from importlib.metadata import version
 import pytest
 from celery import Celery
 
-from celery_platform import redis_transport, versions
-from celery_platform.settings import BadSettings, Settings
+from celery_platform._brokers.redis import transport
+from celery_platform._compat.conf import is_set
+from celery_platform.exceptions import BadSettings
+from celery_platform.settings import Settings
 
 
 def settings(url: str, **more: str) -> Settings:
@@ -19,15 +21,15 @@ def settings(url: str, **more: str) -> Settings:
 def test_the_transport_for_redis_is_kombus_own_where_ours_is_not_proven(
     monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
-    monkeypatch.setattr(redis_transport, "PROVEN", ("0.1",))
-    monkeypatch.setattr(redis_transport.transports, "TRANSPORT_ALIASES", before := dict(redis_transport.transports.TRANSPORT_ALIASES))
-    redis_transport.install(Celery("shop", set_as_current=False), settings("redis://h/0"))
+    monkeypatch.setattr(transport, "SUPPORTED_KOMBU", ("0.1",))
+    monkeypatch.setattr(transport.transports, "TRANSPORT_ALIASES", before := dict(transport.transports.TRANSPORT_ALIASES))
+    transport.install(Celery("shop", set_as_current=False), settings("redis://h/0"))
 
-    assert before == redis_transport.transports.TRANSPORT_ALIASES
+    assert before == transport.transports.TRANSPORT_ALIASES
     assert f"supports kombu 0.1, but {version('kombu')} is installed" in caplog.text
 
     with pytest.raises(BadSettings, match="Set it to kombu"):
-        redis_transport.install(Celery("shop", set_as_current=False), settings("redis://h/0", redis_transport="atomic"))
+        transport.install(Celery("shop", set_as_current=False), settings("redis://h/0", redis_transport="atomic"))
 
 
 @pytest.mark.parametrize(
@@ -45,4 +47,4 @@ def test_what_an_application_sets_is_known_however_it_does(configure: Callable[[
     app = Celery("shop", set_as_current=False)
     configure(app)
 
-    assert (versions.is_set(app, "task_time_limit"), versions.is_set(app, "task_acks_late")) == (True, False)
+    assert (is_set(app, "task_time_limit"), is_set(app, "task_acks_late")) == (True, False)

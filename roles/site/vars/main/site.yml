@@ -138,7 +138,7 @@ site_beat_intervals: {redbeat.RedBeatScheduler: 5}
 site_beat_default_options: "{{ ['schedule'] + (['max-interval'] if celery_beat_max_interval == __celery_beat_default_interval
   and hostvars[inventory_hostname].celery_beat_max_interval is not defined else []) }}"
 
-# The runtime package's settings by name (runtime/src/celery_platform/settings.py): what services and producers get as
+# The runtime package's settings by name (runtime/src/celery_platform/settings/model.py): what services and producers get as
 # CELERY_PLATFORM_*, and the preflight judges; what is none is left out. All others are set in celery_app_settings, which wins over these:
 site_runtime_defaults:
   # Unset, it would be Celery's own for services: warnings only.

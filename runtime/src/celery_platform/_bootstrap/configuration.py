@@ -1,0 +1,243 @@
+"""Puts the settings into an application, beside what the application sets itself."""
+
+from __future__ import annotations
+
+import math
+from dataclasses import replace
+from typing import Any, NamedTuple
+from weakref import WeakKeyDictionary
+
+from celery import Celery
+from celery.app.defaults import DEFAULTS
+
+from celery_platform._beat import redbeat_config
+from celery_platform._bootstrap.setting_rules import (
+    CONDITIONS,
+    FIXES,
+    FROM_SETTINGS,
+    INTERDEPENDENT,
+    MANAGED,
+    MANAGED_OPTIONS,
+    NONE_IS_UNSET,
+    OVERRIDDEN,
+    RESET_ON_RABBITMQ,
+    RESET_TO_DEFAULT,
+    RESET_WITH_LEASES,
+    SERIALIZERS,
+    SETTING_NAMES,
+)
+from celery_platform._brokers import options as brokers_options
+from celery_platform._brokers import routing as brokers_routing
+from celery_platform._brokers.exchanges import Topology
+from celery_platform._brokers.routing import DECLARE, Router, has_direct_queues, router_of, undeclared_routes, unsupported
+from celery_platform._compat import conf, early_binding
+from celery_platform._compat.conf import put
+from celery_platform._core.constants import NO_PICKLE
+from celery_platform.exceptions import BadSettings
+from celery_platform.settings import PREFIX, Settings
+
+
+class Choice(NamedTuple):
+    """A setting of Celery, its value, and who chose it: `environment`, `application` or `default`."""
+
+    name: str
+    value: Any
+    source: str
+    #: What the application set instead, and why that is not in force; '' if it set nothing else.
+    overridden: Any = None
+    reason: str = ""
+    #: What to change if the application behaves differently without its value; `check` fails then.
+    fix: str = ""
+
+
+_choices: WeakKeyDictionary[Celery, list[Choice]] = WeakKeyDictionary()
+
+
+def celery_config(settings: Settings) -> dict[str, Any]:
+    """Return all of Celery's own settings that follow from ours."""
+    return {
+        "accept_content": ["json"],
+        "result_accept_content": None,
+        "task_serializer": "json",
+        "result_serializer": "json",
+        "event_serializer": "json",
+        "result_compression": None if settings.result_compression == "none" else settings.result_compression,
+        "task_acks_late": True,
+        "task_reject_on_worker_lost": True,
+        "task_track_started": True,
+        "worker_max_memory_per_child": settings.max_memory_per_child and settings.max_memory_per_child * 1024,
+        "worker_send_task_events": True,
+        "task_send_sent_event": True,
+        # A killed beat must not send again what it has sent: by default it notes that every three minutes.
+        "beat_sync_every": 1,
+        "enable_utc": True,
+        **{name: getattr(settings, field) for name, field in FROM_SETTINGS.items()},
+        # The worker's own (limits.py): here they would go into every message, and win over those of its worker.
+        "task_soft_time_limit": None,
+        "task_time_limit": None,
+        **brokers_options.celery_config(settings),
+        **redbeat_config.celery_config(settings),
+        **brokers_routing.celery_config(settings),
+    }
+
+
+def application_value(app: Celery, name: str) -> Any:
+    """Return what the application itself set, or None."""
+    value = app.conf[name] if conf.is_set(app, name) else None
+    if name == "timezone":
+        # Django's TIME_ZONE, too.
+        return app.conf.timezone
+    if name == "result_expires" and conf.is_set(app, name):
+        # Celery writes "never" in both ways.
+        return value or 0
+    if name in ("task_routes", "task_queues") and (router := router_of(app)):
+        # The application is configured for the second time.
+        return router.own if name == "task_routes" else router.topology.given
+    return value
+
+
+def _is_chosen(app: Celery, name: str) -> bool:
+    return application_value(app, name) is not None or (name not in NONE_IS_UNSET and conf.is_set(app, name))
+
+
+def with_application_values(app: Celery, settings: Settings) -> Settings:
+    """Return the settings with what the application sets itself in their places, where they were not set and it fits the others."""
+    return _merge_application_values(app, settings)[0]
+
+
+def _merge_application_values(app: Celery, settings: Settings) -> tuple[Settings, dict[str, str]]:
+    """Return also why values of the application do not fit, by field."""
+    options = application_value(app, "broker_transport_options") or {}
+    wanted: dict[str, Any] = {field: application_value(app, name) for name, field in INTERDEPENDENT.items()}
+    wanted["visibility_timeout"] = options.get("visibility_timeout") if settings.uses_redis_broker else None
+    found: dict[str, Any] = {}
+    wrong: dict[str, str] = {}
+    for field, value in wanted.items():
+        if value and field not in settings.given:
+            changed: dict[str, Any] = {field: math.ceil(value) if isinstance(value, float) else value}
+            try:
+                found[field] = getattr(replace(settings, **changed), field)
+            except BadSettings as error:
+                wrong[field] = str(error)
+    # One limit alone: the other one keeps its distance.
+    soft, hard = settings.soft_time_limit, settings.time_limit
+    alone = (found.keys() | settings.given) & {"soft_time_limit", "time_limit"}
+    if alone == {"time_limit"} <= found.keys() and found["time_limit"] <= soft:
+        found["soft_time_limit"] = max(1, found["time_limit"] * soft // hard)
+    if alone == {"soft_time_limit"} <= found.keys() and found["soft_time_limit"] >= hard:
+        found["time_limit"] = found["soft_time_limit"] * hard // soft
+    while conflicts := [item for item in replace(settings, **found).conflicts() if item.inputs & found.keys()]:
+        for field in conflicts[0].inputs & found.keys():
+            wrong[field] = conflicts[0].text
+            del found[field]
+    holding = [name for name in (*INTERDEPENDENT, "task_track_started") if INTERDEPENDENT.get(name) not in settings.given | wrong.keys()]
+    return replace(settings, **found, own={name: app.conf[name] for name in holding if _is_chosen(app, name)}), wrong
+
+
+def apply(app: Celery, settings: Settings) -> list[Choice]:
+    """Configure an application, and return what was chosen and by whom.
+
+    A value from the environment wins over one of the application, and that over our default.
+    """
+    folded, wrong = _merge_application_values(app, settings)
+    ours = _celery_defaults(app, folded) | celery_config(folded)
+    if not application_value(app, "timezone") and application_value(app, "enable_utc") is False and "timezone" not in settings.given:
+        # Celery uses the host's time zone then.
+        ours["timezone"] = None
+    routing = _routing(app, folded, ours)
+    choices = [routing.get(name) or _choice(app, name, value, folded, wrong) for name, value in ours.items()]
+    if any(choice.name == "result_backend" and choice.source == "application" for choice in choices):
+        choices = [choice for choice in choices if choice.name != "task_ignore_result" or choice.source == "application"]
+    # A limit that is set to None would look like the application's choice if it is configured again.
+    unset = [name for name in INTERDEPENDENT if ours[name] is None and not conf.is_set(app, name)]
+    put(app, {choice.name: choice.value for choice in choices if choice.name not in unset})
+    early_binding.clear_caches(app)
+    _choices[app] = choices
+    return choices
+
+
+def choices_of(app: Celery) -> list[Choice]:
+    """Return the result of the latest `apply` for an application."""
+    return _choices.get(app, [])
+
+
+def _routing(app: Celery, settings: Settings, ours: dict[str, Any]) -> dict[str, Choice]:
+    """Return the choices for queues and routes. The deployment's router applies those of the application."""
+    own_routes, own_queues = application_value(app, "task_routes"), application_value(app, "task_queues")
+    exchange = application_value(app, "task_default_exchange"), application_value(app, "task_default_exchange_type")
+    topology = Topology(
+        own_queues, application_value(app, "task_default_queue"), exchange, application_value(app, "task_default_routing_key")
+    )
+    router = Router(settings, own_routes, getattr(router_of(app), "topology", topology))
+    routes = Choice("task_routes", (router,), "application" if own_routes else "default")
+    if missing := sorted(set(undeclared_routes(own_routes, settings).values()) - router.topology.broadcasts.keys()):
+        routes = Choice("task_routes", (router,), "default", own_routes, f"not declared in {PREFIX}QUEUES: {', '.join(missing)}", DECLARE)
+    declared = Choice("task_queues", ours["task_queues"], "environment" if "queues" in settings.given else "default")
+    if problems := list(unsupported(router.topology, settings)):
+        reasons, fixes = zip(*problems, strict=True)
+        declared = declared._replace(overridden=own_queues, reason="; ".join(reasons), fix=". ".join(dict.fromkeys(fixes)))
+    name = "task_default_exchange_type"
+    return {"task_routes": routes, "task_queues": declared, name: Choice(name, ours.get(name), "default")}
+
+
+def _celery_defaults(app: Celery, settings: Settings) -> dict[str, Any]:
+    """Return the defaults of Celery that an application sets otherwise, and may not."""
+    names: tuple[str, ...] = RESET_TO_DEFAULT + (RESET_ON_RABBITMQ if settings.uses_rabbitmq else ())
+    names += RESET_WITH_LEASES if settings.uses_redis_broker and settings.redis_transport == "atomic" else ()
+    names += () if has_direct_queues(settings) else ("worker_direct",)
+    defaults = {name: DEFAULTS.get(name) for name in names if conf.is_set(app, name)}
+    # An application may write False for None.
+    return {name: value for name, value in defaults.items() if (app.conf[name] or None) != (value or None)}
+
+
+def _choice(app: Celery, name: str, value: Any, settings: Settings, wrong: dict[str, str]) -> Choice:
+    """Return the choice between our value and the application's own; `settings` and `wrong` are those of _with_own."""
+    field, own = SETTING_NAMES.get(name, ""), application_value(app, name)
+    is_set = field in settings.given and not (name == "result_backend" and settings.result_backend_is_default)
+    default = Choice(name, value, "environment" if is_set else "default")
+    if not _is_chosen(app, name) or (own == value and name not in INTERDEPENDENT):
+        return default
+    if name in SERIALIZERS:
+        return _serializer(default, own, settings)
+    if name.endswith("_transport_options"):
+        return _transport_options(default, own or {}, wrong)
+    if is_set:
+        is_same = name in INTERDEPENDENT and own == getattr(settings, field)
+        return default if is_same else default._replace(overridden=own, reason=f"{PREFIX}{field.upper()} is set")
+    if field in wrong:
+        # Tasks without a route run in any default queue.
+        return default._replace(overridden=own, reason=wrong[field], fix="" if field == "default_queue" else "Correct the time limits")
+    if name in MANAGED or (name in CONDITIONS and not CONDITIONS[name](own, settings)):
+        loses_results = name == "result_backend" and not value and own != "disabled"
+        return default._replace(
+            overridden=own, reason=OVERRIDDEN, fix="Set celery_app_result_backend" if loses_results else FIXES.get(name, "")
+        )
+    return Choice(name, own, "application")
+
+
+def names_pickle(value: Any) -> bool:
+    """Return whether a serializer, or a list of accepted content, includes pickle."""
+    return bool({"pickle", "application/x-python-serialize"} & set([value] if isinstance(value, str) else value or ()))
+
+
+def _serializer(default: Choice, own: Any, settings: Settings) -> Choice:
+    is_list = default.name.endswith("accept_content")
+    value = own
+    if is_list:
+        # Waiting tasks and dead letters of earlier deploys, and this package's own tasks, are JSON.
+        value = ["json", *(item for item in own if item not in ("json", "application/json") and not names_pickle(item))]
+    if settings.encryption_keys is not None and value not in ("json", ["json"]):
+        return default._replace(overridden=own, reason="encryption supports only JSON", fix="" if is_list else "Use json")
+    if not names_pickle(own):
+        return Choice(default.name, value, "application")
+    # An application that only accepts pickle does not depend on it.
+    return default._replace(value=value if is_list else "json", overridden=own, reason=NO_PICKLE, fix="" if is_list else "Use json")
+
+
+def _transport_options(default: Choice, own: dict[str, Any], wrong: dict[str, str]) -> Choice:
+    kept = {key: item for key, item in own.items() if key not in MANAGED_OPTIONS}
+    # Only a Redis broker has a visibility timeout, and _with_own has taken it over if it fits.
+    ignored = {"visibility_timeout"} if "lease" not in default.value else set()
+    lost = {key: item for key, item in own.items() if key not in kept.keys() | ignored and default.value.get(key) != item}
+    choice = Choice(default.name, default.value | kept, "application" if kept else default.source)
+    return choice._replace(overridden=lost, reason=wrong.get("visibility_timeout", f"{OVERRIDDEN} ({', '.join(lost)})")) if lost else choice

@@ -1,0 +1,61 @@
+"""DOCSTRING."""
+
+from __future__ import annotations
+
+import inspect
+import logging
+import os
+import sys
+
+from celery import Celery
+from celery.beat import Scheduler
+from celery.utils.imports import load_extension_class_names, symbol_by_name
+
+from celery_platform._bootstrap import pools
+from celery_platform._core.constants import BUILT_IN_PREFIXES, NO_PICKLE
+from celery_platform.exceptions import BadApplication
+from celery_platform.settings import load_settings
+
+
+def load_tasks(app: Celery) -> list[str]:
+    """Load all that a worker loads before it consumes, without its broker; return the names of the application's tasks.
+
+    Django's settings must have a SECRET_KEY, too: a worker would start without it, and fail in the first task that signs.
+
+    Raises:
+        BadApplication: if a task is sent in a form that no worker takes, or the workers' pool cannot work.
+        Exception: whatever a module raises.
+    """
+    # Celery logs the traceback of what it then raises.
+    logging.getLogger("celery.utils.dispatch.signal").setLevel(logging.CRITICAL)
+    app.loader.init_worker()
+    pools.check(app)
+    app.finalize(auto=True)
+    _ = app.backend, app.connection_for_read().get_transport_cls()
+    if "DJANGO_SETTINGS_MODULE" in os.environ and "django.conf" in sys.modules:
+        _ = sys.modules["django.conf"].settings.SECRET_KEY
+    tasks = {name: task for name, task in app.tasks.items() if not name.startswith(BUILT_IN_PREFIXES)}
+    # With encryption, all are sent as JSON, whatever they ask for.
+    for name, task in tasks.items() if load_settings().encryption == "off" else ():
+        if task.serializer == "pickle":
+            raise BadApplication(f"task {name} has serializer='pickle', but {NO_PICKLE}")
+    return list(tasks)
+
+
+def check_scheduler(app: Celery, name: str) -> None:
+    """Load the class of beat's scheduler as `celery beat --scheduler` does, without its schedule.
+
+    Args:
+        app: The application, with its tasks loaded.
+        name: The class, or an alias that a package has registered with Celery; empty for the application's own setting.
+
+    Raises:
+        BadApplication: if it cannot be loaded, or is no scheduler.
+    """
+    name = name or app.conf.beat_scheduler
+    try:
+        found = symbol_by_name(name, aliases=dict(load_extension_class_names("celery.beat_schedulers")))
+    except Exception as error:
+        raise BadApplication(f"cannot load the beat scheduler {name}") from error
+    if not (inspect.isclass(found) and issubclass(found, Scheduler)):
+        raise BadApplication(f"the beat scheduler {name} is not a subclass of celery.beat.Scheduler")

@@ -1,0 +1,40 @@
+"""The start-up steps that workers, producers and monitors share. `worker.py`, `producer.py` and `monitor.py` call them."""
+
+from __future__ import annotations
+
+from celery import Celery
+
+from celery_platform._brokers import connections, outages, publishing, routing
+from celery_platform._brokers.rabbitmq import transport as rabbitmq_transport
+from celery_platform._brokers.redis import failover
+from celery_platform._brokers.redis import transport as redis_transport
+from celery_platform._compat import backports
+from celery_platform._execution import coroutines
+from celery_platform._results import chords, redis_backend
+from celery_platform._serialization import encryption, other_serializers
+from celery_platform.settings import Settings
+
+
+def install_connections(app: Celery, settings: Settings) -> None:
+    """Set up the broker connections of a configured application. Every role needs this."""
+    connections.install(app, settings)
+    failover.install(app, settings)
+    outages.install(app, settings)
+    rabbitmq_transport.install(app, settings)
+    redis_transport.install(app, settings)
+    # The innermost layer of send_task, so that the publish timeout covers no other layer's work.
+    publishing.install(app, settings)
+
+
+def install_client(app: Celery, settings: Settings) -> None:
+    """Set up a configured application to send tasks and read results, as producers and workers do."""
+    backports.install(app, settings)
+    # Producers need this for eager tasks.
+    coroutines.install(app, settings)
+    install_connections(app, settings)
+    routing.install(app, settings)
+    other_serializers.install(app, settings)
+    # The outermost layer of send_task, because it chooses the task ID to which the body is bound.
+    encryption.install(app, settings)
+    chords.install(app, settings)
+    redis_backend.install(app, settings)

@@ -1,0 +1,110 @@
+"""Starts a worker or beat. Steps without a comment can run in any order."""
+
+from __future__ import annotations
+
+import os
+
+from celery import Celery
+
+from celery_platform._beat import daylight_saving, ticks
+from celery_platform._beat import service as beat_service
+from celery_platform._bootstrap import configuration, discovery, duplicate_apps, overrides, pools, startup
+from celery_platform._brokers import options, outages
+from celery_platform._compat import backports
+from celery_platform._control import authorization, ping, reply_masking, revokes, scheduled_replies
+from celery_platform._execution import consumer, exits, gevent_pool, keepalive, prefork, time_limits, watchdog
+from celery_platform._observability import alerts, event_receivers, stacks, task_events, telemetry
+from celery_platform._observability.logs import destinations, printing, records
+from celery_platform._resilience import protection
+from celery_platform._results import retries, started
+from celery_platform._serialization import compression
+from celery_platform.settings import Settings, load_settings
+
+
+def load_worker() -> Celery:
+    """Import, configure and return the user's application as workers and beat run it.
+
+    Raises:
+        BadSettings: if the settings are invalid.
+        BadApplication: if `application` does not name a usable application.
+        UnsupportedVersion: if a library lacks the target of a patch.
+    """
+    # The producers' loader would configure the application a second time.
+    os.environ.pop("CELERY_LOADER", None)
+    given = load_settings()
+    app = discovery.find(given.application)
+    options.clear_url_variables()
+    # Read before the deployment's values replace the application's.
+    own_broker = app.conf.broker_url
+    settings = configuration.with_application_values(app, given)
+    overrides.log_overrides_at_start(configuration.apply(app, given))
+    install(app, settings)
+    # Last, because the duplicates take over the finished application's attributes.
+    duplicate_apps.merge_duplicate_apps(app, own_broker)
+    return app
+
+
+def install(app: Celery, settings: Settings) -> None:
+    """Add all behaviour of a worker and of beat to a configured application."""
+    # First, because it may restart the process so that gevent can patch it.
+    pools.install(app, settings)
+    startup.install_client(app, settings)
+    install_services(app, settings)
+
+
+def install_services(app: Celery, settings: Settings) -> None:
+    """Add the behaviour that producers do not have. The application must have been through `startup.install_client`."""
+    _install_execution(app, settings)
+    _install_control(app, settings)
+    _install_observability(app, settings)
+    # After alerts, so that it wraps their request mixin: an alert names the exception that Celery receives.
+    exits.fail_on_memory_error()
+    _install_beat(app, settings)
+
+
+def _install_execution(app: Celery, settings: Settings) -> None:
+    backports.install_worker(app)
+    outages.declare_delays_once()
+    gevent_pool.install(app, settings)
+    keepalive.install(app, settings)
+    prefork.install(app, settings)
+    time_limits.install(app, settings)
+    # After time_limits, because it asks systemd for as much time to stop as the worker's final limit.
+    watchdog.install(app, settings)
+    compression.install(app, settings)
+    consumer.install(app, settings)
+    exits.install(app, settings)
+    # After exits, so that a circuit breaker counts SystemExit as the failure that it has become.
+    protection.install(app, settings)
+    started.install(app, settings)
+    # After started, so that the first task of a thread does not wait for the backend to store STARTED.
+    retries.install(app, settings)
+
+
+def _install_control(app: Celery, settings: Settings) -> None:
+    # Each of the first three subclasses the mailbox's node class. A command is authorised first, and its reply is masked last.
+    scheduled_replies.install(app, settings)
+    reply_masking.install(app, settings)
+    authorization.install(app, settings)
+    revokes.install(app, settings)
+    ping.install(app, settings)
+
+
+def _install_observability(app: Celery, settings: Settings) -> None:
+    records.install(app, settings)
+    printing.install(app, settings)
+    # After records, whose mask its handlers use.
+    destinations.install(app, settings)
+    stacks.install(app, settings)
+    event_receivers.install(app, settings)
+    task_events.install(app, settings)
+    telemetry.install(app, settings)
+    # After task_events, so that it sees a failure before its event is shortened or dropped as a duplicate.
+    alerts.install(app, settings)
+
+
+def _install_beat(app: Celery, settings: Settings) -> None:
+    beat_service.install(app, settings)
+    ticks.install(app, settings)
+    # After watchdog and ticks: its beat_init receiver blocks a standby until it gets RedBeat's lock.
+    daylight_saving.install(app, settings)

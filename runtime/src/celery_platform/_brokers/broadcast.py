@@ -1,0 +1,57 @@
+"""Broadcast queues on RabbitMQ: each running worker gets a copy of the task.
+
+All of them share one direct exchange, with the queue's name as the routing key, so that the broker's permissions need not name them.
+"""
+
+from __future__ import annotations
+
+import functools
+from typing import Any
+from uuid import uuid4
+
+from celery import Celery, bootsteps
+from kombu.common import Broadcast
+from kombu.entity import Exchange, Queue
+
+from celery_platform._core import patches
+
+#: roles/rabbitmq/templates/definitions.yml.j2 defines the exchange, and lets workers declare queues with this prefix.
+EXCHANGE, QUEUE_PREFIX = "broadcast:tasks", "broadcast:worker:"
+
+
+def route(name: str) -> dict[str, Any]:
+    """Return the options that publish a task to every worker."""
+    # Celery does not delay a message to a direct exchange in the broker, so the workers hold it until its ETA.
+    exchange = Exchange(EXCHANGE, type="direct")
+    return {"queue": Broadcast(name, queue=name, exchange=exchange), "exchange": EXCHANGE, "routing_key": name, "declare": [exchange]}
+
+
+def is_broadcast(message: Any) -> bool:
+    """Return whether a received message is one worker's copy of a broadcast."""
+    return bool(message.delivery_info.get("exchange") == EXCHANGE)
+
+
+def enable(app: Celery, names: list[str]) -> None:
+    """Let an application publish to Broadcast queues by name, and let each of its workers consume from them."""
+    send = app.send_task
+
+    def send_task(*args: Any, **options: Any) -> Any:
+        # Celery looks a name up among the declared queues before it calls a router.
+        if options.get("queue") in names:
+            options["queue"] = route(options["queue"])["queue"]
+        return send(*args, **options)
+
+    class ConsumeBroadcasts(bootsteps.StartStopStep):
+        """The queues stay out of `app.amqp.queues`, all of which Celery binds to the delay exchange."""
+
+        requires = ("celery.worker.consumer.tasks:Tasks",)
+
+        def start(self, consumer: Any) -> None:
+            for name in names:
+                # A new name for each connection, because a half-open connection keeps its exclusive queue.
+                own = Queue(f"{QUEUE_PREFIX}{uuid4()}", Exchange(EXCHANGE, type="direct"), name, exclusive=True, durable=False)
+                consumer.task_consumer.add_queue(own)
+
+    functools.update_wrapper(send_task, send)
+    patches.SEND_TASK.set(app, send_task)
+    app.steps["consumer"].add(ConsumeBroadcasts)

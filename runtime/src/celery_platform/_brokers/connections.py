@@ -1,0 +1,92 @@
+"""DOCSTRING."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable
+from typing import Any, ClassVar
+from urllib.parse import unquote, urlsplit
+
+import redis
+from celery import Celery
+from kombu import connection
+from redis.backoff import NoBackoff
+from redis.retry import Retry
+from redis.sentinel import Sentinel
+
+from celery_platform._brokers.options import CONNECT_TIMEOUT, RECONNECT_BACKOFF, redis_tls, sentinel_options, with_password
+from celery_platform.settings import SecretStr, Settings
+
+#: Seconds for which a node of RabbitMQ that did not answer is asked after the others.
+UNRESPONSIVE_PERIOD = 60
+
+
+class Connection(connection.Connection):
+    """A connection that finds its broker soon after it is there again, and waits once for a node that does not answer.
+
+    kombu begins each new connection with the first node, and waits CONNECT_TIMEOUT for it if its host is switched off.
+    """
+
+    #: When nodes did not answer this process, by host and port.
+    silent: ClassVar[dict[tuple[Any, Any], float]] = {}
+
+    def _establish_connection(self) -> Any:
+        for _ in self.alt[1:]:
+            if time.monotonic() - self.silent.get((self.hostname, self.port), -UNRESPONSIVE_PERIOD) >= UNRESPONSIVE_PERIOD:
+                break
+            self.maybe_switch_next()  # type: ignore[no-untyped-call]
+        try:
+            return super()._establish_connection()  # type: ignore[no-untyped-call]
+        except TimeoutError:
+            self.silent[self.hostname, self.port] = time.monotonic()
+            raise
+
+    def ensure_connection(self, *args: Any, **options: Any) -> Any:
+        """Connect as kombu does, but look more often unless told how often."""
+        return super().ensure_connection(*args, **(RECONNECT_BACKOFF if len(args) < 3 else {}) | options)  # type: ignore[no-untyped-call]
+
+
+def install(app: Celery, _: Settings) -> None:
+    """Let an application use such connections."""
+    app.amqp.Connection = Connection
+
+
+def redis_client(settings: Settings, url: str, password: SecretStr | None, timeout: float) -> redis.Redis:
+    """Return a client for the Redis behind a URL of the settings; it connects with its first command.
+
+    It waits so many seconds for a connection or an answer, and does not try again.
+    """
+    hosts = [urlsplit(one) for one in with_password(url, password).split(";")]
+    times = {"socket_timeout": timeout, "socket_connect_timeout": timeout, "retry": Retry(NoBackoff(), 0)}
+    options: dict[str, Any] = times | {
+        "username": hosts[0].username or None,
+        "password": unquote(hosts[0].password) if hosts[0].password else None,
+        "db": int(hosts[0].path.strip("/") or 0),
+    }
+    if tls := redis_tls(settings, url):
+        options |= {"ssl": True} | tls
+    if not url.startswith("sentinel"):
+        return redis.Redis(host=hosts[0].hostname or "127.0.0.1", port=hosts[0].port or 6379, **options)
+    sentinels = [(host.hostname or "127.0.0.1", host.port or 26379) for host in hosts]
+    sentinel: Any = Sentinel(sentinels, sentinel_kwargs=sentinel_options(settings) | times)  # type: ignore[no-untyped-call]
+    master: redis.Redis = sentinel.master_for(settings.sentinel_master, **options)
+    return master
+
+
+def redis_clusters(settings: Settings, on_error: Callable[[str, Exception], None] | None = None) -> list[str]:
+    """Return which of broker and result backend is a Redis Cluster, whose keys Celery cannot use together.
+
+    A server that is unreachable or refuses INFO, as some providers do, is left out. `on_error` receives its name and the error.
+    """
+    found = []
+    places = {"broker": (settings.broker_url, settings.broker_password)}
+    places["result backend"] = (settings.result_backend or "", settings.result_backend_password)
+    for name, (url, password) in places.items():
+        if url.startswith(("redis://", "rediss://")):
+            try:
+                with redis_client(settings, url, password, CONNECT_TIMEOUT) as client:
+                    found += [name] if client.info("cluster").get("cluster_enabled") else []
+            except (redis.RedisError, OSError) as error:
+                if on_error:
+                    on_error(name, error)
+    return found

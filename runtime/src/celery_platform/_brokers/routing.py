@@ -1,0 +1,259 @@
+"""Queues, and which task goes to which."""
+
+from __future__ import annotations
+
+import fnmatch
+import functools
+import logging
+from collections.abc import Container, Iterator, Mapping
+from typing import Any
+
+from celery import Celery, signals
+from celery.app import routes
+from kombu.entity import Exchange, Queue
+
+from celery_platform._brokers import broadcast
+from celery_platform._brokers.exchanges import Topology, name_of
+from celery_platform._compat.delayed_delivery import CELERY_DELAYED_DELIVERY_EXCHANGE, DELAY_PREFIX, MAX_LEVEL, level_name
+from celery_platform._core import patches
+from celery_platform._core.constants import DEAD_LETTERS
+from celery_platform.settings import PREFIX, Route, Settings, as_written
+
+logger = logging.getLogger("celery_platform.queues")
+
+#: The end of the name of a worker's own queue (`worker_direct`).
+DIRECT_SUFFIX = ".dq2"
+#: The options of a route that choose its queue.
+ADDRESS = ("queue", "exchange", "routing_key", "exchange_type")
+DECLARE = "Add each queue to celery_app_queues and to a worker in celery_worker_list"
+NO_ARGUMENTS = "Use a separate queue for urgent tasks, and the task option `expires` in place of a message TTL"
+
+
+def celery_config(settings: Settings) -> dict[str, Any]:
+    """Return Celery's own settings for queues and routes."""
+    config: dict[str, Any] = {
+        "task_default_queue": settings.default_queue,
+        "task_queues": [_queue(queue.name, settings) for queue in settings.queues],
+        # A misspelt queue is an error for the sender, not a queue that nobody consumes.
+        "task_create_missing_queues": False,
+        "task_routes": (Router(settings),),
+    }
+    if settings.uses_rabbitmq:
+        config["task_default_queue_type"] = "quorum"
+        config["task_default_exchange_type"] = "topic"
+        # After a lost connection, Celery would take fewer tasks for a while. Before 5.7, it cannot take more again from a quorum queue.
+        config["worker_enable_prefetch_count_reduction"] = False
+    return config
+
+
+def _queue(name: str, settings: Settings) -> Queue:
+    if settings.uses_rabbitmq:
+        # Delayed delivery to quorum queues needs a topic exchange; with a direct one a countdown blocks the worker.
+        # From RabbitMQ 4.2.6, even a passive declaration needs a permission on the queue, which producers do not have.
+        options: dict[str, Any] = {"queue_arguments": {"x-queue-type": "quorum"}, "no_declare": not settings.declare_queues}
+        return Queue(name, Exchange(name, type="topic"), routing_key=name, **options)
+    return Queue(name, Exchange(name), routing_key=name)
+
+
+def _publish_exchange(name: str) -> str:
+    return f"tasks:{name}"
+
+
+def publish_exchanges(settings: Settings) -> dict[str, str]:
+    """Return by which exchanges a RabbitMQ that declares the queues itself takes messages, by the names of those that Celery sends to.
+
+    Celery calls the exchange of a queue like the queue. Who may send to the one and read from the other could then also bind and unbind
+    them, for which RabbitMQ asks for no more. Without such a RabbitMQ, an application declares its exchanges itself, and sends to these.
+    """
+    names = () if settings.declare_queues else (*(queue.name for queue in settings.queues), level_name(MAX_LEVEL), DEAD_LETTERS)
+    return {name: _publish_exchange(name) for name in names}
+
+
+class Router:
+    """Names queue and priority of a task, as Celery calls it: by the settings, or else by the application's own routes.
+
+    Args:
+        settings: Their routes come first.
+        own: What the application has as `task_routes`. A queue that is not declared is warned of, and not used.
+        topology: The application's own queues and exchanges.
+    """
+
+    def __init__(self, settings: Settings, own: Any = None, topology: Topology | None = None) -> None:
+        self.settings = settings
+        self.own = own
+        self.topology = topology or Topology()
+        #: The names of the Broadcast queues, which only RabbitMQ supports.
+        self.broadcasts = list(self.topology.broadcasts) if settings.uses_rabbitmq else []
+        self._routes = routes.prepare(own)
+        self._priorities = {queue.name: queue.priority for queue in settings.queues}
+        # A message that no queue takes is an error for the sender, not lost.
+        self._common = {"mandatory": True} if settings.uses_rabbitmq else {}
+        self._warned: set[tuple[str, str]] = set()
+
+    def __call__(self, name: str, args: Any, kwargs: Any, options: dict[str, Any], task: Any = None, **_: Any) -> dict[str, Any]:
+        """Return the route of a task. Celery lets `options` win over it, so an address that is resolved here is removed from them."""
+        own = routes.Router(self._routes).lookup_route(name, args, kwargs, options, task) or {}
+        own = {"queue": own} if isinstance(own, str) else own
+        found = self._of_inventory(name)
+        route = {key: value for key, value in own.items() if key not in ADDRESS}
+        targets = self._targets(name, options, own)
+        queue = targets[0]
+        if not self.knows(queue) and not options.get("queue"):
+            if (name, queue) not in self._warned:
+                self._warned.add((name, queue))
+                logger.warning("The application's task_routes sends %s to %s, which is not declared in %sQUEUES", name, queue, PREFIX)
+            queue = self.settings.default_queue
+        # An exchange that neither the application nor the deployment declares is left to the broker.
+        if not options.get("exchange") or self.resolves(options):
+            for key in ADDRESS:
+                options.pop(key, None)
+        for priority in (found.priority, own.get("priority"), self._priorities.get(queue)):
+            if priority is not None:
+                route["priority"] = priority
+                break
+        if queue in self.broadcasts:
+            return route | broadcast.route(queue)
+        # The queue is always named: without it, Celery 5.7.0 fails on every countdown with quorum queues.
+        return self._common | route | {"queue": _queue(queue, self.settings) if self._is_direct(queue) else queue}
+
+    def _of_inventory(self, name: str) -> Route:
+        return next((route for pattern, route in self.settings.routes.items() if fnmatch.fnmatchcase(name, pattern)), Route())
+
+    def _targets(self, name: str, options: Mapping[str, Any], own: Mapping[str, Any]) -> list[str]:
+        """Return the queues that a task would reach on plain Celery, but at least one. The queue that it names comes first."""
+        if name_of(options.get("exchange")) == broadcast.EXCHANGE:
+            return [options["routing_key"]]
+        if queue := self._of_inventory(name).queue:
+            own = {"queue": queue}
+            if not any(options.get(key) for key in ADDRESS):
+                return [queue]
+        address = {key: name_of(options.get(key) or own.get(key)) for key in ADDRESS}
+        named = name_of(options.get("queue")) or addressed_queue(options, self._priorities)
+        if named and not (address["exchange"] or address["routing_key"]) and named not in self.topology.queues:
+            return [named]
+        # A retry names the queue that it came from, whatever the route says.
+        if named and options.get("exchange") and not self.topology.has_exchange(address["exchange"]):
+            return [named]
+        queue = named or address["queue"]
+        if queue in self.broadcasts:
+            return [queue]
+        if by_exchange := [alias for alias in self.broadcasts if self.topology.broadcasts[alias] == address["exchange"]]:
+            return by_exchange[:1]
+        bound = self.topology.targets(queue or self.topology.default_queue, address["exchange"], address["routing_key"])
+        if not queue and (not bound or bound == [self.topology.default_queue]):
+            return [addressed_queue(own, self._priorities) or self.settings.default_queue]
+        return sorted(bound, key=lambda target: target != queue) or [queue]
+
+    def static_targets(self, name: str, options: Mapping[str, Any]) -> list[str]:
+        """Return the queues that a task would reach on plain Celery, without calling routers that are code."""
+        maps = [route for route in self._routes if isinstance(route, routes.MapRoute)]
+        return self._targets(name, options, routes.Router(maps).lookup_route(name) or {})
+
+    def _is_direct(self, queue: str) -> bool:
+        return queue.endswith(DIRECT_SUFFIX) and has_direct_queues(self.settings)
+
+    def knows(self, queue: str) -> bool:
+        """Return whether tasks can be sent to a queue."""
+        return queue in self._priorities or queue in self.broadcasts or self._is_direct(queue)
+
+    def resolves(self, options: Mapping[str, Any]) -> bool:
+        """Return whether the exchange in a task's options belongs to the application or to the deployment."""
+        exchange = name_of(options.get("exchange"))
+        return exchange == broadcast.EXCHANGE or self.topology.has_exchange(exchange) or bool(addressed_queue(options, self._priorities))
+
+    def describe(self) -> list[Any]:
+        """Return the routes as an operator reads them, in their order."""
+        own = self.own if isinstance(self.own, list | tuple) else [self.own]
+        return [item for item in (as_written(self.settings.routes), *own) if item]
+
+
+def router_of(app: Celery) -> Router | None:
+    """Return the deployment's router, unless the application has replaced it."""
+    found = app.conf.task_routes
+    return found[0] if isinstance(found, tuple) and found and isinstance(found[0], Router) else None
+
+
+def has_direct_queues(settings: Settings) -> bool:
+    """Return whether workers may declare the queues that `worker_direct` asks for."""
+    return not settings.uses_rabbitmq or settings.declare_queues
+
+
+def install(app: Celery, settings: Settings) -> None:
+    """Support an application's Broadcast queues and `worker_direct`."""
+    if (router := router_of(app)) and router.broadcasts:
+        broadcast.enable(app, router.broadcasts)
+    if not app.conf.worker_direct:
+        return
+    send = app.send_task
+
+    @functools.wraps(send)
+    def send_task(*args: Any, **options: Any) -> Any:
+        # Celery looks a name up among the declared queues before it calls a router.
+        if isinstance(name := options.get("queue"), str) and name.endswith(DIRECT_SUFFIX):
+            options["queue"] = _queue(name, settings)
+        return send(*args, **options)
+
+    def consume_own_queue(sender: Any, **_: Any) -> None:
+        # In place of Celery's classic queue, to which RabbitMQ could not deliver a countdown.
+        app.amqp.queues.select_add(_queue(sender.hostname + DIRECT_SUFFIX, settings))
+
+    patches.SEND_TASK.set(app, send_task)
+    signals.worker_init.connect(consume_own_queue, weak=False)
+
+
+def undeclared_routes(own: Any, settings: Settings) -> dict[str, str]:
+    """Return which queues that are not declared an application's routes name, by patterns; routers of code are not asked."""
+    names = {queue.name for queue in settings.queues}
+    maps = [item.map | item.patterns for item in routes.prepare(own) if isinstance(item, routes.MapRoute)]
+    wanted = {key: route.get("queue") if isinstance(route, Mapping) else route for item in maps for key, route in item.items()}
+    # The inventory's routes win.
+    routed = [pattern for pattern, route in settings.routes.items() if route.queue]
+    covered = {fnmatch.translate(pattern) for pattern in routed}
+    found = {
+        str(getattr(key, "pattern", key)): str(name_of(queue))
+        for key, queue in wanted.items()
+        if queue and not (any(fnmatch.fnmatchcase(key, item) for item in routed) if isinstance(key, str) else key.pattern in covered)
+    }
+    return {pattern: queue for pattern, queue in found.items() if queue not in names}
+
+
+def undeclared_queues(own: Any, settings: Settings) -> list[str]:
+    """Return the names of the queues in an application's `task_queues` that are not declared, except its Broadcast queues."""
+    return [name for name in Topology(own).queues if name not in {queue.name for queue in settings.queues}]
+
+
+def unsupported(topology: Topology, settings: Settings) -> Iterator[tuple[str, str]]:
+    """Yield a reason and a fix for each feature of an application's `task_queues` that the deployment lacks."""
+    # Tasks without a route go to the deployment's default queue instead.
+    if missing := [name for name in undeclared_queues(topology.given, settings) if name != topology.default_queue]:
+        yield f"not declared in {PREFIX}QUEUES: {', '.join(missing)}", DECLARE
+    if topology.broadcasts and not settings.uses_rabbitmq:
+        yield (
+            f"Broadcast queues need RabbitMQ: {', '.join(topology.broadcasts)}",
+            "Set celery_broker to rabbitmq, or use a remote control command",
+        )
+    if exchanges := topology.header_exchanges():
+        yield f"only direct, topic and fanout exchanges are supported: {', '.join(exchanges)}", "Route these tasks by queue name"
+    # Redis ignores the arguments of a queue on plain Celery, too.
+    for name, queue in topology.queues.items() if settings.uses_rabbitmq else ():
+        options = [
+            option for option in ("max_priority", "message_ttl", "max_length", "max_length_bytes", "expires") if getattr(queue, option)
+        ]
+        if arguments := [*options, *(key for key in queue.queue_arguments or () if key != "x-queue-type")]:
+            yield f"the deployment declares {name} as a quorum queue without {', '.join(arguments)}", NO_ARGUMENTS
+
+
+def addressed_queue(options: Mapping[str, Any], names: Container[str]) -> str | None:
+    """Return the one of these queues that a task's exchange and routing key stand for; None if that is none.
+
+    Some applications name those. A retry does, too, with those that its message came by (signature_from_request in
+    celery/app/task.py): without this it would leave the queue that it was sent to.
+    """
+    key = DELAY_PREFIX.sub("", options.get("routing_key") or "")
+    exchange = name_of(options.get("exchange"))
+    return (
+        key
+        if (key in names or key.endswith(DIRECT_SUFFIX))
+        and exchange in (None, "", key, _publish_exchange(key), CELERY_DELAYED_DELIVERY_EXCHANGE)
+        else None
+    )

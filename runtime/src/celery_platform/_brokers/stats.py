@@ -1,0 +1,141 @@
+"""What a broker tells of its queues: what waits, what is held, what is scheduled, and dead letters."""
+
+from __future__ import annotations
+
+import logging
+import time
+from dataclasses import dataclass, field
+from typing import Any
+
+from amqp.exceptions import NotFound
+from celery import Celery
+from kombu.transport.redis import Channel as RedisChannel
+
+from celery_platform._brokers import connections
+from celery_platform._brokers.redis.keys import tasks_key, times_key
+from celery_platform._brokers.redis.priorities import DEFAULT_STEPS, PRIORITIES, list_key
+from celery_platform._core.constants import DEAD_LETTERS
+from celery_platform.settings import Settings
+
+logger = logging.getLogger("celery_platform.broker_state")
+
+
+#: Seconds that one answer of the broker may take, and all that a scrape waits for.
+REPLY_TIMEOUT, POLL_TIMEOUT = 3, 4
+
+
+@dataclass
+class BrokerStats:
+    """What the broker tells."""
+
+    #: Messages by queue and priority.
+    lengths: dict[tuple[str, str], int] = field(default_factory=dict)
+    #: By queue; only RabbitMQ tells.
+    consumers: dict[str, int] = field(default_factory=dict)
+    #: Messages that are unacknowledged; only Redis tells.
+    unacknowledged: int | None = None
+    #: When the first lease ends, in seconds since the epoch; only Redis has leases.
+    first_lease: float | None = None
+    dead_letters: int = 0
+    #: Tasks whose time is to come, by queue, and the time of the first of them; only Redis tells.
+    scheduled: dict[str, int] = field(default_factory=dict)
+    next_scheduled: dict[str, float] = field(default_factory=dict)
+    #: RabbitMQ's error for each queue whose length is unknown, including the dead letter queue.
+    errors: dict[str, str] = field(default_factory=dict)
+
+
+class RedisPoller:
+    """Looks into Redis, where kombu keeps its lists."""
+
+    def __init__(self, settings: Settings) -> None:
+        self.client: Any = connections.redis_client(settings, settings.broker_url, settings.broker_password, REPLY_TIMEOUT)
+        self.prefix = settings.key_prefix
+        self.lists = {(queue.name, step): list_key(queue.name, step) for queue in settings.queues for step in PRIORITIES}
+        self.names = [queue.name for queue in settings.queues]
+        self.visibility_timeout = settings.visibility_timeout
+
+    def poll(self) -> BrokerStats:
+        """Ask all at once. Scheduled tasks that are due count as waiting with priority 0, because workers take them first."""
+        now = time.time()
+        with self.client.pipeline(transaction=False) as pipe:
+            for key in self.lists.values():
+                pipe.llen(self.prefix + key)
+            for name in self.names:
+                pipe.hlen(self.prefix + tasks_key(name))
+            for name in self.names:
+                pipe.zcount(self.prefix + times_key(name), "-inf", now)
+            for name in self.names:
+                pipe.zrange(self.prefix + times_key(name), 0, 0, withscores=True)
+            pipe.hlen(self.prefix + RedisChannel.unacked_key)
+            pipe.zrange(self.prefix + RedisChannel.unacked_index_key, 0, 0, withscores=True)
+            pipe.hlen(self.prefix + DEAD_LETTERS)
+            *lengths, unacknowledged, first, dead = pipe.execute()
+        lists, queues = len(self.lists), len(self.names)
+        scheduled, due, times = (lengths[lists + part * queues :][:queues] for part in range(3))
+        waiting = dict(zip(self.lists, lengths[:lists], strict=True))
+        for name, count in zip(self.names, due, strict=True):
+            waiting[name, 0] += count
+        return BrokerStats(
+            lengths={(queue, str(step)): length for (queue, step), length in waiting.items() if length or step in DEFAULT_STEPS},
+            unacknowledged=unacknowledged,
+            first_lease=first[0][1] + self.visibility_timeout if first else None,
+            dead_letters=dead,
+            scheduled={name: max(0, total - count) for name, total, count in zip(self.names, scheduled, due, strict=True)},
+            next_scheduled={name: soonest[0][1] for name, soonest in zip(self.names, times, strict=True) if soonest},
+        )
+
+
+class RabbitMQPoller:
+    """Looks into RabbitMQ by passive declarations. AMQP does not tell which tasks run."""
+
+    def __init__(self, app: Celery, settings: Settings) -> None:
+        self.app = app
+        self.names = [queue.name for queue in settings.queues]
+        self.declares = settings.declare_queues
+        self.connection: Any = None
+
+    def poll(self) -> BrokerStats:
+        """Ask for one queue after the other; once more if the connection that there was is gone."""
+        if self.connection:
+            try:
+                return self._poll()
+            except Exception as error:
+                logger.debug("Reconnecting to the broker: %s", error)
+                self._close()
+        options = {"read_timeout": REPLY_TIMEOUT, "write_timeout": REPLY_TIMEOUT}
+        # Nobody would send heartbeats between two looks.
+        self.connection = self.app.connection_for_read(heartbeat=0, connect_timeout=REPLY_TIMEOUT, transport_options=options)
+        try:
+            self.connection.ensure_connection(timeout=POLL_TIMEOUT, interval_start=0, interval_step=0.1)
+            return self._poll()
+        except Exception:
+            self._close()
+            raise
+
+    def _poll(self) -> BrokerStats:
+        look = BrokerStats()
+        with self.connection.channel() as channel:
+            for name in [*self.names, DEAD_LETTERS]:
+                try:
+                    _, messages, consumers = channel.queue_declare(name, passive=True)
+                except self.connection.channel_errors as error:
+                    # py-amqp has opened the channel again.
+                    logger.debug("Cannot inspect queue %s: %s", name, error)
+                    # A queue that clients declare on first use is empty until then. RabbitMQ also answers 404 for a queue that is down.
+                    if not (self.declares and isinstance(error, NotFound) and "no queue" in str(error)):
+                        look.errors[name] = str(error)
+                    continue
+                if name == DEAD_LETTERS:
+                    look.dead_letters = messages
+                else:
+                    look.lengths[name, ""], look.consumers[name] = messages, consumers
+        return look
+
+    def _close(self) -> None:
+        connection, self.connection = self.connection, None
+        connection.collect()
+
+
+def poller_for(app: Celery, settings: Settings) -> RedisPoller | RabbitMQPoller:
+    """Return what looks into the broker of an application."""
+    return RedisPoller(settings) if settings.uses_redis_broker else RabbitMQPoller(app, settings)

@@ -1,0 +1,49 @@
+"""DOCSTRING."""
+
+from __future__ import annotations
+
+import functools
+import math
+from datetime import UTC, datetime
+from typing import Any
+
+from celery import Celery
+from celery.utils.time import maybe_iso8601, maybe_make_aware
+from kombu.entity import Exchange
+
+from celery_platform._compat.kombu54_delays import MAX_LEVEL, MAX_NUMBER_OF_BITS_TO_USE, calculate_routing_key, level_name
+from celery_platform._core import patches
+
+
+def install(app: Celery) -> None:
+    """Let an application's tasks wait in RabbitMQ, and its workers consume from quorum queues."""
+    patches.QUORUM_QOS.apply(lambda _: lambda *_: True)
+    # Made on first use: Celery's sender copies settings that are still to be changed.
+    own = vars(app.amqp).get("send_task_message")
+    sender = functools.cache(lambda: own or app.amqp._create_task_sender())
+
+    def send_task_message(
+        producer: Any,
+        name: str,
+        message: Any,
+        exchange: Any = None,
+        routing_key: str | None = None,
+        queue: Any = None,
+        *more: Any,
+        **options: Any,
+    ) -> Any:
+        queue = app.amqp.queues[queue] if isinstance(queue, str) else queue
+        # As in Celery 5.5: a direct exchange, such as the broadcast exchange, cannot route the key of a delayed message.
+        is_direct = queue is not None and queue.exchange is not None and queue.exchange.type == "direct"
+        if not is_direct and (seconds := _seconds(message.headers.get("eta"))):
+            routing_key = calculate_routing_key(seconds, queue.routing_key if queue else routing_key or "")
+            exchange, queue = Exchange(level_name(MAX_LEVEL), type="topic"), None
+        return sender()(producer, name, message, exchange, routing_key, queue, *more, **options)
+
+    patches.DELAYED_SEND.set(app.amqp, send_task_message)
+
+
+def _seconds(eta: str | None) -> int:
+    """Return in how many whole seconds a task is to run; 0 for now. As in a worker, a time without a zone is in UTC."""
+    seconds = math.ceil((maybe_make_aware(maybe_iso8601(eta)) - datetime.now(UTC)).total_seconds()) if eta else 0
+    return int(min(max(0, seconds), 2**MAX_NUMBER_OF_BITS_TO_USE - 1))

@@ -1,0 +1,139 @@
+"""Extends the classes that Celery lets an application choose: request, consumer, pool, result backend, event dispatcher and logging.
+
+The application may have chosen its own subclass, so the final class is built at run time. A mixin that derives from a Celery class goes
+between the application's class and Celery's, and applies only to subclasses of that class. A mixin that derives from `Wrapper` goes in
+front of the application's class. In both groups, a later mixin wraps an earlier one.
+"""
+
+from __future__ import annotations
+
+import functools
+from collections.abc import Callable, Iterable
+from typing import TYPE_CHECKING, Any, Literal
+
+from celery import Celery, bootsteps, signals
+from celery.loaders.base import BaseLoader
+from kombu.utils.imports import symbol_by_name
+
+from celery_platform._core import patches
+
+if TYPE_CHECKING:
+    from celery.worker import WorkController
+
+Point = Literal["request", "consumer", "pool", "process_pool", "backend"]
+#: Typed as Any, so that mypy accepts calls of the wrapped class through super().
+Wrapper: Any = object
+
+_MIXINS = "_celery_platform_mixins"
+_process_wide: list[tuple[Point, type]] = []
+
+
+def add(point: Point, mixin: type, app: Celery | None = None) -> None:
+    """Add a mixin to the workers or result backends that one application, or the whole process, creates from now on."""
+    mixins = _process_wide if app is None else vars(app).setdefault(_MIXINS, [])
+    if (point, mixin) not in mixins:
+        mixins.append((point, mixin))
+    if point == "backend":
+        patches.BACKEND_CLASS.apply(_extending_backends)
+    else:
+        signals.worker_init.connect(_add_step, weak=False, dispatch_uid=__name__)
+
+
+def extended(point: Point, base: Any, app: Celery) -> Any:
+    """Return a class, given as such or by its name, with the mixins that were added for an application."""
+    return subclass(base, [mixin for where, mixin in (*_process_wide, *vars(app).get(_MIXINS, ())) if where == point])
+
+
+def subclass(base: Any, mixins: Iterable[type]) -> Any:
+    """Return a subclass with the mixins that apply, or the class itself if there is none."""
+    base = symbol_by_name(base)
+    if not isinstance(base, type):
+        # A factory function.
+        return base
+    new = [mixin for mixin in mixins if issubclass(base, mixin.__bases__[-1]) and not issubclass(base, mixin)]
+    return _combine(base, *reversed(new)) if new else base
+
+
+@functools.lru_cache(maxsize=64)
+def _combine(base: type, *mixins: type) -> type:
+    wrappers = [mixin for mixin in mixins if mixin.__bases__[-1] is Wrapper]
+    inner = [mixin for mixin in mixins if mixin not in wrappers]
+    middle = [] if any(issubclass(mixin, base) for mixin in inner) else [base]
+    # Celery and monitoring tools recognise a pool or a backend by its name and module.
+    return type(base.__name__, (*wrappers, *middle, *inner), {"__module__": base.__module__, "__doc__": base.__doc__, "_extends": base})
+
+
+def extend_dispatcher(app: Celery, mixin: type) -> None:
+    """Add a mixin to an application's event dispatchers."""
+    app.events.dispatcher_cls = subclass(app.events.dispatcher_cls, [mixin])
+    # Cached if the application used it while it was imported.
+    vars(app.events).pop("Dispatcher", None)
+
+
+def extend_logging(app: Celery, mixin: type) -> None:
+    """Add a mixin to `app.log`, which keeps any state that the application has given it."""
+    # Not created here, because it copies settings that task modules may still change.
+    if "log" in vars(app):
+        app.log.__class__ = subclass(type(app.log), [mixin])
+    else:
+        app.log_cls = subclass(app.log_cls, [mixin])
+
+
+# --- Workers ---
+
+
+def _add_step(sender: WorkController, **_: object) -> None:
+    sender.app.steps["worker"].add(ExtendWorker)
+
+
+class ExtendWorker(bootsteps.Step):
+    """Extends the pool and consumer classes. Celery initialises all steps before any of them creates the pool or the consumer."""
+
+    def __init__(self, worker: WorkController, **_: object) -> None:
+        super().__init__(worker)
+        app = worker.app
+        worker.pool_cls = subclass(extended("pool", worker.pool_cls, app), [_ExtendProcessPool])
+        worker.consumer_cls = subclass(extended("consumer", worker.consumer_cls, app), [_ExtendRequests])
+
+
+class _ExtendProcessPool(Wrapper):
+    def on_start(self) -> None:
+        if hasattr(self, "Pool"):
+            self.Pool: type = extended("process_pool", self.Pool, self.app)
+        super().on_start()
+
+
+class _ExtendRequests(Wrapper):
+    def update_strategies(self) -> None:
+        # For each task, because it need not derive from the application's task class.
+        for task in self.app.tasks.values():
+            task.Request = extended("request", task.Request, self.app)
+        super().update_strategies()
+
+
+# --- Result backends ---
+
+
+def _extending_backends(by_name: Callable[..., Any]) -> Callable[..., Any]:
+    @functools.wraps(by_name)
+    def find_and_extend(backend: Any = None, loader: BaseLoader | None = None, *args: Any, **kwargs: Any) -> Any:
+        found = by_name(backend, loader, *args, **kwargs)
+        return found if loader is None else extended_backend(found, loader.app)
+
+    return find_and_extend
+
+
+def extended_backend(base: Any, app: Celery, *more: type) -> Any:
+    """Return a result backend class with the mixins for an application, and any further mixins."""
+    found = subclass(extended("backend", base, app), more)
+    return found if found is base else subclass(found, [_Picklable])
+
+
+class _Picklable(Wrapper):
+    """Pickles a backend as its original class, which any process can import. Every pickled AsyncResult contains its backend."""
+
+    def __reduce__(self, *args: Any, **kwargs: Any) -> Any:
+        function, (kind, *rest) = super().__reduce__(*args, **kwargs)
+        while "_extends" in vars(kind):
+            kind = kind._extends
+        return function, (kind, *rest)

@@ -1,0 +1,201 @@
+"""Remote control for the countdown and ETA tasks that wait in Redis: `scheduled`, `query_task` and revokes.
+
+A Celery worker holds such tasks in memory and answers for them. Here no worker holds them, so:
+- For each request, one of the workers that consume a queue reports that queue's tasks. Each task appears once among the replies.
+- A revoke is also recorded in Redis, because the task may go to a worker that never received the revoke.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import logging
+import math
+import time
+from collections.abc import Iterable, Iterator, Mapping
+from datetime import UTC, datetime
+from typing import Any
+
+from celery import Celery, signals
+from celery.worker import state as worker_state
+from celery.worker.request import Request
+from celery.worker.strategy import hybrid_to_proto2, proto1_to_proto2
+from kombu.utils import json
+from kombu.utils.functional import maybe_list
+from redis.exceptions import RedisError, ResponseError
+
+from celery_platform._brokers import connections
+from celery_platform._brokers.redis.keys import tasks_key, times_key
+from celery_platform._control.revokes import stamp_pairs
+from celery_platform._dead_letters.model import PARKED_HEADER
+from celery_platform.settings import Settings
+
+logger = logging.getLogger("celery_platform.scheduled_control")
+
+
+#: Limits of one worker's reply, which it builds in its event loop. The earliest tasks are reported.
+MAX_TASKS, MAX_BYTES = 5000, 16 * 2**20
+#: Messages that are read in one round trip.
+PAGE = 100
+#: Seconds for one reply from Redis.
+TIMEOUT = 3
+#: Seconds for which Redis remembers which worker answers a request for a queue.
+TICKET_EXPIRES = 600
+#: The priority of ETA tasks in a worker's timer, which Celery reports (celery/worker/strategy.py).
+TIMER_PRIORITY = 6
+#: A sorted set of revoked IDs and stamps, by the time of the revoke.
+REVOKED_KEY = "revoked:scheduled"
+#: Seconds for which that set outlives the last scheduled task, in case the task is claimed late.
+REVOKED_MARGIN = 24 * 3600
+#: Seconds that the set is kept at most. Producers can write any time, including infinity.
+MAX_EXPIRY = 10 * 365 * 24 * 3600
+
+
+class Schedule:
+    """The scheduled tasks of an application in Redis. Methods raise redis.RedisError if Redis is unreachable or refuses a command."""
+
+    def __init__(self, client: Any, prefix: str) -> None:
+        self._client, self._prefix = client, prefix
+
+    def assign(self, ticket: str, queues: Iterable[str]) -> list[str]:
+        """Return the queues for which the caller is the first worker to answer the request with this ticket."""
+        name = hashlib.sha256(ticket.encode(errors="replace")).hexdigest()[:32]
+        return [queue for queue in queues if self._client.zcard(self._prefix + times_key(queue)) and self._is_first(name, queue)]
+
+    def _is_first(self, name: str, queue: str) -> bool:
+        try:
+            return bool(self._client.set(f"{self._prefix}listed:{name}:{queue}", "", nx=True, ex=TICKET_EXPIRES))
+        except ResponseError:
+            # A full Redis refuses writes. Reporting a task twice is better than omitting it.
+            return True
+
+    def messages(self, queues: Iterable[str]) -> Iterator[tuple[float, bytes]]:
+        """Yield the due time and the message of the MOST_TASKS earliest tasks of these queues, the earliest first."""
+        entries = sorted(
+            (due, queue, tag)
+            for queue in queues
+            for tag, due in self._client.zrange(self._prefix + times_key(queue), 0, MAX_TASKS, withscores=True)
+        )
+        if len(entries) > MAX_TASKS:
+            logger.warning("Remote control reports only the first %d scheduled tasks. Use `celery-platform scheduled list`", MAX_TASKS)
+            del entries[MAX_TASKS:]
+        for start in range(0, len(entries), PAGE):
+            page = entries[start : start + PAGE]
+            with self._client.pipeline(transaction=False) as pipe:
+                for _, queue, tag in page:
+                    pipe.hget(self._prefix + tasks_key(queue), tag)
+                texts = pipe.execute()
+            yield from ((due, text) for (due, _, _), text in zip(page, texts, strict=True) if text)
+
+    def revoke(self, entries: list[Any], queues: Iterable[str]) -> None:
+        """Record task IDs or `[header, stamp]` pairs, unless these queues have no scheduled tasks."""
+        with self._client.pipeline(transaction=False) as pipe:
+            for queue in queues:
+                pipe.zrange(self._prefix + times_key(queue), -1, -1, withscores=True)
+            latest = [last[0][1] for last in pipe.execute() if last]
+        if not (latest and entries):
+            return
+        key, now = self._prefix + REVOKED_KEY, time.time()
+        with self._client.pipeline(transaction=False) as pipe:
+            pipe.zadd(key, {_member(entry): now for entry in entries})
+            pipe.expire(key, math.ceil(min(max(max(latest) - now, 0), MAX_EXPIRY)) + REVOKED_MARGIN)
+            excess = pipe.zrange(key, 0, -worker_state.REVOKES_MAX - 1).execute()[-1]
+        if excess:
+            self._client.zrem(key, *excess)
+
+    def is_revoked(self, entries: list[Any]) -> bool:
+        """Return whether any of these task IDs or `[header, stamp]` pairs is recorded."""
+        return any(self._client.zrank(self._prefix + REVOKED_KEY, _member(entry)) is not None for entry in entries)
+
+
+def _member(entry: Any) -> bytes:
+    return hashlib.sha256(json.dumps(entry, sort_keys=True).encode()).digest()[:16]
+
+
+def _requests(consumer: Any, messages: Iterable[tuple[float, bytes]]) -> Iterator[tuple[datetime, Request]]:
+    """Yield the ETA and the request of each message that a worker would accept, up to MOST_BYTES."""
+    size = 0
+    for due, text in messages:
+        if size > MAX_BYTES:
+            logger.warning("Remote control reports only %d bytes of scheduled tasks. Use `celery-platform scheduled list`", MAX_BYTES)
+            return
+        size += len(text)
+        try:
+            channel = consumer.task_consumer.channel
+            message = channel.Message(json.loads(text), channel=channel, accept=consumer.task_consumer.accept)
+            size += len(message.body) if "compression" in message.headers else 0
+            if PARKED_HEADER in message.headers:
+                continue
+            request = _request(consumer, message)
+            # A task that a rate limit or a circuit breaker has deferred may have no ETA.
+            eta = request.eta or datetime.fromtimestamp(due, UTC)
+        except Exception as error:
+            # It becomes a dead letter when it is due.
+            logger.debug("Skipped an unreadable scheduled task: %s", type(error).__name__)
+        else:
+            yield eta, request
+
+
+def _request(consumer: Any, message: Any) -> Request:
+    payload, options = message.payload, {}
+    if isinstance(payload, Mapping):
+        convert = hybrid_to_proto2 if "args" in payload else proto1_to_proto2
+        options = dict(zip(("body", "headers", "decoded", "utc"), convert(message, payload), strict=True))
+    return Request(message, app=consumer.app, hostname=consumer.hostname, **options)
+
+
+def _revoked_entries(method: str, arguments: Mapping[str, Any]) -> list[Any]:
+    if method in ("revoke", "terminate"):
+        return list(maybe_list(arguments.get("task_id")) or ())
+    return stamp_pairs(arguments["headers"]) if method == "revoke_by_stamped_headers" and "headers" in arguments else []
+
+
+def install(app: Celery, settings: Settings) -> None:
+    """Make workers answer for the scheduled tasks in Redis. Comes before `remote_control`, which validates the commands."""
+    if not settings.uses_redis_broker:
+        return
+    schedule = Schedule(connections.redis_client(settings, settings.broker_url, settings.broker_password, TIMEOUT), settings.key_prefix)
+    base: Any = app.control.mailbox.node_cls
+
+    class ScheduleNode(base):
+        ticket: str | None = None
+
+        def dispatch(self, method: str, arguments: Any = None, reply_to: Any = None, ticket: Any = None, **options: Any) -> Any:
+            self.ticket = ticket if reply_to else None
+            return super().dispatch(method, arguments, reply_to, ticket, **options)
+
+        def handle(self, method: str, arguments: Any = None) -> Any:
+            try:
+                if entries := _revoked_entries(method, arguments or {}):
+                    schedule.revoke(entries, list(app.amqp.queues))
+            except RedisError as error:
+                logger.warning("Cannot record a revoke in Redis, so only workers that received it will honour it: %s", error)
+            reply = super().handle(method, arguments)
+            if method in ("scheduled", "dump_schedule") and isinstance(reply, list):
+                held = self._scheduled()
+                reply += [{"eta": eta.isoformat(), "priority": TIMER_PRIORITY, "request": request.info()} for eta, request in held]
+            # Before Celery 5.7, `query_task` does not report ETA tasks.
+            elif method == "query_task" and hasattr(worker_state, "scheduled_requests"):
+                missing = set(maybe_list(arguments["ids"])) - reply.keys()
+                held = self._scheduled() if missing else iter(())
+                reply |= {request.id: ("scheduled", request.info()) for _, request in held if request.id in missing}
+            return reply
+
+        def _scheduled(self) -> Iterator[tuple[datetime, Request]]:
+            consumer = self.state.consumer
+            consumed = [queue.name for queue in consumer.task_consumer.queues] if consumer.task_consumer else []
+            return _requests(consumer, schedule.messages(schedule.assign(self.ticket, consumed) if self.ticket else ()))
+
+    def look_up_revoke(sender: Any, request: Request, **_: Any) -> None:
+        if request.eta is None or sender.app is not app:
+            return
+        stamps = request.stamps or {}
+        pairs = stamp_pairs({header: stamps[header] for header in request.stamped_headers or () if header in stamps})
+        try:
+            if schedule.is_revoked([request.id, *pairs]):
+                # Celery checks this set again before it runs the task.
+                worker_state.revoked.add(request.id)
+        except RedisError as error:
+            logger.warning("Cannot check in Redis whether task %s is revoked: %s", request.id, error)
+
+    app.control.mailbox.node_cls = ScheduleNode
+    signals.task_received.connect(look_up_revoke, weak=False)

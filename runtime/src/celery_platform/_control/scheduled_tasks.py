@@ -1,0 +1,93 @@
+"""DOCSTRING."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterable
+from dataclasses import dataclass
+from functools import partial
+from typing import Any
+
+from kombu.utils.encoding import bytes_to_str
+
+from celery_platform._brokers.redis.keys import tasks_key, times_key, wake_key
+from celery_platform._core.messages import MALFORMED_ERRORS, storable
+from celery_platform._dead_letters.model import Original
+
+#: The last second of the year 9999, which is as far as a datetime goes.
+MAX_TIMESTAMP = 253_402_300_799
+
+
+@dataclass(frozen=True)
+class ScheduledTask:
+    """A task, the time from which on it may run, in seconds since the epoch, and its tag in Redis."""
+
+    tag: bytes
+    time: float
+    original: Original
+
+    @property
+    def id(self) -> str:
+        """The task's id."""
+        return storable(self.original.id)
+
+
+class ScheduledTasks:
+    """The scheduled tasks of an application's queues."""
+
+    def __init__(self, channel: Any, client: Any, queues: Iterable[str]) -> None:
+        self.channel, self.client, self.queues = channel, client, queues
+
+    def list(self) -> list[ScheduledTask]:
+        """Return all that can be read, the next one first."""
+        found = []
+        for queue in self.queues:
+            times = self.client.zrange(times_key(queue), 0, -1, withscores=True)
+            with self.client.pipeline(transaction=False) as pipe:
+                for tag, _ in times:
+                    pipe.hget(tasks_key(queue), tag)
+                payloads = pipe.execute()
+            for (tag, when), payload in zip(times, payloads, strict=True):
+                # One that has just been due is no more.
+                if payload:
+                    found.append(ScheduledTask(tag, min(max(when, 0), MAX_TIMESTAMP), self._original(payload, queue)))
+        return sorted(found, key=lambda task: task.time)
+
+    def _original(self, payload: bytes, queue: str) -> Original:
+        try:
+            return Original.of(self.channel.Message(json.loads(payload), channel=self.channel), queue)
+        except MALFORMED_ERRORS:
+            return Original(
+                queue=queue,
+                exchange="",
+                routing_key=queue,
+                body=payload,
+                content_type=None,
+                content_encoding=None,
+                headers={},
+                properties={},
+            )
+
+    def cancel(self, task: ScheduledTask) -> bool:
+        """Remove a task; tell whether it was still there."""
+        queue = task.original.queue
+        removed = self.client.zrem(times_key(queue), task.tag)
+        if removed:
+            self.client.hdel(tasks_key(queue), task.tag)
+        return bool(removed)
+
+    def run_now(self, task: ScheduledTask) -> bool:
+        """Let a task be due; tell whether it was still to come."""
+        return bool(self.client.transaction(partial(self._run_now, task), tasks_key(task.original.queue), value_from_callable=True))
+
+    def _run_now(self, task: ScheduledTask, pipe: Any) -> bool:
+        queue = task.original.queue
+        payload = pipe.hget(tasks_key(queue), task.tag)
+        pipe.multi()
+        if not payload:
+            return False
+        message = json.loads(bytes_to_str(payload))
+        # Or its worker would put it back.
+        message["headers"]["eta"] = None
+        pipe.zadd(times_key(queue), {task.tag: 0}).hset(tasks_key(queue), task.tag, json.dumps(message)).zadd(wake_key(queue), {"": 0})
+        return True

@@ -1,0 +1,104 @@
+"""Masks secrets in what is shown: the log, answers to remote control, alerts, the command line."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import os
+import re
+from collections.abc import Callable, Iterable, Mapping
+from enum import Enum
+from pathlib import Path
+from typing import Any
+from urllib.parse import quote, quote_plus, unquote, urlsplit
+
+from kombu.entity import Queue
+
+from celery_platform.settings import MASK, SecretStr, Settings
+
+Mask = Callable[[str], str]
+#: Characters below which a secret is not looked for: it would mask parts of ordinary words.
+MIN_SECRET_LENGTH = 4
+#: A password in a URL; it may hold an @ that should have been quoted.
+URL_PASSWORD = re.compile(r"""(?<=://)([^\s:/@'"]*):[^\s/'"]*@""")
+
+
+def secrets_of(settings: Settings) -> set[str]:
+    """Return what this process must not show: secrets of the settings, all credentials, and the application's secret variables.
+
+    Of the settings' secrets each line counts by itself (encryption_keys), and of a URL (DATABASE_URL) its password.
+    """
+    texts = {value.get_secret_value() for value in vars(settings).values() if isinstance(value, SecretStr)}
+    found = {line for text in texts for line in text.splitlines()}
+    texts |= {os.environ.get(name, "") for name in settings.secret_variables}
+    folder = os.environ.get("CREDENTIALS_DIRECTORY")
+    for path in Path(folder).glob("*") if folder else ():
+        # What is no text is logged by nobody.
+        with contextlib.suppress(OSError, UnicodeDecodeError):
+            texts.add(path.read_text())
+    for text in texts:
+        with contextlib.suppress(ValueError):
+            password = urlsplit(text).password or ""
+            found |= {password, unquote(password)}
+    return {text for text in found | {text.strip() for text in texts} if len(text) >= MIN_SECRET_LENGTH}
+
+
+def masker(settings: Settings) -> Mask:
+    """Return a function that replaces passwords in URLs, and all secrets of this process, by asterisks."""
+    forms = {
+        form
+        for text in secrets_of(settings)
+        for form in (text, quote(text), quote(text, safe=""), quote_plus(text), repr(text)[1:-1], json.dumps(text)[1:-1])
+    }
+    # The longest first, or a secret that holds another one would show its end.
+    wanted = sorted(forms, key=len, reverse=True)
+    secrets = re.compile("|".join(map(re.escape, wanted))) if wanted else None
+
+    def mask(text: str) -> str:
+        if secrets:
+            text = secrets.sub(MASK, text)
+        return URL_PASSWORD.sub(rf"\1:{MASK}@", text) if "://" in text else text
+
+    return mask
+
+
+def masked(value: Any, mask: Mask) -> Any:
+    """Return a JSON value with known secrets masked in all its keys, strings and numbers. Unlike `without_secrets`, it keeps the rest."""
+    if isinstance(value, Mapping):
+        return {masked(name, mask): masked(item, mask) for name, item in value.items()}
+    if isinstance(value, list | tuple):
+        return [masked(item, mask) for item in value]
+    if value is None or isinstance(value, bool):
+        return value
+    hidden = mask(str(value))
+    return value if hidden == str(value) else hidden
+
+
+#: Keys whose texts are secrets, whatever their value. Not `routing_key`, `key_prefix` or `ssl_keyfile`.
+SECRET_KEYS = re.compile(
+    r"passw|passphrase|pwd|secret|token|credential|(api|access|private|encryption|signing|fernet)_?key|^keys?$", re.IGNORECASE
+)
+
+
+def without_secrets(value: Any, mask: Mask, is_secret: bool = False) -> Any:
+    """Return any value as one of JSON, with asterisks for secrets: known values wherever they stand, and all texts below a secret's key."""
+    if isinstance(value, Mapping):
+        return {
+            mask(name) if isinstance(name, str) else name: without_secrets(item, mask, is_secret or bool(SECRET_KEYS.search(str(name))))
+            for name, item in value.items()
+        }
+    if value is None or (isinstance(value, bool | int | float) and not isinstance(value, Enum)):
+        return value
+    if isinstance(value, Iterable) and not isinstance(value, str | bytes):
+        return [without_secrets(item, mask, is_secret) for item in value]
+    return MASK if is_secret and value else mask(_text(value))
+
+
+def _text(value: Any) -> str:
+    if isinstance(value, bytes):
+        return value.decode(errors="replace")
+    if isinstance(value, Enum | Queue) and not isinstance(value, str):
+        return str(value.name)
+    if callable(value):
+        return f"{getattr(value, '__module__', '')}.{getattr(value, '__qualname__', type(value).__qualname__)}"
+    return str(value)

@@ -1,0 +1,257 @@
+"""The registry of all patches. `make docs` generates docs/patches.md from it.
+
+Add a patch only where the library offers no signal, bootstep or subclass (see `_compat/extensions.py`).
+"""
+
+from __future__ import annotations
+
+from celery_platform._core.patching import Patch
+
+# --- Configuration ---
+
+TASK_BIND = Patch(
+    "celery.app.task:Task.bind",
+    "Celery copies settings to a task when it is first used. Unless the copies are marked, they look like the task's own options, and a "
+    "task that is bound during import ignores the deployment's settings.",
+)
+CONTROL_MAILBOX = Patch(
+    "celery.app.control:Control.mailbox",
+    "The mailbox must be changed without creating it. Reading `app.control` while the application is being configured can deadlock.",
+)
+PRODUCER_SIGNAL = Patch(
+    "celery.app.base:Celery.on_after_configure",
+    "Configures a producer as soon as its own configuration is read. Celery only logs the errors of a signal receiver, but invalid "
+    "settings must reach the sender.",
+    per_instance=True,
+)
+PRODUCER_CONF = Patch(
+    "celery.app.base:Celery._conf",
+    "Makes other threads wait while a producer is being configured. They would otherwise connect to the application's own broker.",
+    per_instance=True,
+)
+BACKEND_CLASS = Patch(
+    "celery.app.backends:by_name",
+    "Extends whichever result backend class the application uses. `override_backends` can only replace a class by another.",
+)
+
+# --- Publishing ---
+
+SEND_TASK = Patch(
+    "celery.app.base:Celery.send_task",
+    "Adds a layer each for the publish timeout, countdowns on RabbitMQ, Broadcast and per-worker queues, and encryption. The signal "
+    "`before_task_publish` comes after routing, and cannot change the options.",
+    per_instance=True,
+)
+
+# --- Task execution ---
+
+BUILD_TRACER = Patch(
+    "celery.app.trace:build_tracer",
+    "Runs retries, circuit breakers, rate limits and coroutines around the body of a task. Celery has no hook there, and replacing `run` "
+    "would be visible to the application.",
+    imported_by=("celery.worker.consumer.consumer",),
+)
+ERRBACK_CALL = Patch("celery.canvas:Signature.__call__", "Awaits an `async def` errback. Celery calls it and discards the coroutine.")
+UNAWAITED_COROUTINE = Patch(
+    "warnings:_warn_unawaited_coroutine",
+    "Fails an `async def` task whose base class or decorator discards the coroutine. Celery would report a success.",
+)
+TASK_STACK = Patch(
+    "celery._state:_task_stack",
+    "Lets a coroutine see `current_task` and `self.request` from the thread or greenlet of its event loop.",
+    per_instance=True,
+)
+RESULT_RETRY = Patch(
+    "celery.backends.base:Backend.exception_safe_to_retry",
+    "Retries storing a result during a failover, but only on the backend object of a running task. The consumer must not wait.",
+    per_instance=True,
+)
+
+# --- The gevent pool ---
+
+GEVENT_POLLER = Patch(
+    "kombu.utils.eventio:_get_poller",
+    "Under gevent, kombu polls with `select()`, which fails for file descriptors above 1023.",
+)
+GEVENT_PIDBOX = Patch(
+    "celery.worker.pidbox:gPidbox",
+    "With the event loop, remote control needs no greenlet and connection of its own. That connection is never reopened.",
+)
+GEVENT_DISPATCH = Patch(
+    "celery.worker.components:Pool.process_task",
+    "Queues tasks while the gevent pool is full. Celery would block the event loop until a greenlet is free.",
+    per_instance=True,
+)
+
+# --- Redis ---
+
+REDIS_READ_RESPONSE = Patch(
+    "redis.connection:AbstractConnection.read_response",
+    "After a failover behind one endpoint, open connections stay with the demoted primary. redis-py reconnects on READONLY only with "
+    "Sentinel, so the error ends workers and fails tasks.",
+    bug=True,
+)
+REDIS_CONNECT = Patch(
+    "kombu.transport.redis:Transport.establish_connection",
+    "Fails while the endpoint still leads to a replica, so that kombu backs off before it reconnects.",
+)
+REDIS_BUSY = Patch(
+    "redis._parsers.base:BaseParser.EXCEPTION_CLASSES",
+    "redis-py treats LOADING as a temporary error, but not BUSY (a long script) or MISCONF (a full disk). Either ends every worker.",
+    bug=True,
+)
+REDIS_PRIORITY = Patch(
+    "kombu.transport.redis:Channel.priority",
+    "kombu reads only the lists in `priority_steps`, so changing that option strands the tasks in the other lists.",
+    bug=True,
+    per_instance=True,
+)
+
+# --- RabbitMQ ---
+
+AMQP_PROPERTIES = Patch(
+    "amqp.serialization:PROPERTY_CLASSES",
+    "A message with deeply nested headers or an impossible timestamp raises in the frame reader. It ends every worker that receives it.",
+    bug=True,
+)
+DELAY_DECLARATION = Patch(
+    "celery.worker.consumer.delayed_delivery:DelayedDelivery._validate_broker_urls",
+    "Celery declares the delay queues on every node, and retries a node that is down. A worker then takes up to a minute to start.",
+    bug=True,
+)
+
+# --- Untrusted messages ---
+
+MESSAGE_DECOMPRESS = Patch(
+    "kombu.message:decompress",
+    "kombu decompresses a message without a size limit. 1,364 bytes of bzip2 took 1.4 GB in a worker.",
+    bug=True,
+)
+CONTENT_DECODE = Patch(
+    "kombu.serialization:_decode",
+    "kombu accepts any Python codec as a content encoding, including `bz2` and `zlib`, which also decompress without a limit.",
+    bug=True,
+)
+GOSSIP_CONSUMERS = Patch(
+    "celery.worker.consumer.gossip:Gossip.get_consumers",
+    "A malformed event ends a worker that uses gossip, and an election event makes it run a task that the event names.",
+    bug=True,
+)
+EVENT_CONSUMERS = Patch(
+    "celery.events.receiver:EventReceiver.get_consumers",
+    "A malformed event ends the receiver. Flower creates this class directly, so `app.events.receiver_cls` has no effect.",
+    bug=True,
+)
+PENDING_CHILDREN = Patch(
+    "celery.events.state:State._add_pending_task_child",
+    "A monitor keeps an entry for every parent task that it never sees, so its memory grows without a limit.",
+    bug=True,
+)
+MINGLE_SYNC = Patch(
+    "celery.worker.consumer.mingle:Mingle.sync",
+    "A starting worker only reads the revoked IDs of the others. Celery's `hello` command also writes, and trusts the replies.",
+)
+
+# --- Beat ---
+
+SCHEDULER_TICK = Patch(
+    "celery.beat:Scheduler.tick",
+    "Adds a layer each for the beat lock, the watchdog and the `beat-tick` event. Beat has no signal for a tick.",
+    per_instance=True,
+)
+CRONTAB_ESTIMATE = Patch(
+    "celery.schedules:crontab.remaining_estimate",
+    "When daylight saving time ends, nothing runs in the repeated hour. When it begins, a run just after the gap can be skipped.",
+    bug=True,
+)
+REDBEAT_DUE_AT = Patch(
+    "redbeat.schedulers:RedBeatSchedulerEntry.due_at",
+    "RedBeat adds elapsed seconds to a local time, so an entry is due an hour early or late when the clocks change.",
+    bug=True,
+)
+REDBEAT_ENCODER = Patch(
+    "redbeat.decoder:RedBeatJSONEncoder.default",
+    "RedBeat does not store `fold`, so it confuses the two occurrences of a time in the repeated hour.",
+    bug=True,
+)
+
+# --- Logs and alerts ---
+
+LOGGER_HANDLE = Patch("logging:Logger.handle", "An exception in a logger's filter would fail the task, or prevent its acknowledgement.")
+HANDLER_HANDLE = Patch("logging:Handler.handle", "An exception in a handler or its filter would do the same, and skip the other handlers.")
+CALL_HANDLERS = Patch(
+    "logging:Logger.callHandlers",
+    "Copies a record to the log file if the application's own handlers did not. A handler for that would disable `logging.basicConfig`, "
+    "and a later `dictConfig` would remove it.",
+)
+STREAM_EMIT = Patch("logging:StreamHandler.emit", "Records where a record was written, so that it reaches the journal and the file once.")
+PROCESS_DOWN = Patch(
+    "celery.concurrency.asynpool:AsynPool.on_process_down",
+    "Sends an alert when a pool process dies. Celery has no signal for that in the main process.",
+    per_instance=True,
+)
+
+# --- Older versions of Celery and kombu ---
+
+INTERVAL_ESTIMATE = Patch(
+    "celery.schedules:schedule.remaining_estimate",
+    "An interval is added to a local time, so it is an hour off when the clocks change.",
+    bug=True,
+    before="celery 5.7",
+)
+POOL_FLUSH = Patch(
+    "celery.concurrency.asynpool:AsynPool.flush",
+    "When the broker connection is lost, the pool forgets its running tasks. They are never acknowledged, and run again.",
+    bug=True,
+    before="celery 5.6.3",
+)
+POOL_EVENT_LOOP = Patch(
+    "celery.concurrency.asynpool:ResultHandler.register_with_event_loop",
+    "Gives the pool a reference to its event loop, which the handling of time limits needs.",
+    before="celery 5.7",
+)
+TIMER_CLEAR = Patch(
+    "kombu.asynchronous.timer:Timer.clear",
+    "When the broker connection is lost, the worker clears its timer, including the time limits of running tasks.",
+    bug=True,
+    before="celery 5.7",
+)
+RESULT_CANCEL = Patch(
+    "celery.backends.redis:ResultConsumer.cancel_for",
+    "A result that is garbage collected unsubscribes at once, even during another command on that connection. With redis-py 5.3, the "
+    "thread then waits for a lock that it holds itself.",
+    bug=True,
+    before="celery 5.7",
+)
+RESULT_SUBSCRIBE = Patch(
+    "celery.backends.redis:ResultConsumer.consume_from", "Sends the postponed unsubscribe commands first.", before="celery 5.7"
+)
+RESULT_DRAIN = Patch(
+    "celery.backends.redis:ResultConsumer.drain_events", "Sends the postponed unsubscribe commands first.", before="celery 5.7"
+)
+HUB_WAKE_UP = Patch(
+    "kombu.asynchronous.hub:Hub.call_soon",
+    "The event loop sleeps for a second or more although another thread has an acknowledgement for it.",
+    bug=True,
+    before="kombu 5.7",
+    per_instance=True,
+)
+REDIS_KEY_PREFIX = Patch(
+    "kombu.transport.redis:GlobalKeyPrefixMixin.PREFIXED_SIMPLE_COMMANDS",
+    "Adds the key prefix to PEXPIRE and ZRANGE, which these versions do not use themselves.",
+    before="kombu 5.7",
+)
+QUORUM_QOS = Patch(
+    "kombu.transport.pyamqp:Transport.qos_semantics_matches_spec",
+    "Quorum queues reject the channel-wide prefetch limit that Celery sets otherwise.",
+    before="celery 5.5",
+)
+DELAYED_SEND = Patch(
+    "celery.app.amqp:AMQP.send_task_message",
+    "Routes a countdown through RabbitMQ's delay queues, as Celery 5.5 does.",
+    before="celery 5.5",
+    per_instance=True,
+)
+
+#: All patches by name.
+REGISTRY = {name: value for name, value in globals().items() if isinstance(value, Patch)}

@@ -1,0 +1,162 @@
+"""DOCSTRING."""
+
+from __future__ import annotations
+
+import logging
+import math
+import time
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager
+from dataclasses import replace
+from functools import partial
+from typing import Any
+
+from celery import Celery
+from kombu.utils import json
+
+from celery_platform._brokers.errors import within_redis_limits
+from celery_platform._brokers.redis import transport
+from celery_platform._brokers.redis.keys import wake_key
+from celery_platform._brokers.redis.lua import KEEP_LETTER, REPLAY_LETTER, pieces
+from celery_platform._core.constants import RETRY_ONCE
+from celery_platform._dead_letters.model import (
+    CODEC_HEADER,
+    NAME,
+    UNREADABLE_ERRORS,
+    DeadLetter,
+    Letters,
+    Original,
+    ids_by_key,
+    unreadable_letter,
+)
+from celery_platform._dead_letters.store import DocumentStore
+from celery_platform.settings import Settings
+
+logger = logging.getLogger("celery_platform.dead_letters")
+
+#: Sorted set in Redis: keys by the time of their failure.
+INDEX = "dead-letters-by-time"
+#: Old dead letters that one new one removes at most.
+MAX_REMOVED = 1000
+
+
+class RedisStore(DocumentStore):
+    """Dead letters in a hash beside the queues.
+
+    Args:
+        app: the application.
+        expire: seconds that they are kept.
+        most: how many are kept.
+    """
+
+    def __init__(self, app: Celery, expire: int = Settings.dead_letters_expire, most: int = Settings.dead_letters_max) -> None:
+        super().__init__(app)
+        self.expire, self.most = expire, most
+
+    @property
+    def least_delay(self) -> float:
+        """See Store."""
+        return 0.2 if transport.is_installed() else math.inf
+
+    @contextmanager
+    def _channel(self) -> Iterator[tuple[Any, Any]]:
+        with self.app.pool.acquire(block=True) as connection:
+            connection.ensure_connection(**RETRY_ONCE)
+            channel = connection.default_channel
+            with channel.conn_or_acquire() as client:
+                yield channel, client
+
+    def add(self, letter: DeadLetter) -> None:
+        """See Store."""
+        with self._channel() as (channel, client):
+            key = letter.key.encode(errors="surrogateescape")
+            KEEP_LETTER.run(
+                client, [channel.global_keyprefix + name for name in (NAME, INDEX)], key, letter.failed, *pieces(self.write(letter))
+            )
+            self._remove_old(client)
+
+    def _remove_old(self, client: Any) -> None:
+        """Remove the oldest beyond the age and the number that are kept."""
+        # When an unreadable one failed is not known: 0.
+        old = client.zrange(INDEX, "(0", time.time() - self.expire, byscore=True, offset=0, num=MAX_REMOVED)
+        excess = min(client.hlen(NAME) - self.most, MAX_REMOVED)
+        if keys := dict.fromkeys([*old, *(client.zrange(INDEX, 0, excess - 1) if excess > 0 else [])]):
+            with client.pipeline() as pipe:
+                pipe.hdel(NAME, *keys).zrem(INDEX, *keys).execute()
+            logger.warning("Removed %d dead letters that exceeded the maximum age (%d s) or count (%d)", len(keys), self.expire, self.most)
+
+    def _keys(self, client: Any) -> dict[str, bytes]:
+        """Return the keys by what `list` calls them, the oldest first. Somebody else may have written any bytes there."""
+        keys = {key.decode(errors="surrogateescape"): key for key in client.zrange(INDEX, 0, -1)}
+        return {id: keys[key] for key, id in ids_by_key(keys).items()}
+
+    def list(self) -> Letters:
+        """See Store."""
+        with self._channel() as (_, client), client.pipeline(transaction=False) as pipe:
+            keys = self._keys(client)
+            for key in keys.values():
+                pipe.hget(NAME, key)
+            return [self._read(id, document) for id, document in zip(keys, pipe.execute(), strict=True) if document]
+
+    def get(self, id: str) -> DeadLetter | None:
+        """See Store."""
+        with self._channel() as (_, client):
+            key = self._keys(client).get(id)
+            document = client.hget(NAME, key) if key else None
+        return self._read(id, document) if document else None
+
+    def _read(self, id: str, document: bytes) -> DeadLetter:
+        """Return a dead letter, whose id is that of its key whatever it says itself."""
+        try:
+            letter = self.read(document)
+        except UNREADABLE_ERRORS as error:
+            where: dict[str, Any] = {"queue": "?", "exchange": "", "routing_key": "", "content_type": None, "content_encoding": None}
+            letter = unreadable_letter(Original(body=document, headers={}, properties={}, **where), error)
+        return replace(letter, id=id)
+
+    def remove(self, ids: Iterable[str]) -> int:
+        """See Store."""
+        removed = 0
+        with self._channel() as (_, client):
+            keys = self._keys(client)
+            for key in filter(None, map(keys.get, ids)):
+                with client.pipeline() as pipe:
+                    removed += pipe.hdel(NAME, key).zrem(INDEX, key).execute()[0]
+        return removed
+
+    def replay(self, ids: Iterable[str]) -> int:
+        """See Store. Here each is one atomic step."""
+        replayed = 0
+        with self._channel() as (channel, client):
+            keys = self._keys(client)
+            for id in filter(keys.get, ids):
+                document = client.hget(NAME, keys[id])
+                if document and self._replayable(letter := self._read(id, document)):
+                    replayed += self._replay(channel, client, keys[id], letter.original.fresh().without(CODEC_HEADER))
+        return replayed
+
+    def _replay(self, channel: Any, client: Any, key: bytes, original: Original) -> int:
+        names = [channel.global_keyprefix + name for name in (NAME, INDEX, self._key(channel, original), wake_key(original.queue))]
+        return int(REPLAY_LETTER.run(client, names, key, *pieces(json.dumps(self._message(channel, original)))))
+
+    def send(self, original: Original, delay: float = 0) -> None:
+        """See Store. With kombu's own transport, its worker waits for its time."""
+        original.publish(partial(self._send, delay=delay))
+
+    def _send(self, original: Original, delay: float) -> None:
+        with self._channel() as (channel, client):
+            message = self._message(channel, original)
+            # For kombu's own transport, which does not recognise the limits.
+            within_redis_limits(client, len(json.dumps(message)), lambda: channel._put(original.queue, message, delay=delay))
+
+    def _key(self, channel: Any, original: Original) -> str:
+        return str(channel._q_for_pri(original.queue, original.properties.get("priority") or 0))
+
+    def _message(self, channel: Any, original: Original) -> dict[str, Any]:
+        """Return a message in kombu's form for brokers without AMQP."""
+        properties = original.properties | {"delivery_info": {}}
+        priority = properties.get("priority") or 0
+        arguments = original.content_type, original.content_encoding, original.headers, properties
+        message: dict[str, Any] = channel.prepare_message(original.body, priority, *arguments)
+        channel._inplace_augment_message(message, original.exchange, original.routing_key)
+        return message

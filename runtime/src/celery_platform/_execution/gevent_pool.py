@@ -1,0 +1,235 @@
+"""Runs the gevent pool under the same event loop as the other pools.
+
+For gevent, Celery falls back to a blocking loop (synloop in celery/worker/loops.py, 5.4 to 5.7), which does not suit late acknowledgement.
+It notices a finished task only after a wait of up to two seconds, and stops reading from the broker while the pool is full, so that
+RabbitMQ's heartbeats appear to be missing. Here kombu's event loop runs in the main greenlet, with a poller that yields to the tasks.
+"""
+
+from __future__ import annotations
+
+import atexit
+import functools
+import math
+import sys
+import threading
+import time
+from collections import defaultdict, deque
+from collections.abc import Callable
+from contextlib import suppress
+from typing import Any
+
+from billiard.einfo import ExceptionInfo
+from celery import Celery, bootsteps, signals
+from celery.backends.redis import RedisBackend
+from celery.events.dispatcher import EventDispatcher
+from celery.worker import WorkController, pidbox, state
+from celery.worker.request import Request
+from kombu.utils import eventio
+
+from celery_platform._compat import extensions
+from celery_platform._core import monkey, patches
+from celery_platform.settings import Settings
+
+#: Seconds between two rounds of acknowledgements while a stopping worker waits for its tasks.
+STOP_INTERVAL = 0.1
+#: Seconds that a task with early acknowledgement waits for the event loop, which does not run while the broker is unreachable.
+ACK_TIMEOUT = 5
+EVENTS_PER_MESSAGE = 100
+
+#: When each running task reaches its hard time limit (time.monotonic), by the id of its greenlet.
+_deadlines: dict[int, float] = {}
+
+
+def has_task_in_time() -> bool:
+    """Return whether a task of the gevent pool is running and has not reached its hard time limit. Any thread may call this."""
+    return any(deadline > time.monotonic() for deadline in _deadlines.copy().values())
+
+
+def is_gevent(pool: type) -> bool:
+    """Return whether a class is Celery's gevent pool, or derives from it."""
+    return any(base.__module__ == "celery.concurrency.gevent" for base in pool.__mro__)
+
+
+def install(app: Celery, settings: Settings) -> None:
+    """Prepare the workers of an application for the gevent pool. Has no effect in a process that gevent has not patched."""
+    if monkey.PATCHED_AT_START != "gevent":
+        return
+
+    for patch in (patches.GEVENT_POLLER, patches.GEVENT_PIDBOX, patches.GEVENT_DISPATCH):
+        patch.require()
+
+    def use_event_loop(sender: Any, **_: Any) -> None:
+        if not sender._conninfo.transport.implements.asynchronous:
+            return
+        sender.use_eventloop = True
+        patches.GEVENT_POLLER.apply(lambda _: lambda: Poller)
+        patches.GEVENT_PIDBOX.apply(lambda _: pidbox.Pidbox)
+        extensions.extend_dispatcher(app, _GreenDispatcher)
+        timeout = app.conf.broker_connection_timeout
+        app.steps["worker"].add(Dispatch)
+        app.steps["consumer"].add(type("GeventConnections", (Connections,), {"timeout": timeout}))
+
+    signals.worker_init.connect(use_event_loop, weak=False)
+    atexit.register(_restore_streams)
+
+
+def _restore_streams() -> None:
+    """Stop redirecting output to the log. Python's last flush would need greenlets that are gone, and fail with exit status 120."""
+    sys.stdout, sys.stderr = sys.__stdout__, sys.__stderr__
+
+
+class Poller(eventio._epoll):
+    """epoll, with a wait that lets other greenlets run. kombu would use select(), which fails for descriptors above 1023."""
+
+    def __init__(self) -> None:
+        self._epoll = monkey.original("select", "epoll")()
+
+    def poll(self, timeout: float | None) -> Any:
+        """Return the events that occur within `timeout` seconds."""
+        from gevent.socket import wait_read
+
+        with suppress(TimeoutError):
+            wait_read(self._epoll.fileno(), timeout)
+        return self._epoll.poll(0)
+
+
+class Dispatch(bootsteps.Step):
+    """Passes tasks to the pool without blocking the event loop, and makes sure that each task's message is settled."""
+
+    requires = ("celery.worker.components:Pool",)
+
+    def __init__(self, worker: WorkController, **_: object) -> None:
+        super().__init__(worker)
+        self.enabled = is_gevent(worker.pool_cls)
+        if self.enabled:
+            worker.pool_cls = extensions.subclass(worker.pool_cls, [_DispatchingPool])
+
+    def create(self, worker: WorkController) -> None:
+        """Route the worker's tasks through the pool's queue."""
+        worker.pool.attach(worker)
+
+
+class _DispatchingPool(extensions.Wrapper):
+    def attach(self, worker: WorkController) -> None:
+        self.hub, self.process_task = worker.hub, worker.process_task
+        self.waiting: deque[Request] = deque()
+        self.killed: set[int] = set()
+        self.backends: list[RedisBackend] = []
+        patches.GEVENT_DISPATCH.set(worker, self._receive)
+
+    def _receive(self, request: Any) -> None:
+        self.waiting.append(request)
+        self._start_waiting()
+
+    def _start_waiting(self) -> None:
+        while self.waiting and self.active and self._pool.free_count() and state.should_stop is state.should_terminate is None:
+            self.process_task(self.waiting.popleft())
+
+    def flush(self) -> None:
+        # The connection is lost, and the broker redelivers these tasks.
+        self.waiting.clear()
+        super().flush()
+
+    def terminate_job(self, pid: int, signal: int | None = None) -> None:
+        # This raises NotImplementedError on Celery 5.4. Later versions kill the greenlet after the next switch.
+        super().terminate_job(pid, signal)
+        if pid in _deadlines:
+            self.killed.add(pid)
+
+    def on_apply(self, target: Callable[..., Any], *args: Any, **options: Any) -> Any:
+        accept, succeed, fail = (options.get(name) for name in ("accept_callback", "callback", "error_callback"))
+        if not (accept and succeed and fail):
+            return super().on_apply(target, *args, **options)
+        errors: list[ExceptionInfo] = []
+
+        def on_accepted(*args: Any) -> None:
+            accept(*args)
+            if getattr(getattr(accept, "__self__", None), "acknowledged", False):
+                self._wait_for_acknowledgement()
+
+        def run(*args: Any, **kwargs: Any) -> Any:
+            try:
+                return self._with_backend(functools.partial(target, *args, **kwargs))
+            except Exception:
+                # An error outside the task's body, which the pool would only print. The message would occupy a slot for ever.
+                errors.append(ExceptionInfo())
+                return None
+
+        def on_return(result: Any) -> None:
+            if errors:
+                fail(errors.pop())
+            elif id(greenlet) not in self.killed:
+                # The pool reports a killed task as succeeded, which would acknowledge a task that was cancelled in order to run again.
+                succeed(result)
+
+        greenlet = super().on_apply(run, *args, **options | {"accept_callback": on_accepted, "callback": on_return})
+        _deadlines[id(greenlet)] = time.monotonic() + (options.get("timeout") or self.timeout or math.inf)
+        greenlet.rawlink(self._on_exit)
+        return greenlet
+
+    def _with_backend(self, run: Callable[[], Any]) -> Any:
+        """Lend a task the Redis result backend of an earlier one. Celery would create a backend and a connection for each greenlet."""
+        local = self.app._local
+        if self.backends:
+            local.backend = self.backends.pop()
+        result = run()
+        backend = getattr(local, "backend", None)
+        # A backend that has subscribed to results has unread messages, and possibly a greenlet that reads them.
+        if isinstance(backend, RedisBackend) and backend.result_consumer._pubsub is None:
+            del local.backend
+            self.backends.append(backend)
+        return result
+
+    def _wait_for_acknowledgement(self) -> None:
+        """Wait until the event loop has sent an early acknowledgement, because a task that never yields would delay it."""
+        # The loop runs the callbacks of one round in any order.
+        for _ in range(2):
+            done = threading.Event()
+            self.hub.call_soon(done.set)
+            if not done.wait(ACK_TIMEOUT):
+                return
+
+    def _on_exit(self, greenlet: Any) -> None:
+        self.killed.discard(id(greenlet))
+        del _deadlines[id(greenlet)]
+        if self.waiting:
+            # This runs in gevent's hub, where nothing may wait, not even for the lock of `call_soon`.
+            self.spawn_n(self.hub.call_soon, self._start_waiting)
+
+    def on_stop(self) -> None:
+        """Acknowledge each task when it ends, although the event loop has stopped: the worker may be killed before the last one ends."""
+        self.waiting.clear()
+        while self._pool is not None and not self._pool.join(STOP_INTERVAL):
+            for callback in self.hub._pop_ready():
+                callback()
+        super().on_stop()
+
+
+class Connections(bootsteps.StartStopStep):
+    """Adapts the consumer's connections to tasks that run in greenlets."""
+
+    requires = ("celery.worker.consumer.events:Events",)
+    timeout: float | None = None
+
+    def __init__(self, consumer: Any, **_: Any) -> None:
+        """Restore the connection timeout. Celery removes it under gevent, so a worker would wait minutes for a host that is off."""
+        super().__init__(consumer)
+        consumer.app.conf.broker_connection_timeout = self.timeout
+
+    def start(self, consumer: Any) -> None:
+        """Let only the event loop publish task events: it reads from their connection, and would take a task's publisher confirm."""
+        if dispatcher := consumer.event_dispatcher:
+            dispatcher.buffer_limit = math.inf
+
+
+class _GreenDispatcher(EventDispatcher):
+    def flush(self, errors: bool = True, groups: bool = True) -> None:
+        """Publish buffered events. Before 5.7, Celery drops the events that tasks add while it publishes."""
+        super().flush(errors=errors, groups=False)
+        if groups:
+            buffers: dict[str, list[Any]] = self._group_buffer
+            self._group_buffer: dict[str, list[Any]] = defaultdict(list)
+            with self.mutex:
+                for group, events in buffers.items():
+                    for start in range(0, len(events), EVENTS_PER_MESSAGE):
+                        self._publish(events[start : start + EVENTS_PER_MESSAGE], self.producer, f"{group}.multi")

@@ -1,0 +1,106 @@
+"""Keeps the prefork pool from applying a time limit to a task that has already ended."""
+
+from __future__ import annotations
+
+import signal
+from collections.abc import Callable
+from typing import Any
+
+from billiard.pool import SIG_SOFT_TIMEOUT, soft_timeout_sighandler
+from billiard.process import BaseProcess
+from celery import Celery
+from celery.concurrency import asynpool
+from kombu.asynchronous.hub import Hub
+
+from celery_platform._compat import extensions
+from celery_platform._core import patching
+from celery_platform.settings import Settings
+
+#: Seconds between checks for the exit of a process, and their number. Together they cover Celery's own check, every 5 seconds.
+EXIT_CHECK_INTERVAL, EXIT_CHECKS = 0.1, 50
+
+
+def install(app: Celery, settings: Settings) -> None:
+    """Extend the prefork pools of this process.
+
+    Raises:
+        UnsupportedVersion: if Celery lacks a method that is overridden here.
+    """
+    detect_exits_first()
+    interrupt_only_tasks()
+
+
+def detect_exits_first() -> None:
+    """Add `ExitDetection` to the prefork pools of this process."""
+    patching.require(asynpool.AsynPool, "_event_process_exit", "_on_soft_timeout", "_on_hard_timeout")
+    extensions.add("process_pool", ExitDetection)
+
+
+def interrupt_only_tasks() -> None:
+    """Make the prefork pools of this process use `Worker`."""
+    patching.require(asynpool.Worker, "_make_child_methods")
+    extensions.add("process_pool", _WithWorker)
+
+
+class ExitDetection(asynpool.AsynPool):
+    """Notices that a process has died or finished its task, before a time limit is applied.
+
+    A process closes its pipes before it can be waited for. Celery checks once at that moment, and then not for 5 seconds. Its event loop
+    also runs due timers before it reads results, so after a pause of the main process it kills tasks that had finished in time.
+    """
+
+    def _event_process_exit(self, hub: Hub, process: BaseProcess) -> None:
+        super()._event_process_exit(hub, process)
+        self._check_exit(hub, process, EXIT_CHECKS)
+
+    def _check_exit(self, hub: Hub, process: BaseProcess, checks: int) -> None:
+        if process in self._pool:
+            self.maintain_pool()
+            if checks:
+                hub.call_later(EXIT_CHECK_INTERVAL, self._check_exit, hub, process, checks - 1)
+
+    def _on_soft_timeout(self, *args: Any) -> None:
+        self._after_reading(super()._on_soft_timeout, *args)
+
+    def _on_hard_timeout(self, *args: Any) -> None:
+        self._after_reading(super()._on_hard_timeout, *args)
+
+    def _after_reading(self, on_timeout: Callable[..., None], *args: Any) -> None:
+        def decide() -> None:
+            self.maintain_pool()
+            on_timeout(*args)
+
+        # get_event_loop() would return None once the broker connection was lost.
+        self._result_handler._hub.call_soon(decide)
+
+
+class Worker(asynpool.Worker):
+    """A pool process that the soft time limit interrupts only while it runs a task.
+
+    An interruption while it sends a result of over 16 KiB leaves half a message in the pipe. The main process then exits or hangs.
+    """
+
+    def _make_child_methods(self, *args: Any, **kwargs: Any) -> None:
+        super()._make_child_methods(*args, **kwargs)
+        wait_for_job: Callable[[], Any] = self.wait_for_job
+
+        def wait_for_interruptible_job() -> Any:
+            message = wait_for_job()
+            if not message:
+                return message
+            kind, (job, number, *task) = message
+            return kind, (job, number, _run_interruptibly, task, {})
+
+        self.wait_for_job: Callable[[], Any] = wait_for_interruptible_job
+
+
+class _WithWorker(asynpool.AsynPool):
+    Worker = Worker
+
+
+def _run_interruptibly(run: Callable[..., Any], args: tuple[Any, ...], kwargs: dict[str, Any]) -> Any:
+    signal.signal(SIG_SOFT_TIMEOUT, soft_timeout_sighandler)
+    try:
+        return run(*args, **kwargs)
+    finally:
+        signal.signal(SIG_SOFT_TIMEOUT, signal.SIG_IGN)

@@ -1,0 +1,90 @@
+"""Time limits of a worker, for all that it runs and whoever sent it."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from celery import Celery, bootsteps, signals
+from celery.worker import WorkController
+
+from celery_platform._compat import early_binding, extensions
+from celery_platform.settings import Settings
+
+
+def install(app: Celery, settings: Settings) -> None:
+    """Give workers the settings' limits, where their command line names none.
+
+    As Celery's own settings, they would go into every message that this application sends, and there they win over the
+    limits of the worker that runs the task.
+    """
+
+    def set_limits(sender: Any, **_: Any) -> None:
+        sender.limits = Limits(app, settings, sender.soft_time_limit, sender.time_limit)
+        sender.soft_time_limit, sender.time_limit = sender.limits.resolve(None, None, None)
+
+    # Before the worker makes its pool, which is what enforces them.
+    signals.worker_init.connect(set_limits, weak=False)
+    app.steps["worker"].add(HardLimits)
+
+
+class Limits:
+    """Chooses the time limits of each task, in seconds.
+
+    The order is the task or its call, the worker's command line, the inventory, the application, and the default. A default never
+    undercuts a limit that the task or the application has chosen.
+    """
+
+    def __init__(self, app: Celery, settings: Settings, soft: float | None, hard: float | None) -> None:
+        self.app, self.settings = app, settings
+        #: The limits that someone has chosen for this worker. None means no limit; an absent name has the default.
+        self.chosen: dict[str, float | None] = {}
+        for name, of_worker in (("soft_time_limit", soft), ("time_limit", hard)):
+            if of_worker or name in settings.given:
+                self.chosen[name] = of_worker or getattr(settings, name)
+            elif f"task_{name}" in settings.own:
+                self.chosen[name] = settings.own[f"task_{name}"] or None
+
+    def _of_task(self, task: Any, name: str, limit: float | None) -> float | None:
+        # Senders copy the application's setting into each message, but the worker's own limit must win over that.
+        is_copy = limit == self.settings.own.get(f"task_{name}") and not (task and early_binding.has_own(task, name))
+        return None if is_copy else limit
+
+    def resolve(self, task_name: str | None, soft: float | None, hard: float | None) -> tuple[float | None, float | None]:
+        """Return the soft and the hard limit for a task, given those of its message. None means no limit."""
+        task = self.app.tasks.get(task_name)
+        own_soft, own_hard = self._of_task(task, "soft_time_limit", soft), self._of_task(task, "time_limit", hard)
+        # Code that sets only a hard limit does not expect SoftTimeLimitExceeded.
+        hard_alone = own_hard or "task_time_limit" in self.settings.own
+        soft = own_soft or self.chosen.get("soft_time_limit", None if hard_alone else self.settings.soft_time_limit)
+        hard = own_hard or self.chosen.get("time_limit", self.settings.time_limit)
+        if soft and hard and soft >= hard and not own_hard and "time_limit" not in self.chosen:
+            hard = soft * Settings.time_limit / Settings.soft_time_limit
+        # Celery starts the hard limit's timer only when the soft limit has passed (on_timeout_set in celery/concurrency/asynpool.py).
+        return None if soft and hard and (soft > hard or (soft == hard and not own_soft)) else soft, hard
+
+
+class HardLimits(bootsteps.Step):
+    """Gives the pool the limits that `Limits` chooses for each task."""
+
+    requires = ("celery.worker.components:Pool",)
+
+    def __init__(self, worker: WorkController, **_: object) -> None:
+        super().__init__(worker)
+        worker.pool_cls = extensions.subclass(worker.pool_cls, [_LimitedPool])
+
+    def create(self, worker: WorkController) -> None:
+        """Pass the worker's limits to its pool."""
+        worker.pool.limits = worker.limits
+
+
+class _LimitedPool(extensions.Wrapper):
+    limits: Limits
+
+    def apply_async(self, *args: Any, timeout: float | None = None, soft_timeout: float | None = None, **options: Any) -> Any:
+        request = getattr(options.get("accept_callback"), "__self__", None)
+        soft, hard = self.limits.resolve(getattr(request, "type", None), soft_timeout, timeout)
+        result = super().apply_async(*args, timeout=hard, soft_timeout=soft, **options)
+        # billiard replaces None with the pool's limit. It reads the value again when a process accepts the task.
+        if soft is None and hasattr(result, "_soft_timeout"):
+            result._soft_timeout = None
+        return result

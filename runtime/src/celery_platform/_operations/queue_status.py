@@ -1,0 +1,129 @@
+"""The command `celery-platform queues`: tasks that wait in each queue, and who consumes it."""
+
+from __future__ import annotations
+
+import json
+from base64 import b64decode
+from collections import Counter
+from collections.abc import Iterator
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from itertools import count
+from typing import Any
+
+from celery import Celery
+from kombu.exceptions import OperationalError
+
+from celery_platform._brokers import connections, stats
+from celery_platform._brokers.redis.keys import tasks_key, times_key
+from celery_platform._brokers.redis.priorities import PRIORITIES, list_key
+from celery_platform._brokers.stats import REPLY_TIMEOUT
+from celery_platform._core.messages import MALFORMED_ERRORS
+from celery_platform.exceptions import BadSettings
+from celery_platform.settings import QueueSetting, Settings
+
+#: Seconds that workers have to reply; the second time is for those on a busy host, before a queue counts as without consumer.
+REPLY_TIMEOUTS = (1, 3)
+#: Messages that are read from Redis in one request.
+PAGE_SIZE = 1000
+
+
+@dataclass(frozen=True)
+class QueueStatus:
+    """A queue: its tasks that no worker has taken yet, those whose time is to come, which only Redis tells, and its workers."""
+
+    name: str
+    waiting: int
+    scheduled: int | None
+    consumers: int
+
+    @property
+    def stalled(self) -> bool:
+        """Whether tasks wait that nobody will take."""
+        return self.waiting > 0 and not self.consumers
+
+
+def read_status(app: Celery, settings: Settings) -> tuple[list[QueueStatus], int]:
+    """Return the status of all declared queues, and the number of dead letters.
+
+    Raises:
+        redis.RedisError: if Redis does not answer.
+        OperationalError: if RabbitMQ does not, or cannot report on a queue (kombu.exceptions).
+    """
+    look, waiting = _poll(app, settings)
+    names = [queue.name for queue in settings.queues]
+    consumers = Counter(look.consumers)
+    # Redis does not know who waits for a list on behalf of which queue: the workers are asked.
+    for timeout in REPLY_TIMEOUTS if settings.uses_redis_broker else ():
+        consumers = consumers_of(app, timeout)
+        if all(consumers[name] for name in names):
+            break
+    return [QueueStatus(name, waiting[name], look.scheduled.get(name), consumers[name]) for name in names], look.dead_letters
+
+
+def _poll(app: Celery, settings: Settings) -> tuple[stats.BrokerStats, Counter[str]]:
+    """Return the broker's state and the length of each queue. Raises the errors of `read`."""
+    look = stats.poller_for(app, settings).poll()
+    if look.errors:
+        raise OperationalError("; ".join(f"Cannot read the queue {name}: {error}" for name, error in look.errors.items()))
+    waiting: Counter[str] = Counter()
+    for (name, _), length in look.lengths.items():
+        waiting[name] += length
+    return look, waiting
+
+
+def consumers_of(app: Celery, timeout: float) -> Counter[str]:
+    """Return the number of workers that reply in time, by the queue that they consume."""
+    replies = app.control.inspect(timeout=timeout).active_queues() or {}
+    return Counter(queue.get("name", "") for queues in replies.values() for queue in queues)
+
+
+def waiting_tasks(settings: Settings) -> Counter[str]:
+    """Return the number of queued and scheduled tasks in Redis, by task name.
+
+    Raises:
+        redis.RedisError: if Redis is unreachable or refuses a command.
+    """
+    with connections.redis_client(settings, settings.broker_url, settings.broker_password, REPLY_TIMEOUT) as client:
+        # A message is read twice if new ones arrive between two pages.
+        names = {hash(text): _task_name(text) for queue in settings.queues for text in _payloads(client, settings.key_prefix, queue.name)}
+    return Counter(filter(None, names.values()))
+
+
+def _payloads(client: Any, prefix: str, queue: str) -> Iterator[bytes]:
+    """Yield a queue's messages, starting at the ends opposite to where workers remove them, so that no page skips any."""
+    for start in count(0, PAGE_SIZE):
+        if not (tags := client.zrange(prefix + times_key(queue), -start - PAGE_SIZE, -start - 1)):
+            break
+        with client.pipeline(transaction=False) as pipe:
+            for tag in tags:
+                pipe.hget(prefix + tasks_key(queue), tag)
+            yield from filter(None, pipe.execute())
+    for priority in PRIORITIES:
+        key = prefix + list_key(queue, priority)
+        for start in count(0, PAGE_SIZE):
+            page = client.lrange(key, start, start + PAGE_SIZE - 1)
+            yield from page
+            if len(page) < PAGE_SIZE:
+                break
+
+
+def undeclared_queue_tasks(app: Celery, settings: Settings) -> Counter[str]:
+    """Return the number of tasks in each queue that running workers consume and the settings omit. Raises the errors of `read`."""
+    found: Counter[str] = Counter()
+    for name in consumers_of(app, REPLY_TIMEOUTS[0]).keys() - {queue.name for queue in settings.queues}:
+        # Whoever answers may name anything, including a queue that does not exist.
+        with suppress(BadSettings):
+            look, waiting = _poll(app, replace(settings, queues=[QueueSetting(name)], declare_queues=True))
+            found[name] = waiting[name] + look.scheduled.get(name, 0)
+    return +found
+
+
+def _task_name(payload: bytes) -> str:
+    """Return the name of the task in a message as kombu writes it to Redis, or '' if it has none."""
+    try:
+        message = json.loads(payload)
+        # Message protocol 1 has the name in the body.
+        return str((message.get("headers") or {}).get("task") or json.loads(b64decode(message["body"]))["task"])
+    except MALFORMED_ERRORS:
+        return ""

@@ -1,0 +1,93 @@
+"""Makes the Redis result backend survive failovers and oversized results."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable
+from contextlib import suppress
+from functools import partial
+from typing import Any
+
+from celery import Celery, states
+from celery.backends.redis import RedisBackend, ResultConsumer
+
+from celery_platform._brokers.errors import TooLarge, within_redis_limits
+from celery_platform._brokers.redis import failover
+from celery_platform._compat import extensions
+from celery_platform._core import patching
+from celery_platform._core.messages import MAX_ERROR_LENGTH, MAX_TRACEBACK_LENGTH, shortened
+from celery_platform.settings import Settings
+
+
+def install(app: Celery, settings: Settings) -> None:
+    """Extend the Redis result backends of this process.
+
+    Raises:
+        UnsupportedVersion: if Celery lacks a method that is overridden here.
+    """
+    patching.require(RedisBackend, "_set", "_store_result", "ResultConsumer")
+    patching.require(ResultConsumer, "_reconnect_pubsub")
+    extensions.add("backend", FailoverBackend)
+
+
+class FailoverResultConsumer(ResultConsumer):
+    """Waits for results, and misses none during a failover."""
+
+    #: The value of `failover.demotions` when the subscription was made.
+    demotions = 0
+    next_role_check = 0.0
+
+    def _reconnect_pubsub(self) -> None:
+        self.demotions = failover.demotions
+        super()._reconnect_pubsub()
+        # Celery reads the awaited results before it subscribes, and so misses a result that is stored in between.
+        awaited = list(self.subscribed_to)
+        for stored in filter(None, self.backend.client.mget(awaited) if awaited else ()):
+            self.on_state_change(self._decode_result(stored), None)
+
+    def drain_events(self, *args: Any, **kwargs: Any) -> Any:
+        """Wait for results, after moving the subscription off a demoted primary, which reports no error but may never publish them."""
+        client, now = self.backend.client, time.monotonic()
+        if self.subscribed_to and now >= self.next_role_check and failover.is_watched(client):
+            self.next_role_check = now + failover.CHECK_INTERVAL
+            with self.reconnect_on_error():
+                failover.require_primary(client)
+                # The subscription has its own connection, which stays behind when another one reconnects.
+                if self.demotions != failover.demotions:
+                    raise failover.Demoted("The subscription is older than the latest failover.")
+        return super().drain_events(*args, **kwargs)
+
+
+class FailoverBackend(RedisBackend):
+    """Repeats the writes that Celery does not retry, and tells an oversized result from a lost connection."""
+
+    ResultConsumer = FailoverResultConsumer
+
+    def delete(self, *args: Any, **kwargs: Any) -> Any:
+        """Delete a result, as `forget()` does."""
+        return _on_primary(partial(super().delete, *args, **kwargs))
+
+    def add_to_chord(self, *args: Any, **kwargs: Any) -> Any:
+        """Add a task to a chord, as `replace()` does."""
+        return _on_primary(partial(super().add_to_chord, *args, **kwargs))
+
+    def _set(self, key: bytes, value: object, *args: Any, **kwargs: Any) -> Any:
+        size = len(value) if isinstance(value, str | bytes) else 0
+        return within_redis_limits(self.client, size, partial(super()._set, key, value, *args, **kwargs))
+
+    def _store_result(self, task_id: str, result: Any, state: str, traceback: object = None, *args: Any, **kwargs: Any) -> Any:
+        """Store a result. An oversized failure is stored with a shorter text; any other oversized result fails the task at once."""
+        try:
+            return super()._store_result(task_id, result, state, traceback, *args, **kwargs)
+        except TooLarge:
+            if state not in states.EXCEPTION_STATES or not isinstance(result, dict):
+                raise
+        text = shortened(" ".join(map(str, result.get("exc_message") or ())), MAX_ERROR_LENGTH)
+        traceback = traceback and shortened(str(traceback), MAX_TRACEBACK_LENGTH)
+        return super()._store_result(task_id, result | {"exc_message": [text]}, state, traceback, *args, **kwargs)
+
+
+def _on_primary(write: Callable[[], Any]) -> Any:
+    with suppress(failover.Demoted):
+        return write()
+    return write()

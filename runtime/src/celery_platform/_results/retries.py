@@ -1,0 +1,92 @@
+"""Results while their backend is away, as in a failover: none is lost by who stores it, nor missed by who waits for it."""
+
+from __future__ import annotations
+
+import functools
+import sys
+from collections.abc import Callable
+from contextlib import suppress
+from typing import Any
+
+from celery import Celery, signals
+from celery.backends.redis import RedisBackend
+
+from celery_platform._brokers.errors import is_transient_write_error
+from celery_platform._compat.conf import is_set
+from celery_platform._core import patches
+from celery_platform.settings import Settings
+
+#: Tries, and the most milliseconds between two; Celery begins with 10, doubles them, and takes a random part of each
+#: (celery/utils/time.py). About half a minute in all, where Sentinel takes 6 to 20 seconds for a failover.
+RETRIES = {"always_retry": True, "max_retries": 20, "max_sleep_between_retries_ms": 4000}
+
+
+def install(app: Celery, settings: Settings) -> None:
+    """Let whatever runs a task try again to store a state or a result; miss none.
+
+    The consumer of a worker must not wait, nor who looks for a result. Each thread has a backend object of its own, unless the application
+    sets `result_backend_thread_safe`: the pools without processes then share it with the consumer, and do not retry.
+    """
+
+    patches.RESULT_RETRY.require()
+
+    def in_pool_process(**_: Any) -> None:
+        enable_retries(app.backend)
+
+    def before_task(task: Any, **_: Any) -> None:
+        # This also reaches threads, greenlets and tasks with their own backend. An eager task runs in its caller.
+        if not task.request.is_eager and not task.backend.thread_safe:
+            enable_retries(task.backend)
+
+    signals.worker_process_init.connect(in_pool_process, weak=False)
+    signals.task_prerun.connect(before_task, weak=False)
+
+
+def enable_retries(backend: Any) -> None:
+    """Make a backend object retry while its server is unavailable. The application's `result_backend_*` retry settings are kept."""
+    if "exception_safe_to_retry" in vars(backend):
+        return
+    patches.RESULT_RETRY.set(backend, functools.partial(_is_unavailable, backend, backend.exception_safe_to_retry))
+    if not is_set(backend.app, "result_backend_always_retry"):
+        vars(backend).update({name: value for name, value in RETRIES.items() if not is_set(backend.app, f"result_backend_{name}")})
+
+
+def _is_unavailable(backend: Any, cannot_be_reached: Callable[[Exception], bool], error: Exception) -> bool:
+    """Tell whether to try again. A master that misses its replicas may be none any more: connecting again asks Sentinel who is."""
+    if not isinstance(backend, RedisBackend):
+        return _django_lost_connection(backend, error) or _sqlalchemy_lost_connection(error) or cannot_be_reached(error)
+    if not is_transient_write_error(error):
+        # Celery 5.4 takes no error of Redis for temporary.
+        return isinstance(error, backend.connection_errors) or cannot_be_reached(error)
+    backend.client.connection_pool.disconnect()
+    return True
+
+
+def _django_lost_connection(backend: Any, error: Exception) -> bool:
+    """Return whether django-celery-results has lost its database, and close the broken connection so that Django opens a new one."""
+    db: Any = sys.modules.get("django.db")
+    model = getattr(backend, "TaskModel", None)
+    if db is None or model is None or not isinstance(error, db.OperationalError | db.InterfaceError):
+        return False
+    lost = False
+    for alias in {db.router.db_for_write(model), db.router.db_for_read(model)}:
+        connection = db.connections[alias]
+        if connection.in_atomic_block:
+            # The task's own transaction is lost with the connection, so the task must see the error.
+            return False
+        # Django raises OperationalError for other causes too, such as a missing table in SQLite.
+        if connection.connection is None or not connection.is_usable():
+            with suppress(db.Error):
+                connection.close()
+            lost = True
+    return lost
+
+
+def _sqlalchemy_lost_connection(error: Exception) -> bool:
+    """Return whether SQLAlchemy has lost its connection, or has failed to open one, in which case the error has no statement."""
+    errors: Any = sys.modules.get("sqlalchemy.exc")
+    if errors is None or not isinstance(error, errors.DBAPIError):
+        return False
+    return bool(
+        error.connection_invalidated or (isinstance(error, errors.OperationalError | errors.InterfaceError) and not error.statement)
+    )

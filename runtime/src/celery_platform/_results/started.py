@@ -1,0 +1,59 @@
+"""Reports tasks as STARTED without the side effects of Celery's `task_track_started`.
+
+Celery fails a task whose STARTED state cannot be stored, and overwrites any state that the application has stored in advance, such as
+ABORTED of `celery.contrib.abortable`. Both are harmful to an application that did not ask for the setting. A task or an application
+that did ask for it gets Celery's own behaviour.
+"""
+
+from __future__ import annotations
+
+import logging
+import os
+from typing import Any
+
+from celery import Celery, signals, states
+from celery.app import trace
+
+from celery_platform._compat import early_binding
+from celery_platform.settings import Settings
+
+logger = logging.getLogger("celery_platform.started")
+
+
+def install(app: Celery, settings: Settings) -> None:
+    """Take over the STARTED state of all tasks that have `track_started` only by this package's default."""
+    if "task_track_started" in settings.own:
+        return
+    names: set[str] = set()
+
+    def take_over(**_: Any) -> None:
+        for task in app.tasks.values():
+            if task.track_started and not early_binding.has_own(task, "track_started"):
+                task.track_started = False
+                names.add(task.name)
+
+    def store(task: Any, task_id: str, **_: Any) -> None:
+        if task.name in names and not task.request.is_eager and not _ignores_result(task):
+            _store_started(task, task_id)
+
+    signals.worker_init.connect(take_over, weak=False)
+    signals.task_prerun.connect(store, weak=False)
+
+
+def _ignores_result(task: Any) -> bool:
+    # Older versions of Celery ignore the option of a call here.
+    of_request = getattr(trace, "get_actual_ignore_result", None)
+    return bool(of_request(task, task.request) if of_request else task.ignore_result)
+
+
+def _store_started(task: Any, task_id: str) -> None:
+    try:
+        # Unlike get_state(), this is not retried, so the task does not wait for a backend that is down.
+        if task.backend._get_task_meta_for(task_id)["status"] in states.ALL_STATES:
+            task.backend.store_result(
+                task_id, {"pid": os.getpid(), "hostname": task.request.hostname}, states.STARTED, request=task.request
+            )
+    except (AttributeError, NotImplementedError):
+        logger.debug("The result backend of task %s does not store states", task.name)
+    except Exception as error:
+        logger.warning("Cannot store the STARTED state of task %s[%s]. Running it anyway: %s", task.name, task_id, type(error).__name__)

@@ -1,0 +1,92 @@
+"""DOCSTRING."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from typing import TYPE_CHECKING, Any
+
+from celery import Celery
+from celery.events.dispatcher import EventDispatcher
+from kombu.pidbox import Node
+
+from celery_platform._compat import extensions, mailbox
+from celery_platform.settings import MASK, Settings
+
+if TYPE_CHECKING:
+    pass
+
+
+#: Where Celery shows arguments and results: headers of messages, replies to remote control, and events. (And logs: logs.py.)
+HEADER_FIELDS = frozenset({"argsrepr", "kwargsrepr"})
+REPLY_FIELDS = frozenset({"args", "kwargs"})
+EVENT_FIELDS = frozenset({"args", "kwargs", "result"})
+
+
+def install(app: Celery, settings: Settings) -> None:
+    """Hide task arguments and results, unless `log_arguments` is set and encryption is off."""
+    encrypted = settings.encryption != "off"
+    if encrypted:
+        extensions.add("consumer", RedactingConsumer, app)
+    if encrypted or not settings.log_arguments:
+        extensions.extend_dispatcher(app, RedactingDispatcher)
+        mailbox.change(app, node_cls=RedactingNode if encrypted else MonitorRedactingNode)
+
+
+def _redacted(fields: Mapping[str, Any], names: frozenset[str]) -> dict[str, Any]:
+    return {name: MASK if name in names else value for name, value in fields.items()}
+
+
+class RedactingDispatcher(EventDispatcher):
+    """Sends events about tasks without their arguments and results."""
+
+    def send(self, type: str, **fields: Any) -> Any:
+        """Send an event."""
+        return super().send(type, **(_redacted(fields, EVENT_FIELDS) if type.startswith("task-") else fields))
+
+    def publish(self, type: str, fields: dict[str, Any], producer: Any, **options: Any) -> Any:
+        """Send an event with a producer of the caller's."""
+        return super().publish(type, _redacted(fields, EVENT_FIELDS) if type.startswith("task-") else fields, producer, **options)
+
+
+class RedactingNode(Node):
+    """Answers remote control without arguments of tasks: `inspect active`, `reserved`, `scheduled`, `query_task`, `conf`."""
+
+    def reply(self, data: Any, *args: Any, **options: Any) -> None:
+        """Send a reply."""
+        super().reply(_without_arguments(data), *args, **options)  # type: ignore[no-untyped-call]
+
+
+class MonitorRedactingNode(RedactingNode):
+    """Hides arguments from monitoring clients only. The application's processes can read them in the broker anyway."""
+
+    def reply(self, data: Any, *args: Any, **options: Any) -> None:
+        """Send a reply."""
+        own: Any = self.mailbox
+        reply: Any = Node.reply if options.get("exchange") == own.reply_exchange.name else RedactingNode.reply
+        reply(self, data, *args, **options)
+
+
+def _without_arguments(value: Any) -> Any:
+    if isinstance(value, Mapping):
+        return {name: MASK if name in REPLY_FIELDS else _without_arguments(item) for name, item in value.items()}
+    return [_without_arguments(item) for item in value] if isinstance(value, list | tuple) else value
+
+
+class RedactingConsumer(extensions.Wrapper):
+    """Hides the arguments that other producers put into message headers."""
+
+    def create_task_handler(self, *args: Any, **kwargs: Any) -> Callable[..., Any]:
+        """Return the function that receives each task message."""
+        return _after_hiding(super().create_task_handler(*args, **kwargs))
+
+    def on_decode_error(self, message: Any, exc: Exception) -> Any:
+        """Handle a message that cannot be decoded."""
+        return _after_hiding(super().on_decode_error)(message, exc)
+
+
+def _after_hiding(handle: Callable[..., Any]) -> Callable[..., Any]:
+    def hide_and_handle(message: Any, *args: Any) -> Any:
+        message.headers = _redacted(message.headers, HEADER_FIELDS)
+        return handle(message, *args)
+
+    return hide_and_handle

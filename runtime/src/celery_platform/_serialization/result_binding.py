@@ -1,0 +1,83 @@
+"""DOCSTRING."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from contextvars import Context
+from typing import TYPE_CHECKING, Any
+
+from celery import current_app
+from celery.backends.base import unpickle_backend
+from celery.backends.redis import ResultConsumer
+
+from celery_platform._compat import extensions
+from celery_platform._serialization.keyring import CHORD, GROUP, RESULT, bound_to
+
+if TYPE_CHECKING:
+    pass
+
+
+def unpickle(kind: type, *args: Any) -> Any:
+    """Recreate a pickled result backend with `BindingBackend`."""
+    return unpickle_backend(extensions.extended_backend(kind, current_app._get_current_object(), BindingBackend), *args)
+
+
+# Pickles store this name, and processes of earlier releases look it up.
+unpickle.__module__, unpickle.__qualname__ = "celery_platform.serialization", "_unpickled"
+
+
+class _UnboundConsumer(ResultConsumer):
+    def __init__(self, *args: Any, **kwargs: Any) -> None:
+        super().__init__(*args, **kwargs)
+        # A published result names its own task, and can arrive while another task is sent or stored.
+        self._decode_result = lambda stored: Context().run(self.backend.decode_result, stored)
+
+
+class BindingBackend(extensions.Wrapper):
+    """A result backend mixin that encrypts and decrypts each result for its own task, group or chord."""
+
+    def __init__(self, *args: Any, **kwargs: Any) -> None:
+        if hasattr(self, "ResultConsumer"):
+            self.ResultConsumer: type = extensions.subclass(self.ResultConsumer, [_UnboundConsumer])
+        super().__init__(*args, **kwargs)
+
+    def __reduce__(self, *args: Any, **kwargs: Any) -> Any:
+        return unpickle, super().__reduce__(*args, **kwargs)[1]
+
+    def store_result(self, task_id: Any, *arguments: Any, **options: Any) -> Any:
+        """Store a state or a result."""
+        with bound_to(RESULT, task_id):
+            return super().store_result(task_id, *arguments, **options)
+
+    def _get_task_meta_for(self, task_id: Any) -> Any:
+        with bound_to(RESULT, task_id):
+            return super()._get_task_meta_for(task_id)
+
+    def _mget_to_results(self, values: Any, keys: Any, *arguments: Any) -> dict[str, Any]:
+        found: dict[str, Any] = {}
+        if isinstance(values, Mapping):
+            keys, values = [self._strip_prefix(key) for key in values], values.values()
+        for task_id, value in zip(keys, values, strict=True):
+            with bound_to(RESULT, task_id):
+                found |= super()._mget_to_results([value], [task_id], *arguments)
+        return found
+
+    def save_group(self, group_id: Any, *arguments: Any) -> Any:
+        """Store which tasks a group has."""
+        with bound_to(GROUP, group_id):
+            return super().save_group(group_id, *arguments)
+
+    def restore_group(self, group_id: Any, *arguments: Any, **options: Any) -> Any:
+        """Return which tasks a group has."""
+        with bound_to(GROUP, group_id):
+            return super().restore_group(group_id, *arguments, **options)
+
+    def apply_chord(self, header_result_args: Any, *arguments: Any, **options: Any) -> Any:
+        """Store which tasks a chord has."""
+        with bound_to(GROUP, header_result_args[0]):
+            return super().apply_chord(header_result_args, *arguments, **options)
+
+    def on_chord_part_return(self, request: Any, *arguments: Any, **options: Any) -> Any:
+        """Store the result of a part of a chord for its body, or make its body of all of them."""
+        with bound_to(CHORD, request.group):
+            return super().on_chord_part_return(request, *arguments, **options)

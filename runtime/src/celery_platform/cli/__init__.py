@@ -1,0 +1,19 @@
+"""The command `celery-platform`.
+
+It exits with 0 on success, 1 on failure, 2 on a usage error, 69 (EX_UNAVAILABLE) if `round-trip` cannot reach the broker, and 78
+(EX_CONFIG) on invalid settings.
+"""
+
+from __future__ import annotations
+
+import click
+
+from celery_platform import _moved
+from celery_platform.cli import commands
+
+_moved.forward(__name__)
+
+
+@click.group(commands=commands.ALL)
+def main() -> None:
+    """Inspect and manage the Celery services of a deployment."""

@@ -1,0 +1,5 @@
+"""`python -m celery_platform.cli`."""
+
+from celery_platform.cli import main
+
+main(prog_name="celery-platform")

@@ -1,0 +1,31 @@
+"""One module for each subcommand of `celery-platform`."""
+
+from celery_platform.cli.commands import (
+    check,
+    config,
+    dead_letters,
+    exporter,
+    generate_key,
+    move_tasks,
+    queues,
+    repair_delays,
+    requeue_legacy,
+    round_trip,
+    scheduled,
+    stream,
+)
+
+ALL = [
+    check.check,
+    config.config,
+    dead_letters.dead_letters,
+    exporter.exporter,
+    generate_key.generate_key,
+    move_tasks.move_tasks,
+    queues.queues,
+    repair_delays.repair_delays,
+    requeue_legacy.requeue_legacy,
+    round_trip.round_trip,
+    scheduled.scheduled,
+    stream.stream,
+]

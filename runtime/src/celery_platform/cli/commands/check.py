@@ -1,0 +1,181 @@
+"""DOCSTRING."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable, Mapping
+
+import click
+from celery import Celery
+
+from celery_platform._bootstrap import diagnostics, preload
+from celery_platform._brokers.stats import REPLY_TIMEOUT
+from celery_platform._checks import brokers, signals
+from celery_platform._checks.application import findings
+from celery_platform._core.constants import BUILT_IN_PREFIXES
+from celery_platform._core.masking import masker
+from celery_platform._dead_letters.model import UNKNOWN_TASK, UNREADABLE_LETTER
+from celery_platform._operations import queue_status
+from celery_platform.cli.console import open_deployment, printable, read_settings
+from celery_platform.settings import PREFIX, Settings
+
+
+def _report_differences(app: Celery, settings: Settings) -> None:
+    """Print the tasks that are acknowledged early, and a warning for each harmless or accepted finding.
+
+    Raises:
+        click.ClickException: if a setting cannot be honoured, changes behaviour, and is not in `accept_overrides`.
+    """
+    mask, refused = masker(settings), []
+    for setting, reason, fix in findings(app, settings):
+        if fix and setting not in settings.accept_overrides:
+            refused.append(printable(mask(f"{setting}: {reason}. {fix}.")))
+        else:
+            click.echo(printable(mask(f"Warning: the application's {setting} does not apply: {reason}")), err=True)
+    if refused:
+        advice = "To deploy with such a difference anyway, list the setting under accept_overrides in celery_app_settings."
+        raise click.ClickException("\n".join([f"{settings.application} would not behave as it does on plain Celery.", *refused, advice]))
+    if early := sorted(name for name, task in app.tasks.items() if not name.startswith(BUILT_IN_PREFIXES) and not task.acks_late):
+        click.echo(printable(f"Acknowledged early, so lost if their worker dies: {', '.join(early)}"))
+
+
+def _worker_limits(_: click.Context, __: click.Parameter, values: tuple[str, ...]) -> dict[str, int]:
+    limits = {}
+    for value in values:
+        name, _equals, seconds = value.rpartition("=")
+        if not name or not seconds.isdecimal():
+            raise click.BadParameter(f"{value!r} is not a worker's name and a number of seconds, such as batch=3600")
+        limits[name] = int(seconds)
+    return limits
+
+
+@click.command()
+@click.option("--scheduler", help="Also load this beat scheduler. An empty value loads the application's own scheduler.")
+@click.option("--waiting", is_flag=True, help="Also fail if waiting tasks need a task name or queue that this release removes.")
+@click.option("--broker", "strict", is_flag=True, help="Also fail if the broker or the result backend cannot be checked.")
+@click.option(
+    "--allow-unchecked",
+    type=click.Choice(["broker", "result-backend"]),
+    multiple=True,
+    help="Exempt this server from --broker. It is still checked if it responds. Can be repeated.",
+)
+@click.option(
+    "--consumer-timeout",
+    type=click.IntRange(min=1),
+    metavar="SECONDS",
+    help=f"RabbitMQ's consumer timeout, which clients cannot read. Defaults to {brokers.DEFAULT_CONSUMER_TIMEOUT}.",
+)
+@click.option(
+    "--worker-time-limit",
+    "worker_limits",
+    multiple=True,
+    callback=_worker_limits,
+    metavar="NAME=SECONDS",
+    help="A worker's own time limit, to compare with the consumer timeout. Can be repeated.",
+)
+# pools.py reads this option from the command line, as it does for `celery worker`.
+@click.option(
+    "--pool",
+    multiple=True,
+    expose_value=False,
+    metavar="NAME",
+    help="A pool that workers are started with. An empty value, the default, is the application's choice, and `none` is for a host "
+    "without workers. Can be repeated.",
+)
+def check(
+    scheduler: str | None,
+    waiting: bool,
+    strict: bool,
+    allow_unchecked: tuple[str, ...],
+    consumer_timeout: int | None,
+    worker_limits: dict[str, int],
+) -> None:
+    """Load the application as a worker does, check the broker and the result backend, and report any problem.
+
+    The servers only need to be running with --broker or --waiting. Warnings, and anything that could not be checked, are listed on
+    standard error.
+    """
+    settings = read_settings()
+    if denied := signals.denied_signals():
+        raise click.ClickException(
+            f"This process may not send {', '.join(denied)} to its own child, so time limits and revoke(terminate=True) cannot stop "
+            "tasks. A security profile (AppArmor, SELinux or seccomp) blocks the signals. With Podman on an AppArmor host, use "
+            "runc instead of crun. Otherwise, allow signals between the service's processes."
+        )
+    required = {server for server in ("broker", "result-backend") if strict and server not in allow_unchecked}
+    unchecked = _report(brokers.check_redis(settings), required, settings)
+    from celery_platform.worker import app
+
+    with diagnostics.exit_on_error():
+        tasks = preload.load_tasks(app)
+        if scheduler is not None:
+            preload.check_scheduler(app, scheduler)
+    _report_differences(app, settings)
+    unchecked += _report(brokers.check_rabbitmq(app, settings, consumer_timeout, worker_limits), required, settings)
+    if waiting:
+        unchecked += _check_waiting(settings)
+    for subject in unchecked:
+        click.echo(f"Not checked: {printable(masker(settings)(subject))}", err=True)
+    click.echo(f"ok: {len(tasks)} tasks in {settings.application}")
+
+
+def _report(findings: Iterable[brokers.Finding], required: set[str], settings: Settings) -> list[str]:
+    """Print the warnings among the findings, and return the checks that could not be made.
+
+    Raises:
+        click.ClickException: if there are errors, or if a required server could not be checked.
+    """
+    mask, errors, unchecked = masker(settings), [], []
+    for level, server, text in findings:
+        # The deploy reads warnings line by line.
+        line = " ".join(printable(mask(text)).split())
+        if level == "warning":
+            click.echo(f"Warning: {line}", err=True)
+        elif level == "error":
+            errors.append(line)
+        elif server.replace(" ", "-") in required:
+            errors.append(f"Cannot check {line}.")
+        else:
+            unchecked.append(line)
+    if errors:
+        raise click.ClickException("\n".join(errors))
+    return unchecked
+
+
+def _format_counts(found: Mapping[str, int]) -> str:
+    return ", ".join(f"{printable(name)} ({count})" for name, count in sorted(found.items()))
+
+
+def _check_waiting(settings: Settings) -> list[str]:
+    """Check that this release has the task names and queues of all waiting tasks, and return what the broker does not reveal.
+
+    Raises:
+        click.ClickException: if it lacks any, or if the broker cannot be read.
+    """
+    with open_deployment() as (app, store):
+        with app.connection_for_read(connect_timeout=REPLY_TIMEOUT) as connection:
+            connection.ensure_connection(max_retries=1, timeout=REPLY_TIMEOUT)
+        replies = app.control.inspect(timeout=queue_status.REPLY_TIMEOUTS[0]).registered() or {}
+        ignored = {UNREADABLE_LETTER} if replies else {UNREADABLE_LETTER, UNKNOWN_TASK}
+        found = Counter(letter.task for letter in store.list() if letter.reason not in ignored and "task" in letter.original.headers)
+        if settings.uses_redis_broker:
+            found += queue_status.waiting_tasks(settings)
+        left = queue_status.undeclared_queue_tasks(app, settings) if replies else {}
+    # Any producer can send any name, so names that the running workers lack too are ignored. Celery appends ` [rate_limit=1/s]`.
+    known = {str(name).partition(" ")[0] for names in replies.values() for name in names} if replies else found
+    if lacking := {name: count for name, count in found.items() if name in known and name not in app.tasks}:
+        raise click.ClickException(
+            f"{settings.application} does not define these tasks, which are still waiting in the broker: {_format_counts(lacking)}. "
+            "Keep the task names registered until the tasks have run, or remove the tasks with "
+            "`celery-platform scheduled cancel --all --task NAME` and `celery-platform dead-letters purge --all --task NAME`."
+        )
+    if left:
+        raise click.ClickException(
+            f"{PREFIX}QUEUES omits queues that still contain tasks: {_format_counts(left)}. Keep these queues declared, without routing "
+            "new tasks to them, until they are empty. To discard the tasks instead, run `celery purge -Q NAME`."
+        )
+    return [
+        "tasks that workers have already received",
+        "undeclared queues that no running worker consumes" if replies else "undeclared queues, because no worker replied",
+        *(["scheduled tasks and the names of queued tasks, which RabbitMQ does not reveal"] if settings.uses_rabbitmq else []),
+    ]

@@ -1,0 +1,159 @@
+"""The commands `celery-platform dead-letters …`: list, show, replay and purge tasks that failed for good."""
+
+from __future__ import annotations
+
+import fnmatch
+import json
+import re
+import time
+from collections.abc import Callable
+from datetime import UTC, datetime
+from typing import Any
+
+import click
+from celery import Celery
+
+from celery_platform._core.masking import Mask, masker
+from celery_platform._dead_letters.model import REASONS, DeadLetter, Letters
+from celery_platform._dead_letters.store import Store
+from celery_platform.cli.console import (
+    confirm,
+    format_cell,
+    open_deployment,
+    print_table,
+    printable,
+    read_arguments,
+    read_settings,
+    report,
+    validate_selection,
+)
+
+UNITS = {"s": 1, "m": 60, "h": 3600, "d": 86400}
+
+
+@click.group("dead-letters")
+def dead_letters() -> None:
+    """Manage tasks that failed permanently."""
+
+
+def _since(_: click.Context, __: click.Parameter, value: str | None) -> float | None:
+    if value is None:
+        return None
+    found = re.fullmatch(r"([0-9]+)([smhd])", value)
+    if not found:
+        raise click.BadParameter(f"{value!r} is not a duration. Use a number followed by s, m, h or d, such as 2h.")
+    return time.time() - int(found[1]) * UNITS[found[2]]
+
+
+def _filters(command: Callable[..., None]) -> Callable[..., None]:
+    for option in (
+        click.option("--queue", help="Select tasks from this queue."),
+        click.option("--task", help="Select tasks by name. The wildcards * and ? are allowed."),
+        click.option("--since", callback=_since, help="Select tasks that failed within this period, such as 30m, 2h or 7d."),
+        click.option("--reason", type=click.Choice(REASONS), help="Select tasks that failed for this reason."),
+    ):
+        command = option(command)
+    return command
+
+
+def _filtered(letters: Letters, queue: str | None, task: str | None, since: float | None, reason: str | None) -> Letters:
+    return [
+        letter
+        for letter in letters
+        if queue in (None, letter.original.queue)
+        and (task is None or fnmatch.fnmatchcase(letter.task, task))
+        and (since is None or letter.failed >= since)
+        and reason in (None, letter.reason)
+    ]
+
+
+@dead_letters.command("list")
+@_filters
+@click.option("--arguments", is_flag=True, help="Also show the task arguments.")
+@click.option("--json", "as_json", is_flag=True, help="Print JSON.")
+def list_(arguments: bool, as_json: bool, **filters: Any) -> None:
+    """List dead letters, oldest first."""
+    mask = masker(read_settings())
+    with open_deployment() as (app, store):
+        told = [_describe(letter, app if arguments else None, mask) for letter in _filtered(store.list(), **filters)]
+    if as_json:
+        click.echo(json.dumps(told, indent=2))
+        return
+    columns = ["id", "task", "queue", "reason", "failed", "runs", "retries", "error"] + (["args", "kwargs"] if arguments else [])
+    print_table([column.capitalize() for column in columns], [[format_cell(row[column]) for column in columns] for row in told])
+    click.echo(f"{len(told)} dead letters")
+
+
+@dead_letters.command()
+@click.argument("id")
+@click.option("--arguments", is_flag=True, help="Also show the task arguments.")
+@click.option("--json", "as_json", is_flag=True, help="Print JSON.")
+def show(id: str, arguments: bool, as_json: bool) -> None:
+    """Show one dead letter with its traceback."""
+    mask = masker(read_settings())
+    with open_deployment() as (app, store):
+        letter = store.get(id)
+        if letter is None:
+            raise click.ClickException(f"There is no dead letter {id}.")
+        told = _describe(letter, app if arguments else None, mask)
+    original = letter.original
+    traceback = letter.traceback and mask(letter.traceback)
+    told |= {"content_type": original.content_type, "size": len(original.body), "traceback": traceback}
+    if as_json:
+        click.echo(json.dumps(told, indent=2))
+        return
+    for name, value in told.items():
+        click.echo(f"{name + ':':<14} {printable(format_cell(value)) if name != 'traceback' else ''}")
+    click.echo(printable(traceback or "-"))
+
+
+@dead_letters.command()
+@click.argument("ids", nargs=-1, metavar="[ID]...")
+@click.option("--all", "everything", is_flag=True, help="Select all tasks that match the filters, if any.")
+@_filters
+@click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
+def replay(ids: tuple[str, ...], everything: bool, yes: bool, **filters: Any) -> None:
+    """Requeue dead letters as fresh tasks with their original IDs, and remove them from the dead letter store."""
+    with open_deployment() as (_, store):
+        wanted = _selected(store, ids, everything, filters)
+        if wanted and not yes and everything:
+            confirm(f"Replay {len(wanted)} tasks?")
+        report("replayed", store.replay(wanted), wanted, ids, "dead letter")
+
+
+@dead_letters.command()
+@click.argument("ids", nargs=-1, metavar="[ID]...")
+@click.option("--all", "everything", is_flag=True, help="Select all tasks that match the filters, if any.")
+@_filters
+@click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
+def purge(ids: tuple[str, ...], everything: bool, yes: bool, **filters: Any) -> None:
+    """Delete dead letters permanently."""
+    with open_deployment() as (_, store):
+        wanted = _selected(store, ids, everything, filters)
+        if wanted and not yes:
+            confirm(f"Permanently delete {len(wanted)} dead letters?")
+        report("deleted", store.remove(wanted), wanted, ids, "dead letter")
+
+
+def _selected(store: Store, ids: tuple[str, ...], everything: bool, filters: dict[str, Any]) -> list[str]:
+    validate_selection(ids, everything, filters)
+    return [letter.id for letter in _filtered(store.list(), **filters) if everything or letter.id in ids]
+
+
+def _describe(letter: DeadLetter, app: Celery | None, mask: Mask) -> dict[str, Any]:
+    """Return what is shown of a dead letter; its arguments only if an application is given, which can read them."""
+    told: dict[str, Any] = {
+        "id": letter.id,
+        "task": letter.task,
+        "queue": letter.original.queue,
+        "reason": letter.reason,
+        "error": mask(f"{letter.exception}: {letter.message}"),
+        "runs": letter.runs,
+        "retries": letter.retries,
+        "received": datetime.fromtimestamp(letter.received, UTC).isoformat(timespec="seconds"),
+        "failed": datetime.fromtimestamp(letter.failed, UTC).isoformat(timespec="seconds"),
+        "hostname": letter.hostname,
+    }
+    if app is not None:
+        told["args"], told["kwargs"] = read_arguments(letter.original, app, mask)
+    return told

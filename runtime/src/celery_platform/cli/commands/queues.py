@@ -1,0 +1,34 @@
+"""DOCSTRING."""
+
+from __future__ import annotations
+
+import json
+from dataclasses import asdict
+
+import click
+
+from celery_platform._operations.queue_status import read_status
+from celery_platform.cli.console import format_cell, open_deployment, print_table, read_settings
+
+
+@click.command()
+@click.option("--json", "as_json", is_flag=True, help="Print JSON.")
+def queues(as_json: bool) -> None:
+    """Show the number of waiting tasks and consumers for each queue.
+
+    Exits with status 1 if tasks are waiting in a queue that has no consumer.
+    """
+    settings = read_settings()
+    with open_deployment() as (app, _):
+        found, dead = read_status(app, settings)
+    if as_json:
+        click.echo(json.dumps({"queues": [asdict(queue) for queue in found], "dead_letters": dead}, indent=2))
+    else:
+        rows = [
+            (queue.name, *map(format_cell, (queue.waiting, queue.scheduled, queue.consumers)), "no consumer" if queue.stalled else "")
+            for queue in found
+        ]
+        print_table(("Queue", "Waiting", "Scheduled", "Consumers", ""), rows)
+        click.echo(f"{dead} dead letters")
+    if any(queue.stalled for queue in found):
+        raise click.exceptions.Exit(1)

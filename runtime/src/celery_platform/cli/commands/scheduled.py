@@ -1,0 +1,165 @@
+"""The commands `celery-platform scheduled …`: tasks whose time is to come, as Redis keeps them (redis_transport.py).
+
+RabbitMQ keeps them in queues where nobody can look for one; there they can only be cancelled, by their ids.
+"""
+
+from __future__ import annotations
+
+import json
+import time
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from datetime import UTC, datetime
+from fnmatch import fnmatchcase
+from typing import Any
+
+import click
+from celery import Celery
+
+from celery_platform._brokers.redis.transport import is_installed
+from celery_platform._control.scheduled_tasks import ScheduledTask, ScheduledTasks
+from celery_platform.cli.console import (
+    confirm,
+    format_cell,
+    open_deployment,
+    print_table,
+    printable,
+    read_arguments,
+    read_settings,
+    report,
+    validate_selection,
+)
+
+#: Seconds that workers have to say that they cancelled something.
+REPLY_TIMEOUT = 3
+
+
+@contextmanager
+def _tasks() -> Iterator[tuple[Celery, ScheduledTasks | None]]:
+    """Yield the application, and its scheduled tasks if the broker can show them."""
+    with open_deployment() as (app, _):
+        if not read_settings().uses_redis_broker:
+            yield app, None
+            return
+        if not is_installed():
+            raise click.ClickException("With kombu's Redis transport, workers hold the scheduled tasks. Use `celery inspect scheduled`.")
+        with app.pool.acquire(block=True) as connection:
+            channel = connection.default_channel
+            with channel.conn_or_acquire() as client:
+                yield app, ScheduledTasks(channel, client, list(app.amqp.queues))
+
+
+def _require_redis(tasks: ScheduledTasks | None) -> ScheduledTasks:
+    if tasks is None:
+        raise click.ClickException(
+            "Scheduled tasks cannot be inspected on RabbitMQ. To cancel a task by its ID, run `celery-platform scheduled cancel ID`."
+        )
+    return tasks
+
+
+@click.group()
+def scheduled() -> None:
+    """Manage tasks whose countdown or ETA is not yet due."""
+
+
+def _filters(command: Callable[..., None]) -> Callable[..., None]:
+    for option in (
+        click.option("--queue", help="Select tasks from this queue."),
+        click.option("--task", help="Select tasks by name. The wildcards * and ? are allowed."),
+        click.option("--within", type=click.IntRange(min=0), metavar="SECONDS", help="Select tasks that are due within this many seconds."),
+    ):
+        command = option(command)
+    return command
+
+
+def _filtered(tasks: ScheduledTasks, queue: str | None, task: str | None, within: int | None) -> list[ScheduledTask]:
+    if queue is not None and queue not in tasks.queues:
+        raise click.ClickException(f"The queue {printable(queue)} is not declared, so its scheduled tasks cannot be read.")
+    return [
+        each
+        for each in tasks.list()
+        if queue in (None, each.original.queue)
+        and (task is None or fnmatchcase(each.original.task, task))
+        and (within is None or each.time <= time.time() + within)
+    ]
+
+
+def _describe(task: ScheduledTask) -> dict[str, Any]:
+    when = datetime.fromtimestamp(task.time, UTC).isoformat(timespec="seconds")
+    return {"id": task.id, "task": task.original.task, "queue": task.original.queue, "time": when, "retries": task.original.retries}
+
+
+@scheduled.command("list")
+@_filters
+@click.option("--json", "as_json", is_flag=True, help="Print JSON.")
+def list_(as_json: bool, **filters: Any) -> None:
+    """List scheduled tasks, earliest first."""
+    with _tasks() as (_, tasks):
+        told = [_describe(task) for task in _filtered(_require_redis(tasks), **filters)]
+    if as_json:
+        click.echo(json.dumps(told, indent=2))
+        return
+    print_table(("Id", "Task", "Queue", "Time", "Retries"), [[str(value) for value in row.values()] for row in told])
+    click.echo(f"{len(told)} scheduled tasks")
+
+
+@scheduled.command()
+@click.argument("id")
+@click.option("--json", "as_json", is_flag=True, help="Print JSON.")
+def show(id: str, as_json: bool) -> None:
+    """Show a scheduled task with its arguments."""
+    with _tasks() as (app, tasks):
+        found = [task for task in _require_redis(tasks).list() if task.id == id]
+        if not found:
+            raise click.ClickException(f"There is no scheduled task {printable(id)}.")
+        args, kwargs = read_arguments(found[0].original, app)
+    told = _describe(found[0]) | {"args": args, "kwargs": kwargs}
+    if as_json:
+        click.echo(json.dumps(told, indent=2))
+        return
+    for name, value in told.items():
+        click.echo(f"{name + ':':<9} {printable(format_cell(value))}")
+
+
+def _selected(tasks: ScheduledTasks, ids: tuple[str, ...], everything: bool, filters: dict[str, Any]) -> list[ScheduledTask]:
+    validate_selection(ids, everything, filters)
+    return [task for task in _filtered(tasks, **filters) if everything or task.id in ids]
+
+
+@scheduled.command()
+@click.argument("ids", nargs=-1, metavar="[ID]...")
+@click.option("--all", "everything", is_flag=True, help="Select all tasks that match the filters, if any.")
+@_filters
+@click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
+def cancel(ids: tuple[str, ...], everything: bool, yes: bool, **filters: Any) -> None:
+    """Delete scheduled tasks so that they never run."""
+    with _tasks() as (app, tasks):
+        if tasks is None and ids:
+            validate_selection(ids, everything, filters)
+            # Workers keep this until its time has come, also when they are restarted (revokes.py).
+            answers = app.control.revoke(list(ids), reply=True, timeout=REPLY_TIMEOUT)
+            if not answers:
+                raise click.ClickException("No worker replied. On RabbitMQ, cancelling a task requires a running worker.")
+            replies = [(worker, reply) for answer in answers for worker, reply in answer.items()]
+            if failed := [f"{worker}: {reply}" for worker, reply in replies if not isinstance(reply, dict) or "ok" not in reply]:
+                raise click.ClickException(printable(f"The tasks may still run, because workers refused: {'; '.join(failed)}"))
+            click.echo(f"{len(ids)} cancelled, confirmed by {len(answers)} workers")
+            return
+        wanted = _selected(_require_redis(tasks), ids, everything, filters)
+        if wanted and everything and not yes:
+            confirm(f"Permanently cancel {len(wanted)} tasks?")
+        report("cancelled", sum(_require_redis(tasks).cancel(task) for task in wanted), {task.id for task in wanted}, ids, "scheduled task")
+
+
+@scheduled.command("run-now")
+@click.argument("ids", nargs=-1, metavar="[ID]...")
+@click.option("--all", "everything", is_flag=True, help="Select all tasks that match the filters, if any.")
+@_filters
+@click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
+def run_now(ids: tuple[str, ...], everything: bool, yes: bool, **filters: Any) -> None:
+    """Run scheduled tasks as soon as a worker is free."""
+    with _tasks() as (_, tasks):
+        wanted = _selected(_require_redis(tasks), ids, everything, filters)
+        if wanted and everything and not yes:
+            confirm(f"Run {len(wanted)} tasks now?")
+        report("due now", sum(_require_redis(tasks).run_now(task) for task in wanted), {task.id for task in wanted}, ids, "scheduled task")

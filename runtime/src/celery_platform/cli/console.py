@@ -1,0 +1,140 @@
+"""What the commands of `celery-platform` share: the settings, the application with its broker, and how values are printed."""
+
+from __future__ import annotations
+
+import json
+import os
+import shutil
+import sys
+import textwrap
+from collections.abc import Collection, Iterator
+from contextlib import contextmanager
+from itertools import zip_longest
+from typing import Any
+
+import click
+from amqp.exceptions import AMQPError
+from celery import Celery
+from kombu import serialization
+from kombu.exceptions import KombuError
+from redis import RedisError
+
+from celery_platform._core.masking import Mask, masked, masker
+from celery_platform._dead_letters.model import Original
+from celery_platform._dead_letters.selection import store_for
+from celery_platform._dead_letters.store import Store
+from celery_platform.exceptions import BadSettings
+from celery_platform.settings import Settings, load_settings
+
+
+def format_cell(value: Any) -> str:
+    """Return a value as a cell of a table."""
+    if value is None or value == "":
+        return "-"
+    return value if isinstance(value, str) else json.dumps(value, ensure_ascii=False)
+
+
+def read_arguments(original: Original, app: Celery, mask: Mask | None = None) -> tuple[Any, Any]:
+    """Return the arguments of a task and its keyword arguments, or twice why they cannot be read.
+
+    Secrets are masked: by default, those of this process.
+    """
+    try:
+        accept = serialization.prepare_accept_content(app.conf.accept_content)
+        body = serialization.loads(original.body, original.content_type, original.content_encoding, accept=accept)
+        args, kwargs = (body["args"], body["kwargs"]) if isinstance(body, dict) else body[:2]
+        json.dumps([args, kwargs])
+    except Exception as error:
+        return (f"cannot be decoded: {type(error).__name__}",) * 2
+    mask = mask or masker(read_settings())
+    return masked(args, mask), masked(kwargs, mask)
+
+
+def read_settings() -> Settings:
+    """Return the settings; end with 78 (EX_CONFIG) and tell why if they are bad."""
+    try:
+        return load_settings()
+    except BadSettings as error:
+        click.echo(str(error), err=True)
+        sys.exit(os.EX_CONFIG)
+
+
+@contextmanager
+def open_deployment() -> Iterator[tuple[Celery, Store]]:
+    """Load the application as its services do."""
+    settings = read_settings()
+    from celery_platform.worker import app
+
+    store = store_for(app, settings)
+    if store is None:
+        raise click.ClickException("This command requires a Redis or RabbitMQ broker.")
+    connection = app.connection_for_write()
+    try:
+        yield app, store
+    except (KombuError, RedisError, AMQPError, *connection.connection_errors, *connection.channel_errors) as error:
+        raise click.ClickException(f"{type(error).__name__}: {masker(settings)(str(error))}") from error
+
+
+def printable(text: str) -> str:
+    """Return a text without what a terminal would take as a command; it may come from anybody who can send a task."""
+    return "".join(character if character.isprintable() or character == "\n" else "\N{REPLACEMENT CHARACTER}" for character in text)
+
+
+def print_table(columns: Any, rows: Any) -> None:
+    """Print a table that fits the terminal; to anything else, one row a line, with tabs between its cells."""
+    rows = [[printable(cell) for cell in row] for row in rows]
+    if not sys.stdout.isatty():
+        for row in (columns, *rows):
+            click.echo("\t".join(cell.replace("\n", " ") for cell in row))
+        return
+    rows.insert(0, list(columns))
+    widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
+    # The widest columns give way.
+    while sum(widths) + 2 * len(widths) > max(shutil.get_terminal_size().columns, 12 * len(widths)):
+        widths[widths.index(max(widths))] -= 1
+    for row in rows:
+        cells = [_folded(cell, width) for cell, width in zip(row, widths, strict=True)]
+        for line in zip_longest(*cells, fillvalue=""):
+            click.echo("  ".join(part.ljust(width) for part, width in zip(line, widths, strict=True)).rstrip())
+
+
+def _folded(text: str, width: int) -> list[str]:
+    return [part for line in text.splitlines() for part in textwrap.wrap(line, width) or [""]]
+
+
+def validate_selection(ids: tuple[str, ...], everything: bool, filters: dict[str, Any]) -> None:
+    """See that a command names what it is for.
+
+    Raises:
+        click.UsageError: unless it names ids, or all with or without filters.
+    """
+    if bool(ids) == everything or (ids and any(value is not None for value in filters.values())):
+        raise click.UsageError("Specify either task IDs or --all. Filters can only be used with --all.")
+
+
+def confirm(question: str) -> None:
+    """Ask for confirmation.
+
+    Raises:
+        click.Abort: if the answer is no.
+        click.ClickException: if there is no input to read an answer from.
+    """
+    try:
+        confirmed = click.confirm(question)
+    except click.Abort:
+        if sys.stdin.isatty():
+            raise
+        click.echo()
+        raise click.ClickException("Nothing was changed, because there is no terminal to answer from. Add --yes to confirm.") from None
+    if not confirmed:
+        raise click.Abort
+
+
+def report(done: str, count: int, wanted: Collection[str], ids: tuple[str, ...], what: str) -> None:
+    """Print how many were done, and which of the ids there are not; fail if not all that was asked for was there."""
+    click.echo(f"{count} {done}")
+    missing = sorted(set(ids) - set(wanted))
+    for id in missing:
+        click.echo(f"There is no {what} {printable(id)}.", err=True)
+    if missing or count < len(wanted):
+        raise click.exceptions.Exit(1)

@@ -1,0 +1,42 @@
+"""The exceptions of this package.
+
+`PlatformError` is the base class of all of them. Those that must also derive from an exception of Celery, kombu or redis-py are defined
+where they are raised, because the Ansible controller imports this module without these libraries.
+"""
+
+from __future__ import annotations
+
+
+class PlatformError(Exception):
+    """Base class of every exception that this package defines."""
+
+
+class BadSettings(PlatformError):
+    """The settings are invalid. The message names each variable, its value and the allowed values."""
+
+
+class BadApplication(PlatformError):
+    """The `application` setting does not name a usable Celery application."""
+
+
+class UnsupportedVersion(PlatformError, RuntimeError):
+    """An installed library lacks an attribute that this package patches or overrides."""
+
+
+class TaskExited(PlatformError):
+    """A task raised MemoryError, or a BaseException such as SystemExit. It is stored as the task's result instead."""
+
+    # Result backends store this name, and processes of earlier releases look it up.
+    __module__ = "celery_platform.guards"
+
+
+class TaskNotRun(PlatformError, TypeError):
+    """The body of a task did not run, because the task is a generator or its coroutine was discarded."""
+
+
+class TaskDeferred(PlatformError):
+    """A rate limit or an open circuit breaker delays a task by `countdown` seconds. `turn` is the Unix time of its reserved slot."""
+
+    def __init__(self, countdown: int, reason: str, turn: float | None = None) -> None:
+        super().__init__(reason)
+        self.countdown, self.reason, self.turn = countdown, reason, turn
