@@ -180,7 +180,7 @@ lab-snapshot: $(VENV)/controller ## Take a snapshot of the lab hosts
 lab-restore: $(VENV)/controller ## Restore that snapshot, in seconds
 	@$(DEPLOY) playbooks/lab.yml -e lab_state=restored $(ARGS)
 
-check: $(VENV)/test ## Run the unit tests, ruff and mypy (no root, about a minute)
+check: $(VENV)/test ## Run the unit tests and the Python linters (no root, about a minute)
 	@$(TWO_AT_A_TIME) check-unit check-python
 
 # Two at a time, the longest first: each job spends half of its time waiting for a server.

@@ -36,6 +36,7 @@ nav:
       - docs/cli.md
       - docs/metrics.md
       - docs/compatibility.md
+      - docs/patches.md
       - docs/pools.md
       - docs/promises.md
       - Roles: [roles/*/README.md]
@@ -51,5 +52,6 @@ nav:
       - docs/peers.md
   - Development:
       - CONTRIBUTING.md
+      - docs/runtime-design.md
       - docs/testing.md
       - docs/rules.md

@@ -1,6 +1,6 @@
 """Find and count the tasks, dead letters and results in a Redis, whichever applications own them.
 
-The key names are those of kombu's transport, Celery's result backend, and the runtime package's redis_transport.py and dead_letters.py.
+The key names are those of kombu's transport, Celery's result backend, and the runtime package's _brokers/redis and _dead_letters.
 All functions need a client with `raw` set, select databases as they go, and raise OSError or RedisError if the server fails.
 """
 

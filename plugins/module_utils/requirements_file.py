@@ -17,7 +17,7 @@ from ansible.module_utils.private_environment import LOGIN
 from packaging.requirements import InvalidRequirement, Requirement
 
 #: Extras of the runtime package (runtime/pyproject.toml) that every release has: settings that need one can then change without a build.
-RUNTIME_EXTRAS = ("beat", "breakers", "encryption")
+RUNTIME_EXTRAS = ("beat", "encryption")
 #: pip's own (pip/_internal/req/req_file.py): what a comment is, and which names in braces are variables of the environment.
 COMMENT = re.compile(r"(^|\s+)#.*$")
 VARIABLE = re.compile(r"\$\{([A-Z0-9_]+)\}")

@@ -179,6 +179,9 @@ class Changes:
                     is_kept = os.path.isdir(other) and not os.path.islink(other) and (name == "__pycache__" or not entry.get("recursive"))
                     if name not in stay and not is_kept:
                         self.paths[other] = "removed"
+                        # A transaction saves only files.
+                        for folder, _, files in os.walk(other) if not os.path.islink(other) else ():
+                            self.paths |= {os.path.join(folder, file): "removed" for file in files if not file.endswith(".pyc")}
         else:
             self._prepare_file(entry, present)
 

@@ -319,6 +319,30 @@ WRONG = {
 }
 
 
+def test_producers_get_the_whole_runtime_package_and_lose_stale_subpackages(tmp_path: Path) -> None:
+    entry = yaml.safe_load((REPOSITORY / "roles/celery_producer/vars/main.yml").read_text())["__celery_producer_host_files"][0]
+    source, copy = REPOSITORY / "runtime/src/celery_platform", tmp_path / "host/celery_platform"
+    for name in ("settings.py", "lua/claim.lua", "_core/gone/module.py", "__pycache__/kept.pyc"):
+        (copy / name).parent.mkdir(parents=True, exist_ok=True)
+        (copy / name).write_text("0.2.0")
+    entry |= {"path": str(copy), "source": str(source), **ME}
+
+    assert "ok=2    changed=1" in play(tmp_path, [[entry], [entry]]).stdout
+
+    def files(top: Path) -> dict[Path, bytes]:
+        return {path.relative_to(top): path.read_bytes() for path in top.rglob("*") if path.is_file() and path.suffix != ".pyc"}
+
+    assert files(copy) == files(source)
+    assert (copy / "__pycache__/kept.pyc").exists()
+
+
+def test_files_of_a_removed_subdirectory_are_listed_for_rollback(tmp_path: Path) -> None:
+    (tmp_path / "stale").mkdir()
+    (tmp_path / "stale/file").write_text("x")
+    paths = run(folder(tmp_path, only=True, recursive=True, mode="0700"))["paths"]
+    assert paths == {str(tmp_path / "stale"): "removed", str(tmp_path / "stale/file"): "removed"}
+
+
 def test_what_is_wrong_with_an_entry_is_told(tmp_path: Path) -> None:
     result = play(tmp_path, [[entry] for entry in WRONG.values()] + [[{"path": "/x", "state": "absent"}] * 2, []])
     assert "changed=0 " in result.stdout

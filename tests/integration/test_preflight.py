@@ -1011,19 +1011,3 @@ def test_where_an_application_may_connect_to_is_judged(tmp_path: Path) -> None:
     assert site(tmp_path / "good", celery_app_egress=["redis", "192.0.2.0/24"]).judge() == []
     problem = 'celery_app_egress has ["unknown inventory host or group: nobody"]'
     assert told(site(tmp_path / "bad", celery_app_egress=["nobody"]).judge()) == [problem]
-
-
-def test_a_producer_gets_the_whole_runtime_package(tmp_path: Path) -> None:
-    """By folder, as `config_files` copies them."""
-    here = site(tmp_path / "inventory", {**ONE_HOST, "celery_producer": ["one"]}, celery_producer_redis_password=SECRET)
-    package = here.value("__celery_producer_package")
-    for entry in here.value("__celery_producer_host_files"):
-        if "source" in entry:
-            folder = tmp_path / "copy" / Path(entry["path"]).relative_to(package)
-            folder.mkdir(parents=True)
-            for file in Path(entry["source"]).glob("[!.]*"):
-                if file.is_file():
-                    shutil.copy(file, folder)
-    code = "import celery_platform.producer, celery_platform._brokers.redis.transport as module; print(module.__file__)"
-    run = subprocess.run([sys.executable, "-c", code], env={"PYTHONPATH": str(tmp_path / "copy")}, capture_output=True, text=True)
-    assert run.stdout.startswith(str(tmp_path / "copy")), run.stderr

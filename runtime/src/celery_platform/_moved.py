@@ -351,9 +351,17 @@ class _ReleasedModule(ModuleType):
     def __setattr__(self, name: str, value: object) -> None:
         # A program may tune a constant, which the code now reads from its new module.
         if found := self.__locate(name):
+            vars(self).setdefault("_originals", {}).setdefault(name, getattr(*found))
             setattr(*found, value)
         else:
             super().__setattr__(name, value)
+
+    def __delattr__(self, name: str) -> None:
+        # This is how unittest.mock and pytest undo an assignment to a name that the module itself does not have.
+        if name in vars(self).get("_originals", ()) and (found := self.__locate(name)):
+            setattr(*found, vars(self)["_originals"].pop(name))
+        else:
+            super().__delattr__(name)
 
     def __locate(self, name: str) -> tuple[ModuleType, str] | None:
         old = self.__name__.removeprefix(f"{PACKAGE}.")

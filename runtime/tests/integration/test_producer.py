@@ -111,6 +111,23 @@ def test_every_kind_of_application_sends_and_reads_its_results(shop: Site) -> No
         assert run(shop, source, "print(sell.delay(6).get(timeout=20))") == "7\n", name
 
 
+def test_result_is_bound_to_its_task_when_the_backend_is_the_first_use(site: Site, redis_url: str) -> None:
+    site.write("from celery import Celery\napp = Celery('shop')\n")
+    site.set(broker_url=f"{redis_url}/0", result_backend=f"{redis_url}/1", encryption="on")
+    site.secret(encryption_keys=generate_key())
+    source = """
+        from shop import app
+        backend = app.backend
+        backend.store_result("paid", 7, "SUCCESS")
+        backend.set(backend.get_key_for_task("unpaid"), backend.get(backend.get_key_for_task("paid")))
+        print(backend.get_result("paid"))
+        backend.get_result("unpaid")
+    """
+    output = run(site, source, check=False)
+    assert output.startswith("7\n")
+    assert "encrypted for a different task or result" in output
+
+
 @pytest.mark.parametrize("shop", ["rabbitmq", pytest.param("redis", marks=only_in_test_all)], indirect=True)
 def test_processes_that_are_forked_and_threads_send(shop: Site) -> None:
     """As gunicorn with `--preload` and uwsgi do: the parent has sent, and has its connections."""

@@ -1,0 +1,88 @@
+"""The package's layout, and the released names that must survive changes to it. tests/unit/test_released_api.py checks every name."""
+
+import ast
+import importlib
+import pickle
+import re
+import warnings
+from pathlib import Path
+
+import pytest
+from celery import Celery
+
+import celery_platform
+from celery_platform import _moved
+from celery_platform._brokers.errors import Unconfirmed
+from celery_platform._core import messages
+from celery_platform._execution.watchdog import PoolWatch
+from celery_platform.exceptions import TaskDeferred, TaskExited
+from helpers import REPOSITORY
+
+PACKAGE = Path(celery_platform.__file__).parent
+SOURCES = {path: path.read_text() for path in PACKAGE.rglob("*.py")}
+#: The loggers of 0.2.0.
+RELEASED_LOGGERS = """alerts beat broker_state chords circuits dead_letters deliveries event_metrics events exporter kombu_redis leases
+    configuration publishing queues rabbitmq_transport redis_transport remote_control resilience revokes serialization shared_store stacks
+    systemd"""
+
+
+def test_top_level_has_at_most_ten_modules():
+    assert len(list(PACKAGE.glob("*.py"))) <= 10
+
+
+def test_design_page_names_every_package_and_only_existing_files():
+    page = (REPOSITORY / "docs/runtime-design.md").read_text()
+    assert [path.parent.name for path in PACKAGE.glob("*/__init__.py") if f"`{path.parent.name}`" not in page] == []
+    assert [name for name in re.findall(r"`((?!runtime/)[\w/]+\.py)`", page) if not (PACKAGE / name).exists()] == []
+
+
+def test_every_exception_derives_from_the_base_class():
+    classes = [node for text in SOURCES.values() for node in ast.walk(ast.parse(text)) if isinstance(node, ast.ClassDef)]
+    bases = {node.name: [ast.unparse(base) for base in node.bases] for node in classes}
+    exceptions = {name for name, found in bases.items() if any(re.search("Error$|Exception$|^Reject$", base) for base in found)}
+    assert {name for name in exceptions if "PlatformError" not in bases[name]} == {"PlatformError"}
+
+
+def test_logger_names_do_not_follow_module_paths():
+    assert [path.name for path, text in SOURCES.items() if "getLogger(__name__)" in text] == []
+    names = {name for text in SOURCES.values() for name in re.findall(r'getLogger\("celery_platform\.(\w+)"\)', text)}
+    assert set(RELEASED_LOGGERS.split()) - names == set()
+
+
+def test_old_name_warns_at_the_caller_and_is_the_current_object():
+    with pytest.warns(DeprecationWarning, match=r"moved to celery_platform\.exceptions\.TaskDeferred") as caught:
+        from celery_platform.shared_store import PutOff
+    assert PutOff is TaskDeferred
+    assert caught[0].filename == __file__
+
+
+def test_assignment_to_an_old_name_reaches_the_current_module(monkeypatch):
+    with pytest.warns(DeprecationWarning, match="MAX_NESTING"):
+        monkeypatch.setattr("celery_platform.messages.MOST_NESTED", 1)
+    assert not messages.is_plain({"a": {"b": {}}})
+    with pytest.warns(DeprecationWarning, match="MAX_NESTING"):
+        monkeypatch.undo()
+    assert messages.is_plain({"a": {"b": {}}})
+
+
+def test_star_import_and_old_method_names_work():
+    names = {}
+    with pytest.warns(DeprecationWarning, match="celery_platform.systemd"):
+        exec("from celery_platform.systemd import *", names)
+    assert names["PoolWatch"].trouble is PoolWatch.problem
+
+
+@pytest.mark.parametrize(("kind", "module"), [(TaskExited, "guards"), (Unconfirmed, "redis_transport")])
+def test_stored_exceptions_keep_their_names_without_a_warning(kind, module):
+    backend = Celery(backend="cache+memory://", set_as_current=False).backend
+    stored = {"exc_type": kind.__name__, "exc_message": ("text",), "exc_module": f"celery_platform.{module}"}
+    with warnings.catch_warnings(action="error"):
+        assert backend.prepare_exception(kind("text")) == stored
+        assert type(backend.exception_to_python(stored)) is kind
+        assert type(pickle.loads(pickle.dumps(kind("text")))) is kind
+
+
+def test_unknown_old_module_is_not_invented():
+    assert "never_released" not in _moved.MOVED
+    with pytest.raises(ModuleNotFoundError):
+        importlib.import_module("celery_platform.never_released")
