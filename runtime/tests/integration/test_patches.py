@@ -32,7 +32,7 @@ def is_from_package(value):
 
 BEFORE = dict(attributes())
 def changes():
-    code = (type(changes), classmethod, staticmethod, property)
+    code = (type(changes), type(len), classmethod, staticmethod, property)
     different = [(name, value) for name, value in attributes() if BEFORE.get(name) is not value]
     return [name for name, value in different if type(BEFORE.get(name)) in code or is_from_package(value)]
 """
