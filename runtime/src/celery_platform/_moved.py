@@ -104,8 +104,9 @@ MOVED: dict[str, dict[str, str]] = {
     "deliveries": {
         "_execution.attempts": "ANSWER_TIMEOUT=REPLY_TIMEOUT Fate=AttemptState MOST_ENDED=MAX_FINISHED RETRY_INTERVAL "
         "ended=finished_attempts fate_here=local_state fate_of_task=report_state",
-        "_execution.consumer": "CountingConsumer LONGEST_NAME=MAX_LOGGED_LENGTH install",
+        "_execution.consumer": "CountingConsumer install",
         "_execution.request": "CountedRequest Death=Failure TooEarly",
+        "_execution.settling": "LONGEST_NAME=MAX_LOGGED_LENGTH",
     },
     "event_metrics": {
         "_exporter.event_metrics": "BUCKETS Events=EventMetrics GRACE LONGEST_NAME=MAX_LABEL_LENGTH MOST_NAMES=MAX_LABELS "

@@ -28,8 +28,8 @@ __all__ = ["shop"]
 #: Bytes; the lowest limit that Redis can have.
 LIMIT = 2**20
 TASKS = """
-from celery_platform._execution import consumer
-consumer.REFUSED_INTERVAL = 2
+from celery_platform._execution import settling
+settling.REFUSED_INTERVAL = 2
 
 @app.task(name="quotes")
 def quotes(document):

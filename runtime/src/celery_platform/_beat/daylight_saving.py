@@ -1,8 +1,8 @@
-"""Crontabs and intervals where clocks are put forward and back: of Celery's own scheduler, RedBeat and django-celery-beat.
+"""Corrects crontabs and intervals across daylight saving time changes, for Celery's scheduler, RedBeat and django-celery-beat.
 
-A crontab whose hours are `*` runs whenever the clock shows one of its minutes: in a repeated hour again, in a skipped one
-not. One that names hours runs once for each time that it names: at the first of two, and for skipped ones when the gap
-ends. So does Debian's cron (cron(8)). Intervals are real time.
+A crontab whose hour is `*` runs whenever the clock shows one of its minutes: again in a repeated hour, and not in a skipped hour. A
+crontab with specific hours runs once for each of its times. A repeated time runs at its first occurrence, and a skipped time runs when
+the gap ends. Debian's cron does the same (cron(8)). Intervals measure elapsed time.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ import functools
 from collections.abc import Callable
 from datetime import UTC, datetime, timedelta
 from importlib.util import find_spec
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from celery import Celery, signals
 from celery.schedules import crontab, schedule
@@ -20,26 +20,31 @@ from celery.utils.time import timezone
 from celery_platform._core import patches
 from celery_platform.settings import Settings
 
+if TYPE_CHECKING:
+    from celery.beat import Service
+    from redbeat.decoder import RedBeatJSONEncoder
+    from redbeat.schedulers import RedBeatSchedulerEntry
+
 MINUTE = timedelta(minutes=1)
-#: How far ahead a change of the clock is looked for: beyond a whole day, so that no day of a crontab lies behind it unseen.
+#: How far ahead to look for a clock change. It exceeds a day, so that a change before a crontab's next day is not missed.
 LOOKAHEAD = timedelta(hours=25)
 
 
 def install(app: Celery, settings: Settings) -> None:
-    """Guard the schedules of this process, with RedBeat's if it is installed, and there is a Redis for them."""
+    """Patch the schedules of this process. RedBeat is patched too if it is installed and the deployment has a Redis."""
     patches.CRONTAB_ESTIMATE.apply(_across_changes)
     patches.INTERVAL_ESTIMATE.apply(_in_real_time)
     if settings.redis_store and find_spec("redbeat"):
         patch_redbeat()
 
 
-def remaining_estimate(entry: crontab, last_run_at: datetime, **_: Any) -> timedelta:
-    """Return the real time from now to the next run, negative if it is overdue."""
+def remaining_estimate(entry: crontab, last_run_at: datetime, **_: object) -> timedelta:
+    """Return the elapsed time from now until the next run. It is negative if the run is overdue."""
     return next_run(entry, last_run_at) - _utc(entry, entry.now())
 
 
 def _across_changes(estimate: Callable[..., timedelta]) -> Callable[..., timedelta]:
-    """Return Celery's estimate for crontabs, corrected only where the clock changes."""
+    """Wrap Celery's estimate for crontabs, and correct it only near a clock change."""
 
     @functools.wraps(estimate)
     def corrected(self: crontab, last_run_at: datetime, *args: Any, **kwargs: Any) -> timedelta:
@@ -53,77 +58,77 @@ def _across_changes(estimate: Callable[..., timedelta]) -> Callable[..., timedel
 
 
 def _in_real_time(remaining: Callable[..., timedelta]) -> Callable[..., timedelta]:
-    """Return how an interval tells the real time to its next run; one that is rounded to the clock is left as it is."""
+    """Wrap Celery's estimate for intervals, so that it uses elapsed time. A relative interval follows the clock and is not changed."""
 
     @functools.wraps(remaining)
-    def steady(interval: schedule, last_run_at: datetime) -> timedelta:
+    def corrected(interval: schedule, last_run_at: datetime) -> timedelta:
         if interval.relative or not isinstance(interval.run_every, timedelta):
             return remaining(interval, last_run_at)
         due: datetime = _utc(interval, last_run_at) + interval.run_every
         return due - _utc(interval, interval.now())
 
-    return steady
+    return corrected
 
 
 def next_run(entry: crontab, last_run_at: datetime) -> datetime:
-    """Return when a crontab runs after it last ran, in UTC.
+    """Return the time of a crontab's next run after `last_run_at`, in UTC.
 
     Raises:
-        RuntimeError: if it never does.
+        RuntimeError: if the crontab never runs.
     """
     last, zone = _utc(entry, last_run_at), timezone.get_timezone(entry.tz)
     start, delta, _ = entry.remaining_delta(last.astimezone(zone))
     changes = start.fold or start.utcoffset() != (last + LOOKAHEAD).astimezone(zone).utcoffset()
     if changes and len(entry.hour) == 24:
-        shown = last.replace(second=0, microsecond=0)
+        clock_time = last.replace(second=0, microsecond=0)
         for _ in range(LOOKAHEAD // MINUTE):
-            shown += MINUTE
-            if _matches(entry, shown.astimezone(zone)):
-                return shown
+            clock_time += MINUTE
+            if _matches(entry, clock_time.astimezone(zone)):
+                return clock_time
     while (due := _first_moment((start + delta).replace(fold=0))) <= last:
-        # In the second of two equal hours: the first one had it.
+        # The last run was in the repeated hour, and this time was already due at its first occurrence.
         start, delta, _ = entry.remaining_delta((start + delta).replace(fold=0))
     return due
 
 
-def _utc(entry: Any, moment: datetime) -> datetime:
+def _utc(entry: crontab | schedule, moment: datetime) -> datetime:
     aware: datetime = entry.maybe_make_aware(moment)
     return aware.astimezone(UTC)
 
 
-def _matches(entry: crontab, shown: datetime) -> bool:
+def _matches(entry: crontab, clock_time: datetime) -> bool:
     return (
-        shown.minute in entry.minute
-        and shown.hour in entry.hour
-        and shown.isoweekday() % 7 in entry.day_of_week
-        and shown.day in entry.day_of_month
-        and shown.month in entry.month_of_year
+        clock_time.minute in entry.minute
+        and clock_time.hour in entry.hour
+        and clock_time.isoweekday() % 7 in entry.day_of_week
+        and clock_time.day in entry.day_of_month
+        and clock_time.month in entry.month_of_year
     )
 
 
 def _first_moment(wanted: datetime) -> datetime:
-    """Return the first moment at which the clock shows a local time or, if that is skipped, a later one; in UTC."""
+    """Return the first occurrence of a local time, in UTC. For a skipped time, return the end of the gap."""
     moment = wanted.astimezone(UTC)
-    shown = moment.astimezone(wanted.tzinfo)
-    if shown.replace(tzinfo=None) != wanted.replace(tzinfo=None):
-        while (moment - MINUTE).astimezone(wanted.tzinfo).utcoffset() == shown.utcoffset():
+    clock_time = moment.astimezone(wanted.tzinfo)
+    if clock_time.replace(tzinfo=None) != wanted.replace(tzinfo=None):
+        while (moment - MINUTE).astimezone(wanted.tzinfo).utcoffset() == clock_time.utcoffset():
             moment -= MINUTE
     return moment
 
 
 def patch_redbeat() -> None:
-    """Let RedBeat's entries be due when their schedules say so."""
+    """Make RedBeat's entries due at the times that their schedules compute, and take its lock only for its own scheduler."""
     from redbeat import RedBeatScheduler
     from redbeat.schedulers import acquire_distributed_beat_lock
 
-    def due_at(entry: Any) -> Any:
+    def due_at(entry: RedBeatSchedulerEntry) -> Any:
         if entry.last_run_at is None:
             return entry.default_now()
         left = entry.schedule.remaining_estimate(entry.last_run_at)
-        # None: never again.
+        # None means that the entry never runs again.
         return None if left is None else entry.default_now().astimezone(UTC) + max(left, timedelta())
 
-    def acquire_lock(sender: Any, **kwargs: Any) -> None:
+    def acquire_lock(sender: Service, **kwargs: Any) -> None:
         if isinstance(sender.scheduler, RedBeatScheduler):
             acquire_distributed_beat_lock(sender=sender, **kwargs)
 
@@ -136,7 +141,7 @@ def patch_redbeat() -> None:
 
 
 def _encoding_fold(encode: Callable[..., Any]) -> Callable[..., Any]:
-    def default(self: Any, value: object) -> Any:
+    def default(self: RedBeatJSONEncoder, value: object) -> Any:
         encoded = encode(self, value)
         if isinstance(value, datetime):
             # RedBeat's decoder passes every field to `datetime`.

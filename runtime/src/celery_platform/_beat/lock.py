@@ -29,7 +29,7 @@ logger = logging.getLogger("celery_platform.beat_lock")
 BEAT_LOCK = lua.Script("beat_lock")
 #: How often a lock is renewed, and how often a standby tries to acquire it, within the lock's timeout.
 ATTEMPTS = 6
-#: Seconds that Redis has to answer.
+#: Seconds to wait for a reply from Redis.
 TIMEOUT = 2
 REDIS_ERRORS = (redis.RedisError, OSError)
 
@@ -51,7 +51,7 @@ class Lock:
         """Wait for the lock, and hold it until the block ends. The process exits with status 1 if it loses the lock."""
         self._acquire()
         # Not only between ticks: while the broker is down, every beat that took over would block on the same task, and then send it.
-        threading.Thread(target=self._keep, daemon=True, name="beat-lock").start()
+        threading.Thread(target=self._renew_until_released, daemon=True, name="beat-lock").start()
         try:
             yield
         finally:
@@ -98,7 +98,7 @@ class Lock:
             reported = status
             time.sleep(min(self.interval, sd_notify.watchdog_interval() or self.interval))
 
-    def _keep(self) -> None:
+    def _renew_until_released(self) -> None:
         while not self.released.wait(self.interval):
             self.renew()
 
@@ -117,10 +117,10 @@ class LastRuns:
             redis.RedisError: if they cannot be read.
         """
         shared = json.loads(self.client.get(self.key) or "{}")
-        own = self._times()
+        local = self._times()
         for name, entry in self.scheduler.schedule.items():
             # An entry that never ran here has the time at which this host first saw it.
-            if name in shared and (not entry.total_run_count or shared[name] > own[name]):
+            if name in shared and (not entry.total_run_count or shared[name] > local[name]):
                 entry.last_run_at = datetime.fromtimestamp(shared[name], self.scheduler.app.timezone)
 
     def save(self) -> None:

@@ -1,4 +1,9 @@
-"""DOCSTRING."""
+"""The settings of RedBeat, the default scheduler for several beats. service.py runs other schedulers under the same lock.
+
+RedBeat stores the schedule and each entry's last run time in Redis, along with a lock that the active beat extends on every tick. If
+that beat dies, the lock expires and a standby takes over. A beat that has lost its lock exits, and becomes a standby when systemd
+restarts it. The arguments of entries are stored in plain text, even if encryption is enabled.
+"""
 
 from __future__ import annotations
 
@@ -10,12 +15,12 @@ from celery_platform.settings import Settings
 
 #: Seconds without a tick after which another beat takes over. Beat ticks at least every `--max-interval` seconds.
 LOCK_TIMEOUT = 30
-#: Seconds for which commands are tried again when Redis is away.
+#: Seconds for which commands are retried while Redis is unavailable.
 RETRY_PERIOD = 60
 
 
 def celery_config(settings: Settings) -> dict[str, Any]:
-    """Return RedBeat's settings, or none if neither the broker nor the result backend is Redis."""
+    """Return RedBeat's settings, or an empty mapping if neither the broker nor the result backend is Redis."""
     store = settings.redis_store
     if store is None:
         return {}
@@ -23,13 +28,13 @@ def celery_config(settings: Settings) -> dict[str, Any]:
     options: dict[str, Any] = {
         "retry_period": RETRY_PERIOD,
         "socket_timeout": socket_timeout(settings, url),
-        # Not in the URL: workers tell their settings to whoever may ask them (`inspect conf`, Flower), and Celery hides what is
-        # called a password, but in none of RedBeat's URLs.
+        # Not in the URL, because workers report their settings (`inspect conf`, Flower). Celery masks keys named password, but
+        # not the passwords in RedBeat's URLs.
         "password": password.get_secret_value() if password else None,
     }
     tls = redis_tls(settings, url)
     if url.startswith("sentinel"):
-        hosts = [urlsplit(one) for one in url.split(";")]
+        hosts = [urlsplit(address) for address in url.split(";")]
         options |= {
             "sentinels": [(host.hostname, host.port or 26379) for host in hosts],
             "service_name": settings.sentinel_master,
@@ -43,7 +48,7 @@ def celery_config(settings: Settings) -> dict[str, Any]:
         "redbeat_redis_options": options,
         "redbeat_redis_use_ssl": tls,
         "redbeat_key_prefix": f"{settings.key_prefix}redbeat:",
-        # Without one, each of several beats would send all.
+        # Without a lock, every beat would send every task.
         "redbeat_lock_key": f"{settings.key_prefix}redbeat::lock",
         "redbeat_lock_timeout": LOCK_TIMEOUT,
     }

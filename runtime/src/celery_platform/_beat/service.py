@@ -28,7 +28,7 @@ DEFAULT_OPTIONS = "BEAT_DEFAULT_OPTIONS"
 LOCKED_SCHEDULER = "BEAT_LOCKED_SCHEDULER"
 
 
-def is_redbeat(scheduler: Any) -> bool:
+def is_redbeat(scheduler: object) -> bool:
     """Return whether a scheduler class is RedBeat's or derives from it, without importing that optional package."""
     return any(base.__module__ == "redbeat.schedulers" for base in getattr(scheduler, "__mro__", ()))
 
@@ -45,14 +45,14 @@ def _service_class(base: Any, settings: Settings) -> type:
             super().__init__(*args, **kwargs)
             app = self.app
             if locked_scheduler is not None:
-                own = app.conf.beat_scheduler if is_set(app, "beat_scheduler") else None
-                self.scheduler_cls = locked_scheduler or own or self.scheduler_cls
+                configured = app.conf.beat_scheduler if is_set(app, "beat_scheduler") else None
+                self.scheduler_cls = locked_scheduler or configured or self.scheduler_cls
             scheduler = symbol_by_name(self.scheduler_cls, aliases=dict(load_extension_class_names("celery.beat_schedulers")))
             # Celery's own file holds only last run times, and must be writable. Another scheduler may read its schedule from the file.
-            uses_shelf = isinstance(scheduler, type) and issubclass(scheduler, PersistentScheduler)
-            if "schedule" in defaults and not uses_shelf and is_set(app, "beat_schedule_filename"):
+            uses_shelve = isinstance(scheduler, type) and issubclass(scheduler, PersistentScheduler)
+            if "schedule" in defaults and not uses_shelve and is_set(app, "beat_schedule_filename"):
                 self.schedule_filename = app.conf.beat_schedule_filename
-            # The watchdog and the alerts rely on this limit. An early tick only looks at the schedule again.
+            # The watchdog and the alerts rely on this limit. An early tick only checks the schedule again.
             self.interval_limit = None
             if "max-interval" in defaults:
                 self.interval_limit, self.max_interval = self.max_interval, app.conf.beat_max_loop_interval

@@ -1,10 +1,6 @@
-"""Settings of RedBeat, the default scheduler of several beats. beat_service.py runs other schedulers under the same lock.
+"""Publishes the `beat-tick` event while beat's scheduler ticks, and warns if the command line overrides the scheduler.
 
-RedBeat keeps the schedule, and when each entry last ran, in Redis, beside a lock that the active beat extends with each
-tick. When it is gone, the lock runs out and another one takes over. A beat that finds its lock lost ends, and stands by
-once systemd has started it again. The arguments of entries are in Redis in plain text, also with encryption on.
-
-A beat that ticks tells so by the event `beat-tick`: the active one of several, or the only one.
+If there are several beats, only the active one ticks.
 """
 
 from __future__ import annotations
@@ -15,7 +11,7 @@ import logging
 import socket
 import threading
 import time
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from celery import Celery, signals
 from celery.utils.imports import load_extension_class_names, symbol_by_name
@@ -25,36 +21,39 @@ from celery_platform._core import patches
 from celery_platform._core.constants import RETRY_ONCE
 from celery_platform.settings import Settings
 
+if TYPE_CHECKING:
+    from celery.beat import Service
+
 logger = logging.getLogger("celery_platform.beat")
 
-#: Seconds between two events that tell of ticks, at least.
+#: Minimum number of seconds between two `beat-tick` events.
 EVENT_INTERVAL = 5
 
 
-def warn_if_scheduler_overridden(app: Celery, in_use: Any) -> None:
-    """Log it if beat runs another scheduler than the application sets, whose schedule is not looked at then.
+def warn_if_scheduler_overridden(app: Celery, in_use: type | str) -> None:
+    """Warn if beat runs a different scheduler than the application's `beat_scheduler`, whose schedule is then ignored.
 
     Args:
         app: The application.
-        in_use: What beat runs: a class or, as in `beat_scheduler`, its name.
+        in_use: The scheduler that beat runs, as a class or as a name like those in `beat_scheduler`.
     """
-    own = app.conf.beat_scheduler if is_set(app, "beat_scheduler") else in_use
-    if own != in_use and _scheduler(own) is not _scheduler(in_use):
-        logger.warning("The --scheduler option overrides the application's beat_scheduler: using %s instead of %s", in_use, own)
+    configured = app.conf.beat_scheduler if is_set(app, "beat_scheduler") else in_use
+    if configured != in_use and _scheduler_class(configured) is not _scheduler_class(in_use):
+        logger.warning("The --scheduler option overrides the application's beat_scheduler: using %s instead of %s", in_use, configured)
 
 
-def _scheduler(name: Any) -> Any:
-    """Return the class that a name stands for; None if it cannot be loaded: that one does not run."""
+def _scheduler_class(name: type | str) -> Any:
+    """Resolve a scheduler's name to its class. Return None if it cannot be loaded, in which case it is not the one in use."""
     with contextlib.suppress(Exception):
         return symbol_by_name(name, aliases=dict(load_extension_class_names("celery.beat_schedulers")))
 
 
 def install(app: Celery, settings: Settings) -> None:
-    """Let the ticks of a beat be seen by who follows events, and its log tell whose scheduler it has."""
+    """Make beat publish `beat-tick` events, and warn at start if its scheduler is overridden."""
     patches.SCHEDULER_TICK.require()
     ticked = threading.Event()
 
-    def tell() -> None:
+    def publish_ticks() -> None:
         events = app.events.Dispatcher(hostname=socket.gethostname(), enabled=False, buffer_while_offline=False)
         while ticked.wait():
             ticked.clear()
@@ -65,18 +64,18 @@ def install(app: Celery, settings: Settings) -> None:
                 logger.debug("Cannot publish the beat-tick event: %s", error)
             time.sleep(EVENT_INTERVAL)
 
-    def watch(sender: Any, **_: Any) -> None:
+    def watch(sender: Service, **_: object) -> None:
         tick = sender.scheduler.tick
 
         @functools.wraps(tick)
-        def tick_and_note(*args: Any, **options: Any) -> Any:
+        def tick_and_record(*args: Any, **options: Any) -> Any:
             pause = tick(*args, **options)
             ticked.set()
             return pause
 
-        patches.SCHEDULER_TICK.set(sender.scheduler, tick_and_note)
-        # From a thread of its own: beat must not wait for a broker that is away.
-        threading.Thread(target=tell, daemon=True, name="ticks").start()
+        patches.SCHEDULER_TICK.set(sender.scheduler, tick_and_record)
+        # In a separate thread, because beat must not wait for an unavailable broker.
+        threading.Thread(target=publish_ticks, daemon=True, name="ticks").start()
 
     signals.beat_init.connect(watch, weak=False)
     signals.beat_init.connect(lambda sender, **_: warn_if_scheduler_overridden(app, sender.scheduler_cls), weak=False)

@@ -1,1 +1,1 @@
-"""DOCSTRING."""
+"""Remote control of workers: authorisation, replies, revokes, scheduled tasks and pings."""

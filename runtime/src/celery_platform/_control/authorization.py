@@ -1,19 +1,21 @@
-"""Commands that workers take by remote control: from whom, which, and in what form.
+"""Decides which remote control commands a worker accepts, and from whom.
 
-The application's processes (`celery-exec celery control …`, `AsyncResult.revoke()`) write to Celery's mailbox, `celery.pidbox`. What
-only watches, Flower and the exporter, has one of its own, `inspect.pidbox`, and the broker must let its user write to no other. So a
-worker knows by the mailbox who gives a command, without signatures, clocks or a shared secret. From there it takes commands that only
-tell something, and those that the settings name.
+The application's processes (`celery-exec celery control …`, `AsyncResult.revoke()`) publish to Celery's mailbox, `celery.pidbox`.
+Monitors (Flower and the exporter) have a separate mailbox, `inspect.pidbox`, and the broker must not let their user publish to any
+other. The mailbox therefore identifies the sender, without signatures, clocks or a shared secret. From monitors, a worker accepts only
+read-only commands and those that the settings list.
 
-kombu and Celery (kombu/pidbox.py, celery/worker/control.py, 5.7.0) obey whatever comes. They send the answer to whatever exchange the
-question names, and what some commands leave behind breaks the worker later: a time limit that is a text ends it with the next task.
+kombu and Celery (kombu/pidbox.py, celery/worker/control.py, 5.7.0) execute any command, and reply to any exchange that the request
+names. Invalid arguments can also break the worker later: a time limit that is a string crashes it on the next task. validation.py
+checks for both.
 """
 
 from __future__ import annotations
 
 import logging
+from collections.abc import Callable
 from copy import copy
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from celery import Celery
 from celery.worker.control import Panel
@@ -23,66 +25,71 @@ from celery_platform._control.validation import argument_problem, parse_command
 from celery_platform._core.messages import MAX_NAME_LENGTH, is_number
 from celery_platform.settings import PREFIX, Settings
 
+if TYPE_CHECKING:
+    from kombu.message import Message
+    from kombu.messaging import Consumer
+
 logger = logging.getLogger("celery_platform.remote_control")
 
 
-#: What the names of the mailbox of monitors end with, before `.pidbox`; Celery's own is `celery` (control_exchange).
+#: The namespace of the monitors' mailbox, which precedes `.pidbox` in its names. Celery's own is `celery` (control_exchange).
 MONITOR_NAMESPACE = "inspect"
-#: What any monitor may ask for beside what Celery calls `inspect`: following events begins with these.
+#: Commands that every monitor may send in addition to Celery's `inspect` commands. Event receivers send them at start.
 MONITOR_COMMANDS = frozenset({"heartbeat", "enable_events"})
-#: Of the type `inspect`, but `hello` revokes the tasks that it names, and `objgraph` writes files.
+#: Celery classifies these as `inspect`, but `hello` revokes the tasks that it names, and `objgraph` writes files.
 UNSAFE_INSPECT_COMMANDS = frozenset({"hello", "objgraph"})
-#: Celery's own commands that change something; others are the application's, which knows what it made them for.
+#: Celery's own commands that change state. The application's custom commands are its own responsibility.
 BUILT_IN_COMMANDS = frozenset(
     name for name, info in Panel.meta.items() if info.type == "control" and Panel.data[name].__module__ == "celery.worker.control"
 )
 
 
-def monitor_mailbox(mailbox: Any) -> Any:
-    """Return the mailbox of monitors, otherwise like another one."""
-    own = copy(mailbox)
-    own.namespace = MONITOR_NAMESPACE
-    own.exchange, own.reply_exchange = own._get_exchange(MONITOR_NAMESPACE, own.type), own._get_reply_exchange(MONITOR_NAMESPACE)
-    return own
+def monitor_mailbox(mailbox: pidbox.Mailbox) -> pidbox.Mailbox:
+    """Return a copy of a mailbox that uses the monitors' exchanges."""
+    clone = copy(mailbox)
+    clone.namespace = MONITOR_NAMESPACE
+    clone.exchange = clone._get_exchange(MONITOR_NAMESPACE, clone.type)
+    clone.reply_exchange = clone._get_reply_exchange(MONITOR_NAMESPACE)
+    return clone
 
 
 class Mailboxes:
-    """The consumers of a worker's mailboxes, as Celery knows the one of its own (celery/worker/pidbox.py)."""
+    """Presents the consumers of a worker's mailboxes as the single consumer that Celery expects (celery/worker/pidbox.py)."""
 
-    #: Celery sets it to what handles task messages: such a message would become a dead letter.
-    on_decode_error: Any = None
+    #: Celery assigns its handler for task messages, which is ignored: it would store a control message as a dead letter.
+    on_decode_error: object = None
 
-    def __init__(self, consumers: list[Any]) -> None:
+    def __init__(self, consumers: list[Consumer]) -> None:
         self.consumers = consumers
         self.consume()
 
     def consume(self) -> None:
-        """Begin to take messages."""
+        """Start consuming."""
         for consumer in self.consumers:
             consumer.consume()
 
     def cancel(self) -> None:
-        """Take no more."""
+        """Stop consuming."""
         for consumer in self.consumers:
             consumer.cancel()
 
 
 def install(app: Celery, settings: Settings) -> None:
-    """Let the workers of an application take commands so. Comes after whatever else sets the class of nodes."""
+    """Make an application's workers authorise and validate commands. Call this after any other change of the node class."""
     base: Any = app.control.mailbox.node_cls
     queues = {queue.name for queue in settings.queues}
 
     class GuardedNode(base):
-        #: Who gave the command that is being obeyed.
+        #: Whether the current command came from a monitor.
         by_monitor = False
 
-        def listen(self, channel: Any = None, callback: Any = None) -> Mailboxes:
+        def listen(self, channel: Any = None, callback: Callable[..., object] | None = None) -> Mailboxes:
             callback = callback or self.handle_message
             mailboxes = (self.mailbox, False), (monitor_mailbox(self.mailbox), True)
             return Mailboxes([self._consumer(mailbox, by_monitor, channel or self.channel, callback) for mailbox, by_monitor in mailboxes])
 
-        def _consumer(self, mailbox: Any, by_monitor: bool, channel: Any, callback: Any) -> Any:
-            def take(message: Any) -> None:
+        def _consumer(self, mailbox: Any, by_monitor: bool, channel: Any, callback: Callable[..., object]) -> Any:
+            def receive(message: Message) -> None:
                 try:
                     command = parse_command(message, mailbox)
                     if by_monitor and command["matcher"] == "pcre":
@@ -90,24 +97,24 @@ def install(app: Celery, settings: Settings) -> None:
                             "monitoring clients may not use the pcre matcher, because a regular expression can block the worker"
                         )
                 except Exception as error:
-                    leave_out(message, error)
+                    ignore(message, error)
                     return
-                # kombu sets the worker's clock by it, which goes into all that the worker sends.
+                # kombu adjusts the worker's logical clock to this header, and the clock goes into everything that the worker sends.
                 clock = message.headers.get("clock")
                 message.headers = {"clock": clock if is_number(clock) else 0}
                 self.by_monitor = by_monitor
                 callback(command, message)
 
-            def leave_out(_: Any, error: Exception) -> None:
+            def ignore(_: Message, error: Exception) -> None:
                 logger.warning(
                     "Ignored a control message on %s: %s: %s", mailbox.exchange.name, type(error).__name__, str(error)[:MAX_NAME_LENGTH]
                 )
 
             node = pidbox.Node(self.hostname, mailbox=mailbox)
-            return node.Consumer(channel, accept=["json"], on_message=take, on_decode_error=leave_out)
+            return node.Consumer(channel, accept=["json"], on_message=receive, on_decode_error=ignore)
 
-        def handle(self, method: str, arguments: Any = None) -> Any:
-            """Obey a command, or answer why not."""
+        def handle(self, method: str, arguments: dict[str, Any] | None = None) -> Any:
+            """Execute a command, or reply with the reason for refusing it."""
             reason = refusal_reason(method, self.by_monitor, settings) or argument_problem(method, arguments or {}, queues, self.state)
             if reason:
                 logger.warning("Refused the control command %s: %s", method, reason)
@@ -118,11 +125,11 @@ def install(app: Celery, settings: Settings) -> None:
 
 
 def refusal_reason(method: str, by_monitor: bool, settings: Settings) -> str:
-    """Return why a command is not taken from who gave it, or nothing if it is."""
+    """Return why the sender may not run a command, or an empty string if it may."""
     info = Panel.meta.get(method) or next((info for info in Panel.meta.values() if info.alias == method), None)
     if by_monitor:
-        tells = info is not None and info.type == "inspect" and method not in UNSAFE_INSPECT_COMMANDS
-        if not tells and method not in MONITOR_COMMANDS and method not in settings.monitor_commands:
+        read_only = info is not None and info.type == "inspect" and method not in UNSAFE_INSPECT_COMMANDS
+        if not read_only and method not in MONITOR_COMMANDS and method not in settings.monitor_commands:
             return f"monitoring is read-only; add the command to {PREFIX}MONITOR_COMMANDS, or run it with celery-exec on a worker host"
     elif method in BUILT_IN_COMMANDS and method not in settings.control_commands:
         return f"the command is not listed in {PREFIX}CONTROL_COMMANDS"

@@ -1,11 +1,11 @@
-"""Shows that each queue, or each worker of a host, takes tasks and answers: `celery-platform round-trip`."""
+"""Verifies that each queue, or each worker of a host, runs tasks and returns results, for `celery-platform round-trip`."""
 
 from __future__ import annotations
 
 import time
 from collections.abc import Iterator
 from contextlib import suppress
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from celery import Celery
 from celery.app.task import Task
@@ -14,18 +14,18 @@ from kombu.exceptions import OperationalError
 
 from celery_platform.settings import Settings
 
-#: Task that every worker has. It takes whatever a message brings, and does nothing with it.
+#: The name of a task that every worker has. It accepts and ignores any arguments.
 PING = "celery_platform.ping"
-#: Seconds between two looks for answers.
+#: Seconds between two polls for results.
 POLL_INTERVAL = 0.005
-#: Seconds between two pings for the workers of a host, and how many are sent at once at most.
+#: Seconds between two batches of pings for a host's workers, and the maximum pings per queue in one batch.
 PING_INTERVAL, MAX_BATCH = 0.1, 50
 #: Seconds to wait for surplus pings after the last worker has answered, so that their results can be deleted.
 CLEANUP_TIMEOUT = 2
 
 
 class PingResult(NamedTuple):
-    """What became of the ping of a queue: seconds until its answer, or why there is none."""
+    """The outcome of pinging a queue: the round-trip time in seconds, or the reason why there was no reply."""
 
     queue: str
     seconds: float | None
@@ -33,11 +33,11 @@ class PingResult(NamedTuple):
 
 
 def install(app: Celery, _: Settings) -> None:
-    """Give an application the task that answers."""
+    """Register the ping task with an application."""
 
-    # Not on the application's own base class, which may do anything.
+    # The application's own base class could have side effects. Celery's decorator is untyped.
     @app.task(bind=True, base=Task, name=PING, shared=False, ignore_result=False, typing=False, track_started=False)  # type: ignore[untyped-decorator]
-    def ping(self: Any, *_: Any, **__: Any) -> str:
+    def ping(self: Task, *_: object, **__: object) -> str:
         return str(self.request.hostname)
 
 
@@ -59,10 +59,10 @@ def _take_replies(results: list[AsyncResult]) -> list[str]:
 
 
 def ping_queues(app: Celery, names: list[str], timeout: float) -> Iterator[PingResult]:
-    """Send a ping to each queue, and yield each answer when it comes; those without one in so many seconds at the end.
+    """Send a ping to each queue, and yield the results as they arrive. Queues that miss the `timeout`, in seconds, come last.
 
-    A ping that is late is not run: it expires. Without a result backend, a ping that was sent counts as answered: its
-    Answer has neither seconds nor an error.
+    A late ping expires and does not run. Without a result backend, a ping succeeds once it is sent, and its PingResult has neither
+    seconds nor an error.
 
     Raises:
         kombu.exceptions.OperationalError: if the broker or the result backend cannot be reached.
@@ -70,7 +70,7 @@ def ping_queues(app: Celery, names: list[str], timeout: float) -> Iterator[PingR
     with app.connection_for_write() as connection:
         connection.ensure_connection(timeout=timeout, max_retries=None)
     waiting: dict[str, tuple[AsyncResult, float]] = {}
-    end = time.monotonic() + timeout
+    deadline = time.monotonic() + timeout
     for name in names:
         sent = time.monotonic()
         try:
@@ -80,38 +80,38 @@ def ping_queues(app: Celery, names: list[str], timeout: float) -> Iterator[PingR
     if not app.conf.result_backend:
         yield from (PingResult(name, None) for name in waiting)
         return
-    while waiting and time.monotonic() < end:
+    while waiting and time.monotonic() < deadline:
         for name, (result, sent) in list(waiting.items()):
             if result.ready():
-                took = time.monotonic() - sent
+                elapsed = time.monotonic() - sent
                 del waiting[name]
-                answer = PingResult(name, took) if result.successful() else PingResult(name, None, f"failed: {result.result!r}")
+                outcome = PingResult(name, elapsed) if result.successful() else PingResult(name, None, f"failed: {result.result!r}")
                 _forget(result)
-                yield answer
+                yield outcome
         time.sleep(POLL_INTERVAL)
     yield from (PingResult(name, None, f"no reply within {timeout:g} s") for name in waiting)
 
 
 def ping_workers(app: Celery, workers: list[str], timeout: float) -> Iterator[PingResult]:
-    """Send pings until each of these workers has run one, and yield its Answer, with its name in place of the queue's.
+    """Send pings until each worker has run one, and yield a PingResult with the worker's name in place of the queue's.
 
-    Others may consume the same queues, and may always be there first, as those are on Redis who have waited longest: more pings are
-    sent at once each time. A worker that is busy with tasks of the application, or whose queue is long, has shown that it works once it
-    has begun one: its Answer has neither seconds nor an error.
+    Other workers may consume the same queues and always receive the ping first; Redis prefers the consumer that has waited longest. Each
+    batch is therefore larger than the previous one. A worker that is busy, or whose queue is long, passes if it has started any task. Its
+    PingResult has neither seconds nor an error.
 
     Args:
-        app: the application.
-        workers: their names, as in celery@critical.app1.
-        timeout: seconds for all of them.
+        app: The application.
+        workers: Node names, such as celery@critical.app1.
+        timeout: Seconds to wait for all of them.
 
     Raises:
         kombu.exceptions.OperationalError: if the broker or the result backend cannot be reached.
     """
-    begun = time.monotonic()
+    started = time.monotonic()
     silent, queues = set(workers), dict[str, str]()
     results: list[AsyncResult] = []
-    at_once = 0
-    while (silent or queues) and time.monotonic() < begun + timeout:
+    batch_size = 0
+    while (silent or queues) and time.monotonic() < started + timeout:
         if silent:
             replies = app.control.inspect(destination=list(silent), timeout=1).active_queues() or {}
             queues |= {worker: consumed[0]["name"] for worker, consumed in replies.items() if consumed and worker in silent}
@@ -119,22 +119,22 @@ def ping_workers(app: Celery, workers: list[str], timeout: float) -> Iterator[Pi
         if not app.conf.result_backend:
             yield from (PingResult(worker, None) for worker in queues)
             queues = {}
-        at_once = min(at_once + 1, MAX_BATCH)
+        batch_size = min(batch_size + 1, MAX_BATCH)
         try:
-            for name in sorted(set(queues.values())) * at_once:
+            for name in sorted(set(queues.values())) * batch_size:
                 results.append(app.send_task(PING, queue=name, expires=timeout, retry=False, ignore_result=False))
         except RuntimeError as error:
-            # What Celery says of a result backend that is away (celery/backends/redis.py, E_LOST).
+            # Celery raises this if the result backend is unavailable (celery/backends/redis.py, E_LOST).
             raise OperationalError(str(error)) from error
         time.sleep(PING_INTERVAL)
         for worker in _take_replies(results):
             if queues.pop(worker, None):
-                yield PingResult(worker, time.monotonic() - begun)
-    told = (app.control.inspect(destination=list(queues), timeout=1).stats() or {}) if queues else {}
+                yield PingResult(worker, time.monotonic() - started)
+    stats = (app.control.inspect(destination=list(queues), timeout=1).stats() or {}) if queues else {}
     for worker in sorted(silent | queues.keys()):
-        works = any(told.get(worker, {}).get("total", {}).values())
-        yield PingResult(worker, None, "" if works else f"no reply within {timeout:g} s")
-    end = time.monotonic() + CLEANUP_TIMEOUT
-    while results and time.monotonic() < end:
+        has_run_tasks = any(stats.get(worker, {}).get("total", {}).values())
+        yield PingResult(worker, None, "" if has_run_tasks else f"no reply within {timeout:g} s")
+    deadline = time.monotonic() + CLEANUP_TIMEOUT
+    while results and time.monotonic() < deadline:
         time.sleep(PING_INTERVAL)
         _take_replies(results)

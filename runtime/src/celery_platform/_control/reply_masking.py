@@ -1,7 +1,7 @@
-"""Hides secrets in all that a worker answers to remote control: `celery inspect`, `celery control`, Flower.
+"""Masks secrets in a worker's replies to remote control: `celery inspect`, `celery control` and Flower.
 
-Every answer of every command, those of other packages too, leaves by `reply` of the worker's node (kombu/pidbox.py).
-Celery's own hide what is called a password in settings, but show transport options, in which Sentinel's password stands
+Every reply, including those to other packages' commands, passes through `reply` of the worker's node (kombu/pidbox.py). Celery's own
+commands mask settings named password, but show the transport options, which contain Sentinel's password
 (celery/worker/consumer/connection.py, info, 5.7.0).
 """
 
@@ -24,7 +24,7 @@ TYPED = (date, time, Decimal, UUID)
 REQUEST_KEYS = frozenset({"id", "args", "kwargs", "delivery_info"})
 
 
-def _for_application(value: Any, mask: Mask, by_key: bool = True) -> Any:
+def _for_application(value: object, mask: Mask, by_key: bool = True) -> Any:
     """Mask like `without_secrets`, but keep the types and the task arguments that an application compares to find a task.
 
     In a task's description, only this deployment's secrets and URL passwords are masked, not values under keys such as `token`.
@@ -47,14 +47,14 @@ def _for_application(value: Any, mask: Mask, by_key: bool = True) -> Any:
 
 
 def install(app: Celery, settings: Settings) -> None:
-    """Let the workers of an application answer without secrets. Comes after whatever else sets the class of nodes."""
+    """Make an application's workers mask secrets in their replies. Call this after any code that replaces the node class."""
     mask = masker(settings)
     base: Any = app.control.mailbox.node_cls
 
     class MaskingNode(base):
-        def reply(self, data: Any, *arguments: Any, **options: Any) -> None:
-            hide = _for_application if options.get("exchange") == self.mailbox.reply_exchange.name else without_secrets
-            # The worker's name, by which callers tell the answers apart, stays as it is.
-            super().reply({name: hide(answer, mask) for name, answer in data.items()}, *arguments, **options)
+        def reply(self, data: Mapping[str, object], *arguments: Any, **options: Any) -> None:
+            apply_mask = _for_application if options.get("exchange") == self.mailbox.reply_exchange.name else without_secrets
+            # The key is the worker's name, which is not masked because callers identify replies by it.
+            super().reply({name: apply_mask(reply, mask) for name, reply in data.items()}, *arguments, **options)
 
     app.control.mailbox.node_cls = MaskingNode

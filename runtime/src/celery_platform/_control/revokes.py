@@ -1,13 +1,13 @@
-"""Keeps what is revoked, so that a revoked task that waits does not run after a restart of its worker.
+"""Persists revokes, so that a revoked task that is still queued does not run after its worker restarts.
 
-Celery knows revokes in the memory of its workers. One that starts asks the others (mingle), but the only one, or all when
-a release is deployed, forget them; `--statedb` is written at a clean end only, without stamps. Here each worker adds them
-to a file of its own in its state directory at once, before it answers, and reads them when it starts: also after SIGKILL.
-A worker without a state directory (STATE_DIRECTORY, systemd.exec(5)) forgets them. A revoke that is sent while no worker
-runs reaches nobody.
+Celery keeps revokes in the memory of its workers. A starting worker fetches them from the others (mingle), so they are lost when the
+only worker restarts, or when all restart during a deploy. `--statedb` is written only on a clean shutdown, and omits stamps. Here each
+worker appends a revoke to its own file in its state directory before it replies, and reads that file at start, so revokes survive
+SIGKILL. A worker without a state directory (STATE_DIRECTORY, systemd.exec(5)) does not persist them. A revoke that is sent while no
+worker is running is lost.
 
-One that starts, or finds its broker again, still asks the others for what was revoked meanwhile. Celery does so by a command
-that also tells them what to revoke (`hello`); here it only reads, and takes ids alone from the answers.
+A worker that starts or reconnects still fetches the revokes that it missed from the others. Celery uses the `hello` command, which also
+sends them revokes. Here the worker only reads, and accepts only task IDs from the replies.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ import logging
 import os
 from collections.abc import Callable, Iterable, Mapping
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 from urllib.parse import quote
 from uuid import UUID
 
@@ -31,17 +31,20 @@ from celery_platform._core import patches
 from celery_platform._core.messages import MALFORMED_ERRORS
 from celery_platform.settings import Settings
 
+if TYPE_CHECKING:
+    from celery.worker.consumer import Consumer
+
 logger = logging.getLogger("celery_platform.revokes")
 
 
-#: Characters of a revoke that is kept. Ids of tasks have 255 at most, as the AMQP property correlation_id (a short string) has.
+#: Maximum characters of a persisted revoke. A task ID has at most 255, the limit of the AMQP property correlation_id.
 MAX_ENTRY_LENGTH = 512
 
 
 class RevokeLog:
-    """A file with a revoke a line, in JSON: the id of a task, or a header and the stamp in it, `["order", "7"]`.
+    """A file with one revoke per line, in JSON: a task ID, or a header and its stamp, such as `["order", "7"]`.
 
-    It has at most twice as many lines as a worker remembers revokes (REVOKES_MAX), each of LONGEST characters.
+    It has at most twice as many lines as a worker remembers revokes (REVOKES_MAX), each of up to MAX_ENTRY_LENGTH characters.
     """
 
     def __init__(self, path: Path) -> None:
@@ -49,25 +52,25 @@ class RevokeLog:
         self.added = 0
 
     def load(self) -> list[Any]:
-        """Return what is revoked, the oldest first, and leave in the file no more than a worker remembers (REVOKES_MAX).
+        """Return the revokes, oldest first, and compact the file to the number that a worker remembers (REVOKES_MAX).
 
         Raises:
             OSError: if the file cannot be read or written.
         """
         if not self.path.exists():
             return []
-        lines = list(dict.fromkeys(line for line in self.path.read_text(errors="replace").splitlines() if _entry(line)))
+        lines = list(dict.fromkeys(line for line in self.path.read_text(errors="replace").splitlines() if _parse_entry(line)))
         lines = lines[-state.REVOKES_MAX :]
         temporary = self.path.with_name(f"{self.path.name}.new")
         temporary.write_text("".join(f"{line}\n" for line in lines))
         temporary.replace(self.path)
-        return [_entry(line) for line in lines]
+        return [_parse_entry(line) for line in lines]
 
-    def append(self, entries: Iterable[Any]) -> None:
-        """Add revokes to the file, and see that they are on the disk; those that are too long are left out.
+    def append(self, entries: Iterable[object]) -> None:
+        """Append revokes to the file and flush them to disk. Entries longer than MAX_ENTRY_LENGTH are skipped.
 
         Raises:
-            OSError: if that fails.
+            OSError: if the file cannot be written.
         """
         lines = [line for line in map(json.dumps, entries) if len(line) <= MAX_ENTRY_LENGTH]
         with self.path.open("a") as file:
@@ -80,14 +83,14 @@ class RevokeLog:
             self.added = 0
 
 
-def _entry(line: str) -> Any:
-    """Return the revoke in a line, or None if there is none in it: a file may be cut where a host was switched off."""
+def _parse_entry(line: str) -> Any:
+    """Return the revoke in a line, or None if the line is invalid. A power failure can truncate the file."""
     try:
         entry = json.loads(line)
     except MALFORMED_ERRORS:
         return None
-    fits = isinstance(entry, str | int | UUID) or (isinstance(entry, list) and len(entry) == 2 and isinstance(entry[0], str))
-    return entry if fits else None
+    is_valid = isinstance(entry, str | int | UUID) or (isinstance(entry, list) and len(entry) == 2 and isinstance(entry[0], str))
+    return entry if is_valid else None
 
 
 def stamp_pairs(headers: Any) -> list[Any]:
@@ -97,25 +100,25 @@ def stamp_pairs(headers: Any) -> list[Any]:
 
 
 def install(app: Celery, settings: Settings) -> None:
-    """Let the worker of this process keep its revokes."""
+    """Make the worker of this process persist its revokes, and fetch those of other workers."""
     patches.MINGLE_SYNC.apply(lambda _: fetch_revokes)
-    folder = os.environ.get("STATE_DIRECTORY", "").partition(":")[0]
-    if folder:
+    directory = os.environ.get("STATE_DIRECTORY", "").partition(":")[0]
+    if directory:
         signals.worker_init.connect(
-            lambda sender, **_: persist_revokes(Path(folder, f"revoked-{quote(sender.hostname, safe='@')}")), weak=False
+            lambda sender, **_: persist_revokes(Path(directory, f"revoked-{quote(sender.hostname, safe='@')}")), weak=False
         )
 
 
-def fetch_revokes(_: Any, consumer: Any) -> None:
-    """Learn from the other workers what is revoked: a step of a worker's consumer, before it takes tasks."""
+def fetch_revokes(_: object, consumer: Consumer) -> None:
+    """Fetch the revoked IDs from the other workers. This replaces `Mingle.sync`, which runs before the worker consumes tasks."""
     try:
-        answers = consumer.app.control.inspect(timeout=1.0, connection=consumer.connection).revoked() or {}
+        replies = consumer.app.control.inspect(timeout=1.0, connection=consumer.connection).revoked() or {}
     except consumer.connection_errors:
         raise
     except Exception as error:
         logger.warning("Cannot fetch the revoked tasks from other workers: %s: %s", type(error).__name__, error)
         return
-    for ids in answers.values():
+    for ids in replies.values():
         if isinstance(ids, list):
             state.revoked.update(
                 [id for id in ids[: state.REVOKES_MAX] if isinstance(id, str | int | UUID) and len(str(id)) <= MAX_ENTRY_LENGTH]
@@ -123,29 +126,29 @@ def fetch_revokes(_: Any, consumer: Any) -> None:
 
 
 def persist_revokes(path: Path) -> None:
-    """Read what was revoked before, and keep in the same file what is revoked from now on."""
+    """Load the saved revokes from a file, and append future revokes to it."""
     revokes = RevokeLog(path)
     try:
-        known = revokes.load()
+        saved = revokes.load()
     except OSError as error:
         logger.error("Cannot load the saved list of revoked tasks, so they may run: %s", error)
-        known = []
-    state.revoked.update([entry for entry in known if not isinstance(entry, list)])
-    for header, stamp in (entry for entry in known if isinstance(entry, list)):
+        saved = []
+    state.revoked.update([entry for entry in saved if not isinstance(entry, list)])
+    for header, stamp in (entry for entry in saved if isinstance(entry, list)):
         state.revoked_stamps.setdefault(header, []).append(stamp)
 
-    def keep(entries: list[Any]) -> None:
+    def save(entries: list[object]) -> None:
         try:
             revokes.append(entries)
         except OSError as error:
             logger.error("Cannot save the list of revoked tasks, so it will be lost when this worker stops: %s", error)
 
     def save_ids(task_id: Any, **_: object) -> None:
-        keep([id if isinstance(id, int | UUID) else str(id) for id in set(maybe_list(task_id) or ())])
+        save([id if isinstance(id, int | UUID) else str(id) for id in set(maybe_list(task_id) or ())])
 
     _before_command("revoke", save_ids)
     _before_command("terminate", save_ids)
-    _before_command("revoke_by_stamped_headers", lambda headers, **_: keep(stamp_pairs(headers)))
+    _before_command("revoke_by_stamped_headers", lambda headers, **_: save(stamp_pairs(headers)))
 
 
 def _before_command(name: str, function: Callable[..., None]) -> None:
@@ -154,6 +157,6 @@ def _before_command(name: str, function: Callable[..., None]) -> None:
 
     @control.Panel.register(name=name, **control.Panel.meta[name]._asdict())  # type: ignore[untyped-decorator]
     @functools.wraps(command)
-    def call_both(worker: Any, *args: Any, **kwargs: Any) -> Any:
+    def call_both(worker: object, *args: Any, **kwargs: Any) -> Any:
         function(**inspect.signature(command).bind(worker, *args, **kwargs).arguments)
         return command(worker, *args, **kwargs)

@@ -13,7 +13,7 @@ import math
 import time
 from collections.abc import Iterable, Iterator, Mapping
 from datetime import UTC, datetime
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from celery import Celery, signals
 from celery.worker import state as worker_state
@@ -28,6 +28,10 @@ from celery_platform._brokers.redis.keys import tasks_key, times_key
 from celery_platform._control.revokes import stamp_pairs
 from celery_platform._dead_letters.model import PARKED_HEADER
 from celery_platform.settings import Settings
+
+if TYPE_CHECKING:
+    from celery.worker.consumer import Consumer
+    from kombu.message import Message
 
 logger = logging.getLogger("celery_platform.scheduled_control")
 
@@ -69,7 +73,7 @@ class Schedule:
             return True
 
     def messages(self, queues: Iterable[str]) -> Iterator[tuple[float, bytes]]:
-        """Yield the due time and the message of the MOST_TASKS earliest tasks of these queues, the earliest first."""
+        """Yield the due time and the message of the MAX_TASKS earliest tasks of these queues, the earliest first."""
         entries = sorted(
             (due, queue, tag)
             for queue in queues
@@ -107,12 +111,12 @@ class Schedule:
         return any(self._client.zrank(self._prefix + REVOKED_KEY, _member(entry)) is not None for entry in entries)
 
 
-def _member(entry: Any) -> bytes:
+def _member(entry: object) -> bytes:
     return hashlib.sha256(json.dumps(entry, sort_keys=True).encode()).digest()[:16]
 
 
-def _requests(consumer: Any, messages: Iterable[tuple[float, bytes]]) -> Iterator[tuple[datetime, Request]]:
-    """Yield the ETA and the request of each message that a worker would accept, up to MOST_BYTES."""
+def _requests(consumer: Consumer, messages: Iterable[tuple[float, bytes]]) -> Iterator[tuple[datetime, Request]]:
+    """Yield the ETA and the request of each message that a worker would accept, up to MAX_BYTES."""
     size = 0
     for due, text in messages:
         if size > MAX_BYTES:
@@ -135,7 +139,7 @@ def _requests(consumer: Any, messages: Iterable[tuple[float, bytes]]) -> Iterato
             yield eta, request
 
 
-def _request(consumer: Any, message: Any) -> Request:
+def _request(consumer: Consumer, message: Message) -> Request:
     payload, options = message.payload, {}
     if isinstance(payload, Mapping):
         convert = hybrid_to_proto2 if "args" in payload else proto1_to_proto2
@@ -150,7 +154,7 @@ def _revoked_entries(method: str, arguments: Mapping[str, Any]) -> list[Any]:
 
 
 def install(app: Celery, settings: Settings) -> None:
-    """Make workers answer for the scheduled tasks in Redis. Comes before `remote_control`, which validates the commands."""
+    """Make workers answer for the scheduled tasks in Redis. Call this before `authorization.install`, which validates the commands."""
     if not settings.uses_redis_broker:
         return
     schedule = Schedule(connections.redis_client(settings, settings.broker_url, settings.broker_password, TIMEOUT), settings.key_prefix)
@@ -159,7 +163,7 @@ def install(app: Celery, settings: Settings) -> None:
     class ScheduleNode(base):
         ticket: str | None = None
 
-        def dispatch(self, method: str, arguments: Any = None, reply_to: Any = None, ticket: Any = None, **options: Any) -> Any:
+        def dispatch(self, method: str, arguments: Any = None, reply_to: object = None, ticket: str | None = None, **options: Any) -> Any:
             self.ticket = ticket if reply_to else None
             return super().dispatch(method, arguments, reply_to, ticket, **options)
 
@@ -185,7 +189,7 @@ def install(app: Celery, settings: Settings) -> None:
             consumed = [queue.name for queue in consumer.task_consumer.queues] if consumer.task_consumer else []
             return _requests(consumer, schedule.messages(schedule.assign(self.ticket, consumed) if self.ticket else ()))
 
-    def look_up_revoke(sender: Any, request: Request, **_: Any) -> None:
+    def check_revoked(sender: Consumer, request: Request, **_: object) -> None:
         if request.eta is None or sender.app is not app:
             return
         stamps = request.stamps or {}
@@ -198,4 +202,4 @@ def install(app: Celery, settings: Settings) -> None:
             logger.warning("Cannot check in Redis whether task %s is revoked: %s", request.id, error)
 
     app.control.mailbox.node_cls = ScheduleNode
-    signals.task_received.connect(look_up_revoke, weak=False)
+    signals.task_received.connect(check_revoked, weak=False)

@@ -1,4 +1,4 @@
-"""DOCSTRING."""
+"""Lists, cancels and releases the countdown and ETA tasks that wait in Redis (_brokers/redis/scheduling.py)."""
 
 from __future__ import annotations
 
@@ -14,13 +14,13 @@ from celery_platform._brokers.redis.keys import tasks_key, times_key, wake_key
 from celery_platform._core.messages import MALFORMED_ERRORS, storable
 from celery_platform._dead_letters.model import Original
 
-#: The last second of the year 9999, which is as far as a datetime goes.
+#: The last second of the year 9999, which is the maximum of a datetime.
 MAX_TIMESTAMP = 253_402_300_799
 
 
 @dataclass(frozen=True)
 class ScheduledTask:
-    """A task, the time from which on it may run, in seconds since the epoch, and its tag in Redis."""
+    """A scheduled task, with its tag in Redis and its due time as Unix time."""
 
     tag: bytes
     time: float
@@ -28,7 +28,7 @@ class ScheduledTask:
 
     @property
     def id(self) -> str:
-        """The task's id."""
+        """The task's ID."""
         return storable(self.original.id)
 
 
@@ -39,7 +39,7 @@ class ScheduledTasks:
         self.channel, self.client, self.queues = channel, client, queues
 
     def list(self) -> list[ScheduledTask]:
-        """Return all that can be read, the next one first."""
+        """Return all scheduled tasks, the earliest first."""
         found = []
         for queue in self.queues:
             times = self.client.zrange(times_key(queue), 0, -1, withscores=True)
@@ -48,7 +48,7 @@ class ScheduledTasks:
                     pipe.hget(tasks_key(queue), tag)
                 payloads = pipe.execute()
             for (tag, when), payload in zip(times, payloads, strict=True):
-                # One that has just been due is no more.
+                # A task that became due in the meantime has no payload.
                 if payload:
                     found.append(ScheduledTask(tag, min(max(when, 0), MAX_TIMESTAMP), self._original(payload, queue)))
         return sorted(found, key=lambda task: task.time)
@@ -69,7 +69,7 @@ class ScheduledTasks:
             )
 
     def cancel(self, task: ScheduledTask) -> bool:
-        """Remove a task; tell whether it was still there."""
+        """Remove a task. Return whether it was still scheduled."""
         queue = task.original.queue
         removed = self.client.zrem(times_key(queue), task.tag)
         if removed:
@@ -77,7 +77,7 @@ class ScheduledTasks:
         return bool(removed)
 
     def run_now(self, task: ScheduledTask) -> bool:
-        """Let a task be due; tell whether it was still to come."""
+        """Make a task due now. Return whether it was still scheduled."""
         return bool(self.client.transaction(partial(self._run_now, task), tasks_key(task.original.queue), value_from_callable=True))
 
     def _run_now(self, task: ScheduledTask, pipe: Any) -> bool:
@@ -87,7 +87,7 @@ class ScheduledTasks:
         if not payload:
             return False
         message = json.loads(bytes_to_str(payload))
-        # Or its worker would put it back.
+        # Otherwise, the worker would schedule it again.
         message["headers"]["eta"] = None
         pipe.zadd(times_key(queue), {task.tag: 0}).hset(tasks_key(queue), task.tag, json.dumps(message)).zadd(wake_key(queue), {"": 0})
         return True

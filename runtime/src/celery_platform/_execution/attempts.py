@@ -1,4 +1,9 @@
-"""DOCSTRING."""
+"""Tracks whether an attempt to run a task is running, finished or lost, and reports that to other workers.
+
+A redelivery does not prove that a worker died. A worker still runs the task if it only lost its connection, or if the task exceeds the
+visibility timeout of Redis. Before a task is given up after too many redeliveries, all workers and the result backend are therefore
+queried (`CountingConsumer.attempt_state`). A finished task is acknowledged, and a running task is waited for.
+"""
 
 from __future__ import annotations
 
@@ -6,46 +11,45 @@ import math
 import time
 from datetime import UTC, datetime
 from enum import StrEnum
-from typing import Any
 
 from celery.worker.control import inspect_command
 from celery.worker.state import active_requests
 from kombu.utils.functional import LRUCache
 
-#: Seconds until a dead letter is tried again that could not be written.
+#: Seconds before a failed write to the broker is retried, or a running attempt is checked again.
 RETRY_INTERVAL = 5
-#: Seconds that workers have to answer what became of a task. One that is busy with a task in its only process does not.
+#: Seconds to wait for workers to report an attempt's state. A worker that runs a task in its only process cannot reply.
 REPLY_TIMEOUT = 1
-#: Tasks that a worker remembers to have ended, the latest ones: some MB.
+#: Number of recently finished attempts that a worker remembers. They take a few MB.
 MAX_FINISHED = 10_000
 
 
 def timestamp(when: datetime | str) -> float:
-    """Return a time of a result in seconds since the epoch."""
+    """Convert a result's date to Unix time. A naive date is taken as UTC."""
     moment = datetime.fromisoformat(when) if isinstance(when, str) else when
     return (moment if moment.tzinfo else moment.replace(tzinfo=UTC)).timestamp()
 
 
 class AttemptState(StrEnum):
-    """What became of a task that was delivered again."""
+    """The state of the previous attempt to run a redelivered task."""
 
     RUNS = "runs"
     ENDED = "ended"
     LOST = "lost"
 
 
-#: When tasks ended in this worker (time.monotonic), their messages settled for good, by CountedRequest.attempt.
+#: When each attempt finished in this worker (time.monotonic), by `CountedRequest.attempt`.
 finished_attempts = LRUCache(MAX_FINISHED)
 
 
-def local_state(age: float, **attempt: Any) -> AttemptState:
-    """Return what this worker knows of an attempt at a task: whether it runs, or has ended in so many seconds past."""
+def local_state(age: float, **attempt: object) -> AttemptState:
+    """Return the state of an attempt in this worker. ENDED means that it finished within the last `age` seconds."""
     if finished_attempts.get(frozenset(attempt.items()), -math.inf) >= time.monotonic() - age:
         return AttemptState.ENDED
     return AttemptState.RUNS if any(request.id == attempt["id"] for request in tuple(active_requests)) else AttemptState.LOST
 
 
 @inspect_command(name="fate_of_task", args=[("id", str), ("retries", int), ("age", float)], visible=False)  # type: ignore[untyped-decorator]
-def report_state(state: Any, age: float, **attempt: Any) -> str:
-    """Answer another worker what became of a task."""
+def report_state(state: object, age: float, **attempt: object) -> str:
+    """Report the state of an attempt to another worker."""
     return local_state(float(age), **attempt)

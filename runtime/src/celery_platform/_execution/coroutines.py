@@ -12,8 +12,8 @@ import logging
 import sys
 from collections.abc import Callable, Coroutine, Iterator
 from contextvars import ContextVar
-from types import CodeType
-from typing import Any
+from types import CodeType, CoroutineType
+from typing import TYPE_CHECKING, Any
 
 from celery import Celery, Task, _state
 from celery.app.autoretry import add_autoretry_behaviour
@@ -25,6 +25,9 @@ from celery_platform._core import patches
 from celery_platform._execution import event_loops
 from celery_platform.exceptions import TaskNotRun
 from celery_platform.settings import Settings
+
+if TYPE_CHECKING:
+    from celery.canvas import Signature
 
 logger = logging.getLogger("celery_platform.coroutines")
 
@@ -49,16 +52,16 @@ def install(app: Celery, settings: Settings) -> None:
 
 def _awaiting(task: Task, body: tracer.Body) -> tracer.Body:
     functions = list(_wrapped(task.run))
-    own = functions[-1]
-    call = _failing_if_discarded(task, body, own) if inspect.iscoroutinefunction(own) else body
+    innermost = functions[-1]
+    call = _failing_if_discarded(task, body, innermost) if inspect.iscoroutinefunction(innermost) else body
     has_sync_call = type(task).__call__ is not Task.__call__ and not inspect.iscoroutinefunction(type(task).__call__)
-    is_generator = inspect.isgeneratorfunction(own)
+    is_generator = inspect.isgeneratorfunction(innermost)
 
     def call_and_await(*args: Any, **kwargs: Any) -> Any:
         result = call(*args, **kwargs)
         if isinstance(result, Coroutine):
             if has_sync_call:
-                _warn_of_late_start(task.name)
+                _warn_about_late_start(task.name)
             result = _await_decorated(task, result, functions)
         elif task.name in MAPS:
             result = _await_each(task, result)
@@ -71,7 +74,7 @@ def _awaiting(task: Task, body: tracer.Body) -> tracer.Body:
     return call_and_await
 
 
-def _wrapped(function: Any) -> Iterator[Any]:
+def _wrapped(function: object) -> Iterator[Any]:
     """Yield a function and those that it wraps, outermost first."""
     seen = set()
     while function is not None and id(function) not in seen:
@@ -81,7 +84,7 @@ def _wrapped(function: Any) -> Iterator[Any]:
 
 
 @functools.cache
-def _warn_of_late_start(name: str) -> None:
+def _warn_about_late_start(name: str) -> None:
     logger.warning(
         "The __call__ method of task %s returns its coroutine without awaiting it, so the task runs after that method has returned. "
         "To run the task inside a `with` or `try` block of that method, make the method `async def` and await self.run()",
@@ -89,7 +92,7 @@ def _warn_of_late_start(name: str) -> None:
     )
 
 
-def _await(task: Task, result: Any) -> Any:
+def _await(task: Task, result: object) -> Any:
     stacks = (_state._task_stack, task.request_stack)
     for stack in stacks:
         if type(stack) is _LocalStack:
@@ -162,8 +165,8 @@ def _await_decorated(task: Task, coroutine: Coroutine[Any, Any, Any], functions:
     return result
 
 
-def _failing_if_discarded(task: Task, body: tracer.Body, function: Any) -> tracer.Body:
-    patches.UNAWAITED_COROUTINE.apply(_noting_discarded)
+def _failing_if_discarded(task: Task, body: tracer.Body, function: object) -> tracer.Body:
+    patches.UNAWAITED_COROUTINE.apply(_recording_discarded)
 
     def call(*args: Any, **kwargs: Any) -> Any:
         discarded: list[CodeType] = []
@@ -181,19 +184,19 @@ def _failing_if_discarded(task: Task, body: tracer.Body, function: Any) -> trace
     return call
 
 
-def _noting_discarded(warn: Callable[..., Any]) -> Callable[..., Any]:
+def _recording_discarded(warn: Callable[..., Any]) -> Callable[..., Any]:
     @functools.wraps(warn)
-    def note_and_warn(coroutine: Any) -> None:
+    def record_and_warn(coroutine: CoroutineType[Any, Any, Any]) -> None:
         if (discarded := _discarded.get()) is not None:
             discarded.append(coroutine.cr_code)
         warn(coroutine)
 
-    return note_and_warn
+    return record_and_warn
 
 
 def _awaiting_errbacks(call: Callable[..., Any]) -> Callable[..., Any]:
     @functools.wraps(call)
-    def call_and_await(self: Any, /, *args: Any, **kwargs: Any) -> Any:
+    def call_and_await(self: Signature, /, *args: Any, **kwargs: Any) -> Any:
         result = call(self, *args, **kwargs)
         # An errback gets the failed task's request, exception and traceback, and its result is ignored.
         if isinstance(result, Coroutine) and len(args) == 3 and isinstance(args[0], Context):

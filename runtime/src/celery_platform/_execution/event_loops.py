@@ -1,4 +1,4 @@
-"""Runs a coroutine to its end for synchronous code, on an event loop that outlives the call.
+"""Runs a coroutine to completion for synchronous code, on an event loop that outlives the call.
 
 Each thread has its own loop. Under gevent, all greenlets share a loop that runs in a further greenlet, because each task gets a new
 greenlet. A caller that is itself inside a running loop gets a temporary loop in another thread.
@@ -16,12 +16,15 @@ import weakref
 from collections.abc import Callable, Coroutine, Generator, Iterator
 from contextlib import contextmanager, suppress
 from types import FrameType
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from billiard.pool import SIG_SOFT_TIMEOUT
 from celery.exceptions import WorkerShutdown, WorkerTerminate
 
 from celery_platform._core import monkey
+
+if TYPE_CHECKING:
+    from gevent.hub import Hub
 
 Loop = asyncio.AbstractEventLoop
 
@@ -112,15 +115,15 @@ def run(coroutine: Coroutine[Any, Any, Any]) -> Any:
     """
     if asyncio._get_running_loop() is not None:
         with _temporary_loop() as loop:
-            return _run_elsewhere(loop, _Run(coroutine))
+            return _run_on_other_loop(loop, _Run(coroutine))
     if monkey.patched_by() == "gevent":
         import gevent
 
-        return _run_elsewhere(_shared_loop(os.getpid(), gevent.get_hub()), _Run(coroutine))
-    return _run_here(_thread_loop(), _Run(coroutine))
+        return _run_on_other_loop(_shared_loop(os.getpid(), gevent.get_hub()), _Run(coroutine))
+    return _run_on_thread_loop(_thread_loop(), _Run(coroutine))
 
 
-def _run_here(loop: Loop, run: _Run) -> Any:
+def _run_on_thread_loop(loop: Loop, run: _Run) -> Any:
     try:
         with _soft_limit_inside(loop, run):
             loop.run_until_complete(asyncio.wait([run.start(loop)]))
@@ -133,11 +136,11 @@ def _run_here(loop: Loop, run: _Run) -> Any:
     return run.result()
 
 
-def _run_elsewhere(loop: Loop, run: _Run) -> Any:
-    ended = threading.Event()
-    loop.call_soon_threadsafe(lambda: run.start(loop).add_done_callback(lambda _: ended.set()))
+def _run_on_other_loop(loop: Loop, run: _Run) -> Any:
+    done = threading.Event()
+    loop.call_soon_threadsafe(lambda: run.start(loop).add_done_callback(lambda _: done.set()))
     try:
-        ended.wait()
+        done.wait()
     except BaseException:
         # The loop may be blocked, and the caller must still be able to end.
         with suppress(TimeoutError):
@@ -189,7 +192,7 @@ def _track_tasks(loop: Loop) -> Loop:
     return loop
 
 
-def _set_loop() -> Loop | None:
+def _assigned_loop() -> Loop | None:
     """Return the loop of `asyncio.set_event_loop`. `asyncio.get_event_loop` would create one as a side effect."""
     return getattr(getattr(asyncio.get_event_loop_policy(), "_local", None), "_loop", None)
 
@@ -198,7 +201,7 @@ def _thread_loop() -> Loop:
     loop: Loop | None = getattr(_local, "loop", None)
     if loop is None or loop.is_closed() or loop in _inherited:
         # The application may have opened connections on its own loop, in a handler of worker_process_init.
-        loop = _set_loop()
+        loop = _assigned_loop()
         if loop is None or loop.is_closed() or loop.is_running() or loop in _inherited:
             loop = asyncio.new_event_loop()
             weakref.finalize(threading.current_thread(), _close, loop, os.getpid())
@@ -229,15 +232,15 @@ def _temporary_loop() -> Iterator[Loop]:
 
 
 @functools.cache
-def _shared_loop(pid: int, hub: Any) -> Loop:
+def _shared_loop(pid: int, hub: Hub) -> Loop:
     """Start the loop of a gevent hub. It is asyncio's own, whose selector gevent has patched: uvloop would block the hub."""
     import gevent
     import greenlet
 
     loop = _track_tasks(asyncio.SelectorEventLoop())
-    running: weakref.WeakKeyDictionary[Any, Loop | None] = weakref.WeakKeyDictionary()
+    running: weakref.WeakKeyDictionary[object, Loop | None] = weakref.WeakKeyDictionary()
 
-    def on_switch(event: str, greenlets: tuple[Any, Any]) -> None:
+    def on_switch(event: str, greenlets: tuple[object, object]) -> None:
         # asyncio keeps the running loop per native thread. In other greenlets, it would break asyncio.run() and Django's ORM.
         origin, target = greenlets
         if target is hub:
@@ -264,4 +267,4 @@ def _shared_loop(pid: int, hub: Any) -> Loop:
     return loop
 
 
-os.register_at_fork(after_in_child=lambda: _inherited.extend((getattr(_local, "loop", None), _set_loop())))
+os.register_at_fork(after_in_child=lambda: _inherited.extend((getattr(_local, "loop", None), _assigned_loop())))

@@ -15,7 +15,7 @@ from celery_platform._compat import extensions, tracer
 from celery_platform.exceptions import TaskExited
 from celery_platform.settings import Settings
 
-#: Packages of pools that end a task by an exception of their own, at a time limit or when it is revoked.
+#: Packages whose pools stop a task with their own exception, at a time limit or when it is revoked.
 GREEN_PACKAGES = frozenset({"gevent", "eventlet", "greenlet"})
 
 
@@ -25,12 +25,12 @@ def install(app: Celery, settings: Settings) -> None:
 
 
 def fail_on_exit(app: Celery) -> None:
-    """Let a task that ends by SystemExit, or another exception that is no Exception, be one that failed.
+    """Make a task fail normally if it raises SystemExit or another exception that does not derive from Exception.
 
-    Celery lets these pass (celery/app/trace.py, trace_task). With prefork the child ends, and the task is run again as one
-    whose process was lost. In a thread nothing tells the worker, which waits for ever with one slot less. Solo takes it for
-    an error of its own (celery/concurrency/base.py, apply_target, and Request.on_success). Whoever reads such a result would
-    exit as well, so it is stored as a TaskExited. Can go when Celery makes a failure of it in each pool.
+    Celery lets these propagate (celery/app/trace.py, trace_task). With prefork, the pool process exits and the task runs again as if its
+    process had been lost. With threads, the worker is never notified and loses the slot. The solo pool treats it as an internal error
+    (celery/concurrency/base.py, apply_target, and Request.on_success). A client that read such a result would exit too, so TaskExited is
+    stored instead. Can be removed when Celery reports a failure in every pool.
     """
     for task in app.tasks.values():
         tracer.wrap(task, _failing_on_exit)
@@ -43,7 +43,7 @@ def _failing_on_exit(_: Task, run: Callable[..., Any]) -> Callable[..., Any]:
         except (Exception, WorkerShutdown, WorkerTerminate):
             raise
         except BaseException as error:
-            # Raised by the signal that ends this process, as for a task that is revoked.
+            # Raised by the signal that terminates this process, or by a green pool, for example to stop a revoked task.
             if _should_have_exited[0] or any(kind.__module__.partition(".")[0] in GREEN_PACKAGES for kind in type(error).__mro__):
                 raise
             raise TaskExited(f"The task raised {error!r}") from error
@@ -52,10 +52,10 @@ def _failing_on_exit(_: Task, run: Callable[..., Any]) -> Callable[..., Any]:
 
 
 def fail_on_memory_error() -> None:
-    """Let a task that ends by MemoryError, as numpy and pandas raise it, be one that failed.
+    """Make a task fail normally if it raises MemoryError, as numpy and pandas do.
 
-    Celery (celery/worker/request.py, on_failure) raises it again in the worker's main process, which ends by it, or in the
-    pool's thread, whose slot is lost. Can go when it does not.
+    Celery re-raises it (celery/worker/request.py, on_failure). That ends the worker's main process, or the pool's thread, whose slot is
+    then lost. Can be removed when Celery no longer re-raises it.
     """
     extensions.add("request", _MemoryErrorRequest)
 

@@ -16,7 +16,7 @@ import time
 from collections import defaultdict, deque
 from collections.abc import Callable
 from contextlib import suppress
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from billiard.einfo import ExceptionInfo
 from celery import Celery, bootsteps, signals
@@ -30,10 +30,15 @@ from celery_platform._compat import extensions
 from celery_platform._core import monkey, patches
 from celery_platform.settings import Settings
 
+if TYPE_CHECKING:
+    from celery.worker.consumer import Consumer
+    from gevent import Greenlet
+
 #: Seconds between two rounds of acknowledgements while a stopping worker waits for its tasks.
 STOP_INTERVAL = 0.1
 #: Seconds that a task with early acknowledgement waits for the event loop, which does not run while the broker is unreachable.
 ACK_TIMEOUT = 5
+#: Maximum number of buffered events that are published in one message.
 EVENTS_PER_MESSAGE = 100
 
 #: When each running task reaches its hard time limit (time.monotonic), by the id of its greenlet.
@@ -58,7 +63,7 @@ def install(app: Celery, settings: Settings) -> None:
     for patch in (patches.GEVENT_POLLER, patches.GEVENT_PIDBOX, patches.GEVENT_DISPATCH):
         patch.require()
 
-    def use_event_loop(sender: Any, **_: Any) -> None:
+    def use_event_loop(sender: WorkController, **_: object) -> None:
         if not sender._conninfo.transport.implements.asynchronous:
             return
         sender.use_eventloop = True
@@ -117,7 +122,7 @@ class _DispatchingPool(extensions.Wrapper):
         self.backends: list[RedisBackend] = []
         patches.GEVENT_DISPATCH.set(worker, self._receive)
 
-    def _receive(self, request: Any) -> None:
+    def _receive(self, request: Request) -> None:
         self.waiting.append(request)
         self._start_waiting()
 
@@ -142,7 +147,7 @@ class _DispatchingPool(extensions.Wrapper):
             return super().on_apply(target, *args, **options)
         errors: list[ExceptionInfo] = []
 
-        def on_accepted(*args: Any) -> None:
+        def on_accepted(*args: object) -> None:
             accept(*args)
             if getattr(getattr(accept, "__self__", None), "acknowledged", False):
                 self._wait_for_acknowledgement()
@@ -155,7 +160,7 @@ class _DispatchingPool(extensions.Wrapper):
                 errors.append(ExceptionInfo())
                 return None
 
-        def on_return(result: Any) -> None:
+        def on_return(result: object) -> None:
             if errors:
                 fail(errors.pop())
             elif id(greenlet) not in self.killed:
@@ -168,7 +173,7 @@ class _DispatchingPool(extensions.Wrapper):
         return greenlet
 
     def _with_backend(self, run: Callable[[], Any]) -> Any:
-        """Lend a task the Redis result backend of an earlier one. Celery would create a backend and a connection for each greenlet."""
+        """Run a task with a previous task's Redis result backend. Celery would create a backend and a connection for each greenlet."""
         local = self.app._local
         if self.backends:
             local.backend = self.backends.pop()
@@ -189,7 +194,7 @@ class _DispatchingPool(extensions.Wrapper):
             if not done.wait(ACK_TIMEOUT):
                 return
 
-    def _on_exit(self, greenlet: Any) -> None:
+    def _on_exit(self, greenlet: Greenlet) -> None:
         self.killed.discard(id(greenlet))
         del _deadlines[id(greenlet)]
         if self.waiting:
@@ -211,12 +216,12 @@ class Connections(bootsteps.StartStopStep):
     requires = ("celery.worker.consumer.events:Events",)
     timeout: float | None = None
 
-    def __init__(self, consumer: Any, **_: Any) -> None:
-        """Restore the connection timeout. Celery removes it under gevent, so a worker would wait minutes for a host that is off."""
+    def __init__(self, consumer: Consumer, **_: object) -> None:
+        """Restore the connection timeout. Celery removes it under gevent, so a worker would wait minutes for a host that is down."""
         super().__init__(consumer)
         consumer.app.conf.broker_connection_timeout = self.timeout
 
-    def start(self, consumer: Any) -> None:
+    def start(self, consumer: Consumer) -> None:
         """Let only the event loop publish task events: it reads from their connection, and would take a task's publisher confirm."""
         if dispatcher := consumer.event_dispatcher:
             dispatcher.buffer_limit = math.inf
@@ -227,8 +232,8 @@ class _GreenDispatcher(EventDispatcher):
         """Publish buffered events. Before 5.7, Celery drops the events that tasks add while it publishes."""
         super().flush(errors=errors, groups=False)
         if groups:
-            buffers: dict[str, list[Any]] = self._group_buffer
-            self._group_buffer: dict[str, list[Any]] = defaultdict(list)
+            buffers: dict[str, list[object]] = self._group_buffer
+            self._group_buffer: dict[str, list[object]] = defaultdict(list)
             with self.mutex:
                 for group, events in buffers.items():
                     for start in range(0, len(events), EVENTS_PER_MESSAGE):

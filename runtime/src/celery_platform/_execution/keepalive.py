@@ -1,6 +1,6 @@
-"""Keeps a worker's hold on its messages while its event loop cannot run.
+"""Prevents the redelivery of a worker's messages while its event loop is blocked.
 
-The loop stands still while the solo pool runs a task, while a task of the gevent pool does not yield, and while a stopping worker waits
+The loop is blocked while the solo pool runs a task, while a task of the gevent pool does not yield, and while a stopping worker waits
 for its tasks. RabbitMQ would close the silent connection, and under gevent the leases in Redis would expire. The broker would then
 redeliver tasks that are still running. A native thread therefore sends the heartbeats and renews the leases.
 """
@@ -13,7 +13,7 @@ import select
 import time
 from collections.abc import Callable
 from contextlib import suppress
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from celery import Celery, bootsteps
 from celery.worker import state
@@ -24,6 +24,9 @@ from celery_platform._compat import extensions
 from celery_platform._core import monkey
 from celery_platform._execution.gevent_pool import is_gevent
 from celery_platform.settings import Settings
+
+if TYPE_CHECKING:
+    from celery.worker.consumer import Consumer
 
 #: Seconds between two checks by the thread.
 INTERVAL = 0.5
@@ -63,7 +66,7 @@ class _EventConnection(extensions.Wrapper):
 class KeepAlive(bootsteps.Step):
     """Runs the thread. The event loop holds `lock` while it may use the consumer's connection, which is not thread-safe."""
 
-    def __init__(self, consumer: Any, **_: Any) -> None:
+    def __init__(self, consumer: Consumer, **_: object) -> None:
         """Find the places where the pool blocks the event loop."""
         super().__init__(consumer)
         self.consumer, pool = consumer, consumer.pool
@@ -89,7 +92,7 @@ class KeepAlive(bootsteps.Step):
 
         @functools.wraps(function)
         def unlocked(*args: Any, **kwargs: Any) -> Any:
-            # No earlier, because the prefork pool must not fork with a thread running.
+            # Started only now, because the prefork pool must not fork while a thread is running.
             self._start_thread()
             self.lock.release()
             try:
@@ -104,7 +107,7 @@ class KeepAlive(bootsteps.Step):
 
         loop, previous = greenlet.getcurrent(), greenlet.gettrace()
 
-        def on_switch(event: str, greenlets: tuple[Any, Any]) -> None:
+        def on_switch(event: str, greenlets: tuple[object, object]) -> None:
             if greenlets[0] is loop:
                 self.lock.release()
             if greenlets[1] is loop:
@@ -116,7 +119,7 @@ class KeepAlive(bootsteps.Step):
         self._start_thread()
 
     def _keep_alive(self) -> None:
-        # The event loop meets the same error when it runs again, and reports it. A blocked greenlet may hold the lock of the log.
+        # Not logged, because a blocked greenlet may hold the logging lock. The event loop reports the same error when it resumes.
         with suppress(Exception):
             if self.lock.acquire(timeout=INTERVAL):
                 try:
@@ -128,7 +131,7 @@ class KeepAlive(bootsteps.Step):
                 self._renew_leases()
 
     def _send_heartbeat(self) -> None:
-        # Not by the public properties, which would connect.
+        # The public properties would open a connection.
         connection = getattr(self.consumer.connection, "_connection", None)
         if connection is None or not getattr(connection, "heartbeat", 0):
             return
@@ -155,7 +158,7 @@ class KeepAlive(bootsteps.Step):
         for channel in channels | {getattr(self.consumer.task_consumer, "channel", None)}:
             leases = getattr(channel, "leases", None)
             if leases and leases.held and time.monotonic() - leases._renewed > leases.channel.lease / 2:
-                # With its own connections, because gevent's sockets belong to one thread.
+                # A second instance has its own connections, because gevent's sockets belong to one thread.
                 spare, started = Leases(channel), time.monotonic()
                 spare.held = leases.held.copy()
                 held = spare.held.copy()
@@ -173,6 +176,6 @@ def _is_ready(descriptor: int, event: int) -> bool:
     return any(events & event for _, events in poll.poll(0))
 
 
-def _runs_timers(on_stop: Any) -> bool:
+def _runs_timers(on_stop: Callable[[], None]) -> bool:
     """Return whether a pool sends heartbeats itself while it stops, as the prefork pool of later 5.6 releases does."""
     return "get_event_loop" in getattr(getattr(on_stop, "__code__", None), "co_names", ()) and get_event_loop() is not None

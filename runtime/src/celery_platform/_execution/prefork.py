@@ -47,6 +47,7 @@ class ExitDetection(asynpool.AsynPool):
 
     A process closes its pipes before it can be waited for. Celery checks once at that moment, and then not for 5 seconds. Its event loop
     also runs due timers before it reads results, so after a pause of the main process it kills tasks that had finished in time.
+    Can be removed when celery/concurrency/asynpool.py (5.7.0) checks again, and reads results first.
     """
 
     def _event_process_exit(self, hub: Hub, process: BaseProcess) -> None:
@@ -59,25 +60,26 @@ class ExitDetection(asynpool.AsynPool):
             if checks:
                 hub.call_later(EXIT_CHECK_INTERVAL, self._check_exit, hub, process, checks - 1)
 
-    def _on_soft_timeout(self, *args: Any) -> None:
+    def _on_soft_timeout(self, *args: object) -> None:
         self._after_reading(super()._on_soft_timeout, *args)
 
-    def _on_hard_timeout(self, *args: Any) -> None:
+    def _on_hard_timeout(self, *args: object) -> None:
         self._after_reading(super()._on_hard_timeout, *args)
 
-    def _after_reading(self, on_timeout: Callable[..., None], *args: Any) -> None:
-        def decide() -> None:
+    def _after_reading(self, on_timeout: Callable[..., None], *args: object) -> None:
+        def apply_timeout() -> None:
             self.maintain_pool()
             on_timeout(*args)
 
-        # get_event_loop() would return None once the broker connection was lost.
-        self._result_handler._hub.call_soon(decide)
+        # The loop calls this after its next read. get_event_loop() would return None once the broker connection was lost.
+        self._result_handler._hub.call_soon(apply_timeout)
 
 
 class Worker(asynpool.Worker):
     """A pool process that the soft time limit interrupts only while it runs a task.
 
     An interruption while it sends a result of over 16 KiB leaves half a message in the pipe. The main process then exits or hangs.
+    Can be removed when billiard ignores the signal at that point (workloop in billiard/pool.py, 4.3).
     """
 
     def _make_child_methods(self, *args: Any, **kwargs: Any) -> None:

@@ -1,4 +1,9 @@
-"""DOCSTRING."""
+"""The request class that counts a task's runs, and stores the task as a dead letter when it fails permanently.
+
+A task that kills its process runs at most `max_runs` times. A message header counts the runs. When a pool process dies, its worker
+republishes the message with the count incremented. When a worker dies, the broker marks the message as redelivered, and the next worker
+replaces it with a copy that has the count incremented. `attempts.py` describes the check before a redelivered task is given up.
+"""
 
 from __future__ import annotations
 
@@ -33,13 +38,15 @@ from celery_platform._execution.attempts import AttemptState, finished_attempts
 from celery_platform.exceptions import PlatformError
 
 if TYPE_CHECKING:
+    from celery.concurrency.base import BasePool
+
     from celery_platform._execution.consumer import CountingConsumer
 
 logger = logging.getLogger("celery_platform.deliveries")
 
 
 class Failure(NamedTuple):
-    """Why a task failed for good."""
+    """The cause of a task's permanent failure."""
 
     reason: str
     exception: BaseException
@@ -47,53 +54,53 @@ class Failure(NamedTuple):
 
 
 def _failure_from(exception: BaseException, traceback: str | None) -> Failure | None:
-    """Return what an exception of a task means, as celery.worker.request judges it; None if the task lives on."""
+    """Classify a task's exception as celery.worker.request does. Return None if it is not a failure."""
     if isinstance(exception, ExceptionWithTraceback):
         exception = exception.exc
     if isinstance(exception, RepublishFailed):
-        # Also when it is requeued, so that its runs are counted.
+        # Even if it is requeued, so that its runs are counted.
         return Failure(REJECTED, exception, traceback)
     if isinstance(exception, (Ignore, Retry, Terminated)) or (isinstance(exception, Reject) and exception.requeue):
         return None
     if isinstance(exception, Reject):
         return Failure(REJECTED, exception, traceback)
     if isinstance(exception, (SystemExit, KeyboardInterrupt)):
-        # Whoever read such a result would end, too.
+        # A client that read such a result would exit too.
         exception = WorkerLostError(f"The process exited with {exception!r}")
     if isinstance(exception, WorkerLostError):
         return Failure(WORKER_LOST, exception)
     return Failure(TIME_LIMIT if isinstance(exception, TimeLimitExceeded) else FAILED, exception, traceback)
 
 
-def _counted(execute: Callable[..., Any]) -> Callable[..., Any]:
-    def execute_using_pool(self: Any, pool: Any, **options: Any) -> Any:
+def _counting_runs(execute: Callable[..., Any]) -> Callable[..., Any]:
+    def execute_using_pool(self: CountedRequest, pool: BasePool, **options: Any) -> Any:
         if not self.may_run():
-            # The worker takes its slot back, and does no more.
+            # On this exception, the worker releases the slot and does nothing else.
             raise TaskRevokedError(self.id)
         try:
             return execute(self, pool, **options)
         except MALFORMED_ERRORS as error:
-            _forget(self, pool)
+            _discard_job(self, pool)
             self.fail(error)
             raise TaskRevokedError(self.id) from error
 
     return execute_using_pool
 
 
-def _forget(request: Any, pool: Any) -> None:
-    """Let a pool forget a task that it could not send to a process; billiard keeps it for ever (billiard/pool.py, apply_async, 4.3)."""
+def _discard_job(request: Request, pool: BasePool) -> None:
+    """Remove a job that the pool could not send to a process. billiard would keep it for ever (billiard/pool.py, apply_async, 4.3)."""
     jobs = getattr(getattr(pool, "_pool", None), "_cache", {})
     for job in [job for job, result in jobs.items() if getattr(result._callback, "__self__", None) is request]:
         del jobs[job]
 
 
-def _ended(on_success: Callable[..., Any]) -> Callable[..., Any]:
-    def on_success_or_exit(self: Any, result: Any, **options: Any) -> Any:
+def _recording_outcome(on_success: Callable[..., Any]) -> Callable[..., Any]:
+    def on_success_or_exit(self: CountedRequest, result: Any, **options: Any) -> Any:
         if isinstance(result, ExceptionInfo):
-            # What the pools without processes tell of a task that ended by an exception that is no Exception.
+            # Pools without processes report a BaseException, such as SystemExit, this way.
             return self.on_failure(result, return_ok=True)
         if not result[0]:
-            # Before it counts as one that runs no more.
+            # Before Celery removes it from the active requests, or it would appear to be lost.
             self.record_finish()
         return on_success(self, result, **options)
 
@@ -101,7 +108,7 @@ def _ended(on_success: Callable[..., Any]) -> Callable[..., Any]:
 
 
 class TooEarly(InvalidTaskError, PlatformError):
-    """A task has come so many seconds before its time."""
+    """A task was delivered `delay` seconds before its ETA."""
 
     def __init__(self, delay: float) -> None:
         super().__init__(f"delivered {delay:.1f} s before its ETA")
@@ -109,50 +116,51 @@ class TooEarly(InvalidTaskError, PlatformError):
 
 
 class CountedRequest(Request):
-    """A request that keeps its message as a dead letter before it is acknowledged, and that is run a few times at most."""
+    """A request that limits the runs of its task, and stores a failed task as a dead letter before acknowledging it."""
 
     consumer: CountingConsumer
     failure: Failure | None = None
     settling = False
 
     def __init_subclass__(cls, **options: Any) -> None:
-        # Celery derives a class for each task (create_request_cls), whose methods do not call this one's.
+        # Celery derives a class for each task (create_request_cls), whose methods do not call super().
         super().__init_subclass__(**options)
         if "execute_using_pool" in vars(cls):
-            cls.execute_using_pool = _counted(cls.execute_using_pool)
-            cls.on_success = _ended(cls.on_success)
+            cls.execute_using_pool = _counting_runs(cls.execute_using_pool)
+            cls.on_success = _recording_outcome(cls.on_success)
 
     def __init__(self, message: Any, **options: Any) -> None:
         super().__init__(message, **options)
-        # For who gives it back (redis_transport.py).
+        # Read when unacknowledged messages are requeued (_brokers/redis/qos.py).
         message.started = False
         validate_task(self._request_dict, self._payload)
         self.received = time.time()
-        #: Such a message cannot be sent again to this worker alone, so it waits here and is not counted.
+        #: A broadcast cannot be republished to this worker alone, so it waits here for its ETA and its runs are not counted.
         self.is_broadcast = is_broadcast(message)
         if self.eta and not self.is_broadcast and (delay := self.eta.timestamp() - self.received) > self.consumer.store.least_delay:
             raise TooEarly(delay)
         if RUNS_HEADER in self._request_dict:
-            # Sent again by a worker, if only since the task asked for it. It may look at this, as
+            # A worker republished the message, possibly at the task's own request. The task may read this flag, as
             # worker_deduplicate_successful_tasks does.
             self._delivery_info["redelivered"] = True
-        # The first one is not noted in itself: by then, it has been away for as long as its broker let it be.
+        # The first redelivery has no such header. Assume that the broker waited as long as it can before redelivering.
         self.since = float(self._request_dict.pop(SINCE_HEADER, self.received - 2 * self.consumer.visibility_timeout))
-        # Not for the task: a retry begins to count anew.
+        # Removed from the task's headers, so that a retry starts a new count.
         self.earlier_runs = int(self._request_dict.pop(RUNS_HEADER, 0))
         self.runs = self.earlier_runs
         # A countdown leaves these in `request.headers`, with dates that the task could not pass on as JSON.
         for name in BROKER_HISTORY:
             self._request_dict.pop(name, None)
-        #: What tells its message from others of the same task: an ETA if it was put off, a nesting if it has replaced itself.
+        #: Distinguishes this message from others with the same task ID. A deferred task differs by its ETA, and a task that has
+        #: replaced itself by its nesting.
         self.attempt: dict[str, Any] = {"id": self.id, "retries": int(self._request_dict.get("retries") or 0)}
         self.attempt |= {name: str(value) for name in ("eta", "replaced_task_nesting") if (value := self._request_dict.get(name))}
         self.consumer.request = self
 
     def may_run(self) -> bool:
-        """Tell whether to run this delivery; if not, see to its message."""
+        """Return whether to run this delivery. If not, its message is republished, settled or held here."""
         if not self.is_held():
-            # This worker stood still for longer than its lease, and another one has it now.
+            # This worker was paused for longer than its lease, and the message has gone to another worker.
             task_ready(self)
             super().acknowledge()
             return False
@@ -164,53 +172,53 @@ class CountedRequest(Request):
         if self.runs >= self.consumer.max_runs:
             self._give_up_if_lost()
         else:
-            self._send_again()
+            self._republish()
         return False
 
     def on_accepted(self, pid: int, time_accepted: float) -> None:
-        """Note that the task has started."""
+        """Record that the task has started."""
         self.message.started = True
         super().on_accepted(pid, time_accepted)
 
     def is_held(self) -> bool:
-        """Tell whether the message is still this worker's; with RabbitMQ it is for as long as the connection lives."""
+        """Return whether this worker still holds the message. With RabbitMQ, it does for as long as the connection is open."""
         holds = getattr(getattr(self.message.channel, "qos", None), "holds", None)
         return holds is None or holds(self.message.delivery_tag)
 
     def _give_up_if_lost(self, held: bool = False) -> None:
         if held and not self.is_held():
-            # Delivered once more, to somebody who decides now.
+            # The message was redelivered again, so its new receiver decides.
             self.consumer.qos.decrement_eventually()
             super().acknowledge()
             return
-        fate, failure = self.consumer.attempt_state(self.attempt, self.since)
-        if fate is AttemptState.RUNS:
+        state, failure = self.consumer.attempt_state(self.attempt, self.since)
+        if state is AttemptState.RUNS:
             if not held:
                 logger.warning(
                     "Task %s[%s] was delivered %d times and may still be running. Waiting for it to finish", self._type, self.id, self.runs
                 )
-                # As for a task with an ETA: it must not keep this worker from others.
+                # As for a task with an ETA, waiting must not occupy a prefetch slot.
                 self.consumer.qos.increment_eventually()
             self.consumer.timer.call_after(attempts.RETRY_INTERVAL, self._give_up_if_lost, (True,))
             return
         if held:
             self.consumer.qos.decrement_eventually()
-        if fate is AttemptState.ENDED:
+        if state is AttemptState.ENDED:
             logger.info("Task %s[%s] was delivered %d times and has already finished", self._type, self.id, self.runs)
             super().acknowledge()
         elif failure:
-            # Its worker told it, also to errbacks, and was lost before the message was acknowledged.
+            # The previous worker reported the failure and called the errbacks, but died before it acknowledged the message.
             self.failure = failure
-            self._bury(super().acknowledge)
+            self._store_dead_letter(super().acknowledge)
         else:
             self._give_up(WorkerLostError(f"The worker was lost in all {self.runs} attempts to run the task."))
 
     def record_finish(self) -> None:
-        """Remember that this has ended, for who has it delivered again."""
+        """Record that this attempt has finished, for a worker that receives a redelivery of it."""
         finished_attempts[frozenset(self.attempt.items())] = time.monotonic()
 
     def fail(self, error: Exception) -> None:
-        """End a task after an error on its way through the worker, which is neither the task's nor its message's."""
+        """Fail a task after an internal error of the worker, which neither the task nor its message caused."""
         logger.exception("Internal worker error while handling task %s[%s]: %s", self._type, self.id, type(error).__name__)
         task_ready(self)
         if self.id in successful_requests:
@@ -219,17 +227,17 @@ class CountedRequest(Request):
             self.failure = self.failure or Failure(FAILED, error, "".join(traceback.format_exception(error)))
             self._give_up(error)
 
-    def on_failure(self, exc_info: Any, send_failed_event: bool = True, return_ok: bool = False) -> Any:
-        """Note why the task failed, for when its message is acknowledged or rejected."""
+    def on_failure(self, exc_info: ExceptionInfo, send_failed_event: bool = True, return_ok: bool = False) -> Any:
+        """Record the failure, which is stored when the message is acknowledged or rejected."""
         self.failure = _failure_from(exc_info.exception, str(exc_info.traceback))
         result = super().on_failure(exc_info, send_failed_event, return_ok)
         if self.failure and self.acknowledged and not self.settling:
             # It was acknowledged before it ran (acks_late=False).
-            self._bury(lambda: None)
+            self._store_dead_letter(lambda: None)
         return result
 
     def on_timeout(self, soft: bool, timeout: float) -> Any:
-        """Note that the task took too long."""
+        """Record a hard time limit as the task's failure."""
         if not soft:
             self.failure = self.failure or Failure(TIME_LIMIT, TimeLimitExceeded(timeout))
         return super().on_timeout(soft, timeout)
@@ -240,11 +248,11 @@ class CountedRequest(Request):
             self.failure = None
         return success
 
-    def _retry_worker_lost(self, exc: BaseException, exc_info: Any) -> bool:
-        death, self.failure = self.failure, None
+    def _retry_worker_lost(self, exc: BaseException, exc_info: ExceptionInfo) -> bool:
+        failure, self.failure = self.failure, None
         retried = bool(super()._retry_worker_lost(exc, exc_info))
         if not retried:
-            self.failure = death
+            self.failure = failure
         return retried
 
     def _announce_revoked(self, *arguments: Any) -> None:
@@ -252,65 +260,65 @@ class CountedRequest(Request):
         super()._announce_revoked(*arguments)
 
     def acknowledge(self) -> None:
-        """Acknowledge the message, once it is kept if the task failed."""
+        """Acknowledge the message. If the task failed, store its dead letter first."""
         if self.failure and not self.acknowledged:
-            self._bury(super().acknowledge)
+            self._store_dead_letter(super().acknowledge)
         else:
-            self._end(super().acknowledge)
+            self._finish(super().acknowledge)
 
     def reject(self, requeue: bool = False) -> None:
-        """Send the message again, or drop it once it is kept."""
+        """Republish the message, or discard it after storing its dead letter."""
         if self.acknowledged or self.settling:
             return
         if not requeue:
             self.failure = self.failure or Failure(REJECTED, Reject(requeue=False))
-            self._bury(partial(super().reject, requeue=False))
+            self._store_dead_letter(partial(super().reject, requeue=False))
         elif self.is_broadcast and self.failure is None:
             super().reject(requeue=True)
         elif self.failure is None:
-            # The task asked for it, which is no failure of its process.
+            # The task asked to be requeued, which does not count as a run.
             self.runs = self.earlier_runs
-            self._send_again()
+            self._republish()
         elif self.is_broadcast or self.runs >= self.consumer.max_runs:
             self._give_up(self.failure.exception)
         else:
-            self._send_again()
+            self._republish()
 
-    def _send_again(self) -> None:
+    def _republish(self) -> None:
         self.settling = True
-        again = self.consumer.original(self.message).counted(self.runs)
-        self.consumer.send(again, 0, super().acknowledge, self._not_sent_again)
+        copy = self.consumer.original(self.message).counted(self.runs)
+        self.consumer.send(copy, 0, super().acknowledge, self._on_republish_refused)
 
-    def _not_sent_again(self, error: Exception) -> None:
+    def _on_republish_refused(self, error: Exception) -> None:
         self.settling = False
         self.failure = self.failure or Failure(REJECTED, error)
         self._give_up(self.failure.exception)
 
     def _give_up(self, exception: BaseException) -> None:
-        """Do what Celery does after a failure that the task's own process could not report."""
+        """Store the dead letter, and report a failure that the task's own process could not report, as Celery would."""
         self.failure = self.failure or Failure(WORKER_LOST, exception)
-        self._bury(super().acknowledge)
-        told = {"exception": exception, "args": self.args, "kwargs": self.kwargs, "traceback": None, "einfo": None}
-        for tell in (
+        self._store_dead_letter(super().acknowledge)
+        signal_arguments = {"exception": exception, "args": self.args, "kwargs": self.kwargs, "traceback": None, "einfo": None}
+        for report in (
             partial(self.task.backend.mark_as_failure, self.id, exception, request=self._context, store_result=self.store_errors),
-            partial(signals.task_failure.send, sender=self.task, task_id=self.id, **told),
+            partial(signals.task_failure.send, sender=self.task, task_id=self.id, **signal_arguments),
             partial(self.send_event, "task-failed", exception=repr(exception), traceback=""),
         ):
             try:
-                tell()
+                report()
             except Exception:
-                # The dead letter tells it, too; an exception from here would end the worker.
+                # The dead letter records the failure anyway. An exception here would end the worker.
                 logger.exception("Cannot report the failure of task %s", self.id)
 
-    def _end(self, settle: Callable[[], Any]) -> None:
-        """Settle the message for good."""
+    def _finish(self, settle: Callable[[], object]) -> None:
+        """Settle the message, and record that the attempt has finished."""
         settle()
         self.record_finish()
 
-    def _bury(self, settle: Callable[[], Any]) -> None:
+    def _store_dead_letter(self, settle: Callable[[], object]) -> None:
         if self.settling or self.failure is None:
             return
         self.settling = True
         letter = self.consumer.letter(self.message, self.failure, task=self._type, id=self.id, runs=self.runs, received=self.received)
         self.consumer.acknowledge_on_reject(self.message)
-        self.consumer.store_then_settle(letter, partial(self._end, settle))
+        self.consumer.store_then_settle(letter, partial(self._finish, settle))

@@ -1,10 +1,10 @@
-"""Time limits of a worker, for all that it runs and whoever sent it."""
+"""Applies a worker's time limits to every task that it runs, regardless of the sender."""
 
 from __future__ import annotations
 
 from typing import Any
 
-from celery import Celery, bootsteps, signals
+from celery import Celery, Task, bootsteps, signals
 from celery.worker import WorkController
 
 from celery_platform._compat import early_binding, extensions
@@ -12,17 +12,17 @@ from celery_platform.settings import Settings
 
 
 def install(app: Celery, settings: Settings) -> None:
-    """Give workers the settings' limits, where their command line names none.
+    """Give workers the time limits of the settings, unless their command line sets limits.
 
-    As Celery's own settings, they would go into every message that this application sends, and there they win over the
-    limits of the worker that runs the task.
+    Celery's own settings are not used: they are copied into every message that the application sends, where they override the limits
+    of the worker that runs the task.
     """
 
-    def set_limits(sender: Any, **_: Any) -> None:
+    def set_limits(sender: WorkController, **_: object) -> None:
         sender.limits = Limits(app, settings, sender.soft_time_limit, sender.time_limit)
         sender.soft_time_limit, sender.time_limit = sender.limits.resolve(None, None, None)
 
-    # Before the worker makes its pool, which is what enforces them.
+    # Before the worker creates its pool, which enforces the limits.
     signals.worker_init.connect(set_limits, weak=False)
     app.steps["worker"].add(HardLimits)
 
@@ -36,15 +36,15 @@ class Limits:
 
     def __init__(self, app: Celery, settings: Settings, soft: float | None, hard: float | None) -> None:
         self.app, self.settings = app, settings
-        #: The limits that someone has chosen for this worker. None means no limit; an absent name has the default.
+        #: The limits that were set explicitly for this worker. None means no limit; a missing key means the default.
         self.chosen: dict[str, float | None] = {}
-        for name, of_worker in (("soft_time_limit", soft), ("time_limit", hard)):
-            if of_worker or name in settings.given:
-                self.chosen[name] = of_worker or getattr(settings, name)
+        for name, from_command_line in (("soft_time_limit", soft), ("time_limit", hard)):
+            if from_command_line or name in settings.given:
+                self.chosen[name] = from_command_line or getattr(settings, name)
             elif f"task_{name}" in settings.own:
                 self.chosen[name] = settings.own[f"task_{name}"] or None
 
-    def _of_task(self, task: Any, name: str, limit: float | None) -> float | None:
+    def _task_limit(self, task: Task | None, name: str, limit: float | None) -> float | None:
         # Senders copy the application's setting into each message, but the worker's own limit must win over that.
         is_copy = limit == self.settings.own.get(f"task_{name}") and not (task and early_binding.has_own(task, name))
         return None if is_copy else limit
@@ -52,15 +52,15 @@ class Limits:
     def resolve(self, task_name: str | None, soft: float | None, hard: float | None) -> tuple[float | None, float | None]:
         """Return the soft and the hard limit for a task, given those of its message. None means no limit."""
         task = self.app.tasks.get(task_name)
-        own_soft, own_hard = self._of_task(task, "soft_time_limit", soft), self._of_task(task, "time_limit", hard)
+        task_soft, task_hard = self._task_limit(task, "soft_time_limit", soft), self._task_limit(task, "time_limit", hard)
         # Code that sets only a hard limit does not expect SoftTimeLimitExceeded.
-        hard_alone = own_hard or "task_time_limit" in self.settings.own
-        soft = own_soft or self.chosen.get("soft_time_limit", None if hard_alone else self.settings.soft_time_limit)
-        hard = own_hard or self.chosen.get("time_limit", self.settings.time_limit)
-        if soft and hard and soft >= hard and not own_hard and "time_limit" not in self.chosen:
+        only_hard = task_hard or "task_time_limit" in self.settings.own
+        soft = task_soft or self.chosen.get("soft_time_limit", None if only_hard else self.settings.soft_time_limit)
+        hard = task_hard or self.chosen.get("time_limit", self.settings.time_limit)
+        if soft and hard and soft >= hard and not task_hard and "time_limit" not in self.chosen:
             hard = soft * Settings.time_limit / Settings.soft_time_limit
         # Celery starts the hard limit's timer only when the soft limit has passed (on_timeout_set in celery/concurrency/asynpool.py).
-        return None if soft and hard and (soft > hard or (soft == hard and not own_soft)) else soft, hard
+        return None if soft and hard and (soft > hard or (soft == hard and not task_soft)) else soft, hard
 
 
 class HardLimits(bootsteps.Step):

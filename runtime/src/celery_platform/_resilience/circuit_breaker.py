@@ -76,7 +76,7 @@ class LocalCircuit:
 
 
 def is_control_flow(error: BaseException) -> bool:
-    """Return whether an exception only means that a task is not finished, and so is no failure of the service behind it."""
+    """Return whether an exception only means that a task is not finished, rather than that the service it uses has failed."""
     return isinstance(error, Ignore | Reject) or (isinstance(error, Retry) and error.exc is None)
 
 

@@ -1,15 +1,15 @@
-"""Retries, circuit breakers and rate limits of tasks, chosen by the names of the tasks.
+"""Applies retries, circuit breakers and rate limits to the tasks whose names match the settings.
 
-They are put around the tasks that match (execution.py), in a worker, before its pool starts: nothing changes for other tasks,
-nor for a task that is called as a function. Celery's own tasks (celery.*) and ours are never touched.
+A worker wraps the matching tasks (_compat/tracer.py) before its pool starts. Other tasks are not affected, nor is a task that is called
+as a function. Celery's built-in tasks (celery.*) and this package's tasks are never wrapped.
 
-A task whose turn it is not is put off: published again with its id, its queue and its place in chains and chords, for
-some whole seconds later (RabbitMQ can delay by no less), then its message is acknowledged, as in Task.retry. Unlike there
-the number of its retries stays as it is. Its worker slot is free meanwhile, and it waits in the broker; with kombu's own transport
-for Redis in a worker's memory, unacknowledged, which is why no wait may come near the visibility timeout there.
+A task that may not run yet is deferred. As in Task.retry, it is republished with its ID, queue and position in chains and chords, and
+then its message is acknowledged. Unlike a retry, this does not increase its retry count. The delay is in whole seconds, which is
+RabbitMQ's resolution. The task waits in the broker and occupies no worker slot. With kombu's own Redis transport, it waits
+unacknowledged in a worker's memory instead, so every delay must stay well below the visibility timeout.
 
-What workers share is in Redis: the broker, or else the result backend. While it is away, tasks run as if there were
-neither breakers nor limits. Where there is no Redis at all, each process has circuits and each worker limits of its own.
+Workers share their state in Redis: the broker, or else the result backend. While Redis is unavailable, tasks run without circuit
+breakers and rate limits. In a deployment without Redis, circuit breakers apply per process and rate limits apply per worker.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ from celery_platform.settings import Settings
 
 logger = logging.getLogger("celery_platform.resilience")
 
-#: Seconds ahead for which turns are given out. Who comes later asks again, so a line of tasks that were purged ends soon.
+#: How many seconds ahead rate limit slots are reserved. Further tasks ask again later, so the slots of purged tasks soon pass.
 HORIZON = 300
 
 
@@ -44,7 +44,7 @@ def protect(task: Task, retries: Retries | None, breaker: CircuitBreaker | None,
 
     def protected(run: tracer.Body, /, *args: Any, **kwargs: Any) -> Any:
         request = task.request
-        # In both places, but tools that trace tasks may leave headers of their own alone in the second one.
+        # The header is normally in both places, but tracing tools may replace `request.headers` with their own.
         had_turn = bool(vars(request).pop(TURN_HEADER, None))
         (request.headers or {}).pop(TURN_HEADER, None)
         try:
@@ -52,9 +52,9 @@ def protect(task: Task, retries: Retries | None, breaker: CircuitBreaker | None,
             if limit:
                 limit.take(had_turn)
             return breaker.call(lambda: run(*args, **kwargs)) if breaker else run(*args, **kwargs)
-        except TaskDeferred as later:
-            republish(task, later.countdown, request.retries, turn=later.turn)
-            raise Retry(f"Deferred for {later.countdown} s: {later.reason}", when=later.countdown) from None
+        except TaskDeferred as deferred:
+            republish(task, deferred.countdown, request.retries, turn=deferred.turn)
+            raise Retry(f"Deferred for {deferred.countdown} s: {deferred.reason}", when=deferred.countdown) from None
         except Exception as error:
             if retries is None or not is_connection_error(error) or (retries.most is not None and request.retries >= retries.most):
                 raise
@@ -71,7 +71,7 @@ def first_match(name: str, globs: Iterable[str]) -> str | None:
 
 
 def protect_tasks(app: Celery, settings: Settings) -> None:
-    """Put around the tasks of an application what the settings name for them."""
+    """Wrap each task of an application in the retries, circuit breaker and rate limit that the settings give it."""
     store = shared_state_for(settings)
     if store is None and (settings.breakers or settings.rate_limits):
         logger.warning("Without Redis, circuit breakers apply per process and rate limits apply per worker")
@@ -91,7 +91,7 @@ def protect_tasks(app: Celery, settings: Settings) -> None:
 
 
 def install(app: Celery, settings: Settings) -> None:
-    """Let the workers of an application retry, break and limit the tasks that the settings name."""
+    """Make an application's workers apply the configured retries, circuit breakers and rate limits."""
     if settings.retry_tasks or settings.breakers or settings.rate_limits:
-        # All tasks are there by then, and the pool is not yet, whose processes build their tracers when they start.
+        # All tasks are registered by then, and the pool has not started. Its processes build their tracers when they start.
         signals.worker_init.connect(lambda **_: protect_tasks(app, settings), weak=False)

@@ -1,4 +1,4 @@
-"""DOCSTRING."""
+"""Recognises connection errors, computes the backoff for their retries, and republishes a running task."""
 
 from __future__ import annotations
 
@@ -19,10 +19,10 @@ from celery_platform._brokers.errors import RepublishFailed, TooLarge, is_perman
 from celery_platform._compat.delayed_delivery import DELAY_PREFIX
 from celery_platform.settings import Settings
 
-#: Header with the time (of Redis, seconds since the epoch) at which a task's turn is that waits for its rate limit.
+#: The header that holds the reserved slot of a rate-limited task, as Unix time on the Redis server's clock.
 TURN_HEADER = "celery_platform_turn"
 
-#: Errors of a connection, wherever they come from. A subclass of OSError is none for that (FileNotFoundError).
+#: Connection errors from any source. OSError is not listed, because it includes errors such as FileNotFoundError.
 CONNECTION_ERRORS = (
     ConnectionError,
     TimeoutError,
@@ -31,10 +31,10 @@ CONNECTION_ERRORS = (
     redis.exceptions.ConnectionError,
     redis.exceptions.TimeoutError,
 )
-#: The same as plain OSError, which has no subclass for them.
+#: Connection errors that have no subclass of OSError.
 CONNECTION_ERRNOS = {errno.EHOSTDOWN, errno.EHOSTUNREACH, errno.ENETDOWN, errno.ENETRESET, errno.ENETUNREACH}
-#: The same of libraries, by the names in their documentation; looked up only where the application has imported them.
-#: Answers of a server (HTTP 503, a violated constraint) are none, nor is what a retry cannot mend (a malformed URL).
+#: Connection errors of libraries, by their documented names. They are looked up only in modules that the application has imported.
+#: Server responses (HTTP 503, a constraint violation) and errors that a retry cannot fix (a malformed URL) are excluded.
 LIBRARY_ERRORS = {
     "requests.exceptions": ("ConnectionError", "Timeout", "ChunkedEncodingError"),
     "urllib3.exceptions": ("NewConnectionError", "ProtocolError", "TimeoutError", "MaxRetryError"),
@@ -46,11 +46,11 @@ LIBRARY_ERRORS = {
 
 
 def is_connection_error(error: BaseException) -> bool:
-    """Tell whether an exception means that a connection failed, so that trying again may help."""
+    """Return whether an exception is a connection failure, which a retry may fix."""
     if isinstance(error, TooLarge):
         return False
     if isinstance(error, URLError):
-        # It wraps what happened; its subclass HTTPError is an answer.
+        # URLError wraps the cause. Its subclass HTTPError is a response from the server.
         return not isinstance(error, HTTPError) and isinstance(error.reason, BaseException) and is_connection_error(error.reason)
     if isinstance(error, CONNECTION_ERRORS) or (isinstance(error, OSError) and error.errno in CONNECTION_ERRNOS):
         return True
@@ -60,49 +60,50 @@ def is_connection_error(error: BaseException) -> bool:
 
 
 class Retries(NamedTuple):
-    """How connection errors are retried: how often (None: for ever), and the first and the longest wait in seconds."""
+    """A retry policy: the maximum number of retries (None: unlimited), and the initial and maximum delay in seconds."""
 
     most: int | None
     backoff: int
     backoff_max: int
 
     def countdown(self, retries: int) -> int:
-        """Return whole seconds until the next try: twice as long each time, of which the later half is up to chance."""
+        """Return the whole seconds until the next retry. The delay doubles each time, and jitter shortens it by up to 50 %."""
         longest = min(self.backoff_max, self.backoff * 2 ** min(retries, 30))
         return max(1, math.ceil(random.uniform(longest / 2, longest)))  # noqa: S311
 
 
 def retries_of(task: Task, settings: Settings) -> Retries | None:
-    """Return how a task's connection errors are retried; None if they are not, or if the task sees to it (autoretry_for).
+    """Return the retry policy for a task's connection errors, or None if it is not configured or the task uses `autoretry_for`.
 
-    A number of retries that the task sets itself (max_retries) holds.
+    A task's own `max_retries` takes precedence over the setting.
     """
     if not any(fnmatchcase(task.name, glob) for glob in settings.retry_tasks):
         return None
     if hasattr(task, "_orig_run"):
-        # That is what celery.app.autoretry leaves.
+        # celery.app.autoretry sets this attribute.
         return None
     classes = type(task).__mro__
-    own = "max_retries" in vars(task) or any("max_retries" in vars(kind) for kind in classes[: classes.index(Task)])
-    return Retries(task.max_retries if own else settings.retry_max, settings.retry_backoff, settings.retry_backoff_max)
+    has_own_limit = "max_retries" in vars(task) or any("max_retries" in vars(kind) for kind in classes[: classes.index(Task)])
+    return Retries(task.max_retries if has_own_limit else settings.retry_max, settings.retry_backoff, settings.retry_backoff_max)
 
 
 def republish(task: Task, countdown: int, retries: int, *, turn: float | None = None) -> None:
-    """Publish the task that runs once more, for later.
+    """Publish the running task again, with a countdown in seconds. `turn` is the Unix time of its reserved rate limit slot.
 
     Raises:
-        NotSentAgain: if it cannot be published. Its message goes back to the queue, which counts as a run (`max_runs`). It becomes a
-            dead letter if the error is permanent or the message is already acknowledged.
+        RepublishFailed: if it cannot be published. Its message is requeued, which counts as a run (`max_runs`). It becomes a dead
+            letter if the error is permanent or the message is already acknowledged.
     """
     request = task.request
-    # Task.retry would send it by its route, which need not be where it was.
+    # Task.retry would use the task's route, which may lead to a different queue than the one it came from.
     queue = DELAY_PREFIX.sub("", (request.delivery_info or {}).get("routing_key") or "")
-    where = {"queue": queue} if queue in task.app.amqp.queues else {}
+    routing = {"queue": queue} if queue in task.app.amqp.queues else {}
     try:
-        signature = task.signature_from_request(request, countdown=countdown, retries=retries, **where)
+        signature = task.signature_from_request(request, countdown=countdown, retries=retries, **routing)
         if turn is not None:
             signature.options["headers"] = (signature.options.get("headers") or {}) | {TURN_HEADER: turn}
-        # Not by what the task's class makes of it: the lock that lets it run once at a time is this very run's.
+        # Bypasses any override of apply_async, which might refuse a duplicate because this run still holds the task's lock.
         Task.apply_async(task, signature.args, signature.kwargs, **signature.options)
     except Exception as error:
-        raise RepublishFailed(error, requeue=bool(task.acks_late) and not is_permanent(error)) from error
+        requeue = bool(task.acks_late) and not is_permanent(error)
+        raise RepublishFailed(error, requeue) from error

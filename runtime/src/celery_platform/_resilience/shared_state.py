@@ -1,6 +1,6 @@
-"""What workers share in Redis, so that one can put a task off for all: circuits and rate limits.
+"""The state of circuit breakers and rate limits, which all workers share in Redis.
 
-While Redis is away, tasks run as if there were neither.
+While Redis is unavailable, tasks run without either.
 """
 
 from __future__ import annotations
@@ -18,32 +18,32 @@ from celery_platform.settings import Settings
 logger = logging.getLogger("celery_platform.shared_store")
 
 
-#: Seconds that Redis has to answer, and that it is left alone after it did not: a task waits once for it, not each time.
+#: Seconds to wait for a reply, and seconds to skip Redis after an error, so that not every task waits for the timeout.
 TIMEOUT, RECOVERY = 0.5, 5
 
 
 class SharedState:
-    """What workers share in Redis."""
+    """Runs the scripts of circuit breakers and rate limits, and tolerates an unavailable Redis."""
 
     def __init__(self, client: redis.Redis, prefix: str) -> None:
         self._client, self._prefix = client, prefix
-        self._away_until = 0.0
+        self._suspended_until = 0.0
 
     def run(self, script: Script, keys: list[str], *arguments: object) -> Any:
-        """Return what a script returns, or None while Redis is away; never raises an error of Redis."""
-        if time.monotonic() < self._away_until:
+        """Return a script's result, or None while Redis is unavailable. Never raises a Redis error."""
+        if time.monotonic() < self._suspended_until:
             return None
         try:
             result = script.run(self._client, [self._prefix + key for key in keys], *map(str, arguments))
         except (redis.exceptions.RedisError, OSError) as error:
-            if not self._away_until:
+            if not self._suspended_until:
                 logger.warning(
                     "Circuit breakers and rate limits are suspended while Redis is unavailable: %s: %s", type(error).__name__, error
                 )
-            self._away_until = time.monotonic() + RECOVERY
+            self._suspended_until = time.monotonic() + RECOVERY
             return None
-        if self._away_until:
-            self._away_until = 0.0
+        if self._suspended_until:
+            self._suspended_until = 0.0
             logger.info("Circuit breakers and rate limits are active again")
         return result
 

@@ -1,16 +1,18 @@
-"""Chords whose parts end far apart: what they need is kept as long as they wait, and one that is dropped is told.
+"""Keeps the state of a chord whose header tasks finish far apart, and reports a chord that has expired.
 
-What a chord counts by is kept apart from results (`result_chord_expires`, the setting `chord_expires`; each part that ends
-begins the time anew). Overrides `RedisBackend.on_chord_part_return` (celery/backends/redis.py, 5.7.0), in which
-- the results of the parts of a nested chord, which its body is made of, are not kept as long as its counters,
-- what a chord leaves that failed, or is done with, is kept as long as if it still waited,
-- a part that ends while Redis is away fails, though its result is stored,
-- a part that ends when the counters are gone is silently ignored.
-The last is told as other failures of chords are: to the body's result and errbacks, and to the log. Of a chord in which no
-part ended in time, only parts that end SENDING seconds after another can tell. Can go when Celery does all that.
+Chord counters expire independently of results (`result_chord_expires`, from the setting `chord_expires`). Each finished header task
+restarts that period. `ChordBackend` overrides `RedisBackend.on_chord_part_return` (celery/backends/redis.py, 5.7.0), in which:
+- The header results of a nested chord, which its body needs, expire before its counters.
+- The keys of a failed or completed chord are kept as long as those of a waiting chord.
+- A header task that finishes while Redis is unavailable fails, although its result is stored.
+- A header task that finishes after the counters have expired is silently ignored.
 
-Celery before 5.7 keeps counters as long as results. There `set_chord_size`, which senders call, is overridden as well: both keep
-them for at least `chord_expires`, and a chord that is dropped after that is not told.
+The last case is reported like other chord failures: in the body's result, to its errbacks and in the log. If no header task finished
+before the expiry, it is detected only when one finishes more than MAX_SEND_TIME seconds after another. The override can be removed when
+Celery handles all four cases.
+
+Before 5.7, Celery keeps counters as long as results. For those versions, `set_chord_size`, which producers call, is overridden too. Both
+methods then keep the counters for at least `chord_expires`, and a chord that expires after that is not reported.
 """
 
 from __future__ import annotations
@@ -34,18 +36,18 @@ from celery_platform.settings import Settings
 logger = logging.getLogger("celery_platform.chords")
 
 
-#: Seconds for which a chord may still be on its way: Celery sets its size only when its last part is sent.
+#: Seconds that publishing a chord may take. Celery stores its size only when the last header task is sent.
 MAX_SEND_TIME = 600
-#: Times `chord_expires` for which it is known that a part of a chord has ended.
+#: Lifetime of the marker that a header task has finished, as a multiple of `chord_expires`.
 MARKER_EXPIRY_FACTOR = 12
-#: Tries to count a part, before the last one; half a minute in all, as for a result.
+#: Retries for counting a header task. They take half a minute in total, like those for storing a result.
 COUNT_RETRIES = 4
-#: From Celery 5.7 on, chord counters have an expiry of their own.
+#: From Celery 5.7 on, chord counters have their own expiry.
 HAS_CHORD_EXPIRES = hasattr(RedisBackend, "chord_expires")
 
 
 def install(app: Celery, settings: Settings) -> None:
-    """Guard the chords of this process; those of other result backends than Redis are left as they are."""
+    """Extend the chord handling of this process's Redis result backends. Other backends are not affected."""
     extensions.add("backend", ChordBackend)
 
 
@@ -73,36 +75,38 @@ def _logging_errors(group: str) -> Iterator[None]:
     try:
         yield
     except Exception:
-        # The part has counted, or all are sent.
+        # Not raised, because the header task is already counted, or the group_key chord is already sent.
         logger.exception("Cannot extend the expiry of chord %s", group)
 
 
-def count_part(part_return: Callable[..., Any], backend: Any, request: Any, *arguments: Any, **options: Any) -> Any:
-    """Count a part that has ended, and try again where the process does so for its result (results.py).
+def count_part(part_return: Callable[..., Any], backend: RedisBackend, request: Context, *arguments: Any, **options: Any) -> Any:
+    """Count a finished header task. Retry on errors if the backend also retries storing results (retries.py).
 
-    Each time comes when the claim of an earlier one, whose answer was lost, has expired.
+    Each retry waits until the claim of the previous attempt has expired, because that attempt's reply may have been lost.
     """
-    claim = max(5, 2 * (backend.app.conf.result_chord_join_timeout or 5))
+    claim_seconds = max(5, 2 * (backend.app.conf.result_chord_join_timeout or 5))
     for _ in range(COUNT_RETRIES):
         try:
             return part_return(backend, request, *arguments, **options)
         except Exception as error:
-            # Before 5.7, an unordered chord counts a part each time, so only a write that Redis refused can be repeated.
+            # Before 5.7, counting is not idempotent for an unordered chord, so only a write that Redis refused can be repeated.
             repeatable = (
                 backend._chord_zset or hasattr(backend, "chord_expires") or isinstance(error, Demoted) or is_transient_write_error(error)
             )
             if not (repeatable and backend.always_retry and backend.exception_safe_to_retry(error)):
                 raise
-            logger.warning("Cannot record a finished header task of chord %s. Retrying in %d s: %s", request.group, claim + 1, error)
-            time.sleep(claim + 1)
+            logger.warning(
+                "Cannot record a finished header task of chord %s. Retrying in %d s: %s", request.group, claim_seconds + 1, error
+            )
+            time.sleep(claim_seconds + 1)
     return part_return(backend, request, *arguments, **options)
 
 
-def extend_counters(backend: Any, group: str) -> None:
-    """Keep what a chord counts by as long as one may wait, if it does.
+def extend_counters(backend: RedisBackend, group: str) -> None:
+    """Extend the counters of a waiting chord to `result_chord_expires`.
 
     Raises:
-        redis.exceptions.RedisError: if Redis is away.
+        redis.exceptions.RedisError: if Redis is unavailable.
     """
     results, difference, size = (backend.get_key_for_group(group, f".{key}") for key in "jts")
     seconds = backend.prepare_expires(backend.app.conf["result_chord_expires"], int)
@@ -111,48 +115,48 @@ def extend_counters(backend: Any, group: str) -> None:
         return
     with backend.client.pipeline() as pipe:
         (pipe.zcard if backend._chord_zset else pipe.llen)(results)
-        ended, more, parts = pipe.get(difference).get(size).execute()
-        # One whose parts have all ended has failed if it is still there.
-        if ended < int(parts or 0) + int(more or 0):
+        finished, added, total = pipe.get(difference).get(size).execute()
+        # If all header tasks have finished and the keys still exist, the chord has failed.
+        if finished < int(total or 0) + int(added or 0):
             pipe.expire(results, seconds).expire(difference, seconds).expire(size, seconds).execute()
 
 
-def maintain_chord(backend: Any, request: Any) -> None:
-    """Keep what a chord needs once one of its parts has ended, let go what it no longer needs, and tell if it is dropped.
+def maintain_chord(backend: RedisBackend, request: Context) -> None:
+    """After a header task has finished, extend the keys of a waiting chord, release those of a finished one, or fail an expired one.
 
     Raises:
-        redis.exceptions.RedisError: if Redis is away.
+        redis.exceptions.RedisError: if Redis is unavailable.
     """
-    whole = backend.get_key_for_group(request.group)
-    results, difference, size, known, claim, ended = (backend.get_key_for_group(request.group, f".{key}") for key in "jtsdcx")
-    now, kept = time.time(), backend.chord_expires or 0
+    group_key = backend.get_key_for_group(request.group)
+    results, difference, size, counted, claim, marker = (backend.get_key_for_group(request.group, f".{key}") for key in "jtsdcx")
+    now, expires = time.time(), backend.chord_expires or 0
     with backend.client.pipeline() as pipe:
-        pipe.get(claim).exists(size).exists(whole).set(ended, now, nx=True, ex=kept * MARKER_EXPIRY_FACTOR or None).get(ended)
-        claimed, waits, nested, _, first = pipe.execute()
-    if claimed and (claimed in (b"done", "done") or not waits):
-        # It is done, or has failed; a part that runs again must still be known.
+        pipe.get(claim).exists(size).exists(group_key).set(marker, now, nx=True, ex=expires * MARKER_EXPIRY_FACTOR or None).get(marker)
+        claimed, waiting, nested, _, first_finish = pipe.execute()
+    if claimed and (claimed in (b"done", "done") or not waiting):
+        # The chord has completed or failed. Its keys stay as long as results, to recognise a header task that runs again.
         with backend.client.pipeline() as pipe:
-            pipe.delete(ended)
-            for key in (whole, results, difference, known) if backend.expires else ():
+            pipe.delete(marker)
+            for key in (group_key, results, difference, counted) if backend.expires else ():
                 pipe.expire(key, backend.expires)
             pipe.execute()
-    elif waits:
+    elif waiting:
         if nested and backend._chord_result_expires:
             backend.client.expire(backend.get_key_for_task(request.id), backend._chord_result_expires)
-    elif not claimed and now - float(first) > MAX_SEND_TIME:
+    elif not claimed and now - float(first_finish) > MAX_SEND_TIME:
         fail_expired_chord(backend, request)
-        backend.client.delete(results, difference, known, ended)
+        backend.client.delete(results, difference, counted, marker)
 
 
-def fail_expired_chord(backend: Any, request: Any) -> None:
-    """Let a chord fail whose counters are gone, unless its end is known."""
+def fail_expired_chord(backend: RedisBackend, request: Context) -> None:
+    """Fail a chord whose counters have expired, unless its body already has a final state."""
     body = maybe_signature(request.chord, app=backend.app)
     if body.id and backend.get_state(body.id) in states.READY_STATES:
         return
-    told = f"chord {request.group} expired: its header tasks finished over {backend.chord_expires} s apart, so {body.task} will not run"
-    logger.error("%s. To allow more time, increase CELERY_PLATFORM_CHORD_EXPIRES", told)
+    message = f"chord {request.group} expired: its header tasks finished over {backend.chord_expires} s apart, so {body.task} will not run"
+    logger.error("%s. To allow more time, increase CELERY_PLATFORM_CHORD_EXPIRES", message)
     try:
-        # As its name says, it wants one that was raised.
-        raise ChordError(told)
+        # chord_error_from_stack() needs an exception that is being handled.
+        raise ChordError(message)
     except ChordError as error:
         backend.chord_error_from_stack(body, error)

@@ -41,6 +41,7 @@ class FailoverResultConsumer(ResultConsumer):
         self.demotions = failover.demotions
         super()._reconnect_pubsub()
         # Celery reads the awaited results before it subscribes, and so misses a result that is stored in between.
+        # Can be removed when it reads them after subscribing (celery/backends/redis.py, 5.7.0).
         awaited = list(self.subscribed_to)
         for stored in filter(None, self.backend.client.mget(awaited) if awaited else ()):
             self.on_state_change(self._decode_result(stored), None)
@@ -59,7 +60,7 @@ class FailoverResultConsumer(ResultConsumer):
 
 
 class FailoverBackend(RedisBackend):
-    """Repeats the writes that Celery does not retry, and tells an oversized result from a lost connection."""
+    """Repeats the writes that Celery does not retry, and distinguishes an oversized result from a lost connection."""
 
     ResultConsumer = FailoverResultConsumer
 

@@ -1,4 +1,4 @@
-"""Results while their backend is away, as in a failover: none is lost by who stores it, nor missed by who waits for it."""
+"""Retries storing a task's state or result while the result backend is unavailable, for example during a failover."""
 
 from __future__ import annotations
 
@@ -6,9 +6,9 @@ import functools
 import sys
 from collections.abc import Callable
 from contextlib import suppress
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
-from celery import Celery, signals
+from celery import Celery, Task, signals
 from celery.backends.redis import RedisBackend
 
 from celery_platform._brokers.errors import is_transient_write_error
@@ -16,24 +16,26 @@ from celery_platform._compat.conf import is_set
 from celery_platform._core import patches
 from celery_platform.settings import Settings
 
-#: Tries, and the most milliseconds between two; Celery begins with 10, doubles them, and takes a random part of each
-#: (celery/utils/time.py). About half a minute in all, where Sentinel takes 6 to 20 seconds for a failover.
+if TYPE_CHECKING:
+    from celery.backends.base import Backend
+
+#: The number of retries and their maximum delay. Celery starts at 10 ms, doubles the delay and applies full jitter
+#: (celery/utils/time.py). That is about half a minute in total; a Sentinel failover takes 6 to 20 seconds.
 RETRIES = {"always_retry": True, "max_retries": 20, "max_sleep_between_retries_ms": 4000}
 
 
 def install(app: Celery, settings: Settings) -> None:
-    """Let whatever runs a task try again to store a state or a result; miss none.
+    """Enable retries on the backend objects that running tasks use.
 
-    The consumer of a worker must not wait, nor who looks for a result. Each thread has a backend object of its own, unless the application
-    sets `result_backend_thread_safe`: the pools without processes then share it with the consumer, and do not retry.
+    A worker's consumer must not block, and neither must a client that reads a result. Each thread has its own backend object, unless the
+    application sets `result_backend_thread_safe`. Pools without processes then share the object with the consumer, and do not retry.
     """
-
     patches.RESULT_RETRY.require()
 
-    def in_pool_process(**_: Any) -> None:
+    def in_pool_process(**_: object) -> None:
         enable_retries(app.backend)
 
-    def before_task(task: Any, **_: Any) -> None:
+    def before_task(task: Task, **_: object) -> None:
         # This also reaches threads, greenlets and tasks with their own backend. An eager task runs in its caller.
         if not task.request.is_eager and not task.backend.thread_safe:
             enable_retries(task.backend)
@@ -42,7 +44,7 @@ def install(app: Celery, settings: Settings) -> None:
     signals.task_prerun.connect(before_task, weak=False)
 
 
-def enable_retries(backend: Any) -> None:
+def enable_retries(backend: Backend) -> None:
     """Make a backend object retry while its server is unavailable. The application's `result_backend_*` retry settings are kept."""
     if "exception_safe_to_retry" in vars(backend):
         return
@@ -51,18 +53,18 @@ def enable_retries(backend: Any) -> None:
         vars(backend).update({name: value for name, value in RETRIES.items() if not is_set(backend.app, f"result_backend_{name}")})
 
 
-def _is_unavailable(backend: Any, cannot_be_reached: Callable[[Exception], bool], error: Exception) -> bool:
-    """Tell whether to try again. A master that misses its replicas may be none any more: connecting again asks Sentinel who is."""
+def _is_unavailable(backend: Backend, is_safe_to_retry: Callable[[Exception], bool], error: Exception) -> bool:
+    """Return whether to retry. A primary without its replicas may have been demoted, so this disconnects to ask Sentinel again."""
     if not isinstance(backend, RedisBackend):
-        return _django_lost_connection(backend, error) or _sqlalchemy_lost_connection(error) or cannot_be_reached(error)
+        return _django_lost_connection(backend, error) or _sqlalchemy_lost_connection(error) or is_safe_to_retry(error)
     if not is_transient_write_error(error):
-        # Celery 5.4 takes no error of Redis for temporary.
-        return isinstance(error, backend.connection_errors) or cannot_be_reached(error)
+        # Celery 5.4 treats no Redis error as temporary.
+        return isinstance(error, backend.connection_errors) or is_safe_to_retry(error)
     backend.client.connection_pool.disconnect()
     return True
 
 
-def _django_lost_connection(backend: Any, error: Exception) -> bool:
+def _django_lost_connection(backend: Backend, error: Exception) -> bool:
     """Return whether django-celery-results has lost its database, and close the broken connection so that Django opens a new one."""
     db: Any = sys.modules.get("django.db")
     model = getattr(backend, "TaskModel", None)

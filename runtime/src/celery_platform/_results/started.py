@@ -9,9 +9,8 @@ from __future__ import annotations
 
 import logging
 import os
-from typing import Any
 
-from celery import Celery, signals, states
+from celery import Celery, Task, signals, states
 from celery.app import trace
 
 from celery_platform._compat import early_binding
@@ -26,13 +25,13 @@ def install(app: Celery, settings: Settings) -> None:
         return
     names: set[str] = set()
 
-    def take_over(**_: Any) -> None:
+    def take_over(**_: object) -> None:
         for task in app.tasks.values():
             if task.track_started and not early_binding.has_own(task, "track_started"):
                 task.track_started = False
                 names.add(task.name)
 
-    def store(task: Any, task_id: str, **_: Any) -> None:
+    def store(task: Task, task_id: str, **_: object) -> None:
         if task.name in names and not task.request.is_eager and not _ignores_result(task):
             _store_started(task, task_id)
 
@@ -40,13 +39,13 @@ def install(app: Celery, settings: Settings) -> None:
     signals.task_prerun.connect(store, weak=False)
 
 
-def _ignores_result(task: Any) -> bool:
-    # Older versions of Celery ignore the option of a call here.
-    of_request = getattr(trace, "get_actual_ignore_result", None)
-    return bool(of_request(task, task.request) if of_request else task.ignore_result)
+def _ignores_result(task: Task) -> bool:
+    # Older versions of Celery disregard a call's `ignore_result` option here.
+    resolve = getattr(trace, "get_actual_ignore_result", None)
+    return bool(resolve(task, task.request) if resolve else task.ignore_result)
 
 
-def _store_started(task: Any, task_id: str) -> None:
+def _store_started(task: Task, task_id: str) -> None:
     try:
         # Unlike get_state(), this is not retried, so the task does not wait for a backend that is down.
         if task.backend._get_task_meta_for(task_id)["status"] in states.ALL_STATES:
