@@ -56,7 +56,8 @@ class ChordBackend(RedisBackend):
 
     def on_chord_part_return(self, request: Context, *args: Any, **kwargs: Any) -> Any:
         """Count a finished header task."""
-        result = count_part(super().on_chord_part_return.__func__, self, request, *args, **kwargs)
+        part_return = super().on_chord_part_return
+        result = count_part(lambda _, *args, **kwargs: part_return(*args, **kwargs), self, request, *args, **kwargs)
         if request.group and request.id:
             with _logging_errors(request.group):
                 maintain_chord(self, request) if HAS_CHORD_EXPIRES else extend_counters(self, request.group)

@@ -62,7 +62,9 @@ class FailoverResultConsumer(ResultConsumer):
 class FailoverBackend(RedisBackend):
     """Repeats the writes that Celery does not retry, and distinguishes an oversized result from a lost connection."""
 
-    ResultConsumer = FailoverResultConsumer
+    def __init__(self, *args: Any, **kwargs: Any) -> None:
+        self.ResultConsumer: type = extensions.subclass(self.ResultConsumer, [FailoverResultConsumer])
+        super().__init__(*args, **kwargs)
 
     def delete(self, *args: Any, **kwargs: Any) -> Any:
         """Delete a result, as `forget()` does."""
