@@ -6,7 +6,7 @@ All of them share one direct exchange, with the queue's name as the routing key,
 from __future__ import annotations
 
 import functools
-from typing import Any
+from typing import TYPE_CHECKING, Any
 from uuid import uuid4
 
 from celery import Celery, bootsteps
@@ -14,6 +14,10 @@ from kombu.common import Broadcast
 from kombu.entity import Exchange, Queue
 
 from celery_platform._core import patches
+
+if TYPE_CHECKING:
+    from celery.worker.consumer import Consumer
+    from kombu.message import Message
 
 #: roles/rabbitmq/templates/definitions.yml.j2 defines the exchange, and lets workers declare queues with this prefix.
 EXCHANGE, QUEUE_PREFIX = "broadcast:tasks", "broadcast:worker:"
@@ -26,7 +30,7 @@ def route(name: str) -> dict[str, Any]:
     return {"queue": Broadcast(name, queue=name, exchange=exchange), "exchange": EXCHANGE, "routing_key": name, "declare": [exchange]}
 
 
-def is_broadcast(message: Any) -> bool:
+def is_broadcast(message: Message) -> bool:
     """Return whether a received message is one worker's copy of a broadcast."""
     return bool(message.delivery_info.get("exchange") == EXCHANGE)
 
@@ -36,21 +40,21 @@ def enable(app: Celery, names: list[str]) -> None:
     send = app.send_task
 
     def send_task(*args: Any, **options: Any) -> Any:
-        # Celery looks a name up among the declared queues before it calls a router.
+        # Celery looks up a name in the declared queues before it calls a router.
         if options.get("queue") in names:
             options["queue"] = route(options["queue"])["queue"]
         return send(*args, **options)
 
     class ConsumeBroadcasts(bootsteps.StartStopStep):
-        """The queues stay out of `app.amqp.queues`, all of which Celery binds to the delay exchange."""
+        """Adds the queues to the consumer directly, because Celery binds every queue in `app.amqp.queues` to the delay exchange."""
 
         requires = ("celery.worker.consumer.tasks:Tasks",)
 
-        def start(self, consumer: Any) -> None:
+        def start(self, consumer: Consumer) -> None:
             for name in names:
                 # A new name for each connection, because a half-open connection keeps its exclusive queue.
-                own = Queue(f"{QUEUE_PREFIX}{uuid4()}", Exchange(EXCHANGE, type="direct"), name, exclusive=True, durable=False)
-                consumer.task_consumer.add_queue(own)
+                queue = Queue(f"{QUEUE_PREFIX}{uuid4()}", Exchange(EXCHANGE, type="direct"), name, exclusive=True, durable=False)
+                consumer.task_consumer.add_queue(queue)
 
     functools.update_wrapper(send_task, send)
     patches.SEND_TASK.set(app, send_task)

@@ -1,4 +1,4 @@
-"""DOCSTRING."""
+"""Creates connections to the broker, and plain Redis clients."""
 
 from __future__ import annotations
 
@@ -17,17 +17,17 @@ from redis.sentinel import Sentinel
 from celery_platform._brokers.options import CONNECT_TIMEOUT, RECONNECT_BACKOFF, redis_tls, sentinel_options, with_password
 from celery_platform.settings import SecretStr, Settings
 
-#: Seconds for which a node of RabbitMQ that did not answer is asked after the others.
+#: Seconds for which a RabbitMQ node that timed out is tried only after the other nodes.
 UNRESPONSIVE_PERIOD = 60
 
 
 class Connection(connection.Connection):
-    """A connection that finds its broker soon after it is there again, and waits once for a node that does not answer.
+    """A connection that reconnects quickly, and skips nodes that timed out recently.
 
-    kombu begins each new connection with the first node, and waits CONNECT_TIMEOUT for it if its host is switched off.
+    kombu starts each new connection with the first node, and waits for CONNECT_TIMEOUT if that node's host is down.
     """
 
-    #: When nodes did not answer this process, by host and port.
+    #: The time (time.monotonic) of each node's latest timeout in this process, by host and port.
     silent: ClassVar[dict[tuple[Any, Any], float]] = {}
 
     def _establish_connection(self) -> Any:
@@ -42,23 +42,23 @@ class Connection(connection.Connection):
             raise
 
     def ensure_connection(self, *args: Any, **options: Any) -> Any:
-        """Connect as kombu does, but look more often unless told how often."""
+        """Connect as kombu does, but retry with RECONNECT_BACKOFF unless the caller passes intervals."""
         return super().ensure_connection(*args, **(RECONNECT_BACKOFF if len(args) < 3 else {}) | options)  # type: ignore[no-untyped-call]
 
 
 def install(app: Celery, _: Settings) -> None:
-    """Let an application use such connections."""
+    """Make an application use `Connection`."""
     app.amqp.Connection = Connection
 
 
 def redis_client(settings: Settings, url: str, password: SecretStr | None, timeout: float) -> redis.Redis:
-    """Return a client for the Redis behind a URL of the settings; it connects with its first command.
+    """Return a client for the broker's or the result backend's Redis URL. It connects on its first command.
 
-    It waits so many seconds for a connection or an answer, and does not try again.
+    The client waits `timeout` seconds for a connection or a reply, and does not retry.
     """
-    hosts = [urlsplit(one) for one in with_password(url, password).split(";")]
-    times = {"socket_timeout": timeout, "socket_connect_timeout": timeout, "retry": Retry(NoBackoff(), 0)}
-    options: dict[str, Any] = times | {
+    hosts = [urlsplit(part) for part in with_password(url, password).split(";")]
+    timeouts = {"socket_timeout": timeout, "socket_connect_timeout": timeout, "retry": Retry(NoBackoff(), 0)}
+    options: dict[str, Any] = timeouts | {
         "username": hosts[0].username or None,
         "password": unquote(hosts[0].password) if hosts[0].password else None,
         "db": int(hosts[0].path.strip("/") or 0),
@@ -68,20 +68,20 @@ def redis_client(settings: Settings, url: str, password: SecretStr | None, timeo
     if not url.startswith("sentinel"):
         return redis.Redis(host=hosts[0].hostname or "127.0.0.1", port=hosts[0].port or 6379, **options)
     sentinels = [(host.hostname or "127.0.0.1", host.port or 26379) for host in hosts]
-    sentinel: Any = Sentinel(sentinels, sentinel_kwargs=sentinel_options(settings) | times)  # type: ignore[no-untyped-call]
+    sentinel: Any = Sentinel(sentinels, sentinel_kwargs=sentinel_options(settings) | timeouts)  # type: ignore[no-untyped-call]
     master: redis.Redis = sentinel.master_for(settings.sentinel_master, **options)
     return master
 
 
 def redis_clusters(settings: Settings, on_error: Callable[[str, Exception], None] | None = None) -> list[str]:
-    """Return which of broker and result backend is a Redis Cluster, whose keys Celery cannot use together.
+    """Return the names of the servers (broker, result backend) that are a Redis Cluster, where Celery's multi-key commands fail.
 
     A server that is unreachable or refuses INFO, as some providers do, is left out. `on_error` receives its name and the error.
     """
     found = []
-    places = {"broker": (settings.broker_url, settings.broker_password)}
-    places["result backend"] = (settings.result_backend or "", settings.result_backend_password)
-    for name, (url, password) in places.items():
+    servers = {"broker": (settings.broker_url, settings.broker_password)}
+    servers["result backend"] = (settings.result_backend or "", settings.result_backend_password)
+    for name, (url, password) in servers.items():
         if url.startswith(("redis://", "rediss://")):
             try:
                 with redis_client(settings, url, password, CONNECT_TIMEOUT) as client:

@@ -1,10 +1,10 @@
-"""Tells the errors of a broker that no retry can fix from those of a broker that is temporarily unavailable."""
+"""Distinguishes permanent broker errors from temporary ones, which a retry can fix."""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 from contextlib import suppress
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from amqp import spec
 from amqp.exceptions import IrrecoverableChannelError, PreconditionFailed
@@ -15,7 +15,10 @@ from redis import exceptions
 from celery_platform._core.messages import MALFORMED_ERRORS
 from celery_platform.exceptions import PlatformError
 
-#: AMQP's reply code for a mandatory message that no queue takes.
+if TYPE_CHECKING:
+    from redis import Redis
+
+#: AMQP's reply code for a mandatory message that is routed to no queue.
 NO_ROUTE = 312
 #: Bytes that every Redis accepts in a command: its limits cannot be set below 1 MiB.
 ALWAYS_ACCEPTED = 1_000_000
@@ -43,8 +46,8 @@ def is_too_large(error: BaseException) -> bool:
 
 
 def is_permanent(error: BaseException) -> bool:
-    """Return whether publishing the same message again will fail too: for its size or form, a missing permission or a missing queue."""
-    # Errors of TLS, such as an expired certificate, are ValueErrors as well as OSErrors.
+    """Return whether republishing the message will fail too: it is too large or malformed, or a permission or a queue is missing."""
+    # TLS errors, such as an expired certificate, are ValueErrors as well as OSErrors.
     if isinstance(error, (*MALFORMED_ERRORS, SerializationError)) and not isinstance(error, OSError):
         return True
     return any(
@@ -56,12 +59,12 @@ def is_permanent(error: BaseException) -> bool:
     )
 
 
-def is_protocol_error(reply: Any) -> bool:
-    """Return whether a reply of Redis is the error that it sends for an oversized argument, before it closes the connection."""
+def is_protocol_error(reply: object) -> bool:
+    """Return whether a reply is the error that Redis sends for an oversized argument before it closes the connection."""
     return isinstance(reply, exceptions.ResponseError) and "Protocol error" in str(reply)
 
 
-def within_redis_limits(client: Any, size: int, write: Callable[[], Any]) -> Any:
+def within_redis_limits(client: Redis, size: int, write: Callable[[], Any]) -> Any:
     """Write a value of `size` bytes to Redis, and return the reply.
 
     Redis closes the connection of a client that exceeds proto-max-bulk-len or client-query-buffer-limit, and only administrators can
@@ -89,22 +92,22 @@ def within_redis_limits(client: Any, size: int, write: Callable[[], Any]) -> Any
 
 
 def is_transient_write_error(error: Exception) -> bool:
-    """Tell whether Redis refuses writes for a while only.
+    """Return whether Redis refused a write only temporarily.
 
-    For want of replicas or memory, while it becomes a replica, or until an operator removes a key that somebody has made
-    something else than a queue.
+    That is the case while it has too few replicas or no free memory, while it becomes a replica, and while a queue's key holds another
+    data type, which lasts until an operator deletes the key.
     """
-    # redis-py tells which command of a pipeline it was.
-    told = str(error).rpartition(" of pipeline caused error: ")[2]
-    return isinstance(error, exceptions.OutOfMemoryError) or told.startswith(("NOREPLICAS", "UNBLOCKED", "WRONGTYPE"))
+    # In a pipeline, redis-py prefixes the error with the command that failed.
+    reason = str(error).rpartition(" of pipeline caused error: ")[2]
+    return isinstance(error, exceptions.OutOfMemoryError) or reason.startswith(("NOREPLICAS", "UNBLOCKED", "WRONGTYPE"))
 
 
-#: Seconds until the next try of a claim or a publish that Redis refuses for a while.
+#: Seconds before a claim or a publish is retried after a transient write error.
 REFUSED_WAIT = 0.5
 
 
 class Unconfirmed(OperationalError, PlatformError):
-    """A publish that Redis refused for now, or that too few replicas confirmed in time. It is safe to publish again."""
+    """Redis refused a publish temporarily, or too few replicas confirmed it in time. It is safe to publish again."""
 
     # Result backends store this name, and processes of earlier releases look it up.
     __module__ = "celery_platform.redis_transport"

@@ -1,7 +1,7 @@
 """Resolves an application's own exchanges and bindings in the sender.
 
-The broker has only the deployment's queues, one exchange each, and the application may not declare others. So the sender works out
-which queues plain Celery's message would have reached, and publishes to that queue.
+The broker has only the deployment's queues, with one exchange each, and the application may not declare others. So the sender works
+out which queue the message would have reached on plain Celery, and publishes to that queue.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ def name_of(entity: Any) -> Any:
     return getattr(entity, "name", entity)
 
 
-def _is_per_worker(queue: Any) -> bool:
+def _is_per_worker(queue: Queue) -> bool:
     return bool(_UNIQUE.search(queue.name)) and isinstance(queue, Broadcast)
 
 
@@ -67,8 +67,8 @@ class Topology:
         return queue.exchange if name_of(queue.exchange) else self._exchange
 
     def _bindings(self, queue: Any) -> list[tuple[Any, str]]:
-        further = [(item.exchange, item.routing_key or "") for item in queue.bindings]
-        return [(self._exchange_of(queue), queue.routing_key or self._routing_key), *further]
+        extra = [(item.exchange, item.routing_key or "") for item in queue.bindings]
+        return [(self._exchange_of(queue), queue.routing_key or self._routing_key), *extra]
 
     def has_exchange(self, name: str | None) -> bool:
         """Return whether any of the application's queues is bound to this exchange."""
@@ -82,13 +82,13 @@ class Topology:
         return sorted({exchange.name for exchange in exchanges if exchange.type not in ("direct", "topic", "fanout")})
 
     def targets(self, queue: str, exchange: str | None, routing_key: str | None) -> list[str]:
-        """Return the queues that the bindings select for a message; nothing if Celery would publish it by its queue's name."""
-        own = self.queues.get(queue)
+        """Return the queues that the bindings select for a message, or an empty list if Celery would publish it by queue name."""
+        declared = self.queues.get(queue)
         if not exchange or not routing_key:
             # As in celery/app/amqp.py, send_task_message.
-            if own is None or self._exchange_of(own).type == "direct":
+            if declared is None or self._exchange_of(declared).type == "direct":
                 return []
-            exchange, routing_key = exchange or self._exchange_of(own).name, routing_key or own.routing_key or self._routing_key
+            exchange, routing_key = exchange or self._exchange_of(declared).name, routing_key or declared.routing_key or self._routing_key
         return [
             name
             for name, item in self.queues.items()

@@ -1,4 +1,4 @@
-"""How Celery reaches its broker and its result backend: URLs with their passwords, TLS, Sentinel, timeouts."""
+"""Builds Celery's connection settings for the broker and the result backend: URLs, passwords, TLS, Sentinel and timeouts."""
 
 from __future__ import annotations
 
@@ -10,42 +10,41 @@ from urllib.parse import quote, urlsplit, urlunsplit
 from celery_platform._brokers import routing
 from celery_platform.settings import SecretStr, Settings
 
-#: Seconds. kombu's defaults wait for ever on a half-open connection. A frozen Redis is given up after SOCKET_TIMEOUT by who
-#: sends a task, and after twice the interval of health checks by who waits for one; sooner with Sentinel, which has named
-#: another master by then: so long after the time that replicas have for a publish.
+#: Seconds that a Redis command may take. By default, kombu waits indefinitely on a half-open connection.
 SOCKET_TIMEOUT = 10
+#: With Sentinel, a command may take `confirm_timeout` plus these seconds. Sentinel has elected another master by then.
 SENTINEL_SOCKET_TIMEOUT = 2
-CONNECT_TIMEOUT = 5
-#: For each Sentinel that is asked: one whose host is gone is the first of them for some.
+#: Seconds to connect to Redis or to one RabbitMQ node. It equals Celery's default `broker_connection_timeout`.
+CONNECT_TIMEOUT = 4
+#: Seconds to wait for each Sentinel. Some clients query a Sentinel whose host is down first.
 SENTINEL_TIMEOUT = 2
+#: Seconds between health checks. A process that waits for a task detects a frozen Redis after two intervals.
 HEALTH_CHECK_INTERVAL = 5
 SENTINEL_HEALTH_CHECK_INTERVAL = 2
-#: The same for RabbitMQ, whose heartbeats find a dead connection sooner.
+#: Read and write timeout for RabbitMQ, in seconds. Heartbeats detect a dead connection sooner.
 RABBITMQ_TIMEOUT = 30
-#: Seconds that Celery gives a node to answer a new connection (broker_connection_timeout).
-CONNECT_TIMEOUT = 4
-#: Seconds until a publisher takes a message for lost that RabbitMQ does not confirm: longer than the election of a leader.
+#: Seconds that a publisher waits for RabbitMQ to confirm a message. It must exceed the time for a leader election.
 CONFIRM_TIMEOUT = 30
-#: Seconds between two looks for a lost broker: at first, by how much more each time, and at most. Celery leaves kombu's
-#: 2, 4, 6 … 30, by which a worker finds the new master of a failover seconds after the producers did.
+#: Seconds between reconnection attempts: initial value, increment and maximum. With kombu's default of 2, 4, 6 … 30, a worker
+#: finds the new master several seconds later than the producers do after a failover.
 RECONNECT_BACKOFF = {"interval_start": 0.5, "interval_step": 0.1, "interval_max": 5}
 RESULT_RETRY_POLICY = {"timeout": 5.0}
 
-#: Variables of the environment by which Celery overrides its configuration (celery/app/utils.py, Settings, 5.7.0).
+#: Environment variables that override Celery's configuration (celery/app/utils.py, Settings, 5.7.0).
 CELERY_URL_VARIABLES = ("CELERY_BROKER_URL", "CELERY_BROKER_READ_URL", "CELERY_BROKER_WRITE_URL", "CELERY_RESULT_BACKEND")
 
 
 def clear_url_variables() -> None:
-    """Let the deployment's broker and result backend win over the environment, as they do over the application's configuration."""
+    """Remove CELERY_URL_VARIABLES from the environment, so that they cannot override the deployment's broker and result backend."""
     for name in CELERY_URL_VARIABLES:
         os.environ.pop(name, None)
 
 
 def with_password(url: str, password: SecretStr | None) -> str:
-    """Return the URL, or each of several with `;` between them, with this password for its user."""
+    """Return a URL, or a `;`-separated list of URLs, with the password inserted."""
     if password is None:
         return url
-    return ";".join(_with_password(one, password.get_secret_value()) for one in url.split(";"))
+    return ";".join(_with_password(part, password.get_secret_value()) for part in url.split(";"))
 
 
 def _with_password(url: str, password: str) -> str:
@@ -58,40 +57,39 @@ def _with_password(url: str, password: str) -> str:
 
 
 def publish_policy(seconds: float) -> dict[str, Any]:
-    """Return the default `task_publish_retry_policy`, which retries for about this long."""
+    """Return the default `task_publish_retry_policy`, which retries for about `seconds`."""
     return {"max_retries": seconds, "interval_start": 0.1, "interval_step": 0.2, "interval_max": 1.0}
 
 
 def celery_config(settings: Settings) -> dict[str, Any]:
-    """Return Celery's own settings for the broker and the result backend."""
+    """Return the Celery settings for the broker and the result backend."""
     config: dict[str, Any] = {
         "broker_url": with_password(settings.broker_url, settings.broker_password),
         "broker_pool_limit": settings.pool_limit,
         "broker_connection_retry_on_startup": True,
-        # None is "for ever": a worker waits for its broker, it does not give up after 100 tries.
+        # None means no limit. By default, a worker exits after 100 attempts.
         "broker_connection_max_retries": None,
         "task_publish_retry_policy": publish_policy(settings.publish_timeout),
     }
     if settings.uses_redis_broker:
-        # kombu's own transport looks for unacknowledged messages every 100 s, and a killed worker's lock holds it off for
-        # 300 s: a lost worker's tasks would wait that long beyond the visibility timeout.
+        # kombu's transport checks for unacknowledged messages every 100 s, and a killed worker's lock blocks the check for 300 s.
+        # A dead worker's tasks would be redelivered that much later than the visibility timeout.
         sweep = {"unacked_restore_interval": 2, "unacked_restore_throttle": 1, "unacked_mutex_expire": 15}
-        ours = {name: getattr(settings, name) for name in ("confirm_replicas", "confirm_timeout", "lease")}
-        config["broker_transport_options"] = _redis_options(settings, settings.broker_url) | sweep | ours | {"schedules": True}
+        atomic = {name: getattr(settings, name) for name in ("confirm_replicas", "confirm_timeout", "lease")}
+        config["broker_transport_options"] = _redis_options(settings, settings.broker_url) | sweep | atomic | {"schedules": True}
         if tls := redis_tls(settings, settings.broker_url):
             config["broker_use_ssl"] = tls
     if settings.uses_rabbitmq:
         config["broker_heartbeat"] = 20
         config["broker_transport_options"] = {
             "confirm_publish": True,
-            "confirm_timeout": CONFIRM_TIMEOUT,  # rabbitmq_transport.py
-            # For all nodes together: kombu has that of one, and so no time left for the next where a host is switched off.
+            "confirm_timeout": CONFIRM_TIMEOUT,
+            # The total for all nodes. kombu allows the time for one node, which leaves none for the next if the first host is down.
             "connect_retries_timeout": CONNECT_TIMEOUT * len(settings.broker_url.split(";")),
-            "declare": settings.declare_queues,  # rabbitmq_transport.py
-            "entrances": routing.publish_exchanges(settings),  # rabbitmq_transport.py
-            "previous_password": previous.get_secret_value()
-            if (previous := settings.broker_previous_password)
-            else None,  # rabbitmq_transport.py
+            # rabbitmq/transport.py reads the next three options, and `confirm_timeout`.
+            "declare": settings.declare_queues,
+            "entrances": routing.publish_exchanges(settings),
+            "previous_password": previous.get_secret_value() if (previous := settings.broker_previous_password) else None,
             "read_timeout": RABBITMQ_TIMEOUT,
             "write_timeout": RABBITMQ_TIMEOUT,
         }
@@ -118,7 +116,7 @@ def _result_config(settings: Settings) -> dict[str, Any]:
 
 
 def socket_timeout(settings: Settings, url: str) -> int:
-    """Return how many seconds a command may take with the Redis behind a URL of the settings."""
+    """Return the seconds that a command may take on the broker's or the result backend's Redis URL."""
     return settings.confirm_timeout + SENTINEL_SOCKET_TIMEOUT if url.startswith("sentinel") else SOCKET_TIMEOUT
 
 
@@ -141,9 +139,9 @@ def _redis_options(settings: Settings, url: str) -> dict[str, Any]:
 
 
 def sentinel_options(settings: Settings) -> dict[str, Any]:
-    """Return how redis-py connects to Sentinel itself: user, password, TLS, timeouts."""
-    # With options of its own, redis-py derives no timeout for these connections. It would try each Sentinel eleven times, a minute
-    # and more for one that is cut off, before it asks the next one.
+    """Return redis-py's options for connections to the Sentinels: user, password, TLS and timeouts."""
+    # With explicit options, redis-py does not inherit a timeout for these connections. It would also try each Sentinel eleven times
+    # before the next one, which takes more than a minute if that Sentinel is unreachable.
     options: dict[str, Any] = {"socket_timeout": SENTINEL_TIMEOUT, "socket_connect_timeout": SENTINEL_TIMEOUT, "retry": None}
     if settings.sentinel_password:
         options["password"] = settings.sentinel_password.get_secret_value()
@@ -155,13 +153,13 @@ def sentinel_options(settings: Settings) -> dict[str, Any]:
 
 
 def redis_tls(settings: Settings, url: str) -> dict[str, Any] | None:
-    """Return redis-py's options for TLS with the Redis behind a URL of the settings, or None for plain text."""
+    """Return redis-py's TLS options for a Redis URL, or None if the connection does not use TLS."""
     if not url.startswith("rediss") and not (url.startswith("sentinel") and settings.tls_ca_file):
         return None
     return {
         "ssl_cert_reqs": ssl.CERT_REQUIRED,
         "ssl_check_hostname": True,
-        # None: those of the system.
+        # None selects the system's CA certificates.
         "ssl_ca_certs": str(settings.tls_ca_file) if settings.tls_ca_file else None,
         "ssl_certfile": str(settings.tls_cert_file) if settings.tls_cert_file else None,
         "ssl_keyfile": str(settings.tls_key_file) if settings.tls_key_file else None,
@@ -174,6 +172,6 @@ def _rabbitmq_tls(settings: Settings) -> dict[str, Any]:
         "ca_certs": str(settings.tls_ca_file) if settings.tls_ca_file else None,
         "certfile": str(settings.tls_cert_file) if settings.tls_cert_file else None,
         "keyfile": str(settings.tls_key_file) if settings.tls_key_file else None,
-        # None is each host's own name (rabbitmq_transport.py); without an entry, py-amqp verifies no name.
+        # None verifies each host against its own name (rabbitmq/transport.py). Without this key, py-amqp verifies no name.
         "server_hostname": settings.tls_server_name,
     }

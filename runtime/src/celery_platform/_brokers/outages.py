@@ -58,7 +58,7 @@ class BufferingDispatcher(EventDispatcher):
     rejects with every later event, so such an event is dropped.
     """
 
-    def _publish(self, event: Any, producer: Any, routing_key: str, **_: object) -> None:
+    def _publish(self, event: dict[str, Any], producer: Any, routing_key: str, **_: object) -> None:
         if producer is not None and self.buffer_while_offline:
             producer = SimpleNamespace(publish=functools.partial(_publish_or_drop, producer))
         super()._publish(event, producer, routing_key)

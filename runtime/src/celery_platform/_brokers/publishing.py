@@ -1,6 +1,6 @@
-"""Publishes tasks: gives up in time when the broker does not take one, and lets a countdown of any length arrive with RabbitMQ.
+"""Wraps `app.send_task` to enforce the publish timeout, and to deliver countdowns of any length on RabbitMQ.
 
-Both guard against defects of Celery and kombu 5.7.0; each says where that is, and when it can go.
+Both wrappers work around defects of Celery and kombu 5.7.0.
 """
 
 from __future__ import annotations
@@ -31,45 +31,47 @@ from celery_platform.settings import Settings
 logger = logging.getLogger("celery_platform.publishing")
 
 
-#: What says how long to wait for a broker.
+#: The keys of a retry policy that control how long to wait for the broker.
 RETRY_OPTIONS = frozenset({"max_retries", "interval_start", "interval_step", "interval_max"})
 
 
 def install(app: Celery, settings: Settings) -> None:
-    """Guard what an application publishes. Comes before whatever else wraps `app.send_task`."""
+    """Wrap an application's `send_task`. Call this before anything else wraps it."""
     if settings.uses_rabbitmq:
         fix_delayed_delivery(app, settings.declare_queues)
         if settings.declare_queues and patches.DELAYED_SEND.is_needed:
-            # Workers of later versions do this themselves.
+            # From Celery 5.5, workers declare them without help.
             signals.worker_init.connect(lambda **_: declare_delays(app), weak=False)
     if not settings.broker_url.startswith("memory"):
         limit_publish_time(app, settings.publish_timeout)
 
 
 def limit_publish_time(app: Celery, seconds: float) -> None:
-    """Let a task that the broker does not take in so many seconds be an error for its sender, and not earlier.
+    """Make `send_task` raise OperationalError if the broker has not accepted the task after `seconds`, and not earlier.
 
-    kombu counts tries only (kombu/connection.py, ensure). With RabbitMQ each may wait for its confirmation, which takes half an
-    hour where most nodes of a cluster are gone, or be refused at once by all nodes, which takes moments while they restart; with
-    Redis each may wait for a host that does not answer, or be refused at once while there is no master. And the first connection is
-    not tried again at all after four seconds (default_channel). The last try may end later, by the time for a connection and an
-    answer, or a confirmation. Can go when kombu takes a time as well.
+    kombu only counts attempts (kombu/connection.py, ensure), whose duration varies widely. On RabbitMQ, each attempt may wait for its
+    confirmation, which adds up to half an hour if most nodes are down, or be refused immediately while all nodes restart. On Redis, each
+    may wait for an unresponsive host, or be refused immediately while there is no master. The first connection is not retried at all
+    after four seconds (default_channel).
+
+    The last attempt may overrun the limit by the time for a connection and a reply, or for a confirmation.
+    Can be removed when kombu also accepts a time limit.
     """
     send = app.send_task
 
     @functools.wraps(send)
     def send_task(*args: Any, retry_policy: dict[str, Any] | None = None, **options: Any) -> Any:
-        # The application's own policy holds. A seventh positional argument is the caller's producer.
+        # The application's own policy takes precedence. A seventh positional argument is the caller's producer.
         if app.conf.task_publish_retry_policy != publish_policy(seconds) or len(args) > 6:
             return send(*args, retry_policy=retry_policy, **options)
         producer = options.pop("producer", None) or options.pop("publisher", None)
-        end = time.monotonic() + seconds
+        deadline = time.monotonic() + seconds
 
-        def check(error: Exception, interval: float) -> None:
-            if time.monotonic() > end:
+        def check_deadline(error: Exception, interval: float) -> None:
+            if time.monotonic() > deadline:
                 raise OperationalError(f"The broker did not accept the task: {error}") from error
 
-        policy = app.conf.task_publish_retry_policy | {"errback": check, "max_retries": None} | (retry_policy or {})
+        policy = app.conf.task_publish_retry_policy | {"errback": check_deadline, "max_retries": None} | (retry_policy or {})
         if options.get("connection") or not options.get("retry", app.conf.task_publish_retry):
             return send(*args, retry_policy=policy, producer=producer, **options)
         with app.producer_or_acquire(producer) as connected:
@@ -80,24 +82,25 @@ def limit_publish_time(app: Celery, seconds: float) -> None:
 
 
 def fix_delayed_delivery(app: Celery, declares: bool = True) -> None:
-    """Let a countdown or ETA of any length arrive, no earlier than asked for.
+    """Make a countdown or ETA of any length arrive, and not early.
 
-    With quorum queues (celery/app/base.py, send_task):
-    - one of less than a second is a ValueError, as a delay is cut to whole seconds. Here it is a second.
-      Can go when calculate_routing_key takes 0.
-    - an exchange is ignored: the message goes to the queue of the route. Here the queue that it stands for is found
-      (queues.py), and one of others is an error. Can go when Celery 5.7.0's KeyError for routes without a queue is fixed.
-    - a retry goes to the exchange that its message came by, which is the last of the delays if that had one. No task is to be sent to it,
-      and it leads nowhere without a delay. Here a retry goes to its queue. Can go when Celery sends a retry to the queue of its message.
-    - what delays it is declared by workers only: before the first one ran, it is a 404, or lost. Here whoever sends the
-      first one declares it. Can go when Celery declares it for senders.
+    With quorum queues, Celery has these defects (celery/app/base.py, send_task):
+
+    - A delay is truncated to whole seconds, so one below a second raises ValueError. It is rounded up here.
+      Can be removed when calculate_routing_key accepts 0.
+    - An exchange is ignored, and the message goes to the route's queue. Here the exchange is resolved to its queue (routing.py), and an
+      unknown exchange is an error. Can be removed when Celery 5.7.0's KeyError for routes without a queue is fixed.
+    - A retry is published to the exchange that delivered its message. For a delayed message that is the last delay exchange, which must
+      not be published to and routes nowhere without a delay. Here a retry goes to its queue. Can be removed when Celery does the same.
+    - Only workers declare the delay queues, so before the first worker has run, a delayed task fails with a 404 or is lost. Here the
+      sender declares them before its first delayed task, if `declares` is set. Can be removed when Celery declares them for senders.
     """
     send = app.send_task
     declare = Once(lambda: declare_delays(app))
 
     @functools.wraps(send)
     def send_task(
-        name: str, args: Any = None, kwargs: Any = None, countdown: Any = None, eta: Any = None, *more: Any, **options: Any
+        name: str, args: Any = None, kwargs: Any = None, countdown: Any = None, eta: Any = None, *rest: Any, **options: Any
     ) -> Any:
         router = routing.router_of(app)
         if not router and not options.get("queue") and (queue := routing.addressed_queue(options, app.amqp.queues)):
@@ -107,15 +110,15 @@ def fix_delayed_delivery(app: Celery, declares: bool = True) -> None:
             eta = datetime.fromisoformat(eta) if isinstance(eta, str) else eta
             delay = (maybe_make_aware(eta).astimezone(UTC) - app.now().astimezone(UTC)).total_seconds()
         if delay and delay > 0:
-            # Celery looks at the clock again: an ETA in 1.0001 seconds is one of less than a second by then.
+            # Celery reads the clock again, and by then an ETA in 1.0001 seconds is less than a second away.
             if delay < (2 if eta else 1):
                 countdown, eta = math.ceil(delay), None
             if not options.get("retries") and not (router and router.resolves(options)):
                 _check_exchange(options)
-            # In a task, its worker has.
+            # Inside a task, the worker has already declared them.
             if declares and app.current_worker_task is None:
                 declare()
-        return send(name, args, kwargs, countdown, eta, *more, **options)
+        return send(name, args, kwargs, countdown, eta, *rest, **options)
 
     patches.SEND_TASK.set(app, send_task)
 
@@ -130,7 +133,7 @@ def _check_exchange(options: dict[str, Any]) -> None:
 
 
 class Once:
-    """Does a thing once in a process, unless it fails."""
+    """Calls a function until it has succeeded once in this process."""
 
     def __init__(self, do: Callable[[], None]) -> None:
         self.do = do
@@ -138,7 +141,7 @@ class Once:
         self.lock = threading.Lock()
 
     def __call__(self) -> None:
-        """Do it, if it is not done."""
+        """Call the function, unless it has already succeeded."""
         if not self.done:
             with self.lock:
                 if not self.done:
@@ -147,12 +150,12 @@ class Once:
 
 
 def declare_delays(app: Celery) -> None:
-    """Declare what delays messages, and all queues that they may be for.
+    """Declare the delay exchanges and queues, and declare and bind all task queues.
 
-    Who may not declare is left to what is there: without it, publishing is an error.
+    A missing permission is only logged. The process then relies on existing declarations, and publishing fails if there are none.
 
     Raises:
-        OperationalError: if the broker cannot be reached; it is waited for as for publishing.
+        OperationalError: if the broker is still unreachable after the retries of the publish policy.
     """
     policy = app.conf.task_publish_retry_policy
     with app.connection_for_write() as connection:

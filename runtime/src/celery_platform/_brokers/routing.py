@@ -1,4 +1,4 @@
-"""Queues, and which task goes to which."""
+"""Defines the deployment's queues, and routes tasks to them."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import fnmatch
 import functools
 import logging
 from collections.abc import Container, Iterator, Mapping
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from celery import Celery, signals
 from celery.app import routes
@@ -19,29 +19,33 @@ from celery_platform._core import patches
 from celery_platform._core.constants import DEAD_LETTERS
 from celery_platform.settings import PREFIX, Route, Settings, as_written
 
+if TYPE_CHECKING:
+    from celery import Task
+    from celery.worker import WorkController
+
 logger = logging.getLogger("celery_platform.queues")
 
-#: The end of the name of a worker's own queue (`worker_direct`).
+#: The suffix of a worker's direct queue (`worker_direct`).
 DIRECT_SUFFIX = ".dq2"
-#: The options of a route that choose its queue.
+#: The route options that select a queue.
 ADDRESS = ("queue", "exchange", "routing_key", "exchange_type")
 DECLARE = "Add each queue to celery_app_queues and to a worker in celery_worker_list"
 NO_ARGUMENTS = "Use a separate queue for urgent tasks, and the task option `expires` in place of a message TTL"
 
 
 def celery_config(settings: Settings) -> dict[str, Any]:
-    """Return Celery's own settings for queues and routes."""
+    """Return the Celery settings for queues and routes."""
     config: dict[str, Any] = {
         "task_default_queue": settings.default_queue,
         "task_queues": [_queue(queue.name, settings) for queue in settings.queues],
-        # A misspelt queue is an error for the sender, not a queue that nobody consumes.
+        # The sender gets an error for a misspelt queue. Otherwise Celery would create a queue that no worker consumes.
         "task_create_missing_queues": False,
         "task_routes": (Router(settings),),
     }
     if settings.uses_rabbitmq:
         config["task_default_queue_type"] = "quorum"
         config["task_default_exchange_type"] = "topic"
-        # After a lost connection, Celery would take fewer tasks for a while. Before 5.7, it cannot take more again from a quorum queue.
+        # After a lost connection, Celery lowers the prefetch count for a while. Before 5.7, it cannot raise it again on a quorum queue.
         config["worker_enable_prefetch_count_reduction"] = False
     return config
 
@@ -60,21 +64,21 @@ def _publish_exchange(name: str) -> str:
 
 
 def publish_exchanges(settings: Settings) -> dict[str, str]:
-    """Return by which exchanges a RabbitMQ that declares the queues itself takes messages, by the names of those that Celery sends to.
+    """Return the exchanges to publish to when the deployment has declared the queues, by the exchange names that Celery uses.
 
-    Celery calls the exchange of a queue like the queue. Who may send to the one and read from the other could then also bind and unbind
-    them, for which RabbitMQ asks for no more. Without such a RabbitMQ, an application declares its exchanges itself, and sends to these.
+    Celery gives an exchange the same name as its queue. Permission to publish to the exchange and to read the queue would then also allow
+    binding and unbinding them, because RabbitMQ requires nothing more. The result is empty if the application declares its own exchanges.
     """
     names = () if settings.declare_queues else (*(queue.name for queue in settings.queues), level_name(MAX_LEVEL), DEAD_LETTERS)
     return {name: _publish_exchange(name) for name in names}
 
 
 class Router:
-    """Names queue and priority of a task, as Celery calls it: by the settings, or else by the application's own routes.
+    """A Celery router that selects a task's queue and priority from the settings, or else from the application's routes.
 
     Args:
-        settings: Their routes come first.
-        own: What the application has as `task_routes`. A queue that is not declared is warned of, and not used.
+        settings: The settings, whose routes take precedence.
+        own: The application's `task_routes`. A route to an undeclared queue is logged and ignored.
         topology: The application's own queues and exchanges.
     """
 
@@ -86,17 +90,17 @@ class Router:
         self.broadcasts = list(self.topology.broadcasts) if settings.uses_rabbitmq else []
         self._routes = routes.prepare(own)
         self._priorities = {queue.name: queue.priority for queue in settings.queues}
-        # A message that no queue takes is an error for the sender, not lost.
+        # The sender gets an error for an unroutable message, which would otherwise be lost.
         self._common = {"mandatory": True} if settings.uses_rabbitmq else {}
         self._warned: set[tuple[str, str]] = set()
 
-    def __call__(self, name: str, args: Any, kwargs: Any, options: dict[str, Any], task: Any = None, **_: Any) -> dict[str, Any]:
-        """Return the route of a task. Celery lets `options` win over it, so an address that is resolved here is removed from them."""
-        own = routes.Router(self._routes).lookup_route(name, args, kwargs, options, task) or {}
-        own = {"queue": own} if isinstance(own, str) else own
-        found = self._of_inventory(name)
-        route = {key: value for key, value in own.items() if key not in ADDRESS}
-        targets = self._targets(name, options, own)
+    def __call__(self, name: str, args: Any, kwargs: Any, options: dict[str, Any], task: Task | None = None, **_: object) -> dict[str, Any]:
+        """Return the route of a task. Celery gives `options` precedence, so an address that is resolved here is removed from them."""
+        app_route = routes.Router(self._routes).lookup_route(name, args, kwargs, options, task) or {}
+        app_route = {"queue": app_route} if isinstance(app_route, str) else app_route
+        configured = self._configured_route(name)
+        route = {key: value for key, value in app_route.items() if key not in ADDRESS}
+        targets = self._targets(name, options, app_route)
         queue = targets[0]
         if not self.knows(queue) and not options.get("queue"):
             if (name, queue) not in self._warned:
@@ -107,7 +111,7 @@ class Router:
         if not options.get("exchange") or self.resolves(options):
             for key in ADDRESS:
                 options.pop(key, None)
-        for priority in (found.priority, own.get("priority"), self._priorities.get(queue)):
+        for priority in (configured.priority, app_route.get("priority"), self._priorities.get(queue)):
             if priority is not None:
                 route["priority"] = priority
                 break
@@ -116,22 +120,22 @@ class Router:
         # The queue is always named: without it, Celery 5.7.0 fails on every countdown with quorum queues.
         return self._common | route | {"queue": _queue(queue, self.settings) if self._is_direct(queue) else queue}
 
-    def _of_inventory(self, name: str) -> Route:
+    def _configured_route(self, name: str) -> Route:
         return next((route for pattern, route in self.settings.routes.items() if fnmatch.fnmatchcase(name, pattern)), Route())
 
-    def _targets(self, name: str, options: Mapping[str, Any], own: Mapping[str, Any]) -> list[str]:
+    def _targets(self, name: str, options: Mapping[str, Any], app_route: Mapping[str, Any]) -> list[str]:
         """Return the queues that a task would reach on plain Celery, but at least one. The queue that it names comes first."""
         if name_of(options.get("exchange")) == broadcast.EXCHANGE:
             return [options["routing_key"]]
-        if queue := self._of_inventory(name).queue:
-            own = {"queue": queue}
+        if queue := self._configured_route(name).queue:
+            app_route = {"queue": queue}
             if not any(options.get(key) for key in ADDRESS):
                 return [queue]
-        address = {key: name_of(options.get(key) or own.get(key)) for key in ADDRESS}
+        address = {key: name_of(options.get(key) or app_route.get(key)) for key in ADDRESS}
         named = name_of(options.get("queue")) or addressed_queue(options, self._priorities)
         if named and not (address["exchange"] or address["routing_key"]) and named not in self.topology.queues:
             return [named]
-        # A retry names the queue that it came from, whatever the route says.
+        # A retry names the queue that it came from, which takes precedence over the route.
         if named and options.get("exchange") and not self.topology.has_exchange(address["exchange"]):
             return [named]
         queue = named or address["queue"]
@@ -141,11 +145,11 @@ class Router:
             return by_exchange[:1]
         bound = self.topology.targets(queue or self.topology.default_queue, address["exchange"], address["routing_key"])
         if not queue and (not bound or bound == [self.topology.default_queue]):
-            return [addressed_queue(own, self._priorities) or self.settings.default_queue]
+            return [addressed_queue(app_route, self._priorities) or self.settings.default_queue]
         return sorted(bound, key=lambda target: target != queue) or [queue]
 
     def static_targets(self, name: str, options: Mapping[str, Any]) -> list[str]:
-        """Return the queues that a task would reach on plain Celery, without calling routers that are code."""
+        """Return the queues that a task would reach on plain Celery, without calling router functions."""
         maps = [route for route in self._routes if isinstance(route, routes.MapRoute)]
         return self._targets(name, options, routes.Router(maps).lookup_route(name) or {})
 
@@ -162,7 +166,7 @@ class Router:
         return exchange == broadcast.EXCHANGE or self.topology.has_exchange(exchange) or bool(addressed_queue(options, self._priorities))
 
     def describe(self) -> list[Any]:
-        """Return the routes as an operator reads them, in their order."""
+        """Return the routes for display, in order of precedence."""
         own = self.own if isinstance(self.own, list | tuple) else [self.own]
         return [item for item in (as_written(self.settings.routes), *own) if item]
 
@@ -174,7 +178,7 @@ def router_of(app: Celery) -> Router | None:
 
 
 def has_direct_queues(settings: Settings) -> bool:
-    """Return whether workers may declare the queues that `worker_direct` asks for."""
+    """Return whether workers may declare the queues that `worker_direct` needs."""
     return not settings.uses_rabbitmq or settings.declare_queues
 
 
@@ -188,13 +192,13 @@ def install(app: Celery, settings: Settings) -> None:
 
     @functools.wraps(send)
     def send_task(*args: Any, **options: Any) -> Any:
-        # Celery looks a name up among the declared queues before it calls a router.
+        # Celery looks up a name in the declared queues before it calls a router.
         if isinstance(name := options.get("queue"), str) and name.endswith(DIRECT_SUFFIX):
             options["queue"] = _queue(name, settings)
         return send(*args, **options)
 
-    def consume_own_queue(sender: Any, **_: Any) -> None:
-        # In place of Celery's classic queue, to which RabbitMQ could not deliver a countdown.
+    def consume_own_queue(sender: WorkController, **_: object) -> None:
+        # Replaces Celery's classic queue, to which RabbitMQ could not deliver a countdown.
         app.amqp.queues.select_add(_queue(sender.hostname + DIRECT_SUFFIX, settings))
 
     patches.SEND_TASK.set(app, send_task)
@@ -202,11 +206,11 @@ def install(app: Celery, settings: Settings) -> None:
 
 
 def undeclared_routes(own: Any, settings: Settings) -> dict[str, str]:
-    """Return which queues that are not declared an application's routes name, by patterns; routers of code are not asked."""
+    """Return the undeclared queues in an application's routes, by task pattern. Router functions are not called."""
     names = {queue.name for queue in settings.queues}
     maps = [item.map | item.patterns for item in routes.prepare(own) if isinstance(item, routes.MapRoute)]
     wanted = {key: route.get("queue") if isinstance(route, Mapping) else route for item in maps for key, route in item.items()}
-    # The inventory's routes win.
+    # The inventory's routes take precedence.
     routed = [pattern for pattern, route in settings.routes.items() if route.queue]
     covered = {fnmatch.translate(pattern) for pattern in routed}
     found = {
@@ -244,10 +248,10 @@ def unsupported(topology: Topology, settings: Settings) -> Iterator[tuple[str, s
 
 
 def addressed_queue(options: Mapping[str, Any], names: Container[str]) -> str | None:
-    """Return the one of these queues that a task's exchange and routing key stand for; None if that is none.
+    """Return the queue in `names` that a task's exchange and routing key address, or None.
 
-    Some applications name those. A retry does, too, with those that its message came by (signature_from_request in
-    celery/app/task.py): without this it would leave the queue that it was sent to.
+    Some applications address queues this way. So does a retry, which reuses the exchange and routing key of its message
+    (celery/app/task.py, signature_from_request) and would otherwise move to another queue.
     """
     key = DELAY_PREFIX.sub("", options.get("routing_key") or "")
     exchange = name_of(options.get("exchange"))

@@ -1,4 +1,4 @@
-"""What a broker tells of its queues: what waits, what is held, what is scheduled, and dead letters."""
+"""Polls the broker for the numbers of waiting, unacknowledged and scheduled tasks, and of dead letters."""
 
 from __future__ import annotations
 
@@ -20,24 +20,24 @@ from celery_platform.settings import Settings
 logger = logging.getLogger("celery_platform.broker_state")
 
 
-#: Seconds that one answer of the broker may take, and all that a scrape waits for.
+#: Seconds to wait for one reply from the broker, and for a whole poll during a scrape.
 REPLY_TIMEOUT, POLL_TIMEOUT = 3, 4
 
 
 @dataclass
 class BrokerStats:
-    """What the broker tells."""
+    """The result of one poll."""
 
     #: Messages by queue and priority.
     lengths: dict[tuple[str, str], int] = field(default_factory=dict)
-    #: By queue; only RabbitMQ tells.
+    #: Consumers by queue. RabbitMQ only.
     consumers: dict[str, int] = field(default_factory=dict)
-    #: Messages that are unacknowledged; only Redis tells.
+    #: Unacknowledged messages. Redis only.
     unacknowledged: int | None = None
-    #: When the first lease ends, in seconds since the epoch; only Redis has leases.
+    #: Unix time at which the earliest lease expires. Redis only.
     first_lease: float | None = None
     dead_letters: int = 0
-    #: Tasks whose time is to come, by queue, and the time of the first of them; only Redis tells.
+    #: Tasks that are not yet due, by queue, and the Unix time of each queue's earliest scheduled task. Redis only.
     scheduled: dict[str, int] = field(default_factory=dict)
     next_scheduled: dict[str, float] = field(default_factory=dict)
     #: RabbitMQ's error for each queue whose length is unknown, including the dead letter queue.
@@ -45,17 +45,17 @@ class BrokerStats:
 
 
 class RedisPoller:
-    """Looks into Redis, where kombu keeps its lists."""
+    """Reads the statistics from the transport's keys in Redis."""
 
     def __init__(self, settings: Settings) -> None:
-        self.client: Any = connections.redis_client(settings, settings.broker_url, settings.broker_password, REPLY_TIMEOUT)
+        self.client = connections.redis_client(settings, settings.broker_url, settings.broker_password, REPLY_TIMEOUT)
         self.prefix = settings.key_prefix
         self.lists = {(queue.name, step): list_key(queue.name, step) for queue in settings.queues for step in PRIORITIES}
         self.names = [queue.name for queue in settings.queues]
         self.visibility_timeout = settings.visibility_timeout
 
     def poll(self) -> BrokerStats:
-        """Ask all at once. Scheduled tasks that are due count as waiting with priority 0, because workers take them first."""
+        """Poll in one round trip. Scheduled tasks that are due count as waiting with priority 0, because workers take them first."""
         now = time.time()
         with self.client.pipeline(transaction=False) as pipe:
             for key in self.lists.values():
@@ -86,7 +86,7 @@ class RedisPoller:
 
 
 class RabbitMQPoller:
-    """Looks into RabbitMQ by passive declarations. AMQP does not tell which tasks run."""
+    """Reads the statistics from RabbitMQ with passive declarations. AMQP does not report unacknowledged messages."""
 
     def __init__(self, app: Celery, settings: Settings) -> None:
         self.app = app
@@ -95,7 +95,7 @@ class RabbitMQPoller:
         self.connection: Any = None
 
     def poll(self) -> BrokerStats:
-        """Ask for one queue after the other; once more if the connection that there was is gone."""
+        """Poll each queue in turn. If the existing connection fails, reconnect and poll again."""
         if self.connection:
             try:
                 return self._poll()
@@ -103,7 +103,7 @@ class RabbitMQPoller:
                 logger.debug("Reconnecting to the broker: %s", error)
                 self._close()
         options = {"read_timeout": REPLY_TIMEOUT, "write_timeout": REPLY_TIMEOUT}
-        # Nobody would send heartbeats between two looks.
+        # Nothing would send heartbeats between polls.
         self.connection = self.app.connection_for_read(heartbeat=0, connect_timeout=REPLY_TIMEOUT, transport_options=options)
         try:
             self.connection.ensure_connection(timeout=POLL_TIMEOUT, interval_start=0, interval_step=0.1)
@@ -113,23 +113,23 @@ class RabbitMQPoller:
             raise
 
     def _poll(self) -> BrokerStats:
-        look = BrokerStats()
+        stats = BrokerStats()
         with self.connection.channel() as channel:
             for name in [*self.names, DEAD_LETTERS]:
                 try:
                     _, messages, consumers = channel.queue_declare(name, passive=True)
                 except self.connection.channel_errors as error:
-                    # py-amqp has opened the channel again.
+                    # py-amqp has reopened the channel.
                     logger.debug("Cannot inspect queue %s: %s", name, error)
                     # A queue that clients declare on first use is empty until then. RabbitMQ also answers 404 for a queue that is down.
                     if not (self.declares and isinstance(error, NotFound) and "no queue" in str(error)):
-                        look.errors[name] = str(error)
+                        stats.errors[name] = str(error)
                     continue
                 if name == DEAD_LETTERS:
-                    look.dead_letters = messages
+                    stats.dead_letters = messages
                 else:
-                    look.lengths[name, ""], look.consumers[name] = messages, consumers
-        return look
+                    stats.lengths[name, ""], stats.consumers[name] = messages, consumers
+        return stats
 
     def _close(self) -> None:
         connection, self.connection = self.connection, None
@@ -137,5 +137,5 @@ class RabbitMQPoller:
 
 
 def poller_for(app: Celery, settings: Settings) -> RedisPoller | RabbitMQPoller:
-    """Return what looks into the broker of an application."""
+    """Return the poller for an application's broker."""
     return RedisPoller(settings) if settings.uses_redis_broker else RabbitMQPoller(app, settings)

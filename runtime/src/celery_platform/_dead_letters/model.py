@@ -1,7 +1,7 @@
-"""Dead letters: tasks that failed for good, to be looked at and run again. `deliveries.py` decides which ones do.
+"""The data model of a dead letter and of its original message.
 
-The same message is kept once. Another one with the same id, which every sender can choose, is kept beside it: there are as many
-dead letters as messages that differ, and none makes room for a later one.
+Identical messages are stored once. Any sender can choose a task ID, so a different message with the same ID is stored as a separate
+dead letter, and never replaces the first.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ import time
 from collections import Counter
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, replace
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from celery.exceptions import InvalidTaskError
 from kombu import compression
@@ -23,34 +23,37 @@ from celery_platform._brokers.errors import is_too_large
 from celery_platform._core.constants import DEAD_LETTERS
 from celery_platform._core.messages import BROKER_HISTORY, MALFORMED_ERRORS, MAX_NUMBER, is_plain, storable
 
-#: Header with the runs of a message before this delivery that did not come to an end.
+if TYPE_CHECKING:
+    from kombu.message import Message
+
+#: Header with the number of unfinished attempts before this delivery.
 RUNS_HEADER = "celery_platform_runs"
-#: Header with the time of the first of these, or of its replay, in seconds since the epoch.
+#: Header with the Unix time of the first of these attempts, or of the message's replay.
 SINCE_HEADER = "celery_platform_since"
-#: Header of a failed task whose dead letter the broker has refused: the dead letter without the message. Such a task is not run.
+#: Header that holds a failed task's dead letter, without the message, if the broker refused to store it. Such a task is not run.
 PARKED_HEADER = "celery_platform_parked"
-#: Header of an `Original` that arrived compressed: the codec. It is never published.
+#: Header with the codec of an `Original` that arrived compressed. It is never published.
 CODEC_HEADER = "celery_platform_codec"
-#: Hash of documents by key in Redis; exchange and queue in RabbitMQ.
+#: The name of the hash of documents in Redis, and of the exchange and the queue in RabbitMQ.
 NAME = DEAD_LETTERS
-#: What a key has behind the task's id. Those of earlier versions have nothing there.
+#: The suffix that follows the task ID in a key. Keys that previous versions wrote have none.
 DIGEST = re.compile(r"~[0-9a-f]{32}\Z")
-#: Headers that tell of earlier deliveries, which a replayed task begins without.
+#: Headers that describe previous deliveries. A replay removes them.
 HISTORY_HEADERS = ("redelivered", RUNS_HEADER, SINCE_HEADER, PARKED_HEADER, *BROKER_HISTORY)
 
-#: What Celery and kombu raise as well of messages and results that they cannot read.
+#: The errors that Celery and kombu raise for unreadable messages and results.
 UNREADABLE_ERRORS = (*MALFORMED_ERRORS, InvalidTaskError, SerializationError, SerializerNotInstalled)
 
 FAILED, REJECTED, WORKER_LOST, TIME_LIMIT = "failed", "rejected", "worker-lost", "time-limit"
 UNKNOWN_TASK, UNDECODABLE, INVALID, EXPIRED = "unknown-task", "undecodable", "invalid", "expired"
-#: A dead letter that cannot be read: it is shown, and can be removed, but not replayed.
+#: The reason of a dead letter that cannot be read. It can be listed and removed, but not replayed.
 UNREADABLE_LETTER = "unreadable"
 REASONS = (FAILED, REJECTED, WORKER_LOST, TIME_LIMIT, UNKNOWN_TASK, UNDECODABLE, INVALID, EXPIRED, UNREADABLE_LETTER)
 
 
 @dataclass(frozen=True, kw_only=True)
 class Original:
-    """A message as it was: the body is neither decoded nor decrypted (only a compressed one is unpacked)."""
+    """A message as it was received. The body is decompressed, but neither decoded nor decrypted."""
 
     queue: str
     exchange: str
@@ -62,17 +65,17 @@ class Original:
     properties: dict[str, Any]
 
     @classmethod
-    def of(cls, message: Any, queue: str) -> Original:
-        """Take a message of kombu, and the name of its queue."""
-        # kombu's own transports have others, too, which no store could write.
+    def of(cls, message: Message, queue: str) -> Original:
+        """Create an instance from a kombu message and the name of its queue."""
+        # kombu's transports also deliver headers that no store could serialize.
         headers = dict(message.headers) if is_plain(message.headers) else {}
-        # Without errors, kombu has unpacked the body.
+        # kombu has decompressed the body, unless it recorded an error.
         if not message.errors and (codec := headers.pop("compression", None)):
             headers[CODEC_HEADER] = codec
-        not_of_the_sender = {"application_headers", "content_type", "content_encoding", "delivery_info", "delivery_tag", "body_encoding"}
+        excluded = {"application_headers", "content_type", "content_encoding", "delivery_info", "delivery_tag", "body_encoding"}
         if not isinstance(message.properties.get("priority"), int):
-            # In Redis it can be anything, by which no queue could be chosen.
-            not_of_the_sender.add("priority")
+            # On Redis the priority can be any value, but only an integer can select a list.
+            excluded.add("priority")
         return cls(
             queue=queue,
             exchange=message.delivery_info.get("exchange") or "",
@@ -81,53 +84,53 @@ class Original:
             content_type=message.content_type,
             content_encoding=message.content_encoding,
             headers=headers,
-            properties={name: value for name, value in message.properties.items() if name not in not_of_the_sender},
+            properties={name: value for name, value in message.properties.items() if name not in excluded},
         )
 
     @property
     def id(self) -> str:
-        """The task's id. One without is named by its content, so that it is kept once."""
+        """The task ID. A message without an ID is identified by the hash of its body, so that it is stored once."""
         return str(self.headers.get("id") or self.properties.get("correlation_id") or hashlib.sha256(self.body).hexdigest())
 
     @property
     def digest(self) -> str:
-        """What tells it from another message with the same id: all that its replay would send, which no redelivery changes."""
+        """A hash that distinguishes messages with the same ID. It covers everything that a replay sends, and survives redelivery."""
         headers = {name: value for name, value in self.fresh().headers.items() if name not in (SINCE_HEADER, "origin")}
         properties = {name: value for name, value in self.properties.items() if name not in ("expiration", "delivery_mode")}
-        # Not as JSON, which cannot tell all that RabbitMQ may hold.
+        # JSON cannot represent every value that RabbitMQ can hold.
         sent = repr((self.queue, self.body, self.content_type, self.content_encoding, headers, properties))
         return hashlib.sha256(sent.encode()).hexdigest()[:32]
 
     @property
     def task(self) -> str:
-        """Its name."""
+        """The task name."""
         return str(self.headers.get("task") or "?")
 
     @property
     def retries(self) -> int:
-        """Which retry it is."""
+        """The number of previous retries."""
         retries = self.headers.get("retries")
         return retries if isinstance(retries, int) and abs(retries) <= MAX_NUMBER else 0
 
     def counted(self, runs: int) -> Original:
-        """Return it with so many runs behind it."""
+        """Return a copy that records `runs` previous attempts."""
         headers = {name: value for name, value in self.headers.items() if name not in HISTORY_HEADERS}
         since = self.headers.get(SINCE_HEADER) or time.time()
         return replace(self, headers=headers | {RUNS_HEADER: runs, SINCE_HEADER: since})
 
     def fresh(self) -> Original:
-        """Return it as if it had never run, to be run now: without retries, runs, ETA and time of expiry."""
-        # What it did before is not taken for its end.
+        """Return a copy that runs immediately as if for the first time: without retries, attempts, ETA and expiry."""
+        # The new time prevents an outcome from before the replay from being mistaken for this run's outcome.
         headers = {name: value for name, value in self.headers.items() if name not in HISTORY_HEADERS} | {SINCE_HEADER: time.time()}
         headers |= {name: value for name, value in {"retries": 0, "eta": None, "expires": None}.items() if name in headers}
         return replace(self, headers=headers)
 
     def without(self, header: str) -> Original:
-        """Return it without a header."""
+        """Return a copy without a header."""
         return replace(self, headers={name: value for name, value in self.headers.items() if name != header})
 
     def publish(self, publish: Callable[[Original], None]) -> None:
-        """Publish it with a function; compressed again if it arrived compressed and is too large otherwise."""
+        """Publish the message with a function. If it is too large and arrived compressed, compress it again."""
         plain = self.without(CODEC_HEADER)
         try:
             publish(plain)
@@ -140,7 +143,7 @@ class Original:
 
 @dataclass(frozen=True, kw_only=True)
 class DeadLetter:
-    """A task that failed for good. Times are seconds since the epoch."""
+    """A task that failed permanently. Times are Unix times."""
 
     id: str
     task: str
@@ -149,7 +152,7 @@ class DeadLetter:
     exception: str
     message: str
     traceback: str | None
-    #: How often the last message was run, and which retry that was.
+    #: The number of attempts of the last message, and that message's retry number.
     runs: int
     retries: int
     #: When the worker received the last message, and when it gave up.
@@ -159,7 +162,7 @@ class DeadLetter:
 
     @property
     def key(self) -> str:
-        """What it is kept under: only the same message has the same."""
+        """The storage key. Only identical messages share a key."""
         return f"{DIGEST.sub('', self.id)}~{self.original.digest}"
 
 
@@ -177,7 +180,7 @@ ORIGINAL_SCHEMA: dict[str, tuple[type, ...]] = {
 
 
 def unreadable_letter(original: Original, error: Exception) -> DeadLetter:
-    """Return what is shown of a dead letter that cannot be read; when it failed is not known."""
+    """Return a placeholder for a dead letter that cannot be read. Its times are unknown, and are 0."""
     return DeadLetter(
         id=storable(original.id),
         task="?",
@@ -194,12 +197,12 @@ def unreadable_letter(original: Original, error: Exception) -> DeadLetter:
     )
 
 
-#: A name of its own, since the stores have a method `list`.
+#: An alias, because the stores' method `list` shadows the builtin.
 Letters = list[DeadLetter]
 
 
 def ids_by_key(keys: Iterable[str]) -> dict[str, str]:
-    """Return by their keys what dead letters are called: as their tasks are, or by the key where several messages have that id."""
+    """Return the display ID for each key: the task ID, or the whole key if several messages share that task ID."""
     ids = {key: DIGEST.sub("", key) for key in keys}
     messages = Counter(ids.values())
     return {key: id if messages[id] == 1 else key for key, id in ids.items()}

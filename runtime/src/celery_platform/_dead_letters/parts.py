@@ -1,4 +1,4 @@
-"""Splits a dead letter that is too large for one message of RabbitMQ, and joins it again.
+"""Splits a dead letter that is too large for one RabbitMQ message, and joins it again.
 
 The document is compressed first, so one part is usually enough. The limit is not known in advance: RabbitMQ does not announce it.
 """
@@ -7,18 +7,21 @@ from __future__ import annotations
 
 import zlib
 from collections.abc import Callable, Iterable
-from typing import Any
+from typing import TYPE_CHECKING
 from uuid import uuid4
 
 from celery_platform._brokers.errors import is_too_large
 from celery_platform._serialization.compression import decompress
 
+if TYPE_CHECKING:
+    from kombu.message import Message
+
 CONTENT_TYPE = "application/x-celery-platform-dead-letter"
-#: Headers of a part: the id that all parts of a document share, its index, and their number.
+#: Headers of a part: the ID that all parts of a document share, the part's index, and the number of parts.
 DOCUMENT, INDEX, COUNT = "document", "part", "parts"
 #: Bytes below which a part is not split further.
 MIN_PART_SIZE = 1024
-#: Bytes of a joined document at most: RabbitMQ's largest message, 512 MiB, doubled by escaping.
+#: Maximum bytes of a joined document: RabbitMQ's largest message, 512 MiB, doubled by escaping.
 MAX_DOCUMENT_SIZE = 2**30
 
 
@@ -47,21 +50,21 @@ def publish_parts(document: str, publish: Callable[..., None]) -> None:
             return
 
 
-def is_part(message: Any) -> bool:
+def is_part(message: Message) -> bool:
     """Return whether a message is a part, and not a task that RabbitMQ itself has dead-lettered."""
     return bool(message.content_type == CONTENT_TYPE and "x-death" not in message.headers)
 
 
-def grouped(messages: Iterable[Any]) -> list[list[Any]]:
+def grouped(messages: Iterable[Message]) -> list[list[Message]]:
     """Return the messages of each dead letter, in the order of their first messages."""
-    groups: dict[str | int, list[Any]] = {}
+    groups: dict[str | int, list[Message]] = {}
     for number, message in enumerate(messages):
         groups.setdefault(str(message.headers.get(DOCUMENT)) if is_part(message) else number, []).append(message)
     return list(groups.values())
 
 
-def joined(parts: list[Any]) -> bytes:
-    """Return the document in the parts; a part that was published twice counts once.
+def joined(parts: list[Message]) -> bytes:
+    """Join the parts into the document. A part that was published twice counts once.
 
     Raises:
         ValueError, LookupError, TypeError: if a part is missing or damaged.

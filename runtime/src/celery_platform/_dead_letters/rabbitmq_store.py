@@ -1,4 +1,4 @@
-"""DOCSTRING."""
+"""Stores dead letters in a RabbitMQ quorum queue."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from dataclasses import replace
 from functools import partial
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from celery import Celery
 from kombu.entity import Exchange, Queue
@@ -35,26 +35,29 @@ from celery_platform._dead_letters.model import (
 from celery_platform._dead_letters.store import DocumentStore
 from celery_platform.settings import Settings
 
+if TYPE_CHECKING:
+    from kombu.message import Message
+
 logger = logging.getLogger("celery_platform.dead_letters")
 
-#: Seconds that RabbitMQ has to confirm a message; py-amqp waits for ever by default.
+#: Seconds to wait for RabbitMQ to confirm a message. By default, py-amqp waits indefinitely.
 CONFIRM_TIMEOUT = 10
-#: Each look into the queue counts as a delivery, and RabbitMQ 4 drops a message at the 20th by default.
+#: Each listing of the queue counts as a delivery, and by default RabbitMQ 4 drops a message at the 20th delivery.
 DELIVERY_LIMIT = 1_000_000
-#: What RabbitMQ calls its own (rabbitmq.com/docs/dlx).
+#: The dead letter reason for each of RabbitMQ's reasons (rabbitmq.com/docs/dlx).
 BROKER_REASONS = {"delivery_limit": WORKER_LOST, "rejected": REJECTED, "expired": EXPIRED}
 Held = list[tuple[list[Any], DeadLetter]]
 
 
 class RabbitStore(DocumentStore):
-    """Dead letters in a quorum queue: our documents, and messages that a policy of RabbitMQ put there.
+    """A store in a quorum queue. The queue holds this store's documents, and messages that a RabbitMQ policy dead-lettered.
 
     Args:
-        app: the application.
-        expire: seconds that our documents are kept.
+        app: The application.
+        expire: Seconds for which documents are kept.
     """
 
-    #: It delays by whole seconds, and what has waited there comes up to one early.
+    #: RabbitMQ delays by whole seconds, and a delayed task can arrive up to one second early.
     least_delay = 2
     queue = Queue(
         NAME,
@@ -74,9 +77,9 @@ class RabbitStore(DocumentStore):
 
     def add(self, letter: DeadLetter) -> None:
         """See Store."""
-        where: dict[str, Any] = {"exchange": self.queue.exchange, "routing_key": NAME, "declare": [self.queue]}
+        address: dict[str, Any] = {"exchange": self.queue.exchange, "routing_key": NAME, "declare": [self.queue]}
         document = self.write(letter)
-        publish: Callable[..., None] = partial(self._publish, **where | {"expiration": self.expire})
+        publish: Callable[..., None] = partial(self._publish, **address | {"expiration": self.expire})
         try:
             publish(document, content_type="application/json", content_encoding="utf-8")
         except Exception as error:
@@ -86,7 +89,7 @@ class RabbitStore(DocumentStore):
 
     @contextmanager
     def _held(self) -> Iterator[Held]:
-        """Take all out of the queue; what is not acknowledged returns to its place at the end, also of this process."""
+        """Fetch all messages. Unacknowledged messages return to their positions when the block ends or the process dies."""
         with self.app.pool.acquire(block=True) as connection:
             connection.ensure_connection(**RETRY_ONCE)
             with connection.channel() as channel:
@@ -101,29 +104,29 @@ class RabbitStore(DocumentStore):
                 ids = ids_by_key(keys)
                 yield [(group, replace(letter, id=ids[key])) for group, letter, key in zip(groups, letters, keys, strict=True)]
 
-    def _letter(self, messages: Any) -> DeadLetter:
-        """Return the dead letter that a message holds or is, or that several hold as its parts."""
+    def _letter(self, messages: list[Message]) -> DeadLetter:
+        """Return the dead letter for a document, the parts of a document, or a message that RabbitMQ dead-lettered."""
         message = messages[0]
         try:
             if parts.is_part(message):
                 return self.read(parts.joined(messages))
-            deaths = message.headers.get("x-death")
-            return self._given_up(message, deaths) if deaths else self.read(message.body)
+            history = message.headers.get("x-death")
+            return self._from_x_death(message, history) if history else self.read(message.body)
         except UNREADABLE_ERRORS as error:
             return unreadable_letter(Original.of(message, "?"), error)
 
-    def _given_up(self, message: Any, deaths: Any) -> DeadLetter:
-        # The latest one is the first; those before tell of delays, each of which RabbitMQ counts as a death.
-        death = deaths[0]
-        original = replace(Original.of(message, death["queue"]), exchange=death["exchange"], routing_key=death["routing-keys"][0])
-        when = death["time"].timestamp()
+    def _from_x_death(self, message: Message, history: list[dict[str, Any]]) -> DeadLetter:
+        # The latest entry comes first. Older entries describe delays, each of which RabbitMQ records as a dead-lettering.
+        entry = history[0]
+        original = replace(Original.of(message, entry["queue"]), exchange=entry["exchange"], routing_key=entry["routing-keys"][0])
+        when = entry["time"].timestamp()
         return DeadLetter(
             id=storable(original.id),
             task=storable(original.task),
-            reason=BROKER_REASONS.get(death["reason"], death["reason"]),
+            reason=BROKER_REASONS.get(entry["reason"], entry["reason"]),
             original=original,
             exception="RabbitMQ",
-            message=death["reason"],
+            message=entry["reason"],
             traceback=None,
             runs=original.headers.get(RUNS_HEADER, 0),
             retries=original.retries,
@@ -133,7 +136,7 @@ class RabbitStore(DocumentStore):
         )
 
     def list(self) -> Letters:
-        """See Store. Meanwhile the queue is empty for others."""
+        """See Store. The queue appears empty to other clients during the call."""
         with self._held() as held:
             latest = {letter.id: letter for _, letter in sorted(held, key=lambda item: item[1].failed)}
         return sorted(latest.values(), key=lambda letter: letter.failed)
@@ -154,7 +157,7 @@ class RabbitStore(DocumentStore):
         return len(removed)
 
     def replay(self, ids: Iterable[str]) -> int:
-        """See Store. Between its two steps a message is in both queues."""
+        """See Store. Between the publish and the acknowledgement, a message is in both queues."""
         wanted, replayed = set(ids), set()
         with self._held() as held:
             for messages, letter in reversed(held):
@@ -166,7 +169,7 @@ class RabbitStore(DocumentStore):
 
     def _replay(self, letter: DeadLetter) -> bool:
         fresh = letter.original.fresh()
-        # Headers that fill their frame leave no room for another one.
+        # Headers that fill their frame leave no room for another header.
         for original in (fresh, fresh.without(SINCE_HEADER)):
             try:
                 self.send(original)
@@ -183,16 +186,16 @@ class RabbitStore(DocumentStore):
         """See Store.
 
         Raises:
-            amqp.exceptions.ChannelError: if the queue is no more.
+            amqp.exceptions.ChannelError: if the queue no longer exists.
         """
         original.publish(partial(self._send, delay=delay))
 
     def _send(self, original: Original, delay: float) -> None:
         queue = self.app.amqp.queues.get(original.queue)
-        where = (queue.exchange, queue.routing_key) if queue else (original.exchange, original.routing_key)
+        address = (queue.exchange, queue.routing_key) if queue else (original.exchange, original.routing_key)
         if delay:
-            where = (level_name(MAX_LEVEL), calculate_routing_key(math.ceil(delay), where[1]))
-        # RabbitMQ would take the time to live anew, and kombu the mode twice.
+            address = (level_name(MAX_LEVEL), calculate_routing_key(math.ceil(delay), address[1]))
+        # RabbitMQ would restart the TTL, and kombu would receive `delivery_mode` twice.
         properties = {name: value for name, value in original.properties.items() if name not in ("expiration", "delivery_mode")}
         properties |= {"content_type": original.content_type, "content_encoding": original.content_encoding, "headers": original.headers}
-        self._publish(original.body, exchange=where[0], routing_key=where[1], declare=[queue] if queue else [], **properties)
+        self._publish(original.body, exchange=address[0], routing_key=address[1], declare=[queue] if queue else [], **properties)

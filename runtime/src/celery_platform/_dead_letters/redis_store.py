@@ -1,4 +1,4 @@
-"""DOCSTRING."""
+"""Stores dead letters in Redis."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from dataclasses import replace
 from functools import partial
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from celery import Celery
 from kombu.utils import json
@@ -32,21 +32,24 @@ from celery_platform._dead_letters.model import (
 from celery_platform._dead_letters.store import DocumentStore
 from celery_platform.settings import Settings
 
+if TYPE_CHECKING:
+    from redis import Redis
+
 logger = logging.getLogger("celery_platform.dead_letters")
 
-#: Sorted set in Redis: keys by the time of their failure.
+#: The sorted set of dead letter keys, scored by the time of the failure.
 INDEX = "dead-letters-by-time"
-#: Old dead letters that one new one removes at most.
+#: Maximum number of old dead letters that are removed when one is added.
 MAX_REMOVED = 1000
 
 
 class RedisStore(DocumentStore):
-    """Dead letters in a hash beside the queues.
+    """A store in a hash on the broker's Redis.
 
     Args:
-        app: the application.
-        expire: seconds that they are kept.
-        most: how many are kept.
+        app: The application.
+        expire: Seconds for which dead letters are kept.
+        most: Maximum number of dead letters.
     """
 
     def __init__(self, app: Celery, expire: int = Settings.dead_letters_expire, most: int = Settings.dead_letters_max) -> None:
@@ -76,8 +79,8 @@ class RedisStore(DocumentStore):
             self._remove_old(client)
 
     def _remove_old(self, client: Any) -> None:
-        """Remove the oldest beyond the age and the number that are kept."""
-        # When an unreadable one failed is not known: 0.
+        """Remove the oldest dead letters that exceed the maximum age or count."""
+        # The range excludes 0, the score of unreadable dead letters, whose failure time is unknown.
         old = client.zrange(INDEX, "(0", time.time() - self.expire, byscore=True, offset=0, num=MAX_REMOVED)
         excess = min(client.hlen(NAME) - self.most, MAX_REMOVED)
         if keys := dict.fromkeys([*old, *(client.zrange(INDEX, 0, excess - 1) if excess > 0 else [])]):
@@ -86,7 +89,7 @@ class RedisStore(DocumentStore):
             logger.warning("Removed %d dead letters that exceeded the maximum age (%d s) or count (%d)", len(keys), self.expire, self.most)
 
     def _keys(self, client: Any) -> dict[str, bytes]:
-        """Return the keys by what `list` calls them, the oldest first. Somebody else may have written any bytes there."""
+        """Return the keys by display ID, oldest first. Another client may have written arbitrary bytes as a key."""
         keys = {key.decode(errors="surrogateescape"): key for key in client.zrange(INDEX, 0, -1)}
         return {id: keys[key] for key, id in ids_by_key(keys).items()}
 
@@ -106,12 +109,12 @@ class RedisStore(DocumentStore):
         return self._read(id, document) if document else None
 
     def _read(self, id: str, document: bytes) -> DeadLetter:
-        """Return a dead letter, whose id is that of its key whatever it says itself."""
+        """Parse a dead letter. Its ID comes from its key, and not from the document."""
         try:
             letter = self.read(document)
         except UNREADABLE_ERRORS as error:
-            where: dict[str, Any] = {"queue": "?", "exchange": "", "routing_key": "", "content_type": None, "content_encoding": None}
-            letter = unreadable_letter(Original(body=document, headers={}, properties={}, **where), error)
+            unknown: dict[str, Any] = {"queue": "?", "exchange": "", "routing_key": "", "content_type": None, "content_encoding": None}
+            letter = unreadable_letter(Original(body=document, headers={}, properties={}, **unknown), error)
         return replace(letter, id=id)
 
     def remove(self, ids: Iterable[str]) -> int:
@@ -125,7 +128,7 @@ class RedisStore(DocumentStore):
         return removed
 
     def replay(self, ids: Iterable[str]) -> int:
-        """See Store. Here each is one atomic step."""
+        """See Store. Each replay is atomic."""
         replayed = 0
         with self._channel() as (channel, client):
             keys = self._keys(client)
@@ -135,25 +138,25 @@ class RedisStore(DocumentStore):
                     replayed += self._replay(channel, client, keys[id], letter.original.fresh().without(CODEC_HEADER))
         return replayed
 
-    def _replay(self, channel: Any, client: Any, key: bytes, original: Original) -> int:
+    def _replay(self, channel: Any, client: Redis, key: bytes, original: Original) -> int:
         names = [channel.global_keyprefix + name for name in (NAME, INDEX, self._key(channel, original), wake_key(original.queue))]
         return int(REPLAY_LETTER.run(client, names, key, *pieces(json.dumps(self._message(channel, original)))))
 
     def send(self, original: Original, delay: float = 0) -> None:
-        """See Store. With kombu's own transport, its worker waits for its time."""
+        """See Store. With kombu's transport, the delay is ignored, and the worker holds the task until its ETA."""
         original.publish(partial(self._send, delay=delay))
 
     def _send(self, original: Original, delay: float) -> None:
         with self._channel() as (channel, client):
             message = self._message(channel, original)
-            # For kombu's own transport, which does not recognise the limits.
+            # kombu's transport does not detect Redis' size limits itself.
             within_redis_limits(client, len(json.dumps(message)), lambda: channel._put(original.queue, message, delay=delay))
 
     def _key(self, channel: Any, original: Original) -> str:
         return str(channel._q_for_pri(original.queue, original.properties.get("priority") or 0))
 
     def _message(self, channel: Any, original: Original) -> dict[str, Any]:
-        """Return a message in kombu's form for brokers without AMQP."""
+        """Return a message in the format of kombu's virtual transports."""
         properties = original.properties | {"delivery_info": {}}
         priority = properties.get("priority") or 0
         arguments = original.content_type, original.content_encoding, original.headers, properties

@@ -1,4 +1,4 @@
-"""DOCSTRING."""
+"""Selects the dead letter store for a broker."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from celery_platform.settings import Settings
 
 
 def store_for(app: Celery, settings: Settings) -> Store | None:
-    """Return the store that belongs to the broker, or None if it keeps nothing (memory://)."""
+    """Return the store for the configured broker, or None if the broker has no storage (memory://)."""
     if settings.uses_redis_broker:
         return RedisStore(app, settings.dead_letters_expire, settings.dead_letters_max)
     return RabbitStore(app, settings.dead_letters_expire) if settings.uses_rabbitmq else None

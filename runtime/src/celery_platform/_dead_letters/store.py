@@ -1,4 +1,4 @@
-"""DOCSTRING."""
+"""The interface of a dead letter store, and the document format that both stores share."""
 
 from __future__ import annotations
 
@@ -30,14 +30,14 @@ from celery_platform._serialization.keyring import DEAD_LETTER, bound_to
 
 logger = logging.getLogger("celery_platform.dead_letters")
 
-#: Characters of the error and of the traceback in that header, which shares one frame with all others.
+#: Maximum characters of the error and of the traceback in PARKED_HEADER, which shares one frame with all other headers.
 MAX_PARKED_ERROR_LENGTH = 2000
 
 
 class Store(Protocol):
-    """Where dead letters are. Their ids are those that `list` tells (names_of).
+    """A store of dead letters. Methods take the IDs that `list` returns (see `ids_by_key`).
 
-    Every method raises the errors of kombu and its drivers if the broker is away.
+    Every method raises the errors of kombu and its drivers if the broker is unavailable.
     """
 
     #: Seconds for which dead letters are kept.
@@ -45,35 +45,35 @@ class Store(Protocol):
 
     @property
     def least_delay(self) -> float:
-        """Seconds until its time from which on a task waits in the broker; infinite if workers have to wait for it."""
+        """The shortest delay, in seconds, for which a task waits in the broker. Infinite if workers must hold delayed tasks."""
 
     def add(self, letter: DeadLetter) -> None:
-        """Keep a dead letter; return once the broker has it."""
+        """Store a dead letter, and return once the broker has accepted it."""
 
     def parked(self, letter: DeadLetter) -> Original:
-        """Return the message of a dead letter that cannot be kept now, marked so that a worker tries that again instead of running it."""
+        """Return the message of a dead letter that cannot be stored now, marked so that a worker retries storing instead of running it."""
 
     def unparked(self, original: Original) -> DeadLetter:
-        """Return the dead letter of such a message; raise one of UNREADABLE if its mark is damaged."""
+        """Return the dead letter of a parked message. Raise one of UNREADABLE_ERRORS if its header is damaged."""
 
     def list(self) -> Letters:
-        """Return all, each message once, the oldest first."""
+        """Return all dead letters without duplicates, oldest first."""
 
     def get(self, id: str) -> DeadLetter | None:
-        """Return one, or None."""
+        """Return a dead letter, or None if the ID is unknown."""
 
     def remove(self, ids: Iterable[str]) -> int:
-        """Forget some; return how many there were."""
+        """Remove dead letters, and return the number that existed."""
 
     def replay(self, ids: Iterable[str]) -> int:
-        """Put the messages of some back on their queues, then forget these; return how many there were that can be read.
+        """Republish the messages of dead letters to their queues, then remove the dead letters. Return the number replayed.
 
-        It can be interrupted at any point: that may run a task twice, it does not lose one. A dead letter is logged and kept
-        if the broker refuses its message, or if its queue is no longer declared.
+        An interruption may run a task twice, but loses none. A dead letter is logged and kept if it is unreadable, if the broker refuses
+        its message, or if its queue is no longer declared.
         """
 
     def send(self, original: Original, delay: float = 0) -> None:
-        """Put a message on its queue, behind the others, or let it come there after so many seconds; return once the broker has it."""
+        """Append a message to its queue after `delay` seconds, and return once the broker has accepted it."""
 
 
 def _with_short_error(letter: DeadLetter, message: int, traceback: int) -> DeadLetter:
@@ -83,7 +83,7 @@ def _with_short_error(letter: DeadLetter, message: int, traceback: int) -> DeadL
 
 
 class DocumentStore:
-    """Dead letters as text. What an exception says is encoded, and so encrypted, as results are."""
+    """Serializes dead letters as JSON. The error message and the traceback are encoded like results, and so encrypted like them."""
 
     def __init__(self, app: Celery) -> None:
         self.app = app
@@ -115,29 +115,30 @@ class DocumentStore:
         return True
 
     def write(self, letter: DeadLetter) -> str:
+        """Return the document for a dead letter."""
         fields = asdict(_with_short_error(letter, MAX_ERROR_LENGTH, MAX_TRACEBACK_LENGTH))
-        said = {name: fields.pop(name) for name in ("message", "traceback")}
+        details = {name: fields.pop(name) for name in ("message", "traceback")}
         with bound_to(DEAD_LETTER, letter.id):
-            return str(json.dumps(fields | {"said": serialization.dumps(said, serializer=self.app.conf.result_serializer)}))
+            return str(json.dumps(fields | {"said": serialization.dumps(details, serializer=self.app.conf.result_serializer)}))
 
     def read(self, text: bytes | str) -> DeadLetter:
         """Return the dead letter in a document.
 
         Raises:
-            one of UNREADABLE: if there is none in it.
+            One of UNREADABLE_ERRORS: if the document is invalid.
         """
         fields = json.loads(text)
-        content_type, encoding, said = fields.pop("said")
+        content_type, encoding, details = fields.pop("said")
         original = Original(**fields.pop("original"))
         try:
             accept = serialization.prepare_accept_content(self.app.conf.result_accept_content or self.app.conf.accept_content)
             with bound_to(DEAD_LETTER, fields["id"]):
-                fields |= serialization.loads(said, content_type, encoding, accept=accept)
+                fields |= serialization.loads(details, content_type, encoding, accept=accept)
         except Exception as error:
-            # Without its key, say. The message itself can still be replayed.
+            # The encryption key may be missing, for example. The message can still be replayed.
             fields |= {"message": f"cannot be decoded: {type(error).__name__}", "traceback": None}
         validate_fields(fields, LETTER_SCHEMA)
         validate_fields(vars(original), ORIGINAL_SCHEMA)
-        # As they are shown.
+        # Raises for times that cannot be displayed.
         _ = datetime.fromtimestamp(fields["received"], UTC), datetime.fromtimestamp(fields["failed"], UTC)
         return DeadLetter(original=original, **fields)

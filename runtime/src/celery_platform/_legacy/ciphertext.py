@@ -7,5 +7,5 @@ the meantime becomes a dead letter, and can be replayed.
 
 from __future__ import annotations
 
-#: The first byte.
+#: The version byte, with which such a ciphertext begins.
 UNBOUND = b"\x01"

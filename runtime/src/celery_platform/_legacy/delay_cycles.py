@@ -1,16 +1,16 @@
-"""The command `celery-platform repair-delays`: frees retries that RabbitMQ 3 holds in its delay queues as dead-letter cycles.
+"""Frees retries that RabbitMQ 3 holds in its delay queues as dead-letter cycles (`celery-platform repair-delays`).
 
 Earlier releases with Celery before 5.6.3 published retries with the header `x-death` of their previous delay. RabbitMQ does not pass
 such a message to a delay queue that the header names, and keeps it out of every consumer's reach. The repair has three steps:
 
-1. `start` binds a temporary queue beside each delay queue, which receives a copy of each message that is routed there.
-2. The operator restarts RabbitMQ, which routes the held messages again and lets go of them once the temporary queue has them. Its
+1. `start` binds a temporary queue alongside each delay queue, which receives a copy of each message that is routed there.
+2. The operator restarts RabbitMQ, which routes the held messages again and releases them once the temporary queue has them. Its
    periodic retries do not: they wait for the delay queue's confirmation as well (rabbit_fifo_dlx_worker.erl, redeliver0, 3.10).
 3. `finish` waits until one periodic retry has passed since `start`, so that every held message has a copy. It then sends a probe through
    each delay queue, because AMQP does not count held messages. Once all probes have arrived, it publishes the copies of held messages
    without the header, discards the others, and removes the temporary queues.
 
-Each step can be repeated. An interruption can run a task twice; it loses none.
+Each step can be repeated. An interruption can run a task twice, but loses none.
 """
 
 from __future__ import annotations
@@ -18,12 +18,16 @@ from __future__ import annotations
 import math
 import time
 from collections.abc import Callable, Iterator
-from typing import Any
+from typing import TYPE_CHECKING, Any
 from uuid import uuid4
 
 import click
 
 from celery_platform._compat.delayed_delivery import DELAY_PREFIX, MAX_LEVEL, level_name
+
+if TYPE_CHECKING:
+    from kombu.message import Message
+    from kombu.transport.pyamqp import Channel, Connection
 
 #: Publishes a received message to the queue in its routing key, with its remaining delay and without its history.
 Republish = Callable[[Any], object]
@@ -44,12 +48,12 @@ BINDINGS = [(level_name(level), "*." * (MAX_LEVEL - level) + "1.#") for level in
 PROBE_BINDINGS = [(level_name(level), level_name(level + 1)) for level in range(MAX_LEVEL)]
 
 
-def start(channel: Any, republish: Republish) -> int:
-    """Begin to collect copies, and publish again the waiting tasks that would be held later; return their number.
+def start(channel: Channel, republish: Republish) -> int:
+    """Start collecting copies, republish the waiting tasks that would be held later, and return their number.
 
     Args:
-        channel: Of a user who may read the delay queues, and declare and bind a queue.
-        republish: Publishes a task again.
+        channel: A channel whose user may read the delay queues, and declare and bind a queue.
+        republish: The function that republishes a task.
     """
     _declare(channel, COPIES)
     for exchange, key in BINDINGS:
@@ -61,14 +65,14 @@ def start(channel: Any, republish: Republish) -> int:
     return sum(_repair_waiting(channel.connection, level, republish) for level in range(MAX_LEVEL, 0, -1))
 
 
-def finish(channel: Any, republish: Republish, timeout: float, retry_interval: int = RETRY_INTERVAL) -> int:
-    """Publish again the tasks that were held, and remove the queue of copies; return their number.
+def finish(channel: Channel, republish: Republish, timeout: float, retry_interval: int = RETRY_INTERVAL) -> int:
+    """Republish the held tasks, remove the queue of copies, and return the number of tasks.
 
     Args:
         channel: As for `start`; its user must also be able to publish to the default exchange.
-        republish: Publishes a task again.
+        republish: The function that republishes a task.
         timeout: Seconds to wait for blocked delay queues, counted from the latest progress.
-        retry_interval: Seconds that must have passed since `start`. The remainder is waited for first.
+        retry_interval: Seconds that must have passed since `start`. The function first waits for the remainder.
 
     Raises:
         amqp.exceptions.NotFound: if no repair was started.
@@ -81,7 +85,7 @@ def finish(channel: Any, republish: Republish, timeout: float, retry_interval: i
     for exchange, key in PROBE_BINDINGS:
         channel.queue_bind(COPIES, exchange, key)
     probes = {_send_probe(channel.connection, queue): queue for _, queue in PROBE_BINDINGS}
-    held: dict[tuple[Any, ...], Any] = {}
+    held: dict[tuple[str, ...], Message] = {}
     deadline = time.monotonic() + timeout
     while probes:
         time.sleep(POLL_INTERVAL)
@@ -106,11 +110,11 @@ def finish(channel: Any, republish: Republish, timeout: float, retry_interval: i
     return len(held)
 
 
-def _declare(channel: Any, queue: str) -> None:
+def _declare(channel: Channel, queue: str) -> None:
     channel.queue_declare(queue, durable=True, auto_delete=False, arguments={"x-queue-type": "quorum"})
 
 
-def _remaining(connection: Any, interval: int) -> int:
+def _remaining(connection: Connection, interval: int) -> int:
     """Return the seconds until `interval` has passed since `start`. If an interruption left no record, return the whole interval."""
     # The record returns to its queue when the channel closes.
     with connection.channel() as channel:
@@ -121,8 +125,8 @@ def _remaining(connection: Any, interval: int) -> int:
     return min(interval, max(0, math.ceil(float(record.headers["started"]) + interval - time.time())))
 
 
-def _send_probe(connection: Any, queue: str) -> str:
-    """Dead-letter a new message from a delay queue; return its id. It reaches the queue of copies after all messages held there."""
+def _send_probe(connection: Connection, queue: str) -> str:
+    """Dead-letter a new message from a delay queue, and return its ID. It reaches the queue of copies after all messages held there."""
     probe = str(uuid4())
     with connection.channel() as channel:
         channel.basic_publish_confirm(channel.prepare_message(b"", properties={"message_id": probe}), exchange="", routing_key=queue)
@@ -133,8 +137,8 @@ def _send_probe(connection: Any, queue: str) -> str:
     return probe
 
 
-def _repair_waiting(connection: Any, level: int, republish: Republish) -> int:
-    """Repair the messages of a delay queue whose way leads to a cycle; the others return to their places when the channel closes."""
+def _repair_waiting(connection: Connection, level: int, republish: Republish) -> int:
+    """Repair the messages of a delay queue whose route leads to a cycle. The others return to their places when the channel closes."""
     repaired = 0
     with connection.channel() as channel:
         for message in _messages(channel, level_name(level)):
@@ -145,11 +149,11 @@ def _repair_waiting(connection: Any, level: int, republish: Republish) -> int:
     return repaired
 
 
-def _collect(channel: Any, held: dict[tuple[Any, ...], Any], probes: dict[str, str]) -> None:
+def _collect(channel: Channel, held: dict[tuple[str, ...], Message], probes: dict[Any, str]) -> None:
     """Add one unacknowledged copy of each held message to `held`, and remove the probes that have arrived from `probes`."""
     for message in _messages(channel, COPIES):
         probes.pop(message.properties.get("message_id"), None)
-        # A message that was just published has come by the highest exchange, and RabbitMQ has not looked for a cycle.
+        # A newly published message comes from the highest exchange, and RabbitMQ has not checked it for a cycle.
         level = LEVELS.get(message.delivery_info["exchange"], MAX_LEVEL)
         if level < MAX_LEVEL and _visited(message).intersection(_remaining_route(message, level)[:1]):
             # A periodic retry before the restart leaves a second copy.
@@ -161,7 +165,7 @@ def _collect(channel: Any, held: dict[tuple[Any, ...], Any], probes: dict[str, s
         message.ack()
 
 
-def _messages(channel: Any, queue: str) -> Iterator[Any]:
+def _messages(channel: Channel, queue: str) -> Iterator[Message]:
     """Yield at most as many messages as a queue has now."""
     for _ in range(channel.queue_declare(queue, passive=True).message_count):
         message = channel.basic_get(queue)
@@ -170,20 +174,20 @@ def _messages(channel: Any, queue: str) -> Iterator[Any]:
         yield channel.message_to_python(message)
 
 
-def _remaining_route(message: Any, level: int) -> list[str]:
+def _remaining_route(message: Message, level: int) -> list[str]:
     """Return the delay queues that a message has yet to pass, from a level downwards."""
     delay = DELAY_PREFIX.match(message.delivery_info["routing_key"])
     bits = delay[0].split(".") if delay else []
     return [level_name(lower) for lower in range(level, -1, -1) if bits and bits[MAX_LEVEL - lower] == "1"]
 
 
-def _visited(message: Any) -> set[str]:
-    """Return the queues that RabbitMQ takes for the start of a cycle: those since the message was last rejected."""
+def _visited(message: Message) -> set[str]:
+    """Return the queues that RabbitMQ treats as the start of a cycle: those visited since the message was last rejected."""
     visited = set()
-    deaths = message.headers.get("x-death")
-    for death in deaths if isinstance(deaths, list) else ():
-        if isinstance(death, dict):
-            if death.get("reason") == "rejected":
+    history = message.headers.get("x-death")
+    for entry in history if isinstance(history, list) else ():
+        if isinstance(entry, dict):
+            if entry.get("reason") == "rejected":
                 break
-            visited.add(str(death.get("queue")))
+            visited.add(str(entry.get("queue")))
     return visited

@@ -1,4 +1,4 @@
-"""The command `celery-platform queues`: tasks that wait in each queue, and who consumes it."""
+"""Counts the waiting tasks and the consumers of each queue (`celery-platform queues`)."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from celery_platform._core.messages import MALFORMED_ERRORS
 from celery_platform.exceptions import BadSettings
 from celery_platform.settings import QueueSetting, Settings
 
-#: Seconds that workers have to reply; the second time is for those on a busy host, before a queue counts as without consumer.
+#: Seconds to wait for workers' replies. The second attempt gives a busy host time before a queue is reported as having no consumer.
 REPLY_TIMEOUTS = (1, 3)
 #: Messages that are read from Redis in one request.
 PAGE_SIZE = 1000
@@ -30,7 +30,7 @@ PAGE_SIZE = 1000
 
 @dataclass(frozen=True)
 class QueueStatus:
-    """A queue: its tasks that no worker has taken yet, those whose time is to come, which only Redis tells, and its workers."""
+    """The numbers of a queue's waiting tasks, scheduled tasks (None on RabbitMQ) and consumers."""
 
     name: str
     waiting: int
@@ -39,7 +39,7 @@ class QueueStatus:
 
     @property
     def stalled(self) -> bool:
-        """Whether tasks wait that nobody will take."""
+        """Whether tasks are waiting and the queue has no consumer."""
         return self.waiting > 0 and not self.consumers
 
 
@@ -47,29 +47,29 @@ def read_status(app: Celery, settings: Settings) -> tuple[list[QueueStatus], int
     """Return the status of all declared queues, and the number of dead letters.
 
     Raises:
-        redis.RedisError: if Redis does not answer.
-        OperationalError: if RabbitMQ does not, or cannot report on a queue (kombu.exceptions).
+        redis.RedisError: if Redis is unavailable.
+        kombu.exceptions.OperationalError: if RabbitMQ is unavailable or cannot report on a queue.
     """
-    look, waiting = _poll(app, settings)
+    snapshot, waiting = _poll(app, settings)
     names = [queue.name for queue in settings.queues]
-    consumers = Counter(look.consumers)
-    # Redis does not know who waits for a list on behalf of which queue: the workers are asked.
+    consumers = Counter(snapshot.consumers)
+    # Redis does not know the consumers of a queue, so ask the workers.
     for timeout in REPLY_TIMEOUTS if settings.uses_redis_broker else ():
         consumers = consumers_of(app, timeout)
         if all(consumers[name] for name in names):
             break
-    return [QueueStatus(name, waiting[name], look.scheduled.get(name), consumers[name]) for name in names], look.dead_letters
+    return [QueueStatus(name, waiting[name], snapshot.scheduled.get(name), consumers[name]) for name in names], snapshot.dead_letters
 
 
 def _poll(app: Celery, settings: Settings) -> tuple[stats.BrokerStats, Counter[str]]:
-    """Return the broker's state and the length of each queue. Raises the errors of `read`."""
-    look = stats.poller_for(app, settings).poll()
-    if look.errors:
-        raise OperationalError("; ".join(f"Cannot read the queue {name}: {error}" for name, error in look.errors.items()))
+    """Return the broker's statistics and the length of each queue. Raises the same errors as `read_status`."""
+    snapshot = stats.poller_for(app, settings).poll()
+    if snapshot.errors:
+        raise OperationalError("; ".join(f"Cannot read the queue {name}: {error}" for name, error in snapshot.errors.items()))
     waiting: Counter[str] = Counter()
-    for (name, _), length in look.lengths.items():
+    for (name, _), length in snapshot.lengths.items():
         waiting[name] += length
-    return look, waiting
+    return snapshot, waiting
 
 
 def consumers_of(app: Celery, timeout: float) -> Counter[str]:
@@ -109,13 +109,13 @@ def _payloads(client: Any, prefix: str, queue: str) -> Iterator[bytes]:
 
 
 def undeclared_queue_tasks(app: Celery, settings: Settings) -> Counter[str]:
-    """Return the number of tasks in each queue that running workers consume and the settings omit. Raises the errors of `read`."""
+    """Return the number of tasks in each undeclared queue that running workers consume. Raises the same errors as `read_status`."""
     found: Counter[str] = Counter()
     for name in consumers_of(app, REPLY_TIMEOUTS[0]).keys() - {queue.name for queue in settings.queues}:
-        # Whoever answers may name anything, including a queue that does not exist.
+        # A reply may contain any name, including that of a queue that does not exist.
         with suppress(BadSettings):
-            look, waiting = _poll(app, replace(settings, queues=[QueueSetting(name)], declare_queues=True))
-            found[name] = waiting[name] + look.scheduled.get(name, 0)
+            snapshot, waiting = _poll(app, replace(settings, queues=[QueueSetting(name)], declare_queues=True))
+            found[name] = waiting[name] + snapshot.scheduled.get(name, 0)
     return +found
 
 

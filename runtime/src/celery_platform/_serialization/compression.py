@@ -1,9 +1,9 @@
-"""Compressed messages and results, unpacked within bounds.
+"""Decompresses messages and results within size limits.
 
-kombu unpacks a message when it arrives, by the header `compression` that its sender wrote, however large it becomes (kombu/message.py,
-5.7.0): 1,364 bytes of bzip2 took 1.4 GB in a worker. Here a message is unpacked up to MOST bytes; a larger message becomes a dead
-letter, as it came. A codec without such a bound is used only if `task_compression` or a task names it. Results are unpacked
-whatever the settings are, since who reads them need not have those of who wrote them, up to MOST_RESULT.
+kombu decompresses a message on arrival, according to the sender's `compression` header and without a limit (kombu/message.py, 5.7.0).
+Here a message that exceeds MAX_MESSAGE_SIZE becomes a dead letter, still compressed. A codec that cannot be limited is accepted only
+if `task_compression` or a task names it. Results are decompressed up to MAX_RESULT_SIZE regardless of the settings, because the reader's
+settings may differ from the writer's.
 """
 
 from __future__ import annotations
@@ -22,21 +22,21 @@ from kombu import compression
 from celery_platform._core import patches
 from celery_platform.settings import Settings
 
-#: The packages that kombu has found for its codecs, and its names for these.
+#: Untyped access to kombu's codec registry, and to the optional codec packages that it imported.
 _kombu: Any = compression
 
-#: Bytes that a message may become: as many as RabbitMQ 4 takes of one that is not compressed (max_message_size).
+#: Maximum bytes of a decompressed message. It equals RabbitMQ 4's limit for an uncompressed message (max_message_size).
 MAX_MESSAGE_SIZE = 16 * 2**20
-#: The same of a result. It is asked for, and one at a time.
+#: Maximum bytes of a decompressed result. It is higher because results are read on request, one at a time.
 MAX_RESULT_SIZE = 256 * 2**20
-#: Bytes that a codec may take for itself; the highest preset of xz needs 65 MiB.
+#: Maximum bytes of a codec's working memory. The highest xz preset needs 65 MiB.
 MAX_CODEC_MEMORY = 2**27
 
 _apps: WeakSet[Celery] = WeakSet()
 
 
 def install(app: Celery, _: Settings) -> None:
-    """Bound what this process unpacks, which is a service of the site's: it refuses messages for any other application, too."""
+    """Limit decompression in this process. It affects every application in the process, so call it only in the deployment's services."""
     _apps.add(app)
     patches.MESSAGE_DECOMPRESS.apply(lambda _: _decompress_message)
     # Unlike codecs.decode, str() accepts only text encodings. It also rejects a number as a body, where bytes() would allocate that many.
@@ -57,55 +57,55 @@ def _decompress_message(body: bytes, kind: str) -> Any:
 
 
 def limit_result_size() -> None:
-    """Bound what this process unpacks of results, and of messages where nothing else does."""
+    """Limit the decompressed size of results in this process, and of messages if `install` has not been called."""
     for name in DECOMPRESSORS.keys() & _kombu._decoders.keys():
         _kombu.register(_kombu._encoders[name], partial(decompress, kind=name, most=MAX_RESULT_SIZE), name)
 
 
 def decompress(data: bytes, kind: str, most: int) -> bytes:
-    """Return what was compressed.
+    """Return the decompressed data. `kind` is a key of DECOMPRESSORS, and `most` is the limit in bytes.
 
     Raises:
-        ValueError: if that is more than so many bytes, or was cut off.
-        the errors of the codec, if it is something else.
+        ValueError: if the data exceeds the limit or is truncated.
+        The codec's errors: if the data is invalid.
     """
     parts = []
     while data:
-        # One more than may be, by which too many are known. (For zlib, 0 is no bound.)
-        text, has_ended, data = DECOMPRESSORS[kind](data, most + 1)
+        # One extra byte reveals that the limit is exceeded. It also avoids 0, which zlib treats as no limit.
+        text, eof, data = DECOMPRESSORS[kind](data, most + 1)
         parts.append(text)
         most -= len(text)
-        if most < 0 or not has_ended:
+        if most < 0 or not eof:
             raise ValueError("the compressed data is truncated or exceeds the size limit when decompressed")
     return b"".join(parts)
 
 
-def _decompressor(make: Callable[[], Any]) -> Callable[[bytes, int], tuple[bytes, bool, bytes]]:
-    """Return a function that gives at most so many bytes of a stream, whether that was all of it, and what follows it."""
+def _decompressor(factory: Callable[[], Any]) -> Callable[[bytes, int], tuple[bytes, bool, bytes]]:
+    """Return a function that returns at most `limit` bytes of a stream, whether the stream has ended, and the data that follows it."""
 
-    def unpack_some(data: bytes, most: int) -> tuple[bytes, bool, bytes]:
-        unpacker = make()
-        return unpacker.decompress(data, most), unpacker.eof, unpacker.unused_data
+    def decompress_stream(data: bytes, limit: int) -> tuple[bytes, bool, bytes]:
+        decompressor = factory()
+        return decompressor.decompress(data, limit), decompressor.eof, decompressor.unused_data
 
-    return unpack_some
-
-
-def _decompress_brotli(data: bytes, most: int) -> tuple[bytes, bool, bytes]:
-    unpacker = _kombu.brotli.Decompressor()
-    # Before brotli 1.2 there is no bound, and this is a TypeError.
-    return unpacker.process(data, output_buffer_limit=most), unpacker.is_finished(), b""
+    return decompress_stream
 
 
-def _decompress_zstd(data: bytes, most: int) -> tuple[bytes, bool, bytes]:
-    # As kombu imports it: Python's own, which is a package before 3.14, or for kombu 5.4 and 5.5 the package zstandard.
-    unpacker = _kombu.zstd.ZstdDecompressor()
-    if hasattr(unpacker, "stream_reader"):
-        with unpacker.stream_reader(data) as reader:
-            return reader.read(most), not reader.read(1), b""
-    return unpacker.decompress(data, most), unpacker.eof, unpacker.unused_data
+def _decompress_brotli(data: bytes, limit: int) -> tuple[bytes, bool, bytes]:
+    decompressor = _kombu.brotli.Decompressor()
+    # Before brotli 1.2 there is no limit parameter, and this raises TypeError.
+    return decompressor.process(data, output_buffer_limit=limit), decompressor.is_finished(), b""
 
 
-#: By kombu's names.
+def _decompress_zstd(data: bytes, limit: int) -> tuple[bytes, bool, bytes]:
+    # kombu imports Python's zstd module (a backport package before 3.14), or the zstandard package in kombu 5.4 and 5.5.
+    decompressor = _kombu.zstd.ZstdDecompressor()
+    if hasattr(decompressor, "stream_reader"):
+        with decompressor.stream_reader(data) as reader:
+            return reader.read(limit), not reader.read(1), b""
+    return decompressor.decompress(data, limit), decompressor.eof, decompressor.unused_data
+
+
+#: The codecs that can be limited, by kombu's content type.
 DECOMPRESSORS = {
     "application/x-gzip": _decompressor(zlib.decompressobj),
     "application/x-bz2": _decompressor(bz2.BZ2Decompressor),

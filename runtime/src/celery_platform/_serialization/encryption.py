@@ -1,36 +1,32 @@
-"""JSON that is encrypted if wanted, and no arguments of tasks where they need not be.
+"""Registers the serializer that encrypts task messages and results as JSON.
 
-Encryption (CELERY_PLATFORM_ENCRYPTION) covers the bodies of task messages and whole results: state, result, traceback,
-children, and what `result_extended` adds. It does not cover what a broker or a monitor needs to see: names and ids of
-tasks, times, retries, priorities, stamps, headers of the application's own; remote control and events are plain JSON.
-Nor does it cover beat's schedule file. Compression gains nothing, as ciphertext does not compress.
+Encryption (CELERY_PLATFORM_ENCRYPTION) covers the bodies of task messages and whole results: state, result, traceback, children, and the
+fields that `result_extended` adds. It does not cover the data that a broker or a monitor needs: task names and IDs, times, retries,
+priorities, stamps and the application's custom headers. Remote control, events and beat's schedule file are not encrypted either.
+Compression gains nothing, because ciphertext does not compress.
 
-What is sealed is bound to what it belongs to: a body to its task's name and id, a result to its task's id, what a chord or a group
-keeps to their id, the text of a dead letter to its id. It is opened as nothing else. Other headers are not authenticated: who may
-write to the broker can send an old message again, with another ETA or number of retries.
+Each ciphertext is bound to its subject, and cannot be decrypted for another: a body to its task's name and ID, a result to its task's ID,
+chord and group data to their ID, and a dead letter's error to its ID. Other headers are not authenticated, so a client that can write to
+the broker can resend an old message with a different ETA or retry count.
 
-Arguments and results are hidden in headers, events, replies to `celery inspect`, and logs; without encryption, headers and
-replies to the application's own processes show them. The texts of exceptions and of tracebacks are left alone: an
-application that puts arguments into them shows them in logs and events.
+Both ends need the keys. Processes that send tasks or read results are producers (celery_platform.producer), with the same credential.
 
-Both ends need the keys: processes that send tasks or read results are producers (producer.py), with the same credential.
+To enable encryption without losing a message, apply each step to all hosts and restart them before the next step:
+    1. Distribute the keys with `off`. Plain text is written, and encrypted messages and results can be read too.
+    2. Set `migrate`. Everything is written encrypted, and plain text can still be read.
+    3. Set `on` once no plain-text message is waiting (including countdowns and retries) and the results have expired. Plain-text
+       messages are then rejected, and plain-text results cannot be read.
+To disable encryption, reverse the steps.
 
-To turn encryption on without losing a message (each step on all hosts, then restart, before the next one):
-    1. Give all hosts the keys, with `off`: plain text is written, encrypted messages and results are read, too.
-    2. `migrate`: all is written encrypted, plain text is still read.
-    3. `on`, once no plain-text message waits (countdowns and retries, too), and results have expired: a message in
-       plain text is then refused, a result in plain text cannot be read.
-Back is the same in reverse.
-
-To rotate keys, which are read at start: add the new key as the last line everywhere and restart; move it to the first
-line everywhere and restart; drop the old one once no message waits that it wrote, and its results have expired.
+Keys are read at startup. To rotate them, add the new key as the last line on all hosts and restart. Then move it to the first line on
+all hosts and restart. Remove the old key once none of its messages is waiting and its results have expired.
 """
 
 from __future__ import annotations
 
 import logging
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from celery import Celery
 from celery.utils import uuid
@@ -49,19 +45,16 @@ from celery_platform._serialization.keyring import TASK, VERSION, KeyRing, bound
 from celery_platform._serialization.result_binding import BindingBackend
 from celery_platform.settings import MASK, PREFIX, Settings
 
-if TYPE_CHECKING:
-    pass
-
 logger = logging.getLogger("celery_platform.serialization")
 
 
-#: What Celery and kombu call our serializer, and what the messages that it writes are labelled with.
+#: The serializer's name in Celery and kombu, and the content type of its messages.
 NAME = "celery-platform"
 CONTENT_TYPE = "application/x-celery-platform"
 
 
 def install(app: Celery, settings: Settings) -> None:
-    """Let an application encrypt, and hide the arguments of its tasks."""
+    """Set up encryption and the redaction of task arguments for an application."""
     if settings.encryption_keys is not None:
         _register(KeyRing(settings.encryption_keys.get_secret_value()), settings)
         use_serializer(app, settings)
@@ -73,38 +66,38 @@ def install(app: Celery, settings: Settings) -> None:
 
 
 def _register(ring: KeyRing, settings: Settings) -> None:
-    writes, reads_plain = settings.encryption != "off", settings.encryption != "on"
+    encrypts, reads_plain = settings.encryption != "off", settings.encryption != "on"
 
     def encode(data: Any) -> bytes:
         text = str_to_bytes(json.dumps(data))
-        return ring.seal(text) if writes else text
+        return ring.seal(text) if encrypts else text
 
-    # Results come without their content type: Celery's backends take what they read for what they would write.
+    # Results have no content type, because Celery's backends assume that they read the format that they write.
     def decode(data: str | bytes | memoryview) -> Any:
         text = bytes(str_to_bytes(data))
         if text.startswith(VERSION) or (text.startswith(UNBOUND) and reads_plain):
             text = ring.open(text)
         elif not reads_plain:
-            told = "encrypted in a legacy format that is not bound to a task" if text.startswith(UNBOUND) else "not encrypted"
-            raise DecodeError(f"the data is {told}, and was rejected because {PREFIX}ENCRYPTION is on")
+            problem = "encrypted in a legacy format that is not bound to a task" if text.startswith(UNBOUND) else "not encrypted"
+            raise DecodeError(f"the data is {problem}, and was rejected because {PREFIX}ENCRYPTION is on")
         return json.loads(text)
 
     serialization.register(NAME, encode, decode, CONTENT_TYPE, content_encoding="binary")
 
 
 def use_serializer(app: Celery, settings: Settings) -> None:
-    """Put the serializer into an application's configuration, which may have been read anew."""
+    """Select the serializer in an application's configuration. Call this again after the configuration is reloaded."""
     accepted = [NAME] if settings.encryption == "on" else [NAME, "json"]
     put(app, {"accept_content": accepted, "result_accept_content": accepted, "result_serializer": NAME})
     if settings.encryption != "off":
-        # Messages of protocol 1 have no names in their headers.
+        # Protocol 1 messages have no task name in their headers.
         put(app, {"task_serializer": NAME, "task_protocol": 2})
-    # Celery has no settings of their own for remote control, it takes those of tasks; monitors have no keys.
+    # Celery uses the task serializer settings for remote control too, but monitors have no keys.
     mailbox.change(app, accept=["json"], serializer="json")
 
 
 def _send_encrypted(app: Celery) -> None:
-    """Override what tasks and callers say about how a message is written."""
+    """Encrypt every task message, regardless of the serializer that a task or a caller requests."""
     send = app.send_task
     overridden: set[str] = set()
 
@@ -115,17 +108,19 @@ def _send_encrypted(app: Celery) -> None:
         countdown: Any = None,
         eta: Any = None,
         task_id: str | None = None,
-        *more: Any,
+        *rest: Any,
         **options: Any,
     ) -> Any:
-        asked = options.get("serializer") or NAME
-        if asked != NAME and name not in overridden:
+        requested = options.get("serializer") or NAME
+        if requested != NAME and name not in overridden:
             overridden.add(name)
-            logger.warning("Task %s requests the serializer %s, but is sent as encrypted JSON because of %sENCRYPTION", name, asked, PREFIX)
+            logger.warning(
+                "Task %s requests the serializer %s, but is sent as encrypted JSON because of %sENCRYPTION", name, requested, PREFIX
+            )
         task_id = task_id or uuid()
         with bound_to(TASK, name, task_id):
             options |= {"serializer": NAME, "argsrepr": MASK, "kwargsrepr": MASK}
-            return send(name, args, kwargs, countdown, eta, task_id, *more, **options)
+            return send(name, args, kwargs, countdown, eta, task_id, *rest, **options)
 
     patches.SEND_TASK.set(app, send_task)
 
@@ -137,7 +132,7 @@ class BindingConsumer(extensions.Wrapper):
         """Return the function that receives each task message."""
         handle = super().create_task_handler(*args, **kwargs)
 
-        def bind_and_handle(message: Any) -> Any:
+        def bind_and_handle(message: Message) -> Any:
             with bound_to(TASK, message.headers.get("task"), message.headers.get("id")):
                 return handle(message)
 

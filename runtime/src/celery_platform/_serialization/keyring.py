@@ -1,4 +1,4 @@
-"""DOCSTRING."""
+"""Encrypts and decrypts data with AES-256-GCM, and binds each ciphertext to its task, result, group, chord or dead letter."""
 
 from __future__ import annotations
 
@@ -20,18 +20,18 @@ if TYPE_CHECKING:
     from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
 
-#: A sealed text: version, key id, label, nonce, ciphertext with its tag. No JSON begins with a version's byte (RFC 8259, 2).
+#: The first byte of the format: version, key ID, label, nonce, ciphertext with its tag. No JSON begins with it (RFC 8259, 2).
 VERSION = b"\x02"
 KEY_ID_SIZE = 8
-#: Bytes of a label: SHA-256 of what the text belongs to.
+#: Bytes of a label, which is the SHA-256 of the ciphertext's subject.
 LABEL_SIZE = 32
-#: Bytes; NIST SP 800-38D, 8.2 and 8.3: 96 bits at random, for at most 2^32 texts under one key.
+#: Bytes of a nonce. NIST SP 800-38D, 8.2 and 8.3: 96 random bits, for at most 2^32 encryptions with one key.
 NONCE_SIZE = 12
 HEADER_SIZE = len(VERSION) + KEY_ID_SIZE + LABEL_SIZE
 
-#: What a sealed text belongs to: one of these, then names and ids.
+#: The kinds of subject. A subject is one of these, followed by names and IDs.
 TASK, RESULT, GROUP, CHORD, DEAD_LETTER = "task", "result", "group", "chord", "dead letter"
-#: The label of what is sealed or opened now. Without one, any text is opened: a worker's process gets only what its worker has opened.
+#: The current subject's label. If it is None, any label is accepted: a pool process only gets data that its worker has verified.
 _label: ContextVar[bytes | None] = ContextVar("label", default=None)
 
 
@@ -42,7 +42,7 @@ def generate_key() -> str:
 
 @contextmanager
 def bound_to(*subject: object) -> Iterator[None]:
-    """Seal and open texts as those of something, for as long as the block runs."""
+    """Bind all encryption and decryption within the block to a subject."""
     token = _label.set(hashlib.sha256(json.dumps([str(part) for part in subject]).encode()).digest())
     try:
         yield
@@ -51,24 +51,24 @@ def bound_to(*subject: object) -> Iterator[None]:
 
 
 class Key(NamedTuple):
-    """A key of AES-256-GCM, and the first 8 bytes of its SHA-256, which sealed texts name it by."""
+    """An AES-256-GCM key and its ID. The ID is the first 8 bytes of the key's SHA-256, and is stored with each ciphertext."""
 
     id: bytes
     cipher: AESGCM
 
 
 class KeyRing:
-    """The keys of a service: the first one writes, all read.
+    """A service's keys. The first key encrypts, and all keys decrypt.
 
     Args:
-        text: one key a line, 32 bytes in base64url, with a comment after a space if wanted.
+        text: One key per line: 32 bytes in base64url, optionally followed by a space and a comment.
 
     Raises:
-        ValueError: if there is no key, or a line that holds none.
+        ValueError: if there is no key, or a line is not a valid key.
     """
 
     def __init__(self, text: str) -> None:
-        # Imported where it is needed: who does not encrypt need not have it.
+        # Imported here, because the package is needed only with encryption.
         from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
         keys = [Key(hashlib.sha256(key).digest()[:KEY_ID_SIZE], AESGCM(key)) for key in parse_keys(text)]
@@ -76,15 +76,15 @@ class KeyRing:
         self.ciphers = dict(keys)
 
     def seal(self, text: bytes) -> bytes:
-        """Return a text encrypted under the first key."""
+        """Encrypt data with the first key."""
         header, nonce = VERSION + self.first.id + (_label.get() or bytes(LABEL_SIZE)), os.urandom(NONCE_SIZE)
         return header + nonce + self.first.cipher.encrypt(nonce, text, header)
 
     def open(self, sealed: bytes) -> bytes:
-        """Return the text that was sealed.
+        """Decrypt data.
 
         Raises:
-            DecodeError: if its key is not in this ring, it is not what was sealed, or it belongs to something else.
+            DecodeError: if the key is not in this ring, the data was modified, or it is bound to another subject.
         """
         from cryptography.exceptions import InvalidTag
 
@@ -95,7 +95,7 @@ class KeyRing:
             raise DecodeError(f"the data is encrypted with key {key_id.hex()}, which is not in the encryption_keys credential")
         try:
             text = self.ciphers[key_id].decrypt(nonce, ciphertext, header)
-        # A nonce or a tag that was cut off is a ValueError.
+        # A truncated nonce or tag raises ValueError.
         except (InvalidTag, ValueError) as error:
             raise DecodeError(f"decryption with key {key_id.hex()} failed: the data is damaged or forged") from error
         if label and label != (_label.get() or label):

@@ -10,9 +10,9 @@ from celery_platform.settings import Settings
 
 
 def install(app: Celery, settings: Settings) -> None:
-    """Keep remote control in JSON, and keep the results readable that 0.2.0 and earlier stored as JSON whatever the application set."""
+    """Keep remote control in JSON, and read the results that 0.2.0 and earlier stored as JSON regardless of `result_serializer`."""
     if app.conf.task_serializer != "json":
-        # Celery uses the serializer of tasks, but monitors do not load the application.
+        # Celery would use the task serializer, which monitors do not know because they do not load the application.
         mailbox.change(app, accept=["json"], serializer="json")
     if app.conf.result_serializer != "json" and settings.encryption_keys is None:
         extensions.add("backend", JsonFallback, app)

@@ -1,4 +1,8 @@
-"""DOCSTRING."""
+"""Masks task arguments and results in message headers, events and replies to `celery inspect`.
+
+Without encryption, headers and replies to the application's own processes still show them. `_observability/logs` masks them in logs.
+Exception messages and tracebacks are not changed, so arguments that an application puts there appear in logs and events.
+"""
 
 from __future__ import annotations
 
@@ -13,10 +17,11 @@ from celery_platform._compat import extensions, mailbox
 from celery_platform.settings import MASK, Settings
 
 if TYPE_CHECKING:
-    pass
+    from kombu.message import Message
+    from kombu.messaging import Producer
 
 
-#: Where Celery shows arguments and results: headers of messages, replies to remote control, and events. (And logs: logs.py.)
+#: The fields in which Celery exposes arguments and results: in message headers, remote control replies and events.
 HEADER_FIELDS = frozenset({"argsrepr", "kwargsrepr"})
 REPLY_FIELDS = frozenset({"args", "kwargs"})
 EVENT_FIELDS = frozenset({"args", "kwargs", "result"})
@@ -37,19 +42,19 @@ def _redacted(fields: Mapping[str, Any], names: frozenset[str]) -> dict[str, Any
 
 
 class RedactingDispatcher(EventDispatcher):
-    """Sends events about tasks without their arguments and results."""
+    """Masks the arguments and results in task events."""
 
     def send(self, type: str, **fields: Any) -> Any:
         """Send an event."""
         return super().send(type, **(_redacted(fields, EVENT_FIELDS) if type.startswith("task-") else fields))
 
-    def publish(self, type: str, fields: dict[str, Any], producer: Any, **options: Any) -> Any:
-        """Send an event with a producer of the caller's."""
+    def publish(self, type: str, fields: dict[str, Any], producer: Producer, **options: Any) -> Any:
+        """Send an event with the caller's producer."""
         return super().publish(type, _redacted(fields, EVENT_FIELDS) if type.startswith("task-") else fields, producer, **options)
 
 
 class RedactingNode(Node):
-    """Answers remote control without arguments of tasks: `inspect active`, `reserved`, `scheduled`, `query_task`, `conf`."""
+    """Masks task arguments in remote control replies: `inspect active`, `reserved`, `scheduled`, `query_task` and `conf`."""
 
     def reply(self, data: Any, *args: Any, **options: Any) -> None:
         """Send a reply."""
@@ -61,8 +66,8 @@ class MonitorRedactingNode(RedactingNode):
 
     def reply(self, data: Any, *args: Any, **options: Any) -> None:
         """Send a reply."""
-        own: Any = self.mailbox
-        reply: Any = Node.reply if options.get("exchange") == own.reply_exchange.name else RedactingNode.reply
+        node_mailbox: Any = self.mailbox
+        reply: Any = Node.reply if options.get("exchange") == node_mailbox.reply_exchange.name else RedactingNode.reply
         reply(self, data, *args, **options)
 
 
@@ -77,16 +82,16 @@ class RedactingConsumer(extensions.Wrapper):
 
     def create_task_handler(self, *args: Any, **kwargs: Any) -> Callable[..., Any]:
         """Return the function that receives each task message."""
-        return _after_hiding(super().create_task_handler(*args, **kwargs))
+        return _with_redacted_headers(super().create_task_handler(*args, **kwargs))
 
-    def on_decode_error(self, message: Any, exc: Exception) -> Any:
+    def on_decode_error(self, message: Message, exc: Exception) -> Any:
         """Handle a message that cannot be decoded."""
-        return _after_hiding(super().on_decode_error)(message, exc)
+        return _with_redacted_headers(super().on_decode_error)(message, exc)
 
 
-def _after_hiding(handle: Callable[..., Any]) -> Callable[..., Any]:
-    def hide_and_handle(message: Any, *args: Any) -> Any:
+def _with_redacted_headers(handle: Callable[..., Any]) -> Callable[..., Any]:
+    def redact_and_handle(message: Message, *args: Any) -> Any:
         message.headers = _redacted(message.headers, HEADER_FIELDS)
         return handle(message, *args)
 
-    return hide_and_handle
+    return redact_and_handle

@@ -1,4 +1,4 @@
-"""DOCSTRING."""
+"""Binds each encrypted result in the result backend to its task, group or chord."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from celery_platform._compat import extensions
 from celery_platform._serialization.keyring import CHORD, GROUP, RESULT, bound_to
 
 if TYPE_CHECKING:
-    pass
+    from celery.app.task import Context as TaskContext
 
 
 def unpickle(kind: type, *args: Any) -> Any:
@@ -44,12 +44,12 @@ class BindingBackend(extensions.Wrapper):
     def __reduce__(self, *args: Any, **kwargs: Any) -> Any:
         return unpickle, super().__reduce__(*args, **kwargs)[1]
 
-    def store_result(self, task_id: Any, *arguments: Any, **options: Any) -> Any:
+    def store_result(self, task_id: str, *arguments: Any, **options: Any) -> Any:
         """Store a state or a result."""
         with bound_to(RESULT, task_id):
             return super().store_result(task_id, *arguments, **options)
 
-    def _get_task_meta_for(self, task_id: Any) -> Any:
+    def _get_task_meta_for(self, task_id: str) -> Any:
         with bound_to(RESULT, task_id):
             return super()._get_task_meta_for(task_id)
 
@@ -62,22 +62,22 @@ class BindingBackend(extensions.Wrapper):
                 found |= super()._mget_to_results([value], [task_id], *arguments)
         return found
 
-    def save_group(self, group_id: Any, *arguments: Any) -> Any:
-        """Store which tasks a group has."""
+    def save_group(self, group_id: str, *arguments: Any) -> Any:
+        """Store the members of a group."""
         with bound_to(GROUP, group_id):
             return super().save_group(group_id, *arguments)
 
-    def restore_group(self, group_id: Any, *arguments: Any, **options: Any) -> Any:
-        """Return which tasks a group has."""
+    def restore_group(self, group_id: str, *arguments: Any, **options: Any) -> Any:
+        """Return the members of a group."""
         with bound_to(GROUP, group_id):
             return super().restore_group(group_id, *arguments, **options)
 
     def apply_chord(self, header_result_args: Any, *arguments: Any, **options: Any) -> Any:
-        """Store which tasks a chord has."""
+        """Store the members of a chord's header."""
         with bound_to(GROUP, header_result_args[0]):
             return super().apply_chord(header_result_args, *arguments, **options)
 
-    def on_chord_part_return(self, request: Any, *arguments: Any, **options: Any) -> Any:
-        """Store the result of a part of a chord for its body, or make its body of all of them."""
+    def on_chord_part_return(self, request: TaskContext, *arguments: Any, **options: Any) -> Any:
+        """Store the result of a chord's header task, and send the chord's body once all results have arrived."""
         with bound_to(CHORD, request.group):
             return super().on_chord_part_return(request, *arguments, **options)

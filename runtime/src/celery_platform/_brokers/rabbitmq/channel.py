@@ -1,4 +1,4 @@
-"""DOCSTRING."""
+"""The RabbitMQ channel: reply timeouts, publisher confirms, and declarations that respect the user's permissions."""
 
 from __future__ import annotations
 
@@ -16,16 +16,17 @@ from kombu.transport import pyamqp
 
 from celery_platform._brokers.errors import TooLarge
 from celery_platform._brokers.rabbitmq.decoding import with_valid_routing_key
+from celery_platform._compat import extensions
 from celery_platform._core.messages import BROKER_HISTORY
 from celery_platform.settings import Settings
 
 logger = logging.getLogger("celery_platform.rabbitmq_transport")
 
-#: Seconds that RabbitMQ has for an answer, such as that a consumer is cancelled.
+#: Seconds to wait for RabbitMQ's reply to a command, such as the cancellation of a consumer.
 REPLY_TIMEOUT = 10
-#: Seconds until a message that RabbitMQ refused is sent again.
+#: Seconds before a nacked message is published again.
 NACK_INTERVAL = 1
-#: Bytes before the properties in their frame: class, weight and size of the body.
+#: Bytes that precede the properties in a content header frame: class, weight and body size.
 CONTENT_HEADER = 12
 #: py-amqp's parameters for publishing, in their order (amqp/channel.py, _basic_publish).
 PUBLISH_PARAMETERS = ("msg", "exchange", "routing_key", "mandatory", "immediate", "timeout", "confirm_timeout", "argsig")
@@ -35,20 +36,20 @@ EVENT_QUEUE = re.compile(r"(?P<prefix>.+)\.[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]
 installed: WeakKeyDictionary[Celery, Settings] = WeakKeyDictionary()
 
 
-class ReplyTimeout:
-    """Waits for what RabbitMQ answers to a command only so long."""
+class ReplyTimeout(extensions.Wrapper):
+    """A mixin for channels and connections that limits the wait for a reply."""
 
-    def wait(self: Any, method: Any, callback: Any = None, timeout: float | None = None, returns_tuple: bool = False) -> Any:
-        """Return what RabbitMQ answers, by default within ANSWER_TIMEOUT.
+    def wait(self, method: Any, callback: Any = None, timeout: float | None = None, returns_tuple: bool = False) -> Any:
+        """Return RabbitMQ's reply. The timeout defaults to REPLY_TIMEOUT seconds.
 
-        py-amqp waits for ever (amqp/abstract_channel.py, wait), and with it a worker that is told to stop. Can go when it has a default.
+        py-amqp waits indefinitely (amqp/abstract_channel.py, wait), which blocks a worker's shutdown. Can be removed when it has a default.
 
         Raises:
-            TimeoutError: if no answer came in time; the connection is of no use then.
+            TimeoutError: if no reply arrived in time. The connection is then unusable.
         """
-        wait, connection = super().wait, self.connection  # type: ignore[misc]
+        wait, connection = super().wait, self.connection
         if method == spec.Basic.Deliver:
-            # A delivery is no answer: an empty queue says nothing about the connection.
+            # A delivery is not a reply: an empty queue says nothing about the connection.
             return wait(method, callback, timeout, returns_tuple)
         try:
             return wait(method, callback, REPLY_TIMEOUT if timeout is None else timeout, returns_tuple)
@@ -75,13 +76,13 @@ class Message(pyamqp.Message):
 
 
 class Channel(ReplyTimeout, pyamqp.Channel):
-    """A channel that waits for no answer for ever, and leaves bodies as they are."""
+    """A channel that limits every wait for a reply, and does not decode message bodies."""
 
     Message = Message
 
     def __init__(self, *arguments: Any, **options: Any) -> None:
         super().__init__(*arguments, **options)
-        # What some encodings decode, none encodes: no dead letter could keep the body.
+        # Some codecs decode to a value that cannot be encoded again, so a dead letter could not store the body.
         self.auto_decode = False
 
     @property
@@ -90,10 +91,10 @@ class Channel(ReplyTimeout, pyamqp.Channel):
         return self.connection is None or bool(self.connection.declare)
 
     def dispatch_method(self, method_sig: Any = None, payload: Any = None, content: Any = None, *, method: Any = None) -> Any:
-        """Take a method of the broker; in the routing key of a message, any bytes.
+        """Handle a method from the broker, and accept any bytes in the routing key of a delivery.
 
-        py-amqp (amqp/serialization.py, loads) wants UTF-8, and raises otherwise as in `decode_any_properties`. Can go with that.
-        `method` is the name that `method_sig` had in 0.2.0.
+        py-amqp (amqp/serialization.py, loads) raises if the key is not UTF-8, with the effects that `decode_any_properties` describes.
+        Can be removed together with that function. `method` is the name that `method_sig` had in 0.2.0.
         """
         method_sig = method_sig or method
         if method_sig == spec.Basic.Deliver:
@@ -103,22 +104,22 @@ class Channel(ReplyTimeout, pyamqp.Channel):
     def basic_publish_confirm(self, *args: Any, **options: Any) -> Any:
         """Publish a message and wait for its confirmation, at most `confirm_timeout` seconds (default: the connection's).
 
-        py-amqp waits for ever (amqp/channel.py, basic_publish_confirm) unless each caller says how long, and then does
-        not close the channel: a late confirmation is taken for the next message's. So is that of a message that RabbitMQ
-        gives back since no queue takes it. Can go when it has a default, and waits for that confirmation, too.
+        py-amqp waits indefinitely (amqp/channel.py, basic_publish_confirm) unless the caller passes a timeout. After a timeout it leaves
+        the channel open, so a late confirmation is attributed to the next message. The same happens to the confirmation of a message that
+        RabbitMQ returns as unroutable. Can be removed when py-amqp has a default timeout and also waits for that confirmation.
 
-        A task that expires is left to its worker, which tells so: RabbitMQ would make a dead letter of it. Can go when
-        Celery (celery/app/base.py, send_task) does not tell both, or a policy can keep it from dead letters.
+        The `expiration` property of a task is removed, so that its worker reports the expiry and RabbitMQ does not dead-letter it. Can be
+        removed when Celery (celery/app/base.py, send_task) stops setting it, or a policy can exempt expired messages from dead-lettering.
 
-        No message is published with the history of an earlier delivery, which a retry copies before Celery 5.6.3. RabbitMQ 3 takes
-        a second pass through a delay queue for a cycle: it holds the message for ever, and after 32 of them, all others in that
-        queue. Can go with support for RabbitMQ 3.
+        The history headers of a previous delivery are removed too. A retry copies them before Celery 5.6.3, and RabbitMQ 3 treats a
+        second pass through a delay queue as a cycle. It holds such a message permanently, and 32 of them block the whole queue.
+        Can be removed together with support for RabbitMQ 3.
 
         Raises:
-            TimeoutError: if none came in time; kombu takes that for a lost connection, and tries again.
-            amqp.exceptions.MessageNacked: if the queue does not take it, say for lack of a majority; kombu tries again.
-            amqp.exceptions.ChannelError: if it is mandatory (queues.py), and there is no queue for it.
-            TooLarge: if its headers do not fit into one frame. RabbitMQ would close the connection, and kombu try again.
+            TimeoutError: if no confirmation arrived in time. kombu treats this as a lost connection, and retries.
+            amqp.exceptions.MessageNacked: if the queue refuses the message, for example without a quorum. kombu retries.
+            amqp.exceptions.ChannelError: if the message is mandatory (_brokers/routing.py) and is routed to no queue.
+            TooLarge: if the headers do not fit into one frame. RabbitMQ would close the connection, and kombu would retry.
         """
         options = _publish_options(args, options)
         message, confirm_timeout = options.pop("msg"), options.pop("confirm_timeout", None)
@@ -131,48 +132,48 @@ class Channel(ReplyTimeout, pyamqp.Channel):
             options["exchange"] = self.connection.entrances.get(options["exchange"], options["exchange"])
         if self.connection is not None and (size := CONTENT_HEADER + len(message._serialize_properties())) > self.connection.frame_max:
             raise TooLarge(f"The message headers ({size} bytes) exceed RabbitMQ's frame_max of {self.connection.frame_max} bytes")
-        # Without a connection, py-amqp raises what kombu connects again for.
+        # Without a connection, py-amqp raises the error that makes kombu reconnect.
         timeout = confirm_timeout or options.get("timeout") or getattr(self.connection, "confirm_timeout", None)
         returned: list[Exception] = []
 
-        def note(error: Exception, *_: Any) -> None:
+        def on_return(error: Exception, *_: object) -> None:
             returned.append(error)
 
-        # As in py-amqp, a handler of the application (kombu's `on_return`) replaces the exception.
+        # As in py-amqp, an application's handler (kombu's `on_return`) replaces the exception.
         if not self.events["basic_return"]:
-            self.events["basic_return"].add(note)
+            self.events["basic_return"].add(on_return)
         try:
             result = super().basic_publish_confirm(message, confirm_timeout=timeout, **options)
         except MessageNacked:
-            # kombu tries again at once, and each time with a new connection.
+            # kombu retries immediately, with a new connection each time.
             time.sleep(NACK_INTERVAL)
             raise MessageNacked("RabbitMQ refused the message: the queue is full or has lost its quorum") from None
         finally:
-            self.events["basic_return"].discard(note)
+            self.events["basic_return"].discard(on_return)
         if returned:
             raise returned[0]
         return result
 
     def exchange_declare(self, exchange: str, type: str, passive: bool = False, durable: bool = False, *args: Any, **options: Any) -> Any:
-        """Declare an exchange that is not durable; others are there."""
+        """Declare an exchange. A durable exchange is skipped if the deployment has declared it."""
         if self._declares or passive or not durable:
             return super().exchange_declare(exchange, type, passive, durable, *args, **options)
         return None
 
     def exchange_bind(self, *arguments: Any, **options: Any) -> Any:
-        """Bind nothing if all bindings of exchanges are there."""
+        """Bind an exchange, unless the deployment has declared all bindings."""
         return super().exchange_bind(*arguments, **options) if self._declares else None
 
     def queue_declare(
         self, queue: str = "", passive: bool = False, durable: bool = False, exclusive: bool = False, *args: Any, **options: Any
     ) -> Any:
-        """Declare a queue that is not durable; see that others are there.
+        """Declare a queue. If the deployment has declared the durable queues, only check that a durable queue exists.
 
         Celery's queues for remote control and events are always exclusive. RabbitMQ 4.3 rejects a queue that is neither durable nor
         exclusive, which is how Celery declares them before 5.7.
 
         Raises:
-            amqp.exceptions.NotFound: if one is not.
+            amqp.exceptions.NotFound: if a queue that is only checked does not exist.
         """
         connection = self.connection
         if connection is not None and not durable and _has_one_reader(queue):
@@ -221,7 +222,7 @@ class Channel(ReplyTimeout, pyamqp.Channel):
         return queue if self.connection is None else str(self.connection.substitutes.get(queue, queue))
 
     def queue_bind(self, queue: str, *arguments: Any, **options: Any) -> Any:
-        """Bind a queue that is this connection's own; others are bound."""
+        """Bind a queue. If the deployment has declared the bindings, bind only queues that this connection declared."""
         queue = self._real_name(queue)
         return super().queue_bind(queue, *arguments, **options) if self._declares or queue in self.connection.own else None
 
@@ -231,7 +232,7 @@ class Channel(ReplyTimeout, pyamqp.Channel):
 
 
 def _publish_options(args: tuple[Any, ...], options: dict[str, Any]) -> dict[str, Any]:
-    """Return all arguments of a publish by py-amqp's names. `message` is the name that `msg` had in 0.2.0."""
+    """Return all publish arguments by py-amqp's parameter names. `message` is the name that `msg` had in 0.2.0."""
     named = dict(zip(PUBLISH_PARAMETERS, args, strict=False))
     options = {"msg" if name == "message" else name: value for name, value in options.items()}
     if len(named) < len(args) or named.keys() & options.keys() or "msg" not in named | options:

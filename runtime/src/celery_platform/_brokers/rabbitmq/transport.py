@@ -1,6 +1,6 @@
-"""kombu's transport for RabbitMQ, with guards for defects of kombu 5.7.0 and py-amqp 5.4.2.
+"""Registers a RabbitMQ transport that works around defects of kombu 5.7.0 and py-amqp 5.4.2.
 
-Each says which defect it is for, where that is, and when it can go.
+Each overriding method, here and in channel.py, names its defect and says when it can be removed.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from celery_platform._brokers.rabbitmq.decoding import decode_any_properties
 from celery_platform._core import patches, patching
 from celery_platform.settings import Settings
 
-#: What the transport's classes below override. If one is no longer there, nothing would call ours.
+#: The library methods that this transport overrides. If a library dropped one, the override would silently never run.
 OVERRIDDEN = (
     (pyamqp.Channel, "basic_consume"),
     (pyamqp.Channel, "basic_publish_confirm"),
@@ -37,7 +37,7 @@ OVERRIDDEN = (
 
 
 class Connection(ReplyTimeout, pyamqp.Connection):
-    """A connection whose timeouts are those of what is waited for."""
+    """A connection whose timeouts apply to the whole wait, and not to each frame."""
 
     Channel = Channel
 
@@ -51,44 +51,44 @@ class Connection(ReplyTimeout, pyamqp.Connection):
     ) -> None:
         super().__init__(*args, **options)
         self.confirm_timeout = confirm_timeout
-        #: False: RabbitMQ has all durable queues, exchanges and bindings already, and this user may not declare any.
+        #: False if the deployment has declared all durable queues, exchanges and bindings, and this user may not declare any.
         self.declare = declare
-        #: Exchanges to send to, by the names of those that Celery means (queues.py).
+        #: The exchange to publish to, by the exchange name that Celery uses (_brokers/routing.py, publish_exchanges).
         self.entrances = entrances or {}
-        #: Queues that are this connection's own.
+        #: The queues that this connection has declared.
         self.own: set[str] = set()
         #: Names of the queues that this connection uses in place of locked ones, by the locked queue's name.
         self.substitutes: dict[str, str] = {}
 
     def drain_events(self, timeout: float | None = None) -> None:
-        """Wait for a method of the broker, at most `timeout` seconds.
+        """Wait at most `timeout` seconds for a method from the broker.
 
-        In py-amqp (amqp/connection.py, drain_events) each of the broker's heartbeats starts the timeout anew, so a
-        broker that lives but does not answer is waited for for ever. Can go when it keeps a deadline.
+        In py-amqp (amqp/connection.py, drain_events), each heartbeat restarts the timeout, so it waits indefinitely for a broker that is
+        alive but does not reply. Can be removed when py-amqp uses a deadline.
 
         Raises:
-            TimeoutError: if none came in time.
+            TimeoutError: if no method arrived in time.
         """
         if not timeout:
             super().drain_events(timeout)
             return
-        end = time.monotonic() + timeout
+        deadline = time.monotonic() + timeout
         while not self.blocking_read(timeout):
-            timeout = end - time.monotonic()
+            timeout = deadline - time.monotonic()
             if timeout <= 0:
                 raise TimeoutError("Timed out waiting for RabbitMQ")
 
 
 class Transport(pyamqp.Transport):
-    """kombu's transport for RabbitMQ, with the guards."""
+    """kombu's RabbitMQ transport, with this module's connection class and support for password rotation."""
 
     Connection = Connection
 
     def establish_connection(self) -> Any:
-        """Connect, with the previous password where the new one is refused.
+        """Connect, and fall back to the previous password if the new one is refused.
 
         Raises:
-            AccessRefused: if RabbitMQ takes neither (amqp.exceptions).
+            amqp.exceptions.AccessRefused: if RabbitMQ refuses both.
         """
         client: Any = self.client
         previous = (client.transport_options or {}).get("previous_password")
@@ -100,31 +100,31 @@ class Transport(pyamqp.Transport):
             return self._connect(previous)
 
     def _connect(self, password: str) -> Any:
-        """Connect, and leave `server_hostname: None` as it is: each host is verified against its own name.
+        """Connect, and preserve `server_hostname: None`, so that each host is verified against its own name.
 
-        kombu (kombu/transport/pyamqp.py, establish_connection) writes the first host's name over it, into the dictionary
-        that all connections share. Can go when kombu copies that.
+        kombu (kombu/transport/pyamqp.py, establish_connection) overwrites it with the first host's name, in a dictionary that all
+        connections share. Can be removed when kombu copies the dictionary.
         """
         client: Any = self.client
-        kept = client.ssl, client.password
+        saved = client.ssl, client.password
         client.password = password
         if isinstance(client.ssl, dict):
             client.ssl = dict(client.ssl)
         try:
             return super().establish_connection()  # type: ignore[no-untyped-call]
         finally:
-            client.ssl, client.password = kept
+            client.ssl, client.password = saved
 
 
 class SSLTransport(Transport, pyamqp.SSLTransport):
-    """The same, with TLS."""
+    """The transport for amqps:// URLs."""
 
 
 def install(app: Celery, settings: Settings) -> None:
-    """Let an application reach RabbitMQ by this transport, if that is its broker.
+    """Make an application use this transport if its broker is RabbitMQ.
 
     Raises:
-        UnsupportedVersion: if kombu or py-amqp lacks what it overrides.
+        UnsupportedVersion: if kombu or py-amqp lacks an overridden method.
     """
     if settings.uses_rabbitmq:
         use_transport()
@@ -132,15 +132,15 @@ def install(app: Celery, settings: Settings) -> None:
 
 
 def use_transport() -> None:
-    """Let this process reach RabbitMQ by the transport with the guards.
+    """Register this transport for amqp:// and amqps:// URLs in this process.
 
     Raises:
-        UnsupportedVersion: if kombu or py-amqp lacks what it overrides.
+        UnsupportedVersion: if kombu or py-amqp lacks an overridden method.
     """
     for owner, name in OVERRIDDEN:
         patching.require(owner, name)
     patches.AMQP_PROPERTIES.apply(lambda decoders: decoders | {spec.Basic.CLASS_ID: decode_any_properties})
-    for scheme, guarded in {"amqp": Transport, "amqps": SSLTransport}.items():
-        transport.TRANSPORT_ALIASES[scheme] = f"{__name__}:{guarded.__name__}"
-        # An application that connected while it was imported.
+    for scheme, transport_class in {"amqp": Transport, "amqps": SSLTransport}.items():
+        transport.TRANSPORT_ALIASES[scheme] = f"{__name__}:{transport_class.__name__}"
+        # Cached if the application connected while it was imported.
         transport._transport_cache.pop(scheme, None)

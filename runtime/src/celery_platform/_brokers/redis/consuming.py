@@ -1,4 +1,12 @@
-"""DOCSTRING."""
+"""Claims messages from Redis atomically.
+
+kombu pops a message from its list first and records it as unacknowledged afterwards, so a worker that is killed in between loses it.
+Here a server-side script does both in one step. The record is stored under a new tag for each claim, and not under the sender's tag,
+so that only Python parses the sender's data. The worker owns the message for as long as it renews the lease (leases.py).
+
+A script cannot block. If it finds no message, the worker waits for the wake-up that producers on this transport send with each message.
+Producers on kombu's transport send none, so after a message without a wake-up the worker polls every POLL_INTERVAL for a while.
+"""
 
 from __future__ import annotations
 
@@ -7,7 +15,7 @@ import math
 import time
 from contextlib import suppress
 from queue import Empty
-from typing import Any
+from typing import TYPE_CHECKING, Any
 from uuid import uuid4
 
 from kombu.utils.encoding import bytes_to_str
@@ -21,34 +29,39 @@ from celery_platform._brokers.redis.lua import CLAIM
 from celery_platform._brokers.redis.message import Message, parse_payload
 from celery_platform._brokers.redis.priorities import use_all_lists
 from celery_platform._brokers.redis.qos import QoS
+from celery_platform._compat import extensions
+
+if TYPE_CHECKING:
+    from redis.client import PubSub
 
 logger = logging.getLogger("celery_platform.redis_transport")
 
-#: Seconds until an idle worker looks for messages that came without a wake-up; and while others may send such, and for answers.
+#: Seconds between an idle worker's checks for messages that arrived without a wake-up.
 IDLE_WAIT = 3
+#: The shorter interval, in seconds, while such messages are expected or the channel waits for replies.
 POLL_INTERVAL = 0.1
-#: Seconds since its start, and since the latest message without a wake-up, until a worker expects no such message.
+#: Seconds for which such messages are expected: after the start, and after the latest of them.
 POLL_AT_START, POLL_FOR = 60, 3600
-#: Seconds that it waits at least: Redis takes 0 for ever.
+#: The shortest wait, in seconds. Redis treats 0 as no timeout.
 MIN_WAIT = 0.001
 
 
-class ConsumingChannel:
-    """The consuming half of a channel: claims messages with a script, where kombu sends BRPOP."""
+class ConsumingChannel(extensions.Wrapper):
+    """The consuming half of a channel. It claims messages with a script instead of kombu's BRPOP."""
 
     Message = Message
     QoS = QoS
-    #: Seconds for which a message is a worker's that has taken it and does not renew its lease.
+    #: Seconds for which a worker owns a claimed message without renewing the lease.
     lease = 15
-    #: The command to send next, or being answered, if it is not a claim.
+    #: The next or pending command, if it is not a claim.
     _wait: list[Any] | None = None
-    #: The tag of the latest claim, and when it was sent (time.monotonic).
+    #: The tag of the latest claim, and the time (time.monotonic) at which it was sent.
     _tag = ""
     claimed_at = -math.inf
     #: The payload that is being delivered, already recorded as unacknowledged.
-    _claimed: Any = None
+    _claimed: dict[str, Any] | None = None
     _refused_at = -math.inf
-    #: Whether no wake-up came before the latest claim.
+    #: Whether the latest claim followed a wait that ended without a wake-up.
     _unwoken = False
 
     def __init__(self, *arguments: Any, **options: Any) -> None:
@@ -57,18 +70,18 @@ class ConsumingChannel:
         self.leases = Leases(self)
         super().__init__(*arguments, **options)
         use_all_lists(self)
-        # From which kombu reckons when a reply is overdue, and the connection half open.
+        # kombu derives from this value when a reply is overdue and the connection is half-open.
         self.brpop_timeout = IDLE_WAIT
 
-    def basic_consume(self: Any, queue: str, no_ack: bool = False, *arguments: Any, **options: Any) -> Any:
-        """Consume from a queue; remember whether its messages are acknowledged, or records of others would be left for ever."""
+    def basic_consume(self, queue: str, no_ack: bool = False, *arguments: Any, **options: Any) -> Any:
+        """Consume from a queue. Messages of a `no_ack` queue must not be recorded, because nothing would delete their records."""
         (self._no_ack.add if no_ack else self._no_ack.discard)(queue)
-        consumer = super().basic_consume(queue, no_ack, *arguments, **options)  # type: ignore[misc]
+        consumer = super().basic_consume(queue, no_ack, *arguments, **options)
         if not no_ack:
             self.leases.start()
         return consumer
 
-    def basic_get(self: Any, queue: str, no_ack: bool = False, **_: Any) -> Any:
+    def basic_get(self, queue: str, no_ack: bool = False, **_: object) -> Any:
         """Return the next message of a queue, or None if there is none."""
         with self.conn_or_acquire() as client:
             keys, arguments = self._claim([queue], no_ack)
@@ -84,8 +97,8 @@ class ConsumingChannel:
             self._claimed = None
         return message
 
-    def _brpop_start(self: Any, timeout: Any = None) -> None:
-        """Send a claim or a wait, where kombu sends its BRPOP."""
+    def _brpop_start(self, timeout: float | None = None) -> None:
+        """Send a claim or a wait instead of kombu's BRPOP."""
         queues = self._queue_cycle.consume(len(self.active_queues))
         if not queues:
             return
@@ -96,22 +109,22 @@ class ConsumingChannel:
         else:
             keys, arguments = self._claim(queues)
             command = CLAIM.command(keys, *arguments)
-        # Without redis-py's own health check, which may reconnect where the event loop does not see it. A connection
-        # that is half open is found by kombu's check of an overdue reply.
+        # redis-py's health check may reconnect without the event loop noticing. kombu's check for an overdue reply detects a
+        # half-open connection instead.
         connection.send_command(*command, check_health=False)
 
-    def _claim(self: Any, queues: list[str], no_ack: bool = False) -> tuple[list[str], list[Any]]:
+    def _claim(self, queues: list[str], no_ack: bool = False) -> tuple[list[str], list[Any]]:
         """Return the keys and the arguments of the next claim."""
         self._tag, self.claimed_at = str(uuid4()), time.monotonic()
         keys = [self.global_keyprefix + self.unacked_index_key, self.global_keyprefix + self.unacked_key]
         for queue in queues:
             keys += claim_keys(self.global_keyprefix, queue, self.sep)
         unrecorded = set(queues) if no_ack or not self.ack_emulation else self._no_ack
-        where = [b"" if queue in unrecorded else RECORD_ROUTE + dumps(queue).encode() + b"]" for queue in queues]
-        return keys, [len(queues), self._tag, self.lease - self.visibility_timeout, *where]
+        routes = [b"" if queue in unrecorded else RECORD_ROUTE + dumps(queue).encode() + b"]" for queue in queues]
+        return keys, [len(queues), self._tag, self.lease - self.visibility_timeout, *routes]
 
-    def _brpop_read(self: Any, **_: Any) -> bool:
-        """Read the reply to a claim or a wait, where kombu reads that to its BRPOP."""
+    def _brpop_read(self, **_: object) -> bool:
+        """Read the reply to a claim or a wait instead of the reply to kombu's BRPOP."""
         waited, self._wait = self._wait, None
         try:
             reply = self._reply(self.client.connection)
@@ -134,15 +147,15 @@ class ConsumingChannel:
             return True
         finally:
             self._in_poll = self._claimed = None
-            # As kombu does: only while no command is under way can new credentials be sent.
+            # As in kombu: new credentials can be sent only while no command is pending.
             self._flush_brpop_reauth()
 
-    def _reply(self: Any, connection: Any) -> Any:
-        """Return what Redis answers: None if there is nothing, False if the same has to be asked again."""
+    def _reply(self, connection: Any) -> Any:
+        """Return Redis' reply: None if there is no message, or False if the command must be repeated."""
         try:
             return connection.read_response()
         except exceptions.NoScriptError:
-            # A server that has restarted, or a replica that was promoted.
+            # The server has restarted, or a replica was promoted.
             connection.send_command("SCRIPT LOAD", CLAIM.text, check_health=False)
             connection.read_response()
             return False
@@ -155,31 +168,31 @@ class ConsumingChannel:
             if time.monotonic() - self._refused_at > LOG_INTERVAL:
                 self._refused_at = time.monotonic()
                 logger.error("Cannot fetch tasks from one or more Redis queues: %s", error)
-            # kombu would end the worker. This waits on any server, for more replicas than there are.
+            # kombu would terminate the worker. Waiting for more replicas than exist is a pause that works on any server.
             self._wait = ["WAIT", 2**31 - 1, round(REFUSED_WAIT * 1000)]
             return False
 
-    def close(self: Any) -> None:
-        """Close. In kombu's own, a reply that was under way and is lost leaves the channel half closed, which ends the worker later."""
+    def close(self) -> None:
+        """Close the channel. In kombu, the loss of a pending reply leaves it half closed, which later terminates the worker."""
         if self._in_poll and self._wait:
             self._in_poll.disconnect()
         if self._in_poll:
             with suppress(Empty, *self.connection_errors):
                 self._brpop_read()
-        super().close()  # type: ignore[misc]
+        super().close()
 
-    def _receive_one(self: Any, client: Any) -> Any:
-        """Read what was published to all who listen; JSON that is nested too deep is left out, as kombu leaves out what is none."""
+    def _receive_one(self, client: PubSub) -> Any:
+        """Read a fanout message. JSON that is nested too deeply is skipped, as kombu skips invalid JSON."""
         try:
-            return super()._receive_one(client)  # type: ignore[misc]
+            return super()._receive_one(client)
         except RecursionError as error:
             logger.warning("Cannot decode a broadcast message: %s", error)
             raise Empty from None
 
-    def sweep_bindings(self: Any, *arguments: Any, **options: Any) -> int:
-        """Forget what consumers left that were killed. Who only watches may not do so for the application; workers do."""
+    def sweep_bindings(self, *arguments: Any, **options: Any) -> int:
+        """Remove the bindings of killed consumers. A monitor may not remove the application's bindings, and leaves them to workers."""
         try:
-            return int(super().sweep_bindings(*arguments, **options))  # type: ignore[misc]
+            return int(super().sweep_bindings(*arguments, **options))
         except exceptions.ResponseError as error:
             logger.debug("Cannot remove all stale queue bindings: %s", error)
             return 0

@@ -1,4 +1,4 @@
-"""DOCSTRING."""
+"""Collects remote control replies on Redis without waiting for the timeout."""
 
 from __future__ import annotations
 
@@ -10,10 +10,10 @@ from celery_platform._brokers.redis.producing import listeners
 
 
 class Mailbox(pidbox.Mailbox):
-    """Asks workers by remote control, and waits no longer than until all who were asked have answered.
+    """A mailbox that stops waiting once every worker that received the command has replied.
 
-    kombu waits until none has answered for a second (kombu/pidbox.py, _collect), since it does not know how many there
-    are. Redis tells it. Can go when kombu asks.
+    kombu waits until a second passes without a reply (kombu/pidbox.py, _collect), because it does not know the number of workers.
+    Redis returns that number from PUBLISH. Can be removed when kombu uses it.
     """
 
     def _publish(self, *arguments: Any, **options: Any) -> Any:
@@ -22,10 +22,12 @@ class Mailbox(pidbox.Mailbox):
 
     @property
     def asked(self) -> int | None:
-        """How many workers got this thread's latest question; None if it is not known."""
+        """The number of workers that received this thread's latest command, or None if it is unknown."""
         return getattr(listeners, "count", None)
 
-    def _collect(self, ticket: Any, limit: Any = None, timeout: Any = 1, callback: Any = None, *arguments: Any, **options: Any) -> Any:
+    def _collect(
+        self, ticket: str, limit: int | None = None, timeout: float | None = 1, callback: Any = None, *arguments: Any, **options: Any
+    ) -> Any:
         collect: Any = super()._collect
         if limit or not (asked := self.asked):
             return collect(ticket, limit, timeout, callback, *arguments, **options)

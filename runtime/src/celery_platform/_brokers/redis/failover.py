@@ -1,4 +1,4 @@
-"""Reconnect after a failover behind a single Redis endpoint, as managed services perform it.
+"""Reconnects after a failover behind a single Redis endpoint, as managed services perform it.
 
 New connections reach the new primary, but open connections stay with the old one, which is now a replica. redis-py handles this only with
 Sentinel. Without Sentinel, the READONLY error ends workers and fails tasks. Only connections to the endpoints of the broker and the result
@@ -11,7 +11,7 @@ import functools
 import re
 from collections.abc import Callable
 from contextlib import suppress
-from typing import Any
+from typing import TYPE_CHECKING, Any
 from urllib.parse import urlsplit
 
 from celery import Celery
@@ -24,6 +24,9 @@ from celery_platform._core import patches
 from celery_platform.exceptions import PlatformError
 from celery_platform.settings import Settings
 
+if TYPE_CHECKING:
+    from redis import Redis
+
 #: Seconds between role checks by clients that never write, and so get no READONLY error: event publishers and result waiters.
 CHECK_INTERVAL = 5
 #: Retries of a RedBeat command, one per second, while the endpoint still leads to a replica. Its lock lasts 30 seconds.
@@ -35,7 +38,7 @@ REPLICA_ERRORS = re.compile(
 
 #: Host and port of the endpoints that must lead to a primary.
 _endpoints: set[tuple[str, int]] = set()
-#: How often this process has found itself connected to a replica.
+#: The number of times that this process has found itself connected to a replica.
 demotions = 0
 
 
@@ -58,13 +61,13 @@ def install(app: Celery, settings: Settings) -> None:
         put(app, {"redbeat_redis_options": retry | options})
 
 
-def is_watched(client: Any) -> bool:
+def is_watched(client: Redis) -> bool:
     """Return whether a redis-py client connects to an endpoint that must lead to a primary."""
     options = client.connection_pool.connection_kwargs
     return _is_endpoint(options.get("host"), options.get("port"))
 
 
-def require_primary(client: Any) -> None:
+def require_primary(client: Redis) -> None:
     """Check that a client of a watched endpoint is connected to a primary. A replica accepts reads and PUBLISH without an error.
 
     Raises:
@@ -78,7 +81,7 @@ def require_primary(client: Any) -> None:
             raise _demoted(client.connection_pool.connection_kwargs["host"], "INFO reports the role of a replica")
 
 
-def _is_endpoint(host: Any, port: Any) -> bool:
+def _is_endpoint(host: object, port: int | str | None) -> bool:
     return (str(host).lower(), int(port or 0)) in _endpoints
 
 

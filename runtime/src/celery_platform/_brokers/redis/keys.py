@@ -1,4 +1,4 @@
-"""DOCSTRING."""
+"""The names of a queue's Redis keys, apart from its lists (priorities.py)."""
 
 from __future__ import annotations
 
@@ -6,22 +6,22 @@ from functools import lru_cache
 
 from celery_platform._brokers.redis.priorities import PRIORITIES, list_key
 
-#: What separates a message from its queue in a record: an exchange without a name.
+#: The bytes between the message and its queue in the record of an unacknowledged message: an empty exchange name.
 RECORD_ROUTE = b',"",'
 
 
 def times_key(queue: str) -> str:
-    """Return the sorted set with the times of a queue's scheduled tasks, by their tags."""
+    """Return the key of the sorted set that holds the due times of a queue's scheduled tasks, by tag."""
     return f"scheduled:{queue}"
 
 
 def tasks_key(queue: str) -> str:
-    """Return the hash of a queue's scheduled tasks by their tags, each of which begins with an index into DEFAULT_STEPS."""
+    """Return the key of the hash that holds a queue's scheduled tasks, by tag. A tag begins with an index into DEFAULT_STEPS."""
     return f"scheduled-tasks:{queue}"
 
 
 def wake_key(queue: str) -> str:
-    """Return the sorted set whose one member wakes a worker; as a set, it does not grow while nobody waits."""
+    """Return the key of the sorted set whose only member wakes a worker. Unlike a list, it does not grow while no worker waits."""
     return f"wake-up:{queue}"
 
 

@@ -1,11 +1,11 @@
-"""Leases on the messages that a worker has taken from Redis.
+"""Renews the leases on a worker's Redis messages, and requeues messages whose leases have expired.
 
-A worker renews the leases of what it holds, in a thread of its own, since the loop that consumes may be busy with a task. Once it is
-gone, its messages are given back when their leases end, by whichever worker sees that first.
+A worker renews its leases in a dedicated thread, because the consumer loop may be busy with a task. If the worker dies, its leases
+expire, and the first worker that notices requeues the messages.
 
-A task that still runs when its worker loses the broker stays its worker's: its lease is renewed as soon as the broker is back, and what
-has ended meanwhile is acknowledged. If the broker was away for so long that leases ended, nothing is given back for a while, so that all
-who live can renew theirs before.
+A worker that loses the broker keeps its running tasks. When the broker is back, it renews their leases and acknowledges the tasks that
+finished in the meantime. After an outage that was long enough for leases to expire, requeuing pauses, so that all live workers can
+renew their leases first.
 """
 
 from __future__ import annotations
@@ -25,53 +25,53 @@ from celery_platform._brokers.redis.lua import RENEW
 logger = logging.getLogger("celery_platform.leases")
 
 
-#: Seconds between two looks for leases that have ended.
+#: Seconds between checks for expired leases.
 CHECK_INTERVAL = 2
-#: How often a lease is renewed before it would end.
+#: Renewals per lease period.
 RENEWALS = 3
-#: Leases that are renewed at once, while Redis serves nobody else; it takes about a millisecond for a thousand.
+#: Leases per renewal script. The script blocks Redis, for about a millisecond per thousand leases.
 RENEW_BATCH = 1000
-#: Messages that are given back at once.
+#: Maximum number of messages that one check requeues.
 REQUEUE_BATCH = 100
-#: Seconds that a worker has to give back what it found, until another one does.
+#: Seconds that a worker has to requeue the expired messages that it found, before another worker takes them over.
 REQUEUE_TIMEOUT = 5
-#: Seconds until it is told again that Redis refuses something.
+#: Minimum seconds between log messages about the same Redis error.
 LOG_INTERVAL = 60
-#: Errors of a Redis that is away, or does not answer.
+#: Errors that mean that Redis is unreachable or unresponsive.
 UNAVAILABLE_ERRORS = (exceptions.ConnectionError, exceptions.TimeoutError, OSError)
 
 
 class Leases:
-    """What a channel holds."""
+    """The leases of one channel."""
 
     def __init__(self, channel: Any) -> None:
         self.channel = channel
-        #: Tags of the messages that it holds.
+        #: Tags of the messages that the channel holds.
         self.held: set[str] = set()
-        #: Those that are done with, of which Redis could not be told.
+        #: Tags of settled messages whose records could not be deleted yet.
         self.settled: set[str] = set()
-        #: Those that are to go back into their queues, which Redis could not be told either, and whether their tasks had started.
+        #: Tags of messages that could not be requeued yet, and whether their tasks had started.
         self.returned: dict[str, bool] = {}
         self._renewed = -math.inf
-        #: When Redis last took a renewal, and since when it has done so without a longer pause.
-        self._answered = self._steady_since = -math.inf
-        self._told = -math.inf
+        #: When Redis last accepted a renewal, and since when it has done so without a long gap.
+        self._replied_at = self._steady_since = -math.inf
+        self._logged_at = -math.inf
         self._lock = threading.Lock()
         self._thread: threading.Thread | None = None
 
     @cached_property
     def client(self) -> Any:
-        """A client with connections of its own, which still works when the channel is closed."""
+        """A client with a dedicated connection pool, which still works after the channel is closed."""
         channel = self.channel
         managers = vars(channel).get("_sentinel_manager")
         pool = channel._get_pool()
-        # The channel closes the one that it made last.
+        # The channel closes the Sentinel manager that it created last, so restore the previous one.
         channel._sentinel_manager = managers
         provider = pool.connection_kwargs.get("credential_provider")
         return channel.Client(connection_pool=pool, **({"credential_provider": provider} if provider else {}))
 
     def start(self) -> None:
-        """See that the leases of what is held are renewed, and that what others held who are gone is given back."""
+        """Start the thread that renews leases and requeues the messages of dead workers, unless it is running."""
         _ = self.client
         with self._lock:
             if self._thread is None:
@@ -79,13 +79,13 @@ class Leases:
                 self._thread.start()
 
     def track(self, tag: str) -> None:
-        """Note a message as held, unless its lease ended before this process read it, and another one has it now."""
+        """Track a message as held, unless its lease expired before this process read it and it was redelivered."""
         if time.monotonic() - self.channel.claimed_at < self.channel.lease or self._is_recorded(tag):
             self.held.add(tag)
         self.start()
 
     def holds(self, tag: str) -> bool:
-        """Tell whether a message is still this worker's, and was not given to another one meanwhile, as far as Redis can be asked."""
+        """Return whether this worker still owns a message. While Redis is unreachable, assume that it does."""
         return (tag in self.held and time.monotonic() - self._renewed < self.channel.lease) or self._is_recorded(tag)
 
     def _is_recorded(self, tag: str) -> bool:
@@ -95,13 +95,13 @@ class Leases:
             return True
 
     def settle(self, *tags: str) -> None:
-        """Delete the records of messages; while Redis is away or takes no writes, do so later, where kombu ends the worker.
+        """Delete the records of messages. While Redis is unavailable or refuses writes, postpone that; kombu would terminate the worker.
 
-        kombu uses a transaction, which Redis refuses while its memory is full. Without one, the hash comes first: an entry
-        of the index alone is removed by the next look for leases that have ended.
+        kombu uses a transaction, which Redis refuses while its memory is full. Without a transaction, the hash entry must be deleted
+        first, because the next check for expired leases removes an orphaned index entry.
 
         Raises:
-            redis.ResponseError: if Redis refuses it for good.
+            redis.ResponseError: if Redis refuses permanently.
         """
         self.settled.update(tags)
         if not self.settled:
@@ -127,7 +127,7 @@ class Leases:
         self.held.difference_update(tags)
 
     def requeue(self, tags: dict[str, bool]) -> None:
-        """Put messages back into their queues, with whether their tasks had started; while Redis is away, do so later."""
+        """Requeue messages, or postpone that while Redis is unavailable. `tags` maps each tag to whether its task had started."""
         self.held.difference_update(tags)
         self.returned.update(tags)
         for tag, started in tuple(self.returned.items()):
@@ -149,38 +149,38 @@ class Leases:
             try:
                 self.renew()
             except UNAVAILABLE_ERRORS as error:
-                # Who consumes tells it.
+                # The consumer reports the outage.
                 logger.debug("Cannot renew leases: %s", error)
             except Exception as error:
-                if time.monotonic() - self._told > LOG_INTERVAL:
-                    self._told = time.monotonic()
+                if time.monotonic() - self._logged_at > LOG_INTERVAL:
+                    self._logged_at = time.monotonic()
                     logger.error("Cannot renew leases or requeue the tasks of lost workers: %s: %s", type(error).__name__, error)
             time.sleep(min(CHECK_INTERVAL, self.channel.lease / RENEWALS))
 
     def renew(self) -> None:
-        """Renew the leases that are due, and give back what others held whose leases have ended.
+        """Renew the leases that are due, and requeue other workers' messages whose leases have expired.
 
         Raises:
-            redis.RedisError: if Redis does not answer, or refuses it.
+            redis.RedisError: if Redis is unavailable or refuses a command.
         """
         channel, now = self.channel, time.monotonic()
-        pause = channel.lease / RENEWALS
-        if now - self._answered > pause + CHECK_INTERVAL:
+        interval = channel.lease / RENEWALS
+        if now - self._replied_at > interval + CHECK_INTERVAL:
             self._steady_since = now
         self.settle()
         self.requeue({})
-        due = now - self._renewed >= pause
+        due = now - self._renewed >= interval
         tags = tuple(self.held) if due else ()
         keys = [channel.global_keyprefix + key for key in (channel.unacked_index_key, channel.unacked_key)]
         for start in range(0, len(tags), RENEW_BATCH):
-            part = tags[start : start + RENEW_BATCH]
-            lost = RENEW.run(self.client, keys, channel.visibility_timeout, channel.lease, 0, 0, *part)
-            # `holds` must not take them for held because the others were renewed.
+            batch = tags[start : start + RENEW_BATCH]
+            lost = RENEW.run(self.client, keys, channel.visibility_timeout, channel.lease, 0, 0, *batch)
+            # Otherwise `holds` would report them as held, because the other leases were renewed.
             self.held.difference_update(tag.decode() for tag in lost)
         if due:
             self._renewed = now
-        most = REQUEUE_BATCH if now - self._steady_since >= pause and not channel.closed else 0
-        ended = RENEW.run(self.client, keys, channel.visibility_timeout, channel.lease, REQUEUE_TIMEOUT, most)
-        self._answered = time.monotonic()
-        for tag, record in zip(ended[::2], ended[1::2], strict=True):
+        limit = REQUEUE_BATCH if now - self._steady_since >= interval and not channel.closed else 0
+        expired = RENEW.run(self.client, keys, channel.visibility_timeout, channel.lease, REQUEUE_TIMEOUT, limit)
+        self._replied_at = time.monotonic()
+        for tag, record in zip(expired[::2], expired[1::2], strict=True):
             channel.qos.requeue(tag.decode(), record, self.client)

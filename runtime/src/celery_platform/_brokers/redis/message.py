@@ -1,4 +1,4 @@
-"""DOCSTRING."""
+"""Parses messages from Redis, and wraps malformed ones so that they can become dead letters."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from celery_platform._core.messages import MALFORMED_ERRORS, MAX_NESTING, UNREAD
 
 
 def unreadable_payload(text: bytes, tag: str, queue: str) -> dict[str, Any]:
-    """Return a message that kombu can take, whose body is one that it cannot."""
+    """Return a valid kombu payload whose body is the raw text of a malformed message."""
     return {
         "body": b64encode(text).decode(),
         "headers": {},
@@ -24,7 +24,7 @@ def unreadable_payload(text: bytes, tag: str, queue: str) -> dict[str, Any]:
 
 
 def parse_payload(text: bytes, tag: str, queue: str) -> dict[str, Any]:
-    """Return a message of a queue, under the tag of its claim; the sender's own tag is not looked at."""
+    """Parse a message from a queue, and replace the sender's delivery tag with the tag of the claim."""
     try:
         message: dict[str, Any] = loads(bytes_to_str(text))
         properties = message["properties"]
@@ -36,7 +36,7 @@ def parse_payload(text: bytes, tag: str, queue: str) -> dict[str, Any]:
         if not is_plain(message):
             raise ValueError(f"The message is nested more than {MAX_NESTING} levels deep.")
         properties["delivery_tag"] = tag
-        # Where it was taken from, whatever its sender says: it may be sent there again.
+        # The message may be republished to this key, so use the queue that it came from and not the sender's value.
         delivery["routing_key"] = queue
     except MALFORMED_ERRORS:
         return unreadable_payload(text, tag, queue)
@@ -44,9 +44,9 @@ def parse_payload(text: bytes, tag: str, queue: str) -> dict[str, Any]:
 
 
 class Message(virtual.Message):
-    """A message; one of an unexpected form is its own body. With kombu's own, it would end the worker, and each next one."""
+    """A message that wraps a malformed payload as its body. kombu's class raises, which terminates every worker that receives it."""
 
-    def __init__(self, payload: Any, channel: Any = None, **options: Any) -> None:
+    def __init__(self, payload: dict[str, Any], channel: virtual.Channel | None = None, **options: Any) -> None:
         try:
             super().__init__(payload, channel=channel, **options)  # type: ignore[no-untyped-call]
         except MALFORMED_ERRORS:

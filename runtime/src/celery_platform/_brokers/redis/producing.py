@@ -1,4 +1,4 @@
-"""DOCSTRING."""
+"""Publishes messages to Redis. A task with a future ETA waits in the broker instead of in a worker."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from contextlib import contextmanager
 from datetime import datetime
 from functools import partial
 from types import SimpleNamespace
-from typing import Any
+from typing import TYPE_CHECKING, Any
 from uuid import uuid4
 
 from kombu.entity import TRANSIENT_DELIVERY_MODE
@@ -24,60 +24,64 @@ from celery_platform._brokers.redis import failover
 from celery_platform._brokers.redis.keys import tasks_key, times_key, wake_key
 from celery_platform._brokers.redis.lua import SCHEDULE
 from celery_platform._brokers.redis.priorities import default_step_index
+from celery_platform._compat import extensions
 
-#: Seconds that the wake-up for a reply is kept, if nobody waits for it.
+if TYPE_CHECKING:
+    from redis import Redis
+
+#: Seconds until the wake-up for a reply expires if no consumer takes it.
 WAKE_UP_EXPIRES = 60
-#: Its `count`: how many heard the latest message that this thread published to all who listen.
+#: `listeners.count` is the number of subscribers that received this thread's latest fanout message.
 listeners = threading.local()
 
 
-class PublishingChannel:
+class PublishingChannel(extensions.Wrapper):
     """The publishing half of a channel: schedules tasks, wakes a worker and waits for replicas."""
 
-    #: How many replicas must have a message before its publish returns, and how many seconds they have.
-    #: Transient messages (delivery_mode 1), as the replies of remote control are, need no confirmation.
+    #: The number of replicas that must confirm a message before the publish returns, and the timeout in seconds.
+    #: Transient messages (delivery_mode 1), such as remote control replies, need no confirmation.
     confirm_replicas = 0
     confirm_timeout = 5.0
-    #: Whether tasks wait in Redis for their time. The workers of others, to whom an application may send, would not find them there.
+    #: Whether tasks wait in Redis until their ETA. Off by default, because workers of another deployment would not find them there.
     schedules = False
 
     _role_checked_at = -math.inf
 
-    def get_table(self: Any, exchange: str) -> Any:
-        """Return what is bound to an exchange. For answers to remote control, only their own queues: who asks writes that table."""
-        table = super().get_table(exchange)  # type: ignore[misc]
+    def get_table(self, exchange: str) -> Any:
+        """Return an exchange's bindings. For remote control replies, return only reply queues, because the requester writes the table."""
+        table = super().get_table(exchange)
         return (
             [entry for entry in table if len(entry) == 3 and entry[2].endswith(f".{exchange}")] if exchange.endswith(".pidbox") else table
         )
 
     @property
     def supports_batch_publish(self) -> bool:
-        """Whether kombu may send many messages at once; not if each is to be confirmed."""
-        return not self.confirm_replicas and bool(super().supports_batch_publish)  # type: ignore[misc]
+        """Whether kombu may publish in batches. It may not if replicas must confirm each message."""
+        return not self.confirm_replicas and bool(super().supports_batch_publish)
 
-    def basic_publish(self: Any, *arguments: Any, **options: Any) -> Any:
-        """Publish. When kombu had to connect again to declare the queue, it goes on with the channel that it had before."""
+    def basic_publish(self, *arguments: Any, **options: Any) -> Any:
+        """Publish a message. The channel may be closed: after reconnecting to declare a queue, kombu continues with the old one."""
         if self.closed:
             raise exceptions.ConnectionError("The channel is closed.")
-        return super().basic_publish(*arguments, **options)  # type: ignore[misc]
+        return super().basic_publish(*arguments, **options)
 
-    def _put(self: Any, queue: str, message: dict[str, Any], **options: Any) -> None:
-        """Put a message on its list, or where it waits for its time, wake a worker, and wait for the replicas, in one round trip.
+    def _put(self, queue: str, message: dict[str, Any], **options: Any) -> None:
+        """Push or schedule a message, wake a worker and wait for the replicas, in one round trip.
 
         Raises:
-            Unconfirmed: if Redis refuses it for now, or too few replicas confirmed it. The message is withdrawn then,
-                lest it be there twice after the next try; one that a worker has already taken counts as published.
+            Unconfirmed: if Redis refuses the write temporarily, or too few replicas confirmed it. The message is then withdrawn, so that
+                a retry does not duplicate it. A message that a worker has already claimed counts as published.
             TooLarge: if it exceeds a size limit of Redis.
         """
         batch, delay = options.get("_publish_batch"), options.get("delay") or (self.schedules and _delay(message))
         commands: list[Any] = []
         collect = SimpleNamespace(add=lambda *command: commands.append(command))
-        super()._put(queue, message, _publish_batch=collect)  # type: ignore[misc]
+        super()._put(queue, message, _publish_batch=collect)
         _, key, text = commands[0]
         commands.append(("zadd", wake_key(queue), {"": 0}))
         transient = message["properties"].get("delivery_mode") == TRANSIENT_DELIVERY_MODE
         if transient:
-            # A reply's queue may be gone at any time, its wake-up must go, too.
+            # A reply queue can disappear at any time, and its wake-up must not outlive it.
             commands.append(("pexpire", wake_key(queue), WAKE_UP_EXPIRES * 1000))
         if batch is not None and not delay:
             for command in commands:
@@ -88,7 +92,7 @@ class PublishingChannel:
         if confirmed:
             commands.append(("wait", self.confirm_replicas, round(self.confirm_timeout * 1000)))
 
-        def write(client: Any) -> Any:
+        def write(client: Redis) -> Any:
             # Within a transaction, WAIT does not wait.
             with client.pipeline(transaction=False) as pipe:
                 rest = commands
@@ -114,50 +118,50 @@ class PublishingChannel:
                 if isinstance(error, exceptions.ResponseError):
                     raise error
             if confirmed and replicas < self.confirm_replicas and self._withdraw(client, queue, tag, key, text):
-                told = f"{replicas} of {self.confirm_replicas} replicas confirmed it within {self.confirm_timeout} s"
-                raise Unconfirmed(f"The message was removed from queue {queue} because only {told}")
+                reason = f"{replicas} of {self.confirm_replicas} replicas confirmed it within {self.confirm_timeout} s"
+                raise Unconfirmed(f"The message was removed from queue {queue} because only {reason}")
 
-    def _withdraw(self: Any, client: Any, queue: str, tag: str, key: str, text: str) -> bool:
-        """Take back a message that no worker has taken; tell whether it was there."""
+    def _withdraw(self, client: Redis, queue: str, tag: str, key: str, text: str) -> bool:
+        """Remove a message that no worker has claimed, and return whether it was still there."""
         if client.zrem(times_key(queue), tag):
             client.hdel(tasks_key(queue), tag)
             return True
         return bool(client.lrem(self.global_keyprefix + key, 1, text))
 
-    def _purge(self: Any, queue: str) -> int:
-        """Remove all tasks of a queue, also those whose time is to come; return how many there were."""
+    def _purge(self, queue: str) -> int:
+        """Remove all tasks of a queue, including scheduled tasks, and return their number."""
         with self.conn_or_acquire() as client:
             scheduled, *_ = client.pipeline().hlen(tasks_key(queue)).delete(times_key(queue), tasks_key(queue)).execute()
-        return int(super()._purge(queue) + scheduled)  # type: ignore[misc]
+        return int(super()._purge(queue) + scheduled)
 
-    def _queue_bind(self: Any, *arguments: Any) -> None:
-        """Bind a queue, which a producer does before its first message."""
+    def _queue_bind(self, *arguments: Any) -> None:
+        """Bind a queue. A producer does this before its first message."""
         with _translated_errors():
-            super()._queue_bind(*arguments)  # type: ignore[misc]
+            super()._queue_bind(*arguments)
 
-    def _put_fanout(self: Any, exchange: str, message: dict[str, Any], routing_key: str, **options: Any) -> None:
-        """Publish to all who listen, and note how many these are."""
+    def _put_fanout(self, exchange: str, message: dict[str, Any], routing_key: str, **options: Any) -> None:
+        """Publish to all subscribers, and store their number in `listeners.count`."""
         if options.get("_publish_batch") is not None:
-            super()._put_fanout(exchange, message, routing_key, **options)  # type: ignore[misc]
+            super()._put_fanout(exchange, message, routing_key, **options)
             return
         payload, topics = dumps(message), self._get_publish_topics(exchange, routing_key)
         with self.conn_or_acquire() as client:
-            # A demoted primary accepts PUBLISH, but the new primary's subscribers never get it. Events are too frequent to check each.
+            # A demoted primary accepts PUBLISH, but the new primary's subscribers never get it. Events are too frequent to check each one.
             if exchange != "celeryev" or time.monotonic() - self._role_checked_at > failover.CHECK_INTERVAL:
                 failover.require_primary(client)
                 self._role_checked_at = time.monotonic()
             listeners.count = sum(within_redis_limits(client, len(payload), partial(client.publish, topic, payload)) for topic in topics)
 
-    def _size(self: Any, queue: str) -> int:
-        """Return the length of a queue, for which a producer asks before its first message."""
+    def _size(self, queue: str) -> int:
+        """Return the length of a queue. A producer requests it before its first message."""
         with _translated_errors():
-            return int(super()._size(queue))  # type: ignore[misc]
+            return int(super()._size(queue))
 
 
 def _delay(message: dict[str, Any]) -> float:
-    """Return the seconds until a task's time; 0 for one that has none, or that is due.
+    """Return the seconds until a task's ETA, or 0 if it has none or is due.
 
-    One without a zone means that of its worker, which sends the task again with the right time (dead_letters.py).
+    An ETA without a time zone gives 0, because it refers to the worker's zone. The worker republishes the task (_execution/consumer.py).
     """
     try:
         eta = datetime.fromisoformat(message["headers"]["eta"])
@@ -168,12 +172,12 @@ def _delay(message: dict[str, Any]) -> float:
 
 @contextmanager
 def _translated_errors() -> Iterator[None]:
-    """Raise the errors that Celery's callers know."""
+    """Translate Redis' refusals into the OperationalError that Celery's callers expect."""
     try:
         yield
     except exceptions.ResponseError as error:
         if not is_transient_write_error(error):
             raise OperationalError(str(error)) from error
-        # kombu would try again at once.
+        # kombu would retry immediately.
         time.sleep(REFUSED_WAIT)
         raise Unconfirmed(str(error)) from error

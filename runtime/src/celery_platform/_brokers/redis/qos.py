@@ -1,10 +1,10 @@
-"""DOCSTRING."""
+"""Acknowledges, rejects and requeues the messages that a Redis channel has delivered."""
 
 from __future__ import annotations
 
 import sys
 from contextlib import suppress
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from kombu.transport import redis, virtual
 from kombu.utils.encoding import bytes_to_str
@@ -15,12 +15,15 @@ from celery_platform._brokers.redis.lua import RESTORE, pieces
 from celery_platform._brokers.redis.message import unreadable_payload
 from celery_platform._core.messages import MALFORMED_ERRORS
 
+if TYPE_CHECKING:
+    from redis import Redis
+
 
 class QoS(redis.QoS):
-    """What a channel has delivered and not yet settled."""
+    """Tracks the messages that a channel has delivered and not yet settled."""
 
-    def append(self, message: Any, delivery_tag: str) -> None:
-        """Note a message as unacknowledged; not in Redis where the claim has done so."""
+    def append(self, message: virtual.Message, delivery_tag: str) -> None:
+        """Track a message as unacknowledged. It is recorded in Redis only if the claim has not done so."""
         if message._raw is self.channel._claimed:
             virtual.QoS.append(self, message, delivery_tag)
         else:
@@ -28,47 +31,47 @@ class QoS(redis.QoS):
         self.channel.leases.track(delivery_tag)
 
     def holds(self, delivery_tag: str) -> bool:
-        """Tell whether a message is still this worker's, and was not given to another one meanwhile."""
+        """Return whether this worker still owns a message, which means that it has not been redelivered."""
         return bool(self.channel.leases.holds(delivery_tag))
 
     def ack(self, delivery_tag: str) -> None:
-        """Forget a message."""
+        """Acknowledge a message."""
         self.channel.leases.settle(delivery_tag)
         virtual.QoS.ack(self, delivery_tag)
 
     def reject(self, delivery_tag: str, requeue: bool = False) -> None:
-        """Forget a message, or put it back into its queue."""
+        """Discard or requeue a message."""
         if requeue:
             self.restore_by_tag(delivery_tag, leftmost=True)
         else:
             self.channel.leases.settle(delivery_tag)
         virtual.QoS.ack(self, delivery_tag)
 
-    def restore_unacked(self, client: Any = None) -> None:
-        """Put back what this channel holds as it closes.
+    def restore_unacked(self, client: Redis | None = None) -> None:
+        """Requeue the channel's messages when it closes.
 
-        But not tasks that still run, as after a lost connection: they are acknowledged when they have ended.
+        Tasks that are still running, as after a lost connection, are not requeued. They are acknowledged when they finish.
         """
         self._flush()  # type: ignore[no-untyped-call]
         running = _running()
-        # Only deliveries.py knows that a task has not started.
+        # _execution/request.py sets `started`. Without it, assume that the task has started.
         idle = {tag: getattr(message, "started", True) for tag, message in self._delivered.items() if tag not in running}
         self._delivered.clear()
         self.channel.leases.requeue(idle)
 
     def restore_by_tag(self, tag: str, client: Any = None, leftmost: bool = False, started: bool = True) -> None:
-        """Put a message back into its queue."""
+        """Requeue a message by its tag."""
         with self.channel.conn_or_acquire(client) as client:
             record = client.hget(self.unacked_key, tag)
             if record:
                 self.requeue(tag, record, client, leftmost, started)
             self.channel.leases.held.discard(tag)
 
-    def requeue(self, tag: str, record: bytes, client: Any, leftmost: bool = False, started: bool = True) -> None:
-        """Put a message into its queues, before the others or behind them, if its record is still there.
+    def requeue(self, tag: str, record: bytes, client: Redis, leftmost: bool = False, started: bool = True) -> None:
+        """Requeue a message at the front or the back of its queues, if its record still exists.
 
-        It is marked as redelivered if its task may have started: a marked one counts as a run that its worker did not survive.
-        One that is no JSON, and whose worker died before it was a dead letter, returns as one that is.
+        It is marked as redelivered if its task may have started. The mark counts as an attempt during which the worker died.
+        A message that is not JSON, and whose worker died before storing it as a dead letter, is requeued as an unreadable payload.
         """
         channel = self.channel
         try:
@@ -80,7 +83,7 @@ class QoS(redis.QoS):
             priority = 0
             with suppress(OverflowError):
                 priority = channel._get_message_priority(message, reverse=False)
-            # A record of kombu's transport names an exchange, whose bindings may be gone.
+            # A record that kombu's transport wrote names an exchange, whose bindings may no longer exist.
             queues = channel._lookup(exchange, routing_key) or [routing_key]
         except MALFORMED_ERRORS:
             text, _, queue = record[1:].rpartition(RECORD_ROUTE)
@@ -91,14 +94,14 @@ class QoS(redis.QoS):
             keys += [channel._q_for_pri(queue, priority), wake_key(queue)]
         RESTORE.run(client, [channel.global_keyprefix + key for key in keys], tag, int(leftmost), *pieces(dumps(message)))
 
-    def restore_visible(self, *_: Any, **options: Any) -> None:
-        """Do nothing, where kombu redelivers what was not acknowledged in time: leases.py does so."""
+    def restore_visible(self, *_: object, **options: object) -> None:
+        """Do nothing. kombu redelivers expired messages here, but leases.py has taken that over."""
 
 
 def _running() -> set[str]:
-    """Return the tags of messages whose tasks run in this worker, and will be acknowledged."""
+    """Return the tags of the messages whose tasks are running in this worker and will be acknowledged."""
     state = sys.modules.get("celery.worker.state")
     if state is None or not {state.should_stop, state.should_terminate} <= {None, False}:
-        # There is no worker, or it stops, and waits for none of them.
+        # This process is not a worker, or the worker is stopping and no longer waits for its tasks.
         return set()
     return {request.message.delivery_tag for request in tuple(state.active_requests)}

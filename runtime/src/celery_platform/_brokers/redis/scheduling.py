@@ -1,11 +1,11 @@
-"""DOCSTRING."""
+"""Moves scheduled tasks into their queues for consumers that do not use the atomic transport."""
 
 from __future__ import annotations
 
 import logging
 import math
 import time
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from celery import bootsteps
 from redis import exceptions
@@ -15,14 +15,18 @@ from celery_platform._brokers.redis.leases import LOG_INTERVAL
 from celery_platform._brokers.redis.lua import RELEASE
 from celery_platform._brokers.redis.priorities import DEFAULT_STEPS, list_key, use_all_lists
 
+if TYPE_CHECKING:
+    from celery.worker.consumer import Consumer
+    from kombu.asynchronous.timer import Entry
+
 logger = logging.getLogger("celery_platform.redis_transport")
 
-#: Seconds between two looks for scheduled tasks that are due, by workers with kombu's own transport.
+#: Seconds between checks for due tasks in a worker that uses kombu's transport.
 RELEASE_INTERVAL = 1
 
 
 def release(channel: Any, queue: str, only_due: bool = False) -> None:
-    """Put all scheduled tasks of a queue into it, or only those whose time has come, for workers that do not know of them."""
+    """Move a queue's scheduled tasks into the queue: all of them, or only those that are due."""
     keys = [times_key(queue), tasks_key(queue), *(list_key(queue, step, channel.sep) for step in DEFAULT_STEPS)]
     with channel.conn_or_acquire() as client:
         while RELEASE.run(client, [channel.global_keyprefix + key for key in keys], int(only_due)):
@@ -30,23 +34,23 @@ def release(channel: Any, queue: str, only_due: bool = False) -> None:
 
 
 class ReleaseDue(bootsteps.StartStopStep):
-    """Part of the consumer of a worker with kombu's own transport: lets it have what is scheduled with this one."""
+    """A consumer step that lets a worker on kombu's transport receive tasks that the atomic transport scheduled."""
 
     requires = ("celery.worker.consumer.tasks:Tasks",)
-    timer: Any = None
+    timer: Entry | None = None
     told = -math.inf
 
-    def start(self, consumer: Any) -> None:
-        """Look again and again for tasks whose time has come."""
+    def start(self, consumer: Consumer) -> None:
+        """Start checking for due tasks periodically."""
         use_all_lists(consumer.task_consumer.channel)
         self.timer = consumer.timer.call_repeatedly(RELEASE_INTERVAL, self._release, (consumer,))
 
-    def stop(self, consumer: Any) -> None:
-        """Look no more; the connection is gone."""
+    def stop(self, consumer: Consumer) -> None:
+        """Stop checking, because the connection is closed."""
         if self.timer:
             self.timer.cancel()
 
-    def _release(self, consumer: Any) -> None:
+    def _release(self, consumer: Consumer) -> None:
         for queue in consumer.app.amqp.queues:
             try:
                 release(consumer.connection.default_channel, queue, only_due=True)

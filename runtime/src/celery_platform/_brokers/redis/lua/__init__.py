@@ -1,4 +1,4 @@
-"""Scripts that Redis runs, each in a file beside this one, which says what it takes and returns."""
+"""Loads and runs the Lua scripts in this directory. Each script's header describes its arguments and its return value."""
 
 from __future__ import annotations
 
@@ -10,35 +10,35 @@ from typing import Any
 import redis
 from redis import exceptions
 
-#: Bytes of a piece: well below 1 MiB, the lowest value of Redis' proto-max-bulk-len and client-query-buffer-limit.
+#: Bytes per piece. Well below 1 MiB, the lowest value of Redis' proto-max-bulk-len and client-query-buffer-limit.
 PIECE = 2**18
 
 
 def pieces(text: str) -> list[bytes]:
-    """Split a text into arguments that a script joins again.
+    """Split a string into arguments, which a script joins again.
 
-    A message that Redis has accepted can grow beyond its limit for one argument, as a dead letter or by the mark of a redelivery.
+    A message that Redis has accepted can outgrow the limit for one argument when it becomes a dead letter or is marked as redelivered.
     """
     data = text.encode()
     return [data[offset : offset + PIECE] for offset in range(0, len(data), PIECE)]
 
 
 class Script:
-    """A script, which a server is given when it does not know it: one that has restarted, or a replica that was promoted."""
+    """A Lua script. It is loaded on demand, because a restarted server or a promoted replica does not have it."""
 
     def __init__(self, name: str) -> None:
         self.text = files(__package__).joinpath(f"{name}.lua").read_text()
         self.sha = hashlib.sha1(self.text.encode(), usedforsecurity=False).hexdigest()
 
     def command(self, keys: Sequence[str], *arguments: Any) -> list[Any]:
-        """Return the command that runs it. The keys have their prefix: kombu's clients give it to the first one alone."""
+        """Return the command that runs the script. The keys must include the key prefix: kombu's clients add it only to the first."""
         return ["EVALSHA", self.sha, len(keys), *keys, *arguments]
 
-    def run(self, client: Any, keys: Sequence[str], *arguments: Any) -> Any:
-        """Return what it returns.
+    def run(self, client: redis.Redis, keys: Sequence[str], *arguments: Any) -> Any:
+        """Run the script and return its result.
 
         Raises:
-            redis.RedisError: if the server does not answer, or refuses it.
+            redis.RedisError: if the server is unavailable or refuses the script.
         """
         execute: Any = redis.Redis.execute_command
         try:
