@@ -1,7 +1,7 @@
 """The application of `celery-platform exporter` and Flower, which watch the broker and run no task.
 
-That is `celery -A celery_platform.monitor:app flower`. `bare` is what CELERY_PLATFORM_APPLICATION names where the user's own
-application is not installed.
+Start Flower with `celery -A celery_platform.monitor:app flower`. On hosts where the user's application is not installed,
+CELERY_PLATFORM_APPLICATION names `bare`.
 """
 
 from __future__ import annotations

@@ -10,6 +10,6 @@ from celery_platform._bootstrap import diagnostics, worker
 
 _moved.forward(__name__)
 
-# The units do not restart a service that ends with EX_CONFIG.
+# The systemd units do not restart a service that exits with EX_CONFIG.
 with diagnostics.exit_on_error():
     app = worker.load_worker()

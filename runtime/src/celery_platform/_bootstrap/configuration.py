@@ -1,8 +1,9 @@
-"""Puts the settings into an application, beside what the application sets itself."""
+"""Merges the deployment's settings with the application's own Celery configuration, and applies the result."""
 
 from __future__ import annotations
 
 import math
+from collections.abc import Iterable
 from dataclasses import replace
 from typing import Any, NamedTuple
 from weakref import WeakKeyDictionary
@@ -38,15 +39,15 @@ from celery_platform.settings import PREFIX, Settings
 
 
 class Choice(NamedTuple):
-    """A setting of Celery, its value, and who chose it: `environment`, `application` or `default`."""
+    """A Celery setting, its value, and the value's source: `environment`, `application` or `default`."""
 
     name: str
     value: Any
     source: str
-    #: What the application set instead, and why that is not in force; '' if it set nothing else.
+    #: The application's value that was overridden, and the reason. The reason is empty if nothing was overridden.
     overridden: Any = None
     reason: str = ""
-    #: What to change if the application behaves differently without its value; `check` fails then.
+    #: How to fix the application if the override changes its behaviour. `celery-platform check` then fails.
     fix: str = ""
 
 
@@ -54,7 +55,7 @@ _choices: WeakKeyDictionary[Celery, list[Choice]] = WeakKeyDictionary()
 
 
 def celery_config(settings: Settings) -> dict[str, Any]:
-    """Return all of Celery's own settings that follow from ours."""
+    """Return all Celery settings that are derived from the deployment's settings."""
     return {
         "accept_content": ["json"],
         "result_accept_content": None,
@@ -68,11 +69,12 @@ def celery_config(settings: Settings) -> dict[str, Any]:
         "worker_max_memory_per_child": settings.max_memory_per_child and settings.max_memory_per_child * 1024,
         "worker_send_task_events": True,
         "task_send_sent_event": True,
-        # A killed beat must not send again what it has sent: by default it notes that every three minutes.
+        # Celery saves the schedule every three minutes by default, so a killed beat would send tasks again.
         "beat_sync_every": 1,
         "enable_utc": True,
         **{name: getattr(settings, field) for name, field in FROM_SETTINGS.items()},
-        # The worker's own (limits.py): here they would go into every message, and win over those of its worker.
+        # Workers apply the limits (_execution/time_limits.py). Set here, they would be copied into every message and override the limits of
+        # the worker that runs it.
         "task_soft_time_limit": None,
         "task_time_limit": None,
         **brokers_options.celery_config(settings),
@@ -82,16 +84,16 @@ def celery_config(settings: Settings) -> dict[str, Any]:
 
 
 def application_value(app: Celery, name: str) -> Any:
-    """Return what the application itself set, or None."""
+    """Return the application's own value of a Celery setting, or None if it sets none."""
     value = app.conf[name] if conf.is_set(app, name) else None
     if name == "timezone":
-        # Django's TIME_ZONE, too.
+        # This includes Django's TIME_ZONE.
         return app.conf.timezone
     if name == "result_expires" and conf.is_set(app, name):
-        # Celery writes "never" in both ways.
+        # Celery accepts both None and 0 for "never".
         return value or 0
     if name in ("task_routes", "task_queues") and (router := router_of(app)):
-        # The application is configured for the second time.
+        # The application has been configured before, so the router holds its original values.
         return router.own if name == "task_routes" else router.topology.given
     return value
 
@@ -101,55 +103,57 @@ def _is_chosen(app: Celery, name: str) -> bool:
 
 
 def with_application_values(app: Celery, settings: Settings) -> Settings:
-    """Return the settings with what the application sets itself in their places, where they were not set and it fits the others."""
+    """Return the settings with the application's own values filled in, where the environment sets none and they cause no conflict."""
     return _merge_application_values(app, settings)[0]
 
 
 def _merge_application_values(app: Celery, settings: Settings) -> tuple[Settings, dict[str, str]]:
-    """Return also why values of the application do not fit, by field."""
+    """Return the merged settings, and the reason for each rejected application value, by field name."""
     options = application_value(app, "broker_transport_options") or {}
-    wanted: dict[str, Any] = {field: application_value(app, name) for name, field in INTERDEPENDENT.items()}
-    wanted["visibility_timeout"] = options.get("visibility_timeout") if settings.uses_redis_broker else None
+    requested: dict[str, Any] = {field: application_value(app, name) for name, field in INTERDEPENDENT.items()}
+    requested["visibility_timeout"] = options.get("visibility_timeout") if settings.uses_redis_broker else None
     found: dict[str, Any] = {}
-    wrong: dict[str, str] = {}
-    for field, value in wanted.items():
+    rejected: dict[str, str] = {}
+    for field, value in requested.items():
         if value and field not in settings.given:
             changed: dict[str, Any] = {field: math.ceil(value) if isinstance(value, float) else value}
             try:
                 found[field] = getattr(replace(settings, **changed), field)
             except BadSettings as error:
-                wrong[field] = str(error)
-    # One limit alone: the other one keeps its distance.
+                rejected[field] = str(error)
+    # If only one time limit is set and it conflicts with the other's default, scale the other to keep their ratio.
     soft, hard = settings.soft_time_limit, settings.time_limit
-    alone = (found.keys() | settings.given) & {"soft_time_limit", "time_limit"}
-    if alone == {"time_limit"} <= found.keys() and found["time_limit"] <= soft:
+    limits_set = (found.keys() | settings.given) & {"soft_time_limit", "time_limit"}
+    if limits_set == {"time_limit"} <= found.keys() and found["time_limit"] <= soft:
         found["soft_time_limit"] = max(1, found["time_limit"] * soft // hard)
-    if alone == {"soft_time_limit"} <= found.keys() and found["soft_time_limit"] >= hard:
+    if limits_set == {"soft_time_limit"} <= found.keys() and found["soft_time_limit"] >= hard:
         found["time_limit"] = found["soft_time_limit"] * hard // soft
     while conflicts := [item for item in replace(settings, **found).conflicts() if item.inputs & found.keys()]:
         for field in conflicts[0].inputs & found.keys():
-            wrong[field] = conflicts[0].text
+            rejected[field] = conflicts[0].text
             del found[field]
-    holding = [name for name in (*INTERDEPENDENT, "task_track_started") if INTERDEPENDENT.get(name) not in settings.given | wrong.keys()]
-    return replace(settings, **found, own={name: app.conf[name] for name in holding if _is_chosen(app, name)}), wrong
+    effective = [
+        name for name in (*INTERDEPENDENT, "task_track_started") if INTERDEPENDENT.get(name) not in settings.given | rejected.keys()
+    ]
+    return replace(settings, **found, own={name: app.conf[name] for name in effective if _is_chosen(app, name)}), rejected
 
 
 def apply(app: Celery, settings: Settings) -> list[Choice]:
-    """Configure an application, and return what was chosen and by whom.
+    """Configure an application, and return each setting's value and source.
 
-    A value from the environment wins over one of the application, and that over our default.
+    The environment takes precedence over the application, and the application over this package's defaults.
     """
-    folded, wrong = _merge_application_values(app, settings)
-    ours = _celery_defaults(app, folded) | celery_config(folded)
+    merged, rejected = _merge_application_values(app, settings)
+    config = _celery_defaults(app, merged) | celery_config(merged)
     if not application_value(app, "timezone") and application_value(app, "enable_utc") is False and "timezone" not in settings.given:
         # Celery uses the host's time zone then.
-        ours["timezone"] = None
-    routing = _routing(app, folded, ours)
-    choices = [routing.get(name) or _choice(app, name, value, folded, wrong) for name, value in ours.items()]
+        config["timezone"] = None
+    routing = _routing(app, merged, config)
+    choices = [routing.get(name) or _choice(app, name, value, merged, rejected) for name, value in config.items()]
     if any(choice.name == "result_backend" and choice.source == "application" for choice in choices):
         choices = [choice for choice in choices if choice.name != "task_ignore_result" or choice.source == "application"]
     # A limit that is set to None would look like the application's choice if it is configured again.
-    unset = [name for name in INTERDEPENDENT if ours[name] is None and not conf.is_set(app, name)]
+    unset = [name for name in INTERDEPENDENT if config[name] is None and not conf.is_set(app, name)]
     put(app, {choice.name: choice.value for choice in choices if choice.name not in unset})
     early_binding.clear_caches(app)
     _choices[app] = choices
@@ -161,7 +165,7 @@ def choices_of(app: Celery) -> list[Choice]:
     return _choices.get(app, [])
 
 
-def _routing(app: Celery, settings: Settings, ours: dict[str, Any]) -> dict[str, Choice]:
+def _routing(app: Celery, settings: Settings, config: dict[str, Any]) -> dict[str, Choice]:
     """Return the choices for queues and routes. The deployment's router applies those of the application."""
     own_routes, own_queues = application_value(app, "task_routes"), application_value(app, "task_queues")
     exchange = application_value(app, "task_default_exchange"), application_value(app, "task_default_exchange_type")
@@ -172,16 +176,16 @@ def _routing(app: Celery, settings: Settings, ours: dict[str, Any]) -> dict[str,
     routes = Choice("task_routes", (router,), "application" if own_routes else "default")
     if missing := sorted(set(undeclared_routes(own_routes, settings).values()) - router.topology.broadcasts.keys()):
         routes = Choice("task_routes", (router,), "default", own_routes, f"not declared in {PREFIX}QUEUES: {', '.join(missing)}", DECLARE)
-    declared = Choice("task_queues", ours["task_queues"], "environment" if "queues" in settings.given else "default")
+    declared = Choice("task_queues", config["task_queues"], "environment" if "queues" in settings.given else "default")
     if problems := list(unsupported(router.topology, settings)):
         reasons, fixes = zip(*problems, strict=True)
         declared = declared._replace(overridden=own_queues, reason="; ".join(reasons), fix=". ".join(dict.fromkeys(fixes)))
     name = "task_default_exchange_type"
-    return {"task_routes": routes, "task_queues": declared, name: Choice(name, ours.get(name), "default")}
+    return {"task_routes": routes, "task_queues": declared, name: Choice(name, config.get(name), "default")}
 
 
 def _celery_defaults(app: Celery, settings: Settings) -> dict[str, Any]:
-    """Return the defaults of Celery that an application sets otherwise, and may not."""
+    """Return Celery's default for each setting that the application changes although it must stay at its default."""
     names: tuple[str, ...] = RESET_TO_DEFAULT + (RESET_ON_RABBITMQ if settings.uses_rabbitmq else ())
     names += RESET_WITH_LEASES if settings.uses_redis_broker and settings.redis_transport == "atomic" else ()
     names += () if has_direct_queues(settings) else ("worker_direct",)
@@ -190,8 +194,8 @@ def _celery_defaults(app: Celery, settings: Settings) -> dict[str, Any]:
     return {name: value for name, value in defaults.items() if (app.conf[name] or None) != (value or None)}
 
 
-def _choice(app: Celery, name: str, value: Any, settings: Settings, wrong: dict[str, str]) -> Choice:
-    """Return the choice between our value and the application's own; `settings` and `wrong` are those of _with_own."""
+def _choice(app: Celery, name: str, value: object, settings: Settings, rejected: dict[str, str]) -> Choice:
+    """Choose between the deployment's value and the application's. `settings` and `rejected` come from `_merge_application_values`."""
     field, own = SETTING_NAMES.get(name, ""), application_value(app, name)
     is_set = field in settings.given and not (name == "result_backend" and settings.result_backend_is_default)
     default = Choice(name, value, "environment" if is_set else "default")
@@ -200,13 +204,13 @@ def _choice(app: Celery, name: str, value: Any, settings: Settings, wrong: dict[
     if name in SERIALIZERS:
         return _serializer(default, own, settings)
     if name.endswith("_transport_options"):
-        return _transport_options(default, own or {}, wrong)
+        return _transport_options(default, own or {}, rejected)
     if is_set:
         is_same = name in INTERDEPENDENT and own == getattr(settings, field)
         return default if is_same else default._replace(overridden=own, reason=f"{PREFIX}{field.upper()} is set")
-    if field in wrong:
+    if field in rejected:
         # Tasks without a route run in any default queue.
-        return default._replace(overridden=own, reason=wrong[field], fix="" if field == "default_queue" else "Correct the time limits")
+        return default._replace(overridden=own, reason=rejected[field], fix="" if field == "default_queue" else "Correct the time limits")
     if name in MANAGED or (name in CONDITIONS and not CONDITIONS[name](own, settings)):
         loses_results = name == "result_backend" and not value and own != "disabled"
         return default._replace(
@@ -215,7 +219,7 @@ def _choice(app: Celery, name: str, value: Any, settings: Settings, wrong: dict[
     return Choice(name, own, "application")
 
 
-def names_pickle(value: Any) -> bool:
+def names_pickle(value: str | Iterable[str] | None) -> bool:
     """Return whether a serializer, or a list of accepted content, includes pickle."""
     return bool({"pickle", "application/x-python-serialize"} & set([value] if isinstance(value, str) else value or ()))
 
@@ -234,10 +238,14 @@ def _serializer(default: Choice, own: Any, settings: Settings) -> Choice:
     return default._replace(value=value if is_list else "json", overridden=own, reason=NO_PICKLE, fix="" if is_list else "Use json")
 
 
-def _transport_options(default: Choice, own: dict[str, Any], wrong: dict[str, str]) -> Choice:
+def _transport_options(default: Choice, own: dict[str, Any], rejected: dict[str, str]) -> Choice:
     kept = {key: item for key, item in own.items() if key not in MANAGED_OPTIONS}
-    # Only a Redis broker has a visibility timeout, and _with_own has taken it over if it fits.
+    # Only a Redis broker has a visibility timeout, and `_merge_application_values` has already adopted a valid value.
     ignored = {"visibility_timeout"} if "lease" not in default.value else set()
-    lost = {key: item for key, item in own.items() if key not in kept.keys() | ignored and default.value.get(key) != item}
+    overridden = {key: item for key, item in own.items() if key not in kept.keys() | ignored and default.value.get(key) != item}
     choice = Choice(default.name, default.value | kept, "application" if kept else default.source)
-    return choice._replace(overridden=lost, reason=wrong.get("visibility_timeout", f"{OVERRIDDEN} ({', '.join(lost)})")) if lost else choice
+    return (
+        choice._replace(overridden=overridden, reason=rejected.get("visibility_timeout", f"{OVERRIDDEN} ({', '.join(overridden)})"))
+        if overridden
+        else choice
+    )

@@ -1,4 +1,4 @@
-"""DOCSTRING."""
+"""Explains to an operator why the application cannot be loaded."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from celery_platform._core.masking import masker
 from celery_platform.exceptions import BadApplication, BadSettings
 from celery_platform.settings import load_settings
 
-#: Folders of installed packages: code there is not the application's, unless the application is such a package.
+#: Directories of installed packages. Code in them is not the application's, unless the application is itself an installed package.
 PACKAGE_DIRECTORIES = frozenset({"site-packages", "dist-packages"})
 
 #: Extras of this package, by the modules that they install.
@@ -24,10 +24,10 @@ EXTRAS = {"cryptography": "encryption", "redbeat": "beat"}
 
 @contextmanager
 def exit_on_error() -> Iterator[None]:
-    """End this process with an explanation if the block fails: with 78 (EX_CONFIG) on bad settings, else with 1.
+    """Exit with an explanation if the block fails. The status is 78 (EX_CONFIG) for invalid settings, and otherwise 1.
 
-    The journal of a service gets the traceback, too. What the application prints or logs to stdout goes to stderr: the other is for the
-    answers of our commands, which programs read.
+    In a service, the journal also gets the traceback. Anything that the application writes to stdout is redirected to stderr, because
+    programs parse the commands' stdout.
     """
     try:
         with redirect_stdout(sys.stderr):
@@ -43,19 +43,19 @@ def exit_on_error() -> Iterator[None]:
 
 
 def describe_error(error: BaseException) -> str:
-    """Return type, message and place of an exception, and of the one that it began with."""
-    first = error
-    while earlier := first.__cause__ or (None if first.__suppress_context__ else first.__context__):
-        first = earlier
-    # Celery raises some anew, as another type.
-    lines = [_describe(error)] if str(error) != str(first) or error is first else []
-    if first is not error:
-        lines.append(f"caused by {_describe(first)}" if lines else _describe(first))
+    """Return the type, message and location of an exception and of its root cause."""
+    root = error
+    while cause := root.__cause__ or (None if root.__suppress_context__ else root.__context__):
+        root = cause
+    # Celery re-raises some exceptions as another type with the same message.
+    lines = [_describe(error)] if str(error) != str(root) or error is root else []
+    if root is not error:
+        lines.append(f"caused by {_describe(root)}" if lines else _describe(root))
     return mask_secrets("\n  ".join(lines))
 
 
 def mask_secrets(text: str) -> str:
-    """Return a text without secrets; as it is where the settings are bad, from which they are known."""
+    """Mask the secrets in a string. If the settings are invalid, the secrets are unknown and the string is returned unchanged."""
     try:
         return masker(load_settings())(text)
     except BadSettings:
@@ -73,7 +73,7 @@ def _describe(error: BaseException) -> str:
 
 
 def _location(error: BaseException) -> str:
-    """Return file and line of the innermost frame in the application, or else of the innermost of all."""
+    """Return the file and line of the application's innermost frame, or of the innermost frame if none is the application's."""
     if isinstance(error, SyntaxError) and error.filename:
         return f", at {error.filename}:{error.lineno}"
     frames = [frame for frame in traceback.extract_tb(error.__traceback__) if not frame.filename.startswith("<")]
@@ -87,5 +87,5 @@ def _is_application_file(file: Path) -> bool:
     # An application can be an installed package.
     package = os.environ.get("CELERY_PLATFORM_APPLICATION", "").partition(":")[0].partition(".")[0]
     spec = importlib.util.find_spec(package) if package else None
-    own = (spec.submodule_search_locations or [spec.origin or ""]) if spec else []
-    return any(file.is_relative_to(path) for path in own if path)
+    locations = (spec.submodule_search_locations or [spec.origin or ""]) if spec else []
+    return any(file.is_relative_to(path) for path in locations if path)

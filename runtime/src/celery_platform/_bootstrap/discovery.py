@@ -1,4 +1,4 @@
-"""Finds and loads the user's application, and explains to an operator why it cannot be loaded."""
+"""Imports the user's module and finds the Celery application in it."""
 
 from __future__ import annotations
 
@@ -6,7 +6,6 @@ import difflib
 import inspect
 from collections.abc import Mapping
 from types import ModuleType
-from typing import Any
 
 from celery import Celery, _state
 from celery.app.utils import find_app
@@ -26,18 +25,18 @@ def prepare_import() -> None:
 
 
 def find(name: str) -> Celery:
-    """Return the application that a name stands for, as `celery -A` takes it: `shop.celery:app`, `shop.celery` or `shop`.
+    """Return the application for a name in the form that `celery -A` accepts: `shop.celery:app`, `shop.celery` or `shop`.
 
-    It may also name a factory that needs no arguments (`shop:create_app`), or a Flask application. Its Celery application is
-    the one in `extensions["celery"]`, where Flask's documentation puts it, else the one that is current in Celery's own terms.
+    The name may also refer to a factory without arguments (`shop:create_app`) or to a Flask application. For Flask, the result is
+    `extensions["celery"]`, where Flask's documentation puts it, or else Celery's current application.
 
-    Celery's own search (find_app in celery/app/utils.py, 5.7.0) takes an attribute that is missing, and any AttributeError
-    while the module is imported, for a missing module. Its configuration is loaded, too: a KeyError there would else be
-    taken for a setting that is not set (celery/utils/collections.py).
+    Celery's own search (find_app in celery/app/utils.py, 5.7.0) reports a missing attribute, and any AttributeError during the import, as a
+    missing module. The application's configuration is loaded here too, because a KeyError in it would later be mistaken for an unset
+    setting (celery/utils/collections.py).
 
     Raises:
-        BadApplication: if the module holds no such application.
-        Exception: whatever the import of the module raises.
+        BadApplication: if the module contains no such application.
+        Exception: any exception that importing the module raises.
     """
     prepare_import()
     module_name, colon, attribute = name.partition(":")
@@ -47,20 +46,20 @@ def find(name: str) -> Celery:
         parent, _, last = module_name.rpartition(".")
         if colon or not parent or error.name != module_name:
             raise
-        # `shop.celery.app`, where `app` is no module.
+        # `shop.celery.app`, where `app` is an attribute and not a module.
         module, attribute = import_from_cwd(parent), last
     attribute = attribute.removesuffix("()")
-    found: Any = getattr(module, attribute, None) if attribute else _search(module)
-    app = found if isinstance(found, Celery) else _from_flask(_called(found, module, attribute))
+    found = getattr(module, attribute, None) if attribute else _search(module)
+    app = found if isinstance(found, Celery) else _from_flask(_call_factory(found, module, attribute))
     if not isinstance(app, Celery):
         raise BadApplication(_not_found_message(module, attribute))
     len(app.conf)
     return app
 
 
-def _search(module: ModuleType) -> Any:
+def _search(module: ModuleType) -> object:
     if hasattr(module, "__path__") and not isinstance(getattr(module, "app", None), Celery):
-        # Celery hides what this raises.
+        # Imported here because Celery would hide its errors.
         submodule = f"{module.__name__}.celery"
         try:
             import_from_cwd(submodule)
@@ -73,26 +72,26 @@ def _search(module: ModuleType) -> Any:
         return None
 
 
-def _called(found: Any, module: ModuleType, attribute: str) -> Any:
-    """Return what a factory makes; anything else as it is."""
+def _call_factory(found: object, module: ModuleType, attribute: str) -> object:
+    """Call a factory and return its result. Any other object is returned unchanged."""
     if not inspect.isroutine(found):
         return found
-    needed = [
+    required = [
         parameter.name
         for parameter in inspect.signature(found).parameters.values()
         if parameter.default is parameter.empty and parameter.kind not in (parameter.VAR_POSITIONAL, parameter.VAR_KEYWORD)
     ]
-    if needed:
+    if required:
         raise BadApplication(
-            f"{attribute} in module {module.__name__} requires arguments ({', '.join(needed)}); "
+            f"{attribute} in module {module.__name__} requires arguments ({', '.join(required)}); "
             "specify a Celery application, or a factory that takes no arguments"
         )
     return found()
 
 
-def _from_flask(found: Any) -> Any:
+def _from_flask(found: object) -> object:
     extensions = getattr(found, "extensions", None)
-    # Not celery.current_app, which makes an empty one if there is none.
+    # Not `celery.current_app`, which creates an empty application if there is none.
     return extensions.get("celery", _state._tls.current_app) if isinstance(extensions, Mapping) else found
 
 

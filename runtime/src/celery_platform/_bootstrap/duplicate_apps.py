@@ -1,8 +1,6 @@
-"""DOCSTRING."""
+"""Merges further instances of the user's application into the configured instance."""
 
 from __future__ import annotations
-
-from typing import Any
 
 from celery import Celery, _state, signals
 
@@ -10,21 +8,21 @@ from celery_platform._compat import early_binding
 
 
 def merge_duplicate_apps(app: Celery, broker_url: str) -> None:
-    """Let every further Celery application that the same code makes be this one.
+    """Make every other instance of an application share the state of the configured instance.
 
-    A factory that is called once more (by a module of tasks, say) makes another instance, which Celery takes for the
-    current one. It would have the settings of the code alone, and what is sent through it would go to their broker. One that
-    has the same name, and that its own settings lead to the same broker, shares all that this one has.
+    A factory that is called again, for example by a task module, creates another instance, which becomes Celery's current application. That
+    instance would have only the settings in the code, and would send tasks to the broker named there. An instance counts as a duplicate if
+    it has the same name and its own settings name the same broker.
 
     Args:
-        app: The application, configured.
-        broker_url: Its broker by its own settings, before they were overridden.
+        app: The configured application.
+        broker_url: The application's own broker URL, before it was overridden.
     """
 
-    def unite(other: Celery) -> None:
+    def merge(other: Celery) -> None:
         if other is app or vars(other) is vars(app) or other.main != app.main or other.conf.broker_url != broker_url:
             return
-        # A task that both have is the one that this one has.
+        # If both instances have a task, the configured instance's version is kept.
         for name, task in other._tasks.items():
             app._tasks.setdefault(name, task)
         app._pending.extend(other._pending)
@@ -32,11 +30,11 @@ def merge_duplicate_apps(app: Celery, broker_url: str) -> None:
         other.__dict__ = vars(app)
         early_binding.update_tasks(app, {setting: app.conf[setting] for _, setting in app.Task.from_config})
 
-    def unite_all(**_: Any) -> None:
+    def merge_all(**_: object) -> None:
         for other in list(_state._get_active_apps()):
-            unite(other)
+            merge(other)
 
-    _state.connect_on_app_finalize(unite)
-    unite_all()
-    # By now, the modules of tasks are there.
-    signals.celeryd_init.connect(unite_all, weak=False)
+    _state.connect_on_app_finalize(merge)
+    merge_all()
+    # Again after the task modules have been imported.
+    signals.celeryd_init.connect(merge_all, weak=False)

@@ -1,4 +1,4 @@
-"""DOCSTRING."""
+"""Reports the effective configuration, and the application's settings that the deployment overrides."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ logger = logging.getLogger("celery_platform.configuration")
 
 
 def log_overrides(choices: list[Choice]) -> None:
-    """Log which values of the application are not in force. They are not shown: there may be passwords in them."""
+    """Log the application's settings that are overridden. The values are omitted, because they may contain passwords."""
     for choice in choices:
         if choice.reason:
             logger.warning(
@@ -24,20 +24,20 @@ def log_overrides(choices: list[Choice]) -> None:
 
 
 def log_overrides_at_start(choices: list[Choice]) -> None:
-    """Let workers and beat log it, once they have set up their logs."""
+    """Log the overrides once a worker or beat has set up logging."""
     signals.celeryd_after_setup.connect(lambda **_: log_overrides(choices), weak=False)
     signals.beat_init.connect(lambda **_: log_overrides(choices), weak=False)
 
 
 def effective_choices(choices: list[Choice], settings: Settings) -> list[Choice]:
-    """Return choices as an operator reads them: with the limits that workers have, and with what follows from the environment.
+    """Return the choices for display, with the time limits that workers apply. A value derived from the environment gets that source.
 
-    `settings` are those with what the application sets itself.
+    `settings` must include the application's own values (`with_application_values`).
     """
     scheme = settings.broker_url.partition("://")[0]
     unset = {name: getattr(settings, name) for name in (*INTERDEPENDENT.values(), "visibility_timeout") if name not in settings.given}
-    bare = celery_config(replace(Settings(application=settings.application, broker_url=f"{scheme}://"), **unset))
-    shown = []
+    defaults = celery_config(replace(Settings(application=settings.application, broker_url=f"{scheme}://"), **unset))
+    effective = []
     for choice in choices:
         name, value, source = choice[:3]
         chosen = value
@@ -48,7 +48,7 @@ def effective_choices(choices: list[Choice], settings: Settings) -> list[Choice]
         elif name == "task_routes":
             chosen = value[0].describe()
             source = "environment" if source == "default" and settings.routes else source
-        elif source == "default" and bare.get(name, value) != value:
+        elif source == "default" and defaults.get(name, value) != value:
             source = "environment"
-        shown.append(choice._replace(value=chosen, source=source))
-    return shown
+        effective.append(choice._replace(value=chosen, source=source))
+    return effective

@@ -2,7 +2,7 @@
 
 The command line, which holds the inventory's choice, comes first, then the application's `worker_pool` and `worker_concurrency`, then the
 defaults. gevent must patch the standard library before Celery is imported. If only the application reveals that gevent is needed, the
-process restarts itself (monkey.py).
+process restarts itself (_core/monkey.py).
 """
 
 from __future__ import annotations
@@ -58,15 +58,15 @@ def install(app: Celery, settings: Settings) -> None:
         warnings.filterwarnings("ignore", r"\s*The worker_pool setting shouldn't be used")
     vars(app)["_celery_platform_pool"] = own
 
-    def settle_after_imports(**_: Any) -> None:
+    def check_after_imports(**_: object) -> None:
         with diagnostics.exit_on_error():
             check(app)
 
-    def log_override(**_: Any) -> None:
+    def log_override(**_: object) -> None:
         if own and given and own != given[0]:
             logger.warning("The application's worker_pool is overridden: this worker was started with --pool=%s", given[0])
 
-    signals.celeryd_init.connect(settle_after_imports, weak=False)
+    signals.celeryd_init.connect(check_after_imports, weak=False)
     signals.celeryd_after_setup.connect(log_override, weak=False)
 
 
@@ -75,7 +75,7 @@ def check(app: Celery) -> None:
     _validate(vars(app).get("_celery_platform_pool"), tasks_loaded=True)
 
 
-def _validate(own: Any, *, tasks_loaded: bool) -> None:
+def _validate(own: str | type | None, *, tasks_loaded: bool) -> None:
     program, subcommand = _command()
     patched = monkey.patched_by()
     by_application = "" if monkey.PATCHED_AT_START else patched
@@ -100,7 +100,7 @@ def _validate(own: Any, *, tasks_loaded: bool) -> None:
         monkey.restart_patched(program, _restart_arguments())
 
 
-def _kind(pool: Any) -> str:
+def _kind(pool: str | type) -> str:
     """Return `gevent` or `eventlet` for those pools and their subclasses, and otherwise the pool's name."""
     if isinstance(pool, str) and pool.partition(":")[0].removeprefix("celery.concurrency.") in ("gevent", "eventlet"):
         return pool.partition(":")[0].removeprefix("celery.concurrency.")

@@ -1,4 +1,4 @@
-"""DOCSTRING."""
+"""Loads an application's tasks and beat scheduler without starting a service, so that `celery-platform check` finds their errors."""
 
 from __future__ import annotations
 
@@ -18,15 +18,15 @@ from celery_platform.settings import load_settings
 
 
 def load_tasks(app: Celery) -> list[str]:
-    """Load all that a worker loads before it consumes, without its broker; return the names of the application's tasks.
+    """Load everything that a worker loads before it consumes, without connecting. Return the names of the application's tasks.
 
-    Django's settings must have a SECRET_KEY, too: a worker would start without it, and fail in the first task that signs.
+    A Django project must also have a SECRET_KEY. A worker would start without it, and fail in the first task that signs data.
 
     Raises:
-        BadApplication: if a task is sent in a form that no worker takes, or the workers' pool cannot work.
-        Exception: whatever a module raises.
+        BadApplication: if a task uses pickle, which workers do not accept, or if the workers' pool cannot work.
+        Exception: any exception that a task module raises.
     """
-    # Celery logs the traceback of what it then raises.
+    # Celery would log the traceback of an exception that it also raises.
     logging.getLogger("celery.utils.dispatch.signal").setLevel(logging.CRITICAL)
     app.loader.init_worker()
     pools.check(app)
@@ -35,7 +35,7 @@ def load_tasks(app: Celery) -> list[str]:
     if "DJANGO_SETTINGS_MODULE" in os.environ and "django.conf" in sys.modules:
         _ = sys.modules["django.conf"].settings.SECRET_KEY
     tasks = {name: task for name, task in app.tasks.items() if not name.startswith(BUILT_IN_PREFIXES)}
-    # With encryption, all are sent as JSON, whatever they ask for.
+    # With encryption, every task is sent as JSON, regardless of its serializer.
     for name, task in tasks.items() if load_settings().encryption == "off" else ():
         if task.serializer == "pickle":
             raise BadApplication(f"task {name} has serializer='pickle', but {NO_PICKLE}")
@@ -43,14 +43,14 @@ def load_tasks(app: Celery) -> list[str]:
 
 
 def check_scheduler(app: Celery, name: str) -> None:
-    """Load the class of beat's scheduler as `celery beat --scheduler` does, without its schedule.
+    """Load beat's scheduler class as `celery beat --scheduler` does, without loading the schedule.
 
     Args:
         app: The application, with its tasks loaded.
-        name: The class, or an alias that a package has registered with Celery; empty for the application's own setting.
+        name: The class path, or an alias that a package has registered with Celery. If empty, the application's setting is used.
 
     Raises:
-        BadApplication: if it cannot be loaded, or is no scheduler.
+        BadApplication: if the class cannot be loaded or is not a scheduler.
     """
     name = name or app.conf.beat_scheduler
     try:

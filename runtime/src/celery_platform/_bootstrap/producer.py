@@ -22,8 +22,8 @@ from celery_platform._core import patches
 from celery_platform._serialization import compression, encryption
 from celery_platform.settings import Settings, load_settings
 
-#: Seconds for which a task is tried to be published, unless the setting says otherwise: a request of a user waits for it, and
-#: web servers give up after 30 (gunicorn's `timeout`). A failover takes 6 to 20.
+#: The default of `publish_timeout` for producers, in seconds. A user's request waits for the publish, and web servers time out after 30
+#: seconds (gunicorn's `timeout`). A failover takes 6 to 20 seconds.
 PUBLISH_TIMEOUT = 10
 
 # Celery imports this module with the application, which may define further tasks afterwards.
@@ -33,8 +33,9 @@ patches.PRODUCER_CONF.require()
 
 _producers: WeakSet[Celery] = WeakSet()
 _lock = threading.Lock()
-#: Connections of the parent process. Were they collected, py-amqp would shut them down for the parent, too (amqp/transport.py, __del__).
-_inherited: list[Any] = []
+#: The parent process's connections. If they were garbage collected, py-amqp would shut them down for the parent too (__del__ in
+#: amqp/transport.py).
+_inherited: list[object] = []
 
 
 class Loader(AppLoader):
@@ -42,9 +43,9 @@ class Loader(AppLoader):
 
     @property
     def conf(self) -> Any:
-        """Return the application's own configuration, which is read right before the signal is sent (celery/app/base.py, `_load_config`).
+        """The application's own configuration, which Celery reads just before it sends the signal (_load_config in celery/app/base.py).
 
-        No earlier: in a Django project the loader is older than the signal.
+        The signal cannot be replaced earlier, because a Django project creates the loader before the signal.
         """
         patches.PRODUCER_SIGNAL.set_class(self.app.on_after_configure, AfterConfigure)
         if self.app._conf is not None:
@@ -53,22 +54,22 @@ class Loader(AppLoader):
 
 
 class PendingSettings(CelerySettings):
-    """A configuration that is still the application's own: with its broker, another thread would make connections that stay."""
+    """A configuration that is not overridden yet. A thread that read it would open lasting connections to the application's own broker."""
 
     def __getitem__(self, name: str) -> Any:
-        """Return a setting when the configuration is read: Celery holds this lock until then."""
+        """Return a setting once the configuration is complete. Celery holds this lock until then."""
         with PendingConfiguration.data.lock:
             return CelerySettings.__getitem__(self, name)
 
 
 class AfterConfigure(Signal):
-    """The signal that a configuration was read. What its receivers raise is only logged, and bad settings must not be."""
+    """The `on_after_configure` signal. Celery only logs the errors of receivers, but invalid settings must be raised."""
 
     def send(self, sender: Celery, **arguments: Any) -> Any:
-        """Configure the application, then tell the receivers.
+        """Configure the application, then notify the receivers.
 
         Raises:
-            BadSettings: if the settings cannot be worked with.
+            BadSettings: if the settings are invalid.
         """
         configure(sender)
         patches.PRODUCER_CONF.set_class(sender._conf, CelerySettings)
@@ -76,11 +77,10 @@ class AfterConfigure(Signal):
 
 
 def configure(app: Celery) -> None:
-    """Give an application the broker, the result backend, the queues and the routes of the deployment; again if it is configured anew.
+    """Apply the deployment's broker, result backend, queues and routes to an application. Call it again after reconfiguring.
 
     Raises:
-        BadSettings: if the settings cannot be worked with. The application's configuration is left unread, so that who tries next is
-            told, too.
+        BadSettings: if the settings are invalid. The application's configuration is reset to unread, so the next attempt fails too.
     """
     try:
         given = with_producer_defaults(load_settings())
@@ -106,21 +106,21 @@ def install(app: Celery, settings: Settings) -> None:
 
 
 def with_producer_defaults(settings: Settings) -> Settings:
-    """Return the settings with the defaults of a process that others wait for."""
+    """Return the settings with a shorter default publish timeout, because users wait for a producer."""
     return settings if "publish_timeout" in settings.given else replace(settings, publish_timeout=PUBLISH_TIMEOUT)
 
 
 def retry_result_backend(app: Celery, seconds: float) -> None:
-    """Let who sends a task, which asks Redis to tell of its result, or waits for one, try again for so many seconds while Redis is away."""
+    """Retry for `seconds` while the Redis result backend is unavailable, both to wait for a result and to subscribe when sending a task."""
     options = app.conf.result_backend_transport_options
     if options.get("retry_policy") == RESULT_RETRY_POLICY:
         app.conf.result_backend_transport_options = options | {"retry_policy": RECONNECT_BACKOFF | {"timeout": seconds}}
 
 
 def reset_after_fork() -> None:
-    """Let a forked process make its own connections, as those of gunicorn with `--preload` and of uwsgi must.
+    """Make a forked process open its own connections, as the workers of uWSGI and of gunicorn with `--preload` must.
 
-    Celery and kombu do so in processes of `multiprocessing` only.
+    Celery and kombu do this only in processes that `multiprocessing` starts.
     """
     global _lock
     _lock = threading.Lock()
@@ -137,7 +137,7 @@ os.register_at_fork(after_in_child=reset_after_fork)
 
 
 def load_producer() -> Celery:
-    """Return the user's application as a process has it that only sends tasks; raises as `load_worker` does."""
+    """Import, configure and return the user's application for a process that only sends tasks. Raises as `load_worker` does."""
     app = discovery.find(load_settings().application)
     configure(app)
     return app

@@ -1,4 +1,4 @@
-"""DOCSTRING."""
+"""Tables of the Celery settings that the deployment derives, resets or manages. `configuration.py` applies them."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from typing import Any
 
 from celery_platform.settings import Settings
 
-#: Settings of Celery that follow from one of ours.
+#: Celery settings that are copied from a field of `Settings`.
 FROM_SETTINGS: dict[str, str] = {
     "worker_prefetch_multiplier": "prefetch_multiplier",
     "worker_max_tasks_per_child": "max_tasks_per_child",
@@ -17,13 +17,13 @@ FROM_SETTINGS: dict[str, str] = {
     "result_chord_expires": "chord_expires",
     "timezone": "timezone",
 }
-#: Those that decide about other settings, too: with_own.
+#: Celery settings whose application value also affects other settings. See `configuration.with_application_values`.
 INTERDEPENDENT: dict[str, str] = {
     "task_soft_time_limit": "soft_time_limit",
     "task_time_limit": "time_limit",
     "task_default_queue": "default_queue",
 }
-#: All that are in force as they are in the environment, if they are there.
+#: The field for each Celery setting that the environment overrides when that field is set.
 SETTING_NAMES: dict[str, str] = {
     **FROM_SETTINGS,
     **INTERDEPENDENT,
@@ -36,27 +36,27 @@ SETTING_NAMES: dict[str, str] = {
     "worker_max_memory_per_child": "max_memory_per_child",
 }
 
-#: Results of an application that are kept here are not kept by a service of the deployment's.
+#: Result backend schemes that the deployment's result backend replaces. An application keeps any other backend, such as django-db.
 DEPLOYMENT_BACKENDS = frozenset({"redis", "rediss", "sentinel", "amqp", "amqps", "rpc", "cache", "memory", "disabled"})
 
-#: Settings of Celery that stay at their defaults unless we set them, whatever an application sets. By one of its own, it
-#: would reach another broker or log in otherwise, or use names that its login there is not allowed.
+#: Celery settings that keep their defaults unless this package sets them. With its own values, an application could reach another broker,
+#: log in differently, or use names for which its broker user has no permission.
 RESET_TO_DEFAULT = (
     *("broker_read_url", "broker_write_url", "broker_transport", "broker_use_ssl", "broker_login_method"),
     *("broker_user", "broker_password", "broker_port", "broker_vhost"),
     *("redis_backend_use_ssl", "redis_backend_credential_provider", "redis_username", "redis_password", "redis_port"),
     *("control_exchange", "event_exchange", "event_queue_prefix"),
 )
-#: The same where the broker is RabbitMQ: for its quorum queues, and where all durable ones are declared already.
+#: Also reset on RabbitMQ, where queues are quorum queues and all durable queues are already declared.
 RESET_ON_RABBITMQ = (
     *("task_queue_max_priority", "broker_native_delayed_delivery_queue_type", "worker_detect_quorum_queues"),
     *("control_queue_durable", "event_queue_durable"),
 )
-#: The same where the broker is Redis and its transport ours: the task that Celery kills when the connection is lost has a lease that is
-#: renewed, and nobody would run it again.
+#: Also reset with the atomic Redis transport. A task that Celery kills when the connection is lost would keep its renewed lease, and would
+#: never be redelivered.
 RESET_WITH_LEASES = ("worker_cancel_long_running_tasks_on_connection_loss",)
 
-#: Settings that follow from the deployment's broker and monitoring. The application's value of any other setting holds.
+#: Settings that the deployment's broker and monitoring determine. For any other setting, the application's value applies.
 MANAGED = frozenset(
     (
         *RESET_TO_DEFAULT,
@@ -67,7 +67,7 @@ MANAGED = frozenset(
         *("redbeat_redis_url", "redbeat_redis_options", "redbeat_redis_use_ssl", "redbeat_key_prefix", "redbeat_lock_key"),
     )
 )
-#: The same for keys of `broker_transport_options` and `result_backend_transport_options`.
+#: The managed keys of `broker_transport_options` and `result_backend_transport_options`.
 MANAGED_OPTIONS = frozenset(
     (
         *("global_keyprefix", "sep", "master_name", "sentinel_kwargs", "visibility_timeout", "ack_emulation"),
@@ -84,7 +84,7 @@ SERIALIZERS = ("accept_content", "result_accept_content", "task_serializer", "re
 #: Settings for which None is Celery's way to say "not set". For any other setting it is a choice, such as "no limit".
 NONE_IS_UNSET = frozenset((*MANAGED, *SERIALIZERS, "result_backend", "timezone", "task_default_queue"))
 
-#: Settings whose value in the application holds only under a condition.
+#: Settings whose application value applies only if it meets a condition.
 CONDITIONS: dict[str, Callable[[Any, Settings], bool]] = {
     # Without a lock, each beat would send every task.
     "redbeat_lock_timeout": lambda value, _: bool(value),

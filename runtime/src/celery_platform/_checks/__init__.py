@@ -1,1 +1,1 @@
-"""DOCSTRING."""
+"""The checks of `celery-platform check`."""

@@ -1,4 +1,4 @@
-"""Finds what an application asks of Celery that the deployment cannot provide, for `celery-platform check`."""
+"""Finds the application's Celery settings that the deployment cannot honour, for `celery-platform check`."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ def findings(app: Celery, settings: Settings) -> Iterator[Finding]:
 
 def _destinations(app: Celery, router: routing.Router) -> Iterator[Finding]:
     """Yield the tasks and schedule entries whose own options lead to no declared queue, or to several."""
-    senders: list[tuple[str, Any, Any]] = [
+    senders: list[tuple[str, object, dict[str, Any]]] = [
         (f"task {name}", name, {option: getattr(task, option, None) for option in ("queue", "exchange", "routing_key")})
         for name, task in app.tasks.items()
         if not name.startswith(BUILT_IN_PREFIXES)

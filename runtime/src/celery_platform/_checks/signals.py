@@ -1,4 +1,4 @@
-"""DOCSTRING."""
+"""Checks that a security profile does not block the signals that enforce time limits, for `celery-platform check`."""
 
 from __future__ import annotations
 

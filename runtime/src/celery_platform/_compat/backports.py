@@ -1,6 +1,6 @@
-"""What differs between the versions of Celery and kombu that applications may pin: 5.4 to 5.7.
+"""Backports fixes to the older of the supported Celery and kombu versions (5.4 to 5.7).
 
-Most of what is guarded elsewhere is in all of them. For kombu's transport for Redis, see kombu_redis.py.
+Workarounds in other modules mostly apply to all versions. The backports for kombu's Redis transport are in `kombu_redis.py`.
 """
 
 from __future__ import annotations
@@ -9,7 +9,7 @@ import functools
 import os
 from collections import deque
 from collections.abc import Callable
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from celery import Celery, bootsteps
 
@@ -17,9 +17,16 @@ from celery_platform._compat import celery54_delays
 from celery_platform._core import patches
 from celery_platform.settings import Settings
 
+if TYPE_CHECKING:
+    from celery.backends.redis import ResultConsumer
+    from celery.concurrency.asynpool import AsynPool, ResultHandler
+    from celery.worker import WorkController
+    from kombu.asynchronous.hub import Hub
+    from kombu.asynchronous.timer import Timer
+
 
 def install(app: Celery, settings: Settings) -> None:
-    """Let all supported versions do what the rest of this package asks of them."""
+    """Add the backports that both producers and workers need."""
     if settings.uses_rabbitmq and patches.DELAYED_SEND.is_needed:
         celery54_delays.install(app)
     defer_unsubscribe()
@@ -35,17 +42,17 @@ def install_worker(app: Celery) -> None:
 
 
 def keep_running_tasks() -> None:
-    """Let a worker hear of the end of tasks that ran when it lost its broker.
+    """Keep track of the tasks that are running when a worker loses its broker connection.
 
-    Before 5.6.3, its pool of processes forgets them (celery/concurrency/asynpool.py, flush): they are not acknowledged, and run again
-    when the worker has stopped.
+    Before Celery 5.6.3, the prefork pool forgets them (flush in celery/concurrency/asynpool.py). They are never acknowledged, and run again
+    after the worker stops.
     """
     patches.POOL_FLUSH.apply(_keeping_running_jobs)
 
 
 def _keeping_running_jobs(flush: Callable[..., Any]) -> Callable[..., Any]:
     @functools.wraps(flush)
-    def flush_others(pool: Any) -> None:
+    def flush_others(pool: AsynPool) -> None:
         running = {number: job for number, job in pool._cache.items() if job._accepted}
         flush(pool)
         pool._cache.update({number: job for number, job in running.items() if not job.ready()})
@@ -54,13 +61,13 @@ def _keeping_running_jobs(flush: Callable[..., Any]) -> Callable[..., Any]:
 
 
 def remember_loop() -> None:
-    """Let a pool of processes know its event loop, as it does since 5.7: limits.py needs it to end a task."""
+    """Give the prefork pool a reference to its event loop, as Celery 5.7 does. `_execution/time_limits.py` needs it to stop a task."""
     patches.POOL_EVENT_LOOP.apply(_remembering_loop)
 
 
 def _remembering_loop(register: Callable[..., Any]) -> Callable[..., Any]:
     @functools.wraps(register)
-    def register_and_remember(handler: Any, hub: Any) -> None:
+    def register_and_remember(handler: ResultHandler, hub: Hub) -> None:
         handler._hub = hub
         register(handler, hub)
 
@@ -68,10 +75,10 @@ def _remembering_loop(register: Callable[..., Any]) -> Callable[..., Any]:
 
 
 def keep_time_limits() -> None:
-    """Let time limits hold for tasks that ran when their worker lost its broker.
+    """Keep enforcing the time limits of the tasks that are running when a worker loses its broker connection.
 
-    Before 5.7, the worker then clears its timer, which has those limits, too (on_close in celery/worker/consumer/consumer.py, 5.4; asynloop
-    in celery/worker/loops.py, 5.6.3).
+    Before Celery 5.7, the worker clears its timer, which also holds those limits (on_close in celery/worker/consumer/consumer.py, 5.4;
+    asynloop in celery/worker/loops.py, 5.6.3).
     """
     patches.TIMER_CLEAR.apply(_keeping_time_limits)
 
@@ -81,8 +88,8 @@ def _keeping_time_limits(clear: Callable[..., Any]) -> Callable[..., Any]:
     from celery.concurrency.asynpool import AsynPool
 
     @functools.wraps(clear)
-    def clear_others(timer: Any) -> None:
-        # The pool enters again what it repeats, which is a function here and no method of it (Timer.call_repeatedly).
+    def clear_others(timer: Timer) -> None:
+        # The pool registers its periodic calls again. They do not match, because Timer.call_repeatedly wraps them in a function.
         limits = [item for item in timer._queue if isinstance(getattr(item.entry.fun, "__self__", None), AsynPool)]
         clear(timer)
         timer._queue.extend(sorted(limits))
@@ -91,13 +98,14 @@ def _keeping_time_limits(clear: Callable[..., Any]) -> Callable[..., Any]:
 
 
 def defer_unsubscribe() -> None:
-    """Let nobody who sends a task or waits for a result hang for ever when Python collects another result meanwhile.
+    """Prevent a deadlock when a result is garbage collected while the thread sends a task or waits for another result.
 
-    Before 5.7, a result unsubscribes when it is collected (cancel_for in celery/backends/redis.py), even in the midst of a command on
-    the same connection. redis-py 5.3, which Celery 5.4 gets, then waits for a lock that this thread holds. Here the next command does so.
+    Before Celery 5.7, a collected result unsubscribes immediately (cancel_for in celery/backends/redis.py), even during another command on
+    the same connection. redis-py 5.3, which is installed with Celery 5.4, then waits for a lock that the thread already holds. This
+    function defers the unsubscribe until the next command.
     """
 
-    def cancel_for(consumer: Any, task_id: str) -> None:
+    def cancel_for(consumer: ResultConsumer, task_id: str) -> None:
         key = consumer._get_key_for_task(task_id)
         if key in consumer.subscribed_to:
             consumer.subscribed_to.discard(key)
@@ -105,7 +113,7 @@ def defer_unsubscribe() -> None:
 
     def unsubscribe_before(command: Callable[..., Any]) -> Callable[..., Any]:
         @functools.wraps(command)
-        def unsubscribe_and_run(consumer: Any, *arguments: Any, **options: Any) -> Any:
+        def unsubscribe_and_run(consumer: ResultConsumer, *arguments: Any, **options: Any) -> Any:
             collected = vars(consumer).get("collected")
             if collected and consumer._pubsub:
                 with consumer.reconnect_on_error():
@@ -122,16 +130,16 @@ def defer_unsubscribe() -> None:
 class WakeLoop(bootsteps.StartStopStep):
     """Wakes the event loop when a thread or greenlet of the pool has an acknowledgement for it.
 
-    Before 5.7, kombu (kombu/asynchronous/hub.py, call_soon) sleeps on for a second or more, and the finished task's slot stays empty
-    until then. Can go with support for kombu 5.6.
+    Before kombu 5.7, the loop keeps sleeping for a second or more (call_soon in kombu/asynchronous/hub.py), and the finished task's slot
+    stays empty until then. This step can be removed with support for kombu 5.6.
     """
 
     requires = ("celery.worker.components:Pool",)
     descriptor: int | None = None
 
-    def register_with_event_loop(self, worker: Any, hub: Any) -> None:
+    def register_with_event_loop(self, worker: WorkController, hub: Any) -> None:
         """Watch the descriptor. Celery calls this again after each lost connection."""
-        # The prefork pool, which alone has the semaphore, reports in the loop itself.
+        # Only the prefork pool uses the semaphore, and it already reports results from within the loop.
         if worker.pool.uses_semaphore:
             return
         if self.descriptor is None:
@@ -139,7 +147,7 @@ class WakeLoop(bootsteps.StartStopStep):
             call_soon = hub.call_soon
 
             @functools.wraps(call_soon)
-            def call_and_wake(callback: Any, *args: Any) -> Any:
+            def call_and_wake(callback: Callable[..., object], *args: Any) -> Any:
                 promise = call_soon(callback, *args)
                 os.eventfd_write(descriptor, 1)
                 return promise

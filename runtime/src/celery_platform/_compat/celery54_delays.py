@@ -1,11 +1,15 @@
-"""DOCSTRING."""
+"""Backports quorum queue support and delayed delivery on RabbitMQ to Celery 5.4.
+
+It follows Celery 5.5 (send_task in celery/app/base.py; qos_global in celery/worker/consumer/tasks.py). `kombu54_delays.py` provides the
+queues and exchanges.
+"""
 
 from __future__ import annotations
 
 import functools
 import math
 from datetime import UTC, datetime
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from celery import Celery
 from celery.utils.time import maybe_iso8601, maybe_make_aware
@@ -14,19 +18,23 @@ from kombu.entity import Exchange
 from celery_platform._compat.kombu54_delays import MAX_LEVEL, MAX_NUMBER_OF_BITS_TO_USE, calculate_routing_key, level_name
 from celery_platform._core import patches
 
+if TYPE_CHECKING:
+    from celery.app.amqp import task_message
+    from kombu.messaging import Producer
+
 
 def install(app: Celery) -> None:
-    """Let an application's tasks wait in RabbitMQ, and its workers consume from quorum queues."""
+    """Route an application's countdowns through RabbitMQ's delay queues, and let its workers consume from quorum queues."""
     patches.QUORUM_QOS.apply(lambda _: lambda *_: True)
-    # Made on first use: Celery's sender copies settings that are still to be changed.
-    own = vars(app.amqp).get("send_task_message")
-    sender = functools.cache(lambda: own or app.amqp._create_task_sender())
+    # Created on first use, because Celery's sender copies settings that may still change.
+    existing = vars(app.amqp).get("send_task_message")
+    sender = functools.cache(lambda: existing or app.amqp._create_task_sender())
 
     def send_task_message(
-        producer: Any,
+        producer: Producer,
         name: str,
-        message: Any,
-        exchange: Any = None,
+        message: task_message,
+        exchange: Exchange | str | None = None,
         routing_key: str | None = None,
         queue: Any = None,
         *more: Any,
@@ -44,6 +52,6 @@ def install(app: Celery) -> None:
 
 
 def _seconds(eta: str | None) -> int:
-    """Return in how many whole seconds a task is to run; 0 for now. As in a worker, a time without a zone is in UTC."""
+    """Return the whole seconds until an ETA, or 0 if the task is due. A naive time is in UTC, as it is in a worker."""
     seconds = math.ceil((maybe_make_aware(maybe_iso8601(eta)) - datetime.now(UTC)).total_seconds()) if eta else 0
     return int(min(max(0, seconds), 2**MAX_NUMBER_OF_BITS_TO_USE - 1))

@@ -1,4 +1,4 @@
-"""DOCSTRING."""
+"""Reads and overrides an application's Celery settings in the same way on all supported versions."""
 
 from __future__ import annotations
 
@@ -11,24 +11,25 @@ from celery_platform._compat import early_binding
 
 
 def is_set(app: Celery, name: str) -> bool:
-    """Tell whether an application sets a setting of Celery, by its new name, its old one or with a namespace.
+    """Return whether an application sets a Celery setting, under its new name, its old name or a namespace.
 
-    Before 5.7, Celery's own `conf.value_set_for` knows only the new names.
+    Before Celery 5.7, `conf.value_set_for` recognises only the new names.
     """
-    # Any access by name replaces a configuration that is still to be loaded.
+    # Reading any setting loads a pending configuration.
     _ = app.conf["task_acks_late"]
-    conf: Any = app.conf
+    conf: CelerySettings = app.conf
     return name in CelerySettings({}, conf.maps[:-1], conf._keys, conf.prefix)
 
 
 def put(app: Celery, values: dict[str, Any]) -> None:
-    """Put settings of Celery, by their new names, over all that an application sets, also in the tasks that are bound already.
+    """Override Celery settings, given by their new names, in an application and in its tasks that are already bound.
 
-    Before 5.7, one that an application sets with a namespace (`CELERY_ACCEPT_CONTENT`, as Django projects do) wins over one without.
+    The namespaced names are set too. Before Celery 5.7, a namespaced setting (`CELERY_ACCEPT_CONTENT` in a Django project) takes precedence
+    over the plain name.
     """
-    conf: Any = app.conf
+    conf: CelerySettings = app.conf
     early_binding.update_tasks(app, values)
-    # Not by `conf.update`, which makes a new router: who has the lock for that may be a thread that waits for this configuration.
+    # Not `conf.update`, which creates a new router. The lock for that may be held by a thread that waits for this configuration.
     conf.changes.update(values)
     if conf.prefix:
         conf.changes.update({conf._to_keys(name)[0]: value for name, value in values.items()})

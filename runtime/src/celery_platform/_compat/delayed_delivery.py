@@ -1,4 +1,4 @@
-"""DOCSTRING."""
+"""Provides kombu's helpers for delayed delivery on RabbitMQ, or their backports on kombu 5.4."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ try:
         level_name,
     )
 except ImportError:
-    # kombu 5.4.
+    # kombu 5.4. The backports have simpler signatures, hence the type: ignore.
     from celery_platform._compat.kombu54_delays import (  # type: ignore[assignment]
         CELERY_DELAYED_DELIVERY_EXCHANGE,
         MAX_LEVEL,
@@ -38,5 +38,5 @@ __all__ = [
 ]
 
 
-#: The bits that a delay puts before a routing key.
+#: Matches the binary delay that is prefixed to the routing key of a delayed message.
 DELAY_PREFIX = re.compile(rf"^(?:[01]\.){{{MAX_NUMBER_OF_BITS_TO_USE}}}")

@@ -1,8 +1,8 @@
 """Updates the settings that Celery copied or cached while the application was imported, before this package configured it.
 
 Celery binds a task when it is first used (`task.name`, `task.s()`, `app.tasks`, `register_task`), and then copies the settings of
-`Task.from_config` to its class. Afterwards a copy looks like an option of the task itself, which must keep its value. So this module
-patches `Task.bind` (celery/app/task.py, 5.4 to 5.7) to mark the copies. The patch can go when Celery reads these settings lazily.
+`Task.from_config` to its class (celery/app/task.py, 5.4 to 5.7). Afterwards a copy looks like an option of the task itself, which must keep
+its value. This module therefore marks the copies when they are made.
 """
 
 from __future__ import annotations
@@ -28,10 +28,10 @@ _marked: WeakSet[type] = WeakSet()
 class Copied:
     """A class attribute that holds a copy of a setting. Any assignment replaces it, and so becomes the task's own option."""
 
-    def __init__(self, value: Any) -> None:
+    def __init__(self, value: object) -> None:
         self.value = value
 
-    def __get__(self, *_: Any) -> Any:
+    def __get__(self, *_: object) -> object:
         """Return the setting's value."""
         return self.value
 
@@ -43,7 +43,7 @@ def install() -> None:
 
 def _marking_copies(bind: Callable[..., Any]) -> Callable[..., Any]:
     @functools.wraps(bind)
-    def bind_and_mark(cls: Any, app: Celery) -> Any:
+    def bind_and_mark(cls: type[Task], app: Celery) -> Any:
         if not vars(cls).get("__bound__"):
             _marked.add(cls)
         for attribute, setting in cls.from_config:
@@ -57,15 +57,15 @@ def _marking_copies(bind: Callable[..., Any]) -> Callable[..., Any]:
     return bind_and_mark
 
 
-def _task_classes(base: Any = Task) -> Iterator[Any]:
-    """Yield all task classes: a base class that is bound passes its copies on, also if it is not registered."""
+def _task_classes(base: type[Task] = Task) -> Iterator[type[Task]]:
+    """Yield all task classes. A bound base class passes its copies on to subclasses, even if it is not registered."""
     yield base
     for subclass in base.__subclasses__():
         yield from _task_classes(subclass)
 
 
-def _is_copy(cls: Any, attribute: str, setting: str) -> bool:
-    owner: Any = next((base for base in cls.__mro__ if attribute in vars(base)), cls)
+def _is_copy(cls: type[Task], attribute: str, setting: str) -> bool:
+    owner: type[Task] = next((base for base in cls.__mro__ if attribute in vars(base)), cls)
     value = vars(owner).get(attribute)
     if value is None or isinstance(value, Copied):
         return True
@@ -80,7 +80,7 @@ def _is_copy(cls: Any, attribute: str, setting: str) -> bool:
     )
 
 
-def has_own(task: Any, attribute: str) -> bool:
+def has_own(task: Task, attribute: str) -> bool:
     """Return whether a task sets an option itself, instead of following the application's setting."""
     if setting := dict(task.from_config).get(attribute):
         return attribute in vars(task) or not _is_copy(type(task), attribute, setting)
@@ -89,9 +89,9 @@ def has_own(task: Any, attribute: str) -> bool:
 
 
 def update_tasks(app: Celery, values: Mapping[str, Any]) -> None:
-    """Give new values of Celery's settings to the application's bound tasks, except where a task has an option of its own."""
+    """Apply new values of Celery settings to the application's bound tasks, except where a task sets the option itself."""
     for cls in _task_classes():
-        # Applications that `application.serve_twins` has united share their attributes.
+        # Applications that `merge_duplicate_apps` (_bootstrap/duplicate_apps.py) has merged share their attributes.
         if vars(cls).get("__bound__") and getattr(cls._app, "__dict__", None) is vars(app):
             for attribute, setting in cls.from_config:
                 if setting in values and _is_copy(cls, attribute, setting):
@@ -118,6 +118,6 @@ def clear_caches(app: Celery) -> None:
         Control.__init__(app.control, app)
 
 
-def _is_replaced(value: Any) -> bool:
-    """Return whether a cached value is a function that the application has put in the place of Celery's."""
+def _is_replaced(value: object) -> bool:
+    """Return whether a cached value is a function with which the application has replaced Celery's."""
     return inspect.isroutine(value) and getattr(value, "__globals__", {}).get("__name__") != AMQP.__module__

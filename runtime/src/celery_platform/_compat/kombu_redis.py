@@ -1,6 +1,6 @@
-"""kombu's Redis transport, which redis_transport.py builds on: as 5.7 has it, also with kombu 5.4 to 5.6.
+"""Provides the base classes for `_brokers/redis/transport.py`: kombu 5.7's Redis transport, with backports for kombu 5.4 to 5.6.
 
-Those differ in how they poll: a connection that is half open is never dropped, and a worker can stop consuming after it lost one.
+The older versions poll differently. They never drop a half-open connection, and a worker can stop consuming after it loses a connection.
 """
 
 from __future__ import annotations
@@ -8,12 +8,17 @@ from __future__ import annotations
 import logging
 import select
 import time
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from kombu.transport import redis
 from kombu.utils.json import dumps
 
+from celery_platform._compat.extensions import Wrapper
 from celery_platform._core import patches
+
+if TYPE_CHECKING:
+    from kombu.asynchronous.hub import Hub
+    from kombu.connection import Connection
 
 logger = logging.getLogger("celery_platform.kombu_redis")
 
@@ -22,9 +27,10 @@ class _Poller(redis.MultiChannelPoller):
     """Waits for the replies of all channels."""
 
     def maybe_restore_messages(self) -> None:
-        """Drop connections whose reply is overdue. kombu calls this every ten seconds, and without an event loop when nothing came.
+        """Drop connections whose reply is overdue.
 
-        What it is there for, to give back what lost workers held, leases.py does.
+        kombu calls this every ten seconds or, without an event loop, after an empty poll. Its original purpose, to redeliver the tasks of
+        dead workers, is served by `_brokers/redis/leases.py`.
         """
         for channel in self._channels:
             sock = getattr(channel._in_poll, "_sock", None)
@@ -35,46 +41,46 @@ class _Poller(redis.MultiChannelPoller):
 
 
 def _is_readable(sock: Any) -> bool:
-    """Tell whether a socket has something to read, without taking it: the event loop would not learn of it."""
+    """Return whether a socket has data. The data is not read, because the event loop would then miss it."""
     poll = select.poll()
     poll.register(sock, select.POLLIN)
     return bool(poll.poll(0))
 
 
-class _Channel:
-    """What a channel of kombu 5.7 has, and redis_transport.py uses."""
+class _Channel(Wrapper):
+    """The methods of kombu 5.7's channel that `_brokers/redis` uses."""
 
     @property
-    def active_queues(self: Any) -> list[str]:
-        """The queues that are consumed from, in the order in which they were given."""
+    def active_queues(self) -> list[str]:
+        """The queues that this channel consumes from, in the order in which they were added."""
         return [queue for queue in dict.fromkeys(self._active_queues) if queue not in self.active_fanout_queues]
 
     def _flush_brpop_reauth(self) -> None:
         """Do nothing: these versions cannot renew credentials."""
 
-    def _get_publish_topics(self: Any, exchange: str, routing_key: str) -> list[str]:
+    def _get_publish_topics(self, exchange: str, routing_key: str) -> list[str]:
         return [self._get_publish_topic(exchange, routing_key)]
 
-    def _put(self: Any, queue: str, message: dict[str, Any], _publish_batch: Any) -> None:
-        """Add the command that puts a message on its list to a batch."""
+    def _put(self, queue: str, message: dict[str, Any], _publish_batch: Any) -> None:
+        """Add the command that pushes a message onto its list to a batch."""
         priority = self._get_message_priority(message, reverse=False)
         _publish_batch.add("lpush", self._q_for_pri(queue, priority), dumps(message))
 
 
-class _Transport:
-    #: The event loop may still tell of a socket that was closed.
+class _Transport(Wrapper):
+    #: The event loop can still report a closed socket, which raises KeyError.
     connection_errors = (*redis.Transport.connection_errors, KeyError)
 
     def __init__(self, *arguments: Any, **options: Any) -> None:
         super().__init__(*arguments, **options)
         self.cycle = _Poller()  # type: ignore[no-untyped-call]
 
-    def register_with_event_loop(self: Any, connection: Any, loop: Any) -> None:
-        """Let an event loop poll; go on when a connection is lost, with the next one."""
-        super().register_with_event_loop(connection, loop)  # type: ignore[misc]
-        cycle = self.cycle
+    def register_with_event_loop(self, connection: Connection, loop: Hub) -> None:
+        """Register polling with an event loop. When a connection is lost, polling continues on its replacement."""
+        super().register_with_event_loop(connection, loop)
+        cycle: Any = self.cycle
 
-        def forget(lost: Any) -> None:
+        def forget(lost: object) -> None:
             for key in [key for key in cycle._chan_to_sock if key[1].connection is lost]:
                 del cycle._chan_to_sock[key]
                 channel, _, kind = key

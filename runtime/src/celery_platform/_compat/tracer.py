@@ -1,8 +1,7 @@
 """Runs layers, such as retries and circuit breakers, around the body of a task without changing the task.
 
-Owns a patch of `build_tracer` (celery/app/trace.py, 5.4 to 5.7). A tracer calls the task's own `__call__`, or else its `run`, through the
-closure variable `fun`. Only that variable is wrapped, so the application sees `run` as it wrote it, and direct calls have no layers.
-The patch can go when Celery has a hook around the body.
+A tracer (build_tracer in celery/app/trace.py, 5.4 to 5.7) calls the task's own `__call__`, or else its `run`, through the closure variable
+`fun`. Only that variable is wrapped, so the application sees `run` as it wrote it, and direct calls have no layers.
 """
 
 from __future__ import annotations
@@ -41,7 +40,7 @@ def wrap(task: Task, layer: Layer) -> None:
     vars(task).setdefault(_LAYERS, []).append(layer)
 
 
-def _add_layers(tracer: Any, task: Task, layers: list[Layer]) -> None:
+def _add_layers(tracer: Callable[..., Any], task: Task, layers: list[Layer]) -> None:
     # A tracing library that was imported first has wrapped it.
     function = inspect.unwrap(tracer)
     cell = dict(zip(function.__code__.co_freevars, function.__closure__ or (), strict=True)).get("fun")

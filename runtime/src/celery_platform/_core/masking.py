@@ -1,4 +1,4 @@
-"""Masks secrets in what is shown: the log, answers to remote control, alerts, the command line."""
+"""Masks secrets in logs, remote control replies, alerts and command output."""
 
 from __future__ import annotations
 
@@ -17,23 +17,23 @@ from kombu.entity import Queue
 from celery_platform.settings import MASK, SecretStr, Settings
 
 Mask = Callable[[str], str]
-#: Characters below which a secret is not looked for: it would mask parts of ordinary words.
+#: Secrets with fewer characters are not masked, because they would match parts of ordinary words.
 MIN_SECRET_LENGTH = 4
-#: A password in a URL; it may hold an @ that should have been quoted.
+#: Matches the password in a URL, even if it contains an unquoted @.
 URL_PASSWORD = re.compile(r"""(?<=://)([^\s:/@'"]*):[^\s/'"]*@""")
 
 
 def secrets_of(settings: Settings) -> set[str]:
-    """Return what this process must not show: secrets of the settings, all credentials, and the application's secret variables.
+    """Return the strings that this process must not reveal: secret settings, all credentials and the application's secret variables.
 
-    Of the settings' secrets each line counts by itself (encryption_keys), and of a URL (DATABASE_URL) its password.
+    Each line of a secret setting (`encryption_keys`) and the password of a URL (`DATABASE_URL`) also count as separate secrets.
     """
     texts = {value.get_secret_value() for value in vars(settings).values() if isinstance(value, SecretStr)}
     found = {line for text in texts for line in text.splitlines()}
     texts |= {os.environ.get(name, "") for name in settings.secret_variables}
-    folder = os.environ.get("CREDENTIALS_DIRECTORY")
-    for path in Path(folder).glob("*") if folder else ():
-        # What is no text is logged by nobody.
+    directory = os.environ.get("CREDENTIALS_DIRECTORY")
+    for path in Path(directory).glob("*") if directory else ():
+        # A binary credential does not appear in logs.
         with contextlib.suppress(OSError, UnicodeDecodeError):
             texts.add(path.read_text())
     for text in texts:
@@ -44,15 +44,15 @@ def secrets_of(settings: Settings) -> set[str]:
 
 
 def masker(settings: Settings) -> Mask:
-    """Return a function that replaces passwords in URLs, and all secrets of this process, by asterisks."""
+    """Return a function that replaces URL passwords and all secrets of this process with asterisks."""
     forms = {
         form
         for text in secrets_of(settings)
         for form in (text, quote(text), quote(text, safe=""), quote_plus(text), repr(text)[1:-1], json.dumps(text)[1:-1])
     }
-    # The longest first, or a secret that holds another one would show its end.
-    wanted = sorted(forms, key=len, reverse=True)
-    secrets = re.compile("|".join(map(re.escape, wanted))) if wanted else None
+    # Longest first. Otherwise, the end of a secret that contains another secret would stay visible.
+    longest_first = sorted(forms, key=len, reverse=True)
+    secrets = re.compile("|".join(map(re.escape, longest_first))) if longest_first else None
 
     def mask(text: str) -> str:
         if secrets:
@@ -62,7 +62,7 @@ def masker(settings: Settings) -> Mask:
     return mask
 
 
-def masked(value: Any, mask: Mask) -> Any:
+def masked(value: object, mask: Mask) -> Any:
     """Return a JSON value with known secrets masked in all its keys, strings and numbers. Unlike `without_secrets`, it keeps the rest."""
     if isinstance(value, Mapping):
         return {masked(name, mask): masked(item, mask) for name, item in value.items()}
@@ -74,14 +74,14 @@ def masked(value: Any, mask: Mask) -> Any:
     return value if hidden == str(value) else hidden
 
 
-#: Keys whose texts are secrets, whatever their value. Not `routing_key`, `key_prefix` or `ssl_keyfile`.
+#: Keys whose string values are always secret. It does not match `routing_key`, `key_prefix` or `ssl_keyfile`.
 SECRET_KEYS = re.compile(
     r"passw|passphrase|pwd|secret|token|credential|(api|access|private|encryption|signing|fernet)_?key|^keys?$", re.IGNORECASE
 )
 
 
-def without_secrets(value: Any, mask: Mask, is_secret: bool = False) -> Any:
-    """Return any value as one of JSON, with asterisks for secrets: known values wherever they stand, and all texts below a secret's key."""
+def without_secrets(value: object, mask: Mask, is_secret: bool = False) -> Any:
+    """Convert any value to a JSON value. Known secrets are masked everywhere, and so is every string nested under a secret key."""
     if isinstance(value, Mapping):
         return {
             mask(name) if isinstance(name, str) else name: without_secrets(item, mask, is_secret or bool(SECRET_KEYS.search(str(name))))
@@ -94,7 +94,7 @@ def without_secrets(value: Any, mask: Mask, is_secret: bool = False) -> Any:
     return MASK if is_secret and value else mask(_text(value))
 
 
-def _text(value: Any) -> str:
+def _text(value: object) -> str:
     if isinstance(value, bytes):
         return value.decode(errors="replace")
     if isinstance(value, Enum | Queue) and not isinstance(value, str):

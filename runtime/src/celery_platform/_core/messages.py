@@ -1,8 +1,8 @@
-"""What a message may be, before a worker acts on it.
+"""Validates the structure of a message before a worker acts on it.
 
-Who may write to a queue may write anything there, and Celery, kombu and py-amqp take it as it is: a time limit that is a text ends a
-worker, in a timer long after its message was read. So each message is looked at once, where it arrives; one that is no task is a dead
-letter (dead_letters.py). Tasks in protocol 1 are looked at in the form of protocol 2, which Celery gives them.
+Anyone who can write to a queue can write arbitrary data, and Celery, kombu and py-amqp do not validate it. For example, a time limit that
+is a string crashes the worker in a timer, long after the message was read. Each message is therefore validated once, on arrival, and an
+invalid message becomes a dead letter (see `_dead_letters`). Protocol 1 tasks are validated after Celery has converted them to protocol 2.
 """
 
 from __future__ import annotations
@@ -14,17 +14,17 @@ from uuid import UUID
 
 from celery.exceptions import InvalidTaskError
 
-#: What reading a message of an unexpected form raises, or writing it. (kombu takes a KeyError for a lost connection to Redis.)
+#: The errors that reading or writing a malformed message raises. kombu mistakes a KeyError for a lost Redis connection.
 MALFORMED_ERRORS = (ArithmeticError, AttributeError, LookupError, RecursionError, TypeError, ValueError, struct.error)
-#: A content type that nobody accepts: such a message becomes a dead letter.
+#: A content type that no worker accepts, so that the message becomes a dead letter.
 UNREADABLE_CONTENT_TYPE = "application/octet-stream"
-#: Lists and mappings in each other in what is not a task's arguments. The headers of tracing and of stamps have 3; Python gives up at
-#: some 1000, less what is on its stack, so what one process can read another one cannot write.
+#: The maximum nesting of lists and mappings outside a task's arguments. Tracing and stamping headers have 3 levels. Python's limit is about
+#: 1000 minus the current stack depth, so one process may be unable to serialize a value that another can read.
 MAX_NESTING = 50
-#: The largest number in a header: up to here, whole numbers and those with a point are the same (RFC 8259, 6).
+#: The largest number allowed in a header. Up to this value, floats represent integers exactly (RFC 8259, section 6).
 MAX_NUMBER = 2**53 - 1
 
-#: Characters of an exception's text and of a traceback that dead letters and events keep. Either can repeat a task's arguments.
+#: Maximum characters of an exception message and a traceback in dead letters and events. Either can repeat a task's arguments.
 MAX_ERROR_LENGTH, MAX_TRACEBACK_LENGTH = 10_000, 50_000
 #: Headers in which RabbitMQ records the queues that a message has been through.
 BROKER_HISTORY = (
@@ -34,7 +34,7 @@ BROKER_HISTORY = (
     *(f"x-{which}-death-{field}" for which in ("first", "last") for field in ("exchange", "queue", "reason")),
 )
 
-#: Types of what Celery reads of a task beside its arguments, by names. All but the first two may be None.
+#: The types of the task fields that Celery reads, other than the arguments. All fields except `task` and `id` may be None.
 NUMBER = (int, float, type(None))
 TEXT = (str, type(None))
 LIST = (list, tuple, type(None))
@@ -51,12 +51,12 @@ TASK_SCHEMA: dict[str, tuple[type, ...]] = {
 }
 BODY_SCHEMA = {"args": (list, tuple), "kwargs": (dict,), "embedded": MAPPING}
 LIMITS_SCHEMA = {"time_limit": NUMBER, "soft_time_limit": NUMBER}
-#: Of a task that follows another one.
+#: The fields of a callback, an errback, a chain entry or a chord body.
 SIGNATURE_SCHEMA = {"task": (str,), "args": LIST, "kwargs": MAPPING, "options": MAPPING}
 
 
 def shortened(text: str, limit: int) -> str:
-    """Return a text of at most `limit` characters, with its middle cut out if it is longer."""
+    """Shorten a string to at most `limit` characters by cutting out its middle."""
     if len(text) <= limit:
         return text
     mark = f" [shortened from {len(text)} characters] "
@@ -65,52 +65,52 @@ def shortened(text: str, limit: int) -> str:
 
 
 def is_plain(value: Any) -> bool:
-    """Tell whether any process can read what is in a mapping and write it again: names are texts, and it is not nested too deep."""
-    holders = [value]
+    """Return whether any process can read and serialize a mapping again: all keys are strings, and the nesting is within the limit."""
+    containers = [value]
     for _ in range(MAX_NESTING):
-        for holder in holders:
-            if isinstance(holder, dict) and not all(isinstance(name, str) for name in holder):
+        for container in containers:
+            if isinstance(container, dict) and not all(isinstance(name, str) for name in container):
                 return False
-        holders = [
+        containers = [
             item
-            for holder in holders
-            for item in (holder.values() if isinstance(holder, dict) else holder)
+            for container in containers
+            for item in (container.values() if isinstance(container, dict) else container)
             if isinstance(item, dict | list | tuple)
         ]
-        if not holders:
+        if not containers:
             return True
     return False
 
 
 def validate_task(headers: Mapping[str, Any], body: Any) -> None:
-    """See that a task is one that Celery can run, and retry, and tell of.
+    """Check that Celery can run, retry and report a task.
 
     Args:
-        headers: What is told of it, by Celery's names.
-        body: Its arguments, its keyword arguments, and what follows it.
+        headers: The task's headers, by their Celery names.
+        body: The positional arguments, the keyword arguments, and the embedded callbacks, errbacks, chain and chord.
 
     Raises:
-        InvalidTaskError: if it is not.
+        InvalidTaskError: if a field is invalid.
     """
     validate_fields(dict(zip(BODY_SCHEMA, body, strict=True)), BODY_SCHEMA)
     fields = {**headers, **(body[2] or {})}
     validate_fields(fields, TASK_SCHEMA)
     if limits := fields.get("timelimit"):
         validate_fields(dict(zip(LIMITS_SCHEMA, limits, strict=True)), LIMITS_SCHEMA)
-    followers = [fields["chord"]] if fields.get("chord") else []
+    signatures = [fields["chord"]] if fields.get("chord") else []
     for name in ("callbacks", "errbacks", "chain"):
-        followers += fields.get(name) or ()
-    for signature in followers:
+        signatures += fields.get(name) or ()
+    for signature in signatures:
         if not isinstance(signature, dict) or "task" not in signature:
             raise InvalidTaskError("A callback, errback, chain or chord entry is not a valid task signature")
         validate_fields(signature, SIGNATURE_SCHEMA)
 
 
 def validate_fields(fields: Mapping[str, Any], form: Mapping[str, tuple[type, ...]]) -> None:
-    """See that fields have the types of a form, and no number that is beyond all use; those that are not there are left out.
+    """Check that fields have the types of the schema `form`, and that numbers are in range. Missing fields are skipped.
 
     Raises:
-        InvalidTaskError: if one has not.
+        InvalidTaskError: if a field has the wrong type or is out of range.
     """
     for name, types in form.items():
         if name in fields:
@@ -122,16 +122,16 @@ def validate_fields(fields: Mapping[str, Any], form: Mapping[str, tuple[type, ..
 
 
 def storable(text: str) -> str:
-    """Return a name or an id as a key that any store takes, also where it is no valid UTF-8."""
+    """Return a name or an ID as a key that any store accepts. Characters that UTF-8 cannot encode are escaped."""
     return text.encode(errors="backslashreplace").decode()
 
 
 #: Maximum characters of a name or an ID in an event or a control command.
 MAX_NAME_LENGTH = 255
-#: Of a clock or a count: JSON's numbers are exact up to there, and AMQP could not send on much larger ones.
+#: The maximum value of a clock or a counter. JSON numbers are exact up to here, and AMQP cannot forward much larger integers.
 MAX_CLOCK = 2**53
 
 
-def is_number(value: Any, least: int = 0, most: int = MAX_CLOCK) -> bool:
-    """Tell whether a value is a number between two others; infinity and NaN never are."""
+def is_number(value: object, least: int = 0, most: int = MAX_CLOCK) -> bool:
+    """Return whether a value is a number between `least` and `most`, inclusive. Booleans, infinity and NaN never qualify."""
     return isinstance(value, int | float) and not isinstance(value, bool) and least <= value <= most

@@ -1,6 +1,6 @@
-"""gevent's monkey patching: detects it, applies it early, and provides native threads in spite of it.
+"""Detects gevent's monkey patching, applies it early, and provides native threads in a patched process.
 
-`python -m celery_platform.monkey MODULE [ARGUMENTS]` patches the standard library and then runs the module. This file must not import
+`python -m celery_platform._core.monkey MODULE [ARGUMENTS]` patches the standard library and then runs the module. This file must not import
 Celery, kombu or redis-py, which copy functions of the standard library when they are imported.
 """
 
@@ -21,7 +21,7 @@ def patched_by() -> str:
     return package if package in ("gevent", "eventlet") else ""
 
 
-#: The same before the application was imported.
+#: The result of `patched_by` before the application was imported.
 PATCHED_AT_START = patched_by()
 
 

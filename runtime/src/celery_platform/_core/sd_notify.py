@@ -1,4 +1,4 @@
-"""DOCSTRING."""
+"""Implements systemd's notification protocol (sd_notify(3)), and detects the watchdog and the journal."""
 
 from __future__ import annotations
 
@@ -15,17 +15,18 @@ from pathlib import Path
 logger = logging.getLogger("celery_platform.systemd")
 
 
-#: Signs of life in each period of the watchdog, so that one late one does not count (sd_watchdog_enabled(3) advises 2).
+#: Pings per watchdog period, so that one late ping is harmless. sd_watchdog_enabled(3) recommends 2.
 PINGS_PER_PERIOD = 3
-#: Seconds to wait while nobody reads what is told: conmon, which passes it on from a container, never does again after systemd was too
-#: busy once (conn_sock.c, 2.1.12). The watchdog then restarts the service, which works meanwhile. That it is ready is told only once.
+#: Seconds to wait when nothing reads the notification socket. conmon, which forwards notifications from a container, stops permanently once
+#: systemd has been too busy (conn_sock.c, 2.1.12). The service keeps working until the watchdog restarts it. READY=1 has a longer timeout,
+#: because it is sent only once.
 SEND_TIMEOUT, READY_TIMEOUT = 1, 30
 
 
 def notify(message: str) -> None:
-    """Send a message ("READY=1") to systemd. Where none listens, HEALTH_FILE names the file that has the last sign of life, if any.
+    """Send a message, such as "READY=1", to systemd. Without NOTIFY_SOCKET, pings and READY=1 are written to HEALTH_FILE, if it is set.
 
-    An error is only logged: a worker would take it for one of its connection to the broker.
+    Errors are only logged, because a worker would mistake them for errors of its broker connection.
     """
     try:
         _send(message)
@@ -42,10 +43,10 @@ def _send(message: str) -> None:
     # A leading @ is systemd's way to write a socket in the abstract namespace.
     # gevent's socket would ignore the timeout below, and cannot wait in a signal handler.
     with closing(_socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM | socket.SOCK_CLOEXEC)) as channel:
-        # Where nobody reads, the kernel waits. Python, with the timeout that beat gives all sockets, would try again without a pause.
+        # Block in the kernel while the socket is full. With the default timeout that beat sets, Python would retry in a busy loop.
         channel.settimeout(None)
-        patience = READY_TIMEOUT if "READY=1" in message else SEND_TIMEOUT
-        channel.setsockopt(socket.SOL_SOCKET, socket.SO_SNDTIMEO, struct.pack("ll", patience, 0))
+        timeout = READY_TIMEOUT if "READY=1" in message else SEND_TIMEOUT
+        channel.setsockopt(socket.SOL_SOCKET, socket.SO_SNDTIMEO, struct.pack("ll", timeout, 0))
         channel.sendto(message.encode(), address.replace("@", "\0", 1) if address.startswith("@") else address)
 
 
@@ -55,7 +56,7 @@ def _log_once(error: str) -> None:
 
 
 def watchdog_interval() -> float | None:
-    """Return the seconds between two signs of life, or None if systemd expects none of this process."""
+    """Return the seconds between watchdog pings, or None if systemd does not expect pings from this process."""
     period = int(os.environ.get("WATCHDOG_USEC", 0))
     if not period or os.environ.get("WATCHDOG_PID", str(os.getpid())) != str(os.getpid()):
         return None
@@ -63,7 +64,7 @@ def watchdog_interval() -> float | None:
 
 
 def stderr_is_journal() -> bool:
-    """Tell whether systemd connected this process's standard error to the journal (systemd.exec(5), JOURNAL_STREAM)."""
+    """Return whether systemd connected this process's standard error to the journal (JOURNAL_STREAM in systemd.exec(5))."""
     try:
         status = os.fstat(sys.__stderr__.fileno() if sys.__stderr__ else -1)
     except OSError:

@@ -1,4 +1,4 @@
-"""DOCSTRING."""
+"""Builds the exporter's gauges for each scrape."""
 
 from __future__ import annotations
 
@@ -20,62 +20,62 @@ logger = logging.getLogger("celery_platform.exporter")
 
 
 class Collector:
-    """Collects metrics from the broker, when Prometheus asks, and from events."""
+    """Collects gauges from the broker, which it polls on each scrape, and from the state that events have built."""
 
     def __init__(self, look: Callable[[], BrokerStats], events: EventMetrics) -> None:
         self.ask = look
         self.events = events
         self._lock = threading.Lock()
-        self._asked: Future[BrokerStats] | None = None
+        self._pending_poll: Future[BrokerStats] | None = None
         self._up = True
         self._errors: dict[str, str] = {}
 
     def poll_broker(self) -> BrokerStats | None:
-        """Return what the broker tells, or None if it does not in time; a look that hangs is waited for again by the next."""
+        """Return the broker's statistics, or None on an error or a timeout. The next scrape waits for a poll that is still pending."""
         with self._lock:
-            asked = self._asked
-            if asked is None or asked.done():
-                asked = self._asked = Future()
-                threading.Thread(target=self._poll, args=(asked,), daemon=True, name="look").start()
+            future = self._pending_poll
+            if future is None or future.done():
+                future = self._pending_poll = Future()
+                threading.Thread(target=self._poll, args=(future,), daemon=True, name="look").start()
         try:
-            look, error = asked.result(stats.POLL_TIMEOUT), ""
+            snapshot, error = future.result(stats.POLL_TIMEOUT), ""
         except Exception as problem:
-            look, error = None, f"{type(problem).__name__}: {problem}"
-        if self._up != (look is not None):
-            self._up = look is not None
+            snapshot, error = None, f"{type(problem).__name__}: {problem}"
+        if self._up != (snapshot is not None):
+            self._up = snapshot is not None
             logger.warning("The broker is reachable again" if self._up else "The broker is unreachable: %s", *([error] if error else []))
-        if look is not None:
-            for queue, reason in look.errors.items() - self._errors.items():
+        if snapshot is not None:
+            for queue, reason in snapshot.errors.items() - self._errors.items():
                 logger.warning("Cannot read the length of queue %s: %s", queue, reason)
-            self._errors = look.errors
-        return look
+            self._errors = snapshot.errors
+        return snapshot
 
-    def _poll(self, asked: Future[BrokerStats]) -> None:
+    def _poll(self, future: Future[BrokerStats]) -> None:
         try:
-            asked.set_result(self.ask())
+            future.set_result(self.ask())
         except Exception as error:
-            asked.set_exception(error)
+            future.set_exception(error)
 
     def collect(self) -> Iterator[Metric]:
-        """Yield all that is not counted event by event."""
-        begun = time.monotonic()
-        look = self.poll_broker()
-        yield _gauge("celery_broker_up", "Whether the broker is reachable (1) or not (0).", [], [((), look is not None)])
-        if look:
-            yield _gauge("celery_queue_length", "Number of messages waiting in the queue.", ["queue", "priority"], look.lengths.items())
-            yield _gauge("celery_queue_consumers", "Number of consumers of the queue.", ["queue"], _by_name(look.consumers))
+        """Yield the gauges. The counters and histograms are updated by `EventMetrics`."""
+        started = time.monotonic()
+        snapshot = self.poll_broker()
+        yield _gauge("celery_broker_up", "Whether the broker is reachable (1) or not (0).", [], [((), snapshot is not None)])
+        if snapshot:
+            yield _gauge("celery_queue_length", "Number of messages waiting in the queue.", ["queue", "priority"], snapshot.lengths.items())
+            yield _gauge("celery_queue_consumers", "Number of consumers of the queue.", ["queue"], _by_name(snapshot.consumers))
             text = "On Redis, unacknowledged messages across all queues (empty queue label). On RabbitMQ, running tasks per queue."
-            held = self.events.still_running() if look.unacknowledged is None else {"": look.unacknowledged}
-            yield _gauge("celery_unacknowledged", text, ["queue"], _by_name(held))
-            ended = time.time() - look.first_lease if look.first_lease else 0
+            unacknowledged = self.events.still_running() if snapshot.unacknowledged is None else {"": snapshot.unacknowledged}
+            yield _gauge("celery_unacknowledged", text, ["queue"], _by_name(unacknowledged))
+            lease_overdue = time.time() - snapshot.first_lease if snapshot.first_lease else 0
             text = "Seconds since the oldest lease expired without its tasks being requeued."
-            yield _gauge("celery_ended_lease_seconds", text, [], [((), max(0, ended))])
+            yield _gauge("celery_ended_lease_seconds", text, [], [((), max(0, lease_overdue))])
             text = "Seconds since the oldest running task started, or since the oldest lease expired if that is longer."
-            yield _gauge("celery_oldest_unacknowledged_seconds", text, [], [((), max(0, ended, self.events.longest_running()))])
-            yield _gauge("celery_scheduled", "Number of scheduled tasks that are not yet due.", ["queue"], _by_name(look.scheduled))
+            yield _gauge("celery_oldest_unacknowledged_seconds", text, [], [((), max(0, lease_overdue, self.events.longest_running()))])
+            yield _gauge("celery_scheduled", "Number of scheduled tasks that are not yet due.", ["queue"], _by_name(snapshot.scheduled))
             text = "Unix time at which the next scheduled task is due."
-            yield _gauge("celery_next_scheduled_timestamp_seconds", text, ["queue"], _by_name(look.next_scheduled))
-            letters = {} if DEAD_LETTERS in look.errors else {"": look.dead_letters}
+            yield _gauge("celery_next_scheduled_timestamp_seconds", text, ["queue"], _by_name(snapshot.next_scheduled))
+            letters = {} if DEAD_LETTERS in snapshot.errors else {"": snapshot.dead_letters}
             yield _gauge("celery_dead_letters", "Number of stored dead letters.", ["queue"], _by_name(letters))
         events, workers = self.events, self.events.known_workers()
         up = {name: worker.up for name, worker in workers.items()}
@@ -95,7 +95,7 @@ class Collector:
             [],
             [((), events.last)],
         )
-        yield _gauge("celery_exporter_collect_seconds", "Seconds spent collecting these metrics.", [], [((), time.monotonic() - begun)])
+        yield _gauge("celery_exporter_collect_seconds", "Seconds spent collecting these metrics.", [], [((), time.monotonic() - started)])
 
 
 def _by_name(values: dict[str, Any]) -> list[tuple[tuple[str], float]]:

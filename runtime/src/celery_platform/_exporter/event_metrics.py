@@ -1,6 +1,6 @@
-"""Counts and times tasks by the events that workers, beat and producers send.
+"""Counts and times tasks from the events that workers, beat and producers send.
 
-Events that are sent while there is no connection are lost: counters tell of what was seen.
+Events that are sent while the exporter is disconnected are lost, so the counters cover only the events that it received.
 """
 
 from __future__ import annotations
@@ -21,26 +21,26 @@ from celery_platform.settings import Settings
 
 logger = logging.getLogger("celery_platform.event_metrics")
 
-#: Seconds for which a worker without heartbeat counts as up, and for which one that nobody expects is remembered.
+#: Seconds without a heartbeat until a worker counts as down, and until a worker that is not expected is forgotten.
 WORKER_TIMEOUT, WORKER_EXPIRY = 30, 3600
-#: Seconds beyond its time limit after which a task that seems to run has ended without an event.
+#: Seconds beyond the time limit after which a running task is assumed to have finished without an event.
 GRACE = 60
-#: Names of tasks and workers at most, and their length.
+#: Maximum number of distinct task names or worker names, and maximum characters of each.
 MAX_LABELS, MAX_LABEL_LENGTH = 300, 200
-#: What stands for names beyond these, and for queues that are not of the site.
+#: The label for names beyond the limit, and for queues that the deployment does not declare.
 OTHER = "other"
 STATES = {f"task-{state}": state for state in ("sent", "received", "started", "succeeded", "failed", "rejected", "revoked", "retried")}
 BUCKETS = (0.01, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30, 60, 300, 900, 3600)
 
 
 class LabelLimiter:
-    """Lets a name be a label while there are not too many."""
+    """Limits the number of distinct values of a label."""
 
     def __init__(self) -> None:
         self.known: set[str] = set()
 
     def __call__(self, name: str) -> str:
-        """Return it as a label, or what stands for it."""
+        """Return a name as a label value, or OTHER if the limit has been reached."""
         name = label(name)
         if name in self.known:
             return name
@@ -51,24 +51,24 @@ class LabelLimiter:
 
 
 def label(name: str) -> str:
-    """Return a name as a label: short, and valid UTF-8, without which no metric at all could be written."""
+    """Truncate a name and make it valid UTF-8. One invalid label would prevent all metrics from being written."""
     return storable(name[:MAX_LABEL_LENGTH])[:MAX_LABEL_LENGTH]
 
 
 @dataclass(slots=True)
 class Task:
-    """What is remembered of a task; times are those of the hosts that told them, in seconds since the epoch."""
+    """The tracked state of a task. Times are Unix times from the clock of the host that sent the event."""
 
     name: str = ""
     queue: str = ""
-    #: When it was sent, or may run at the earliest.
+    #: When the task was sent, or its ETA if that is later.
     sent: float | None = None
     started: float | None = None
 
 
 @dataclass(slots=True)
 class Worker:
-    """A worker: when it was last heard of (time.monotonic), whether it stopped since, and how many tasks it ran then."""
+    """A worker's state at its latest event: the time (time.monotonic), whether it stopped, and its number of active tasks."""
 
     heard: float
     stopped: bool
@@ -76,12 +76,12 @@ class Worker:
 
     @property
     def up(self) -> bool:
-        """Whether it lives."""
+        """Whether the worker is running and has sent a recent heartbeat."""
         return not self.stopped and time.monotonic() - self.heard < WORKER_TIMEOUT
 
 
 class EventMetrics:
-    """What the events told. One thread adds to it, others read it."""
+    """The metrics and state that are derived from events. One thread writes them, and others read them."""
 
     def __init__(self, settings: Settings, registry: CollectorRegistry, expected: Iterable[str] = (), most_tasks: int = 100_000) -> None:
         self.expected = frozenset(expected)
@@ -90,11 +90,11 @@ class EventMetrics:
         self.queues = {queue.name for queue in settings.queues}
         self.names = LabelLimiter()
         self.tasks: dict[str, Task] = {}
-        #: Queue, start and worker of the tasks that run, by id; the oldest first.
+        #: The queue, start time and worker of each running task, by task ID, oldest first.
         self.running: dict[str, tuple[str, float, str]] = {}
         self.workers = {name: Worker(time.monotonic(), stopped=True) for name in self.expected}
         self.ticks: dict[str, float] = {}
-        # Without these, the age of what never happened would be that of the epoch.
+        # Initialised to now. Otherwise, the age of something that has not happened yet would be measured from the epoch.
         self.last = time.time()
         self.last_start = dict.fromkeys(self.queues, time.time())
         self.last_success = dict(self.last_start)
@@ -102,7 +102,7 @@ class EventMetrics:
         self.received = Counter("celery_exporter_events", "Number of Celery events received.", registry=registry)
         self.states = Counter("celery_tasks", "Number of task events by state.", ["task", "queue", "state"], registry=registry)
         self.dead = Counter("celery_dead_letters", "Number of tasks that failed permanently.", ["queue", "reason"], registry=registry)
-        # The first of a counter that is not there yet is no increase to Prometheus.
+        # Prometheus does not see an increase in the first sample of a series, so each series starts at 0.
         for queue in self.queues:
             for reason in REASONS:
                 self.dead.labels(queue, reason)
@@ -110,28 +110,28 @@ class EventMetrics:
         self.runtime = Histogram("celery_task_runtime_seconds", "Run time of successful tasks in seconds.", **options)
         self.wait = Histogram("celery_task_wait_seconds", "Seconds that tasks waited to start after being sent or due.", **options)
 
-    def record(self, event: Any) -> None:
-        """Note an event; one of an unexpected form may come from anybody who can send events, and is left out."""
+    def record(self, event: dict[str, Any]) -> None:
+        """Record an event. Malformed events are ignored, because any producer can send them."""
         self.last = time.time()
         self.received.inc()
         try:
             kind = event["type"]
             if kind in STATES:
-                self._task(STATES[kind], event)
+                self._record_task(STATES[kind], event)
             elif kind == "task-dead-lettered":
                 reason = event["reason"] if event["reason"] in REASONS else OTHER
-                self.dead.labels(self._queue(event["queue"]), reason).inc()
+                self.dead.labels(self._queue_label(event["queue"]), reason).inc()
             elif kind in ("worker-online", "worker-heartbeat", "worker-offline"):
-                self._worker(label(event["hostname"]), kind != "worker-offline", int(event.get("active") or 0))
+                self._record_worker(label(event["hostname"]), kind != "worker-offline", int(event.get("active") or 0))
             elif kind == "beat-tick" and ((name := label(event["hostname"])) in self.ticks or len(self.ticks) < MAX_LABELS):
                 self.ticks[name] = self.last
         except MALFORMED_ERRORS as error:
             logger.debug("Ignored a malformed event: %s", error)
 
-    def _queue(self, name: str) -> str:
+    def _queue_label(self, name: str) -> str:
         return name if name in self.queues or not name else OTHER
 
-    def _task(self, state: str, event: dict[str, Any]) -> None:
+    def _record_task(self, state: str, event: dict[str, Any]) -> None:
         id, when = event["uuid"], float(event["timestamp"])
         task = self.tasks.get(id)
         if task is None:
@@ -140,9 +140,9 @@ class EventMetrics:
                 del self.tasks[next(iter(self.tasks))]
         if name := event.get("name"):
             task.name = self.names(name)
-        # One that is sent with a countdown to RabbitMQ goes by way of no queue.
+        # A task that is sent to RabbitMQ with a countdown has only a routing key, and no queue.
         if queue := event.get("queue") or DELAY_PREFIX.sub("", event.get("routing_key") or ""):
-            task.queue = self._queue(queue)
+            task.queue = self._queue_label(queue)
         self.states.labels(task.name, task.queue, state).inc()
         if state == "sent":
             eta = event.get("eta")
@@ -150,7 +150,7 @@ class EventMetrics:
             if event.get("retries"):
                 task.started = None
             elif task.started:
-                # A worker can be faster than its sender, who waits for the broker to confirm.
+                # A worker can start the task while the producer is still waiting for the broker's confirmation.
                 self.wait.labels(task.name).observe(max(0, task.started - task.sent))
         elif state == "started":
             task.started = when
@@ -168,12 +168,12 @@ class EventMetrics:
             if state != "retried" and task.sent and task.started:
                 del self.tasks[id]
 
-    def _worker(self, name: str, up: bool, active: int) -> None:
+    def _record_worker(self, name: str, up: bool, active: int) -> None:
         if name in self.workers or len(self.workers) < MAX_LABELS:
             self.workers[name] = Worker(time.monotonic(), not up, active if up else 0)
 
     def known_workers(self) -> dict[str, Worker]:
-        """Return the workers, and forget those that nobody expects and that said goodbye or have been away for long."""
+        """Return the workers. Those that are not expected are forgotten once they have stopped or have been silent for WORKER_EXPIRY."""
         for name, worker in list(self.workers.items()):
             if name not in self.expected and (worker.stopped or time.monotonic() - worker.heard > WORKER_EXPIRY):
                 del self.workers[name]
@@ -185,7 +185,7 @@ class EventMetrics:
         return max((time.time() - start for _, start, _ in list(self.running.values())), default=0)
 
     def still_running(self) -> dict[str, int]:
-        """Return how many tasks run, by queue, and forget those whose end was not told."""
+        """Return the number of running tasks by queue, and forget the tasks whose final event is missing."""
         found = dict.fromkeys(self.queues, 0)
         for id, (queue, start, name) in list(self.running.items()):
             worker = self.workers.get(name)

@@ -1,7 +1,7 @@
-"""Metrics of a site for Prometheus, taken from its broker and from the events that its services send.
+"""Serves a deployment's metrics to Prometheus over HTTP or HTTPS.
 
-Nothing of the application is needed: events tell names only. Lengths are looked up when Prometheus asks, in a bounded
-time. Events that are sent while the exporter has no connection are lost to it: its counters tell of what it saw.
+The exporter does not need the user's application, because events carry the task names. Queue lengths are read on each scrape, with a
+timeout.
 """
 
 from __future__ import annotations
@@ -33,13 +33,13 @@ from celery_platform.settings import Settings
 logger = logging.getLogger("celery_platform.exporter")
 
 
-#: Seconds that a client has for its request.
+#: Seconds that a client has to send its request.
 CLIENT_TIMEOUT = 10
 
 
 @dataclass(frozen=True)
 class Tls:
-    """The exporter's certificate and key, and the CA of whoever may ask (None: anybody)."""
+    """The exporter's certificate and key, and the CA that must have signed client certificates. Without a CA, any client may connect."""
 
     cert: Path
     key: Path
@@ -47,7 +47,7 @@ class Tls:
 
 
 class Server(ThreadingHTTPServer):
-    """Answers Prometheus; a client that does not speak holds up nobody else."""
+    """Serves each client in its own thread, so that a silent client does not block others."""
 
     daemon_threads = True
 
@@ -57,7 +57,7 @@ class Server(ThreadingHTTPServer):
         self.loaded = 0
         if tls:
             self.context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-            self._load(tls)
+            self._load_certificate(tls)
             if tls.client_ca:
                 self.context.load_verify_locations(tls.client_ca)
                 self.context.verify_mode = ssl.CERT_REQUIRED
@@ -65,41 +65,41 @@ class Server(ThreadingHTTPServer):
         super().__init__(address, Handler)
 
     def server_bind(self) -> None:
-        """Bind, without the look for the host's name in DNS that HTTPServer's does."""
+        """Bind the socket without HTTPServer's DNS lookup of the host name."""
         socketserver.TCPServer.server_bind(self)
 
-    def _load(self, tls: Tls) -> None:
+    def _load_certificate(self, tls: Tls) -> None:
         changed = tls.cert.stat().st_mtime_ns
         if changed != self.loaded:
             self.context.load_cert_chain(tls.cert, tls.key)
             self.loaded = changed
 
-    def get_request(self) -> tuple[Any, Any]:
-        """Accept a connection. Its handshake is done by its own thread, with its first read."""
+    def get_request(self) -> tuple[socket.socket, Any]:
+        """Accept a connection. The TLS handshake takes place in the connection's thread, on the first read."""
         connection, address = super().get_request()
         connection.settimeout(CLIENT_TIMEOUT)
         if self.tls:
             try:
-                self._load(self.tls)
+                self._load_certificate(self.tls)
             except (OSError, ssl.SSLError) as error:
                 logger.warning("Cannot load the renewed certificate: %s", error)
             connection = self.context.wrap_socket(connection, server_side=True, do_handshake_on_connect=False)
         return connection, address
 
-    def handle_error(self, request: Any, client_address: Any) -> None:
-        """Note a client that was refused, or that went away."""
+    def handle_error(self, request: object, client_address: Any) -> None:
+        """Log a client that was rejected or has disconnected."""
         logger.info("Request from %s failed: %s", client_address[0], sys.exception())
 
 
 class Handler(BaseHTTPRequestHandler):
-    """Answers one request."""
+    """Handles one HTTP request."""
 
     server: Server
 
     def do_GET(self) -> None:
         """Send all metrics."""
         found = self.path.partition("?")[0] == "/metrics"
-        # OpenMetrics has no place for a gauge celery_dead_letters beside a counter celery_dead_letters_total.
+        # Not OpenMetrics, which does not allow a gauge celery_dead_letters alongside a counter celery_dead_letters_total.
         body = generate_latest(self.server.registry) if found else b""
         self.send_response(200 if found else 404)
         self.send_header("Content-Type", CONTENT_TYPE_PLAIN_0_0_4)
@@ -107,17 +107,17 @@ class Handler(BaseHTTPRequestHandler):
         self.end_headers()
         self.wfile.write(body)
 
-    def log_message(self, format: str, *args: Any) -> None:
-        """Log no requests."""
+    def log_message(self, format: str, *args: object) -> None:
+        """Suppress the access log."""
 
 
 def serve(
     app: Celery, settings: Settings, address: tuple[str, int], tls: Tls | None, workers: Iterable[str] = (), most_tasks: int = 100_000
 ) -> None:
-    """Receive events and answer Prometheus until told to stop (SIGTERM, SIGINT).
+    """Receive events and serve metrics until SIGTERM or SIGINT.
 
     Raises:
-        OSError: if it cannot listen, or read its certificate.
+        OSError: if the address cannot be bound or the certificate cannot be read.
     """
     disable_created_metrics()  # type: ignore[no-untyped-call]
     registry, stop = CollectorRegistry(), threading.Event()

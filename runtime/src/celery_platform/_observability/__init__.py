@@ -1,1 +1,1 @@
-"""DOCSTRING."""
+"""Reports what services do, through logs, events, alerts, stack dumps and OpenTelemetry."""

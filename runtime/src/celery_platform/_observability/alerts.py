@@ -1,8 +1,8 @@
-"""Posts what an operator should know to a webhook: tasks that failed for good, lost processes and connections, the end.
+"""Raises alerts for permanently failed tasks, dead pool processes, lost broker connections and shutdowns.
 
-All of it is seen in the main process, where Celery hears of each failure whatever pool ran the task; the signal
-task_failure fires in the pool's child for most failures and in the main process for some, once or twice. What is seen
-is only put in a queue, from which a thread posts.
+Everything is observed in the main process, where Celery learns of each failure regardless of the pool. The `task_failure` signal is
+unsuitable: it fires in the pool process for most failures and in the main process for some, once or twice. Alerts are only queued here; a
+thread in `webhook.py` posts them.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ import logging
 import socket
 import sys
 from collections.abc import Callable
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from billiard.common import human_status
 from billiard.einfo import ExceptionInfo, ExceptionWithTraceback
@@ -30,24 +30,30 @@ from celery_platform._observability.logs.records import task_fields
 from celery_platform._observability.webhook import MAX_SUMMARY_LENGTH, Webhook
 from celery_platform.settings import Settings
 
+if TYPE_CHECKING:
+    from billiard.pool import Pool
+    from billiard.process import BaseProcess
+    from celery.worker.consumer import Consumer
+    from kombu.asynchronous.hub import Hub
+
 logger = logging.getLogger("celery_platform.alerts")
 
 
 class AlertHooks:
-    """Sees what happens in a worker or beat, and tells."""
+    """Observes a worker or beat, and queues alerts."""
 
     def __init__(self, alerts: Webhook) -> None:
         self.alerts = alerts
         self.stopping = ""
         self.killed: set[int] = set()
-        #: The task that a lost process ran, by its process id: Celery gives up the task first, and then the process.
+        #: The request that each lost process was running, by process ID. Celery fails the task before it reports the process.
         self.lost: dict[int, Request] = {}
 
     def failures(self) -> None:
-        """See all tasks that fail for good.
+        """Alert on every task that fails permanently.
 
-        That is where Celery would send the event task-failed: not for retries, nor for a lost process whose task is
-        put back in its queue.
+        These are the failures for which Celery sends `task-failed`. Retries, and tasks that are requeued after their process was lost, do
+        not count.
         """
         hooks = self
 
@@ -60,23 +66,23 @@ class AlertHooks:
                     hooks.lost[self.worker_pid] = self
                 return super().on_failure(exc_info, *args, **kwargs)
 
-            def send_event(self, type: str, **fields: Any) -> Any:
+            def send_event(self, type: str, **fields: object) -> Any:
                 # At the hard time limit, Celery sends this event twice.
                 failure, self._failure = self._failure, None
                 if type == "task-failed" and failure is not None:
-                    hooks._safely(hooks._failed, self, failure)
+                    hooks._call_safely(hooks._task_failed, self, failure)
                 return super().send_event(type, **fields)
 
         extensions.add("request", AlertingRequest)
 
-    def _safely(self, told: Callable[..., None], *arguments: Any) -> None:
+    def _call_safely(self, function: Callable[..., None], *arguments: object) -> None:
         try:
-            told(*arguments)
+            function(*arguments)
         except Exception:
-            # Raised, it would keep Celery from acknowledging the task.
+            # An exception would prevent Celery from acknowledging the task.
             logger.exception("Failed to create an alert")
 
-    def _failed(self, request: Request, failure: BaseException) -> None:
+    def _task_failed(self, request: Request, failure: BaseException) -> None:
         exception = _unwrapped(failure)
         if isinstance(exception, TimeLimitExceeded) and request.worker_pid:
             self.killed.add(request.worker_pid)
@@ -86,54 +92,54 @@ class AlertHooks:
         self.alerts.add(f"{request.name} failed with {type(exception).__name__}", f"{first_line} {where}", request.id)
 
     def unknown_task(self, name: str, id: str, **_: object) -> None:
-        """Tell of a task that this worker does not know, and that Celery throws away."""
+        """Alert on an unregistered task, which Celery discards."""
         self.alerts.add(f"Discarded a message for the unregistered task {name}", task_id=id)
 
     def bad_message(self, **_: object) -> None:
-        """Tell of a message that is no task, and that Celery throws away."""
+        """Alert on a message that is not a valid task, which Celery discards."""
         self.alerts.add("Discarded a message that is not a valid task")
 
-    def ready(self, sender: Any, **_: object) -> None:
-        """Start to post for a worker."""
+    def ready(self, sender: Consumer, **_: object) -> None:
+        """Start posting a worker's alerts."""
         self.alerts.source = sender.hostname
-        self._begin()
+        self._start_posting()
 
-    def watch_pool(self, pool: Any) -> None:
-        """Watch the processes of a pool, if it is prefork's."""
-        down = getattr(pool, "on_process_down", None)
-        if down is None:
+    def watch_pool(self, pool: Pool | None) -> None:
+        """Alert when a process of a prefork pool dies. Other pools are ignored."""
+        on_process_down = getattr(pool, "on_process_down", None)
+        if on_process_down is None:
             return
 
-        @functools.wraps(down)
-        def watched(process: Any) -> None:
-            self._safely(self._process_down, process)
-            down(process)
+        @functools.wraps(on_process_down)
+        def alert_and_call(process: BaseProcess) -> None:
+            self._call_safely(self._process_down, process)
+            on_process_down(process)
 
-        patches.PROCESS_DOWN.set(pool, watched)
+        patches.PROCESS_DOWN.set(pool, alert_and_call)
 
     def beat_ready(self, **_: object) -> None:
-        """Start to post for beat."""
+        """Start posting beat's alerts."""
         self.alerts.source = f"beat@{socket.gethostname()}"
-        self._begin()
+        self._start_posting()
 
-    def _begin(self) -> None:
+    def _start_posting(self) -> None:
         if self.alerts.start():
-            # Not the signal worker_shutdown: a cold shutdown does not send it, nor does beat.
-            atexit.register(self._end)
+            # Not the `worker_shutdown` signal, which neither a cold shutdown nor beat sends.
+            atexit.register(self._post_shutdown)
 
-    def _end(self) -> None:
+    def _post_shutdown(self) -> None:
         self.alerts.add(f"Stopped {self.stopping or 'unexpectedly'}")
         self.alerts.close()
 
     def shutting_down(self, sig: str, how: str, **_: object) -> None:
-        """Note why a worker stops; this runs in a signal handler."""
+        """Record why a worker is stopping. This runs in a signal handler."""
         self.stopping = f"on request ({how.lower()} shutdown on {sig})"
 
-    def _process_down(self, process: Any) -> None:
+    def _process_down(self, process: BaseProcess) -> None:
         code, pid = process.exitcode, process.pid
         lost = self.lost.pop(pid, None)
-        meant = getattr(process, "_controlled_termination", False) or getattr(process, "_job_terminated", False)
-        if code in (EX_OK, EX_RECYCLE) or meant or self.stopping:
+        intentional = getattr(process, "_controlled_termination", False) or getattr(process, "_job_terminated", False)
+        if code in (EX_OK, EX_RECYCLE) or intentional or self.stopping:
             return
         if pid in self.killed:
             self.killed.discard(pid)
@@ -142,26 +148,26 @@ class AlertHooks:
         self.alerts.add("A pool process died", f"{human_status(code)} (it was running {running})", lost.id if lost else "")
 
     def connection_step(self) -> type[bootsteps.StartStopStep]:
-        """Return a step of the worker's consumer that sees it lose its broker, and find it again, and lets its pool be watched."""
+        """Return a consumer bootstep that alerts when the broker connection is lost or restored, and that watches the pool."""
         alerts, watch_pool = self.alerts, self.watch_pool
 
         class Connection(bootsteps.StartStopStep):
             requires = ("celery.worker.consumer.connection:Connection",)
             lost = False
 
-            def start(self, parent: Any) -> None:
+            def start(self, parent: Consumer) -> None:
                 if self.lost:
                     alerts.add("Reconnected to the broker")
                 self.lost = False
 
-            def stop(self, parent: Any) -> None:
-                # A consumer that is closed for good is no longer running by now.
+            def stop(self, parent: Consumer) -> None:
+                # During a shutdown, the consumer has already left the RUN state.
                 if parent.blueprint.state == bootsteps.RUN:
                     self.lost = True
                     alerts.add("Lost the connection to the broker", _handled_error())
 
-            def register_with_event_loop(self, parent: Any, hub: Any) -> None:
-                # With each connection, since the pool has just set `on_process_down` anew.
+            def register_with_event_loop(self, parent: Consumer, hub: Hub) -> None:
+                # On every connection, because the pool has just replaced `on_process_down`.
                 watch_pool(getattr(parent.pool, "_pool", None))
 
         return Connection
@@ -172,21 +178,21 @@ def _unwrapped(failure: BaseException) -> BaseException:
 
 
 def _handled_error() -> str:
-    # Celery restarts a consumer while it handles the exception that the connection ended with.
+    # Celery restarts the consumer while it is handling the connection's exception.
     error = sys.exception()
     return type(error).__name__ if error else ""
 
 
 def install(app: Celery, settings: Settings) -> None:
-    """Watch the worker or beat, if there is a webhook."""
+    """Set up alerts for a worker or beat, if a webhook is configured."""
     if settings.alert_webhook is None:
         return
-    watch = AlertHooks(Webhook(settings, settings.alert_webhook, masker(settings)))
+    hooks = AlertHooks(Webhook(settings, settings.alert_webhook, masker(settings)))
     patches.PROCESS_DOWN.require()
-    watch.failures()
-    app.steps["consumer"].add(watch.connection_step())
-    signals.task_unknown.connect(watch.unknown_task, weak=False)
-    signals.task_rejected.connect(watch.bad_message, weak=False)
-    signals.worker_ready.connect(watch.ready, weak=False)
-    signals.beat_init.connect(watch.beat_ready, weak=False)
-    signals.worker_shutting_down.connect(watch.shutting_down, weak=False)
+    hooks.failures()
+    app.steps["consumer"].add(hooks.connection_step())
+    signals.task_unknown.connect(hooks.unknown_task, weak=False)
+    signals.task_rejected.connect(hooks.bad_message, weak=False)
+    signals.worker_ready.connect(hooks.ready, weak=False)
+    signals.beat_init.connect(hooks.beat_ready, weak=False)
+    signals.worker_shutting_down.connect(hooks.shutting_down, weak=False)

@@ -1,11 +1,11 @@
-"""DOCSTRING."""
+"""Makes Celery's event consumers, gossip in workers and the receiver in Flower, handle only validated events."""
 
 from __future__ import annotations
 
 import functools
 import logging
 from collections.abc import Callable
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from celery import Celery, signals
 from celery.worker.consumer.gossip import Gossip
@@ -14,37 +14,45 @@ from celery_platform._core import patches
 from celery_platform._observability.event_validation import KindLimiter, read_events
 from celery_platform.settings import Settings
 
+if TYPE_CHECKING:
+    from celery.events.receiver import EventReceiver
+    from celery.events.state import State, Task
+    from celery.worker import WorkController
+    from kombu.message import Message
+    from kombu.messaging import Consumer
+    from kombu.transport.base import StdChannel
+
 logger = logging.getLogger("celery_platform.events")
 
 
 def install(app: Celery, settings: Settings) -> None:
-    """Let workers not follow each other's events (gossip) unless the settings ask for it, and then by what is read here.
+    """Disable gossip unless the settings enable it. With gossip, workers handle only validated events.
 
-    They never hold elections: who wins one runs a task that an event names.
+    Workers never hold elections, because the winner runs a task that an event names.
     """
 
-    def choose(sender: Any, **_: Any) -> None:
+    def set_gossip_option(sender: WorkController, **_: object) -> None:
         sender.options["without_gossip"] = sender.options.get("without_gossip") or not settings.gossip
 
-    # Before the worker makes its consumer, which takes these options.
-    signals.worker_init.connect(choose, weak=False)
+    # The signal is sent before the worker creates its consumer, which reads these options.
+    signals.worker_init.connect(set_gossip_option, weak=False)
     patches.GOSSIP_CONSUMERS.apply(_validating_gossip)
 
 
 def _validating_gossip(get_consumers: Callable[..., Any]) -> Callable[..., Any]:
     @functools.wraps(get_consumers)
-    def get_validating_consumers(gossip: Gossip, channel: Any) -> Any:
+    def get_validating_consumers(gossip: Gossip, channel: StdChannel) -> Any:
         consumers = get_consumers(gossip, channel)
         for consumer in consumers:
             # Celery's callback is partial(gossip.on_message, prepare).
-            consumer.on_message = functools.partial(_follow, gossip, *consumer.on_message.args)
+            consumer.on_message = functools.partial(_on_gossip_message, gossip, *consumer.on_message.args)
             consumer.on_decode_error = _ignore_undecodable
         return consumers
 
     return get_validating_consumers
 
 
-def _follow(gossip: Any, prepare: Any, message: Any) -> None:
+def _on_gossip_message(gossip: Gossip, prepare: Callable[..., Any], message: Message) -> None:
     for event in read_events(message):
         if event["hostname"] == gossip.hostname:
             gossip.clock.forward()
@@ -52,20 +60,20 @@ def _follow(gossip: Any, prepare: Any, message: Any) -> None:
             gossip.update_state(prepare(event)[1])
 
 
-def _ignore_undecodable(message: Any, error: Exception) -> None:
+def _ignore_undecodable(message: Message, error: Exception) -> None:
     logger.debug("Ignored an event message that cannot be decompressed: %s", type(error).__name__)
 
 
 def validate_monitor_events() -> None:
-    """Let what follows events in this process (Flower) get those alone that are read here, and keep no more than it needs of them."""
+    """Pass only validated events to the receivers in this process (Flower), and limit the state that they keep."""
     allowed = KindLimiter()
 
-    def take(receiver: Any, message: Any) -> None:
+    def on_message(receiver: EventReceiver, message: Message) -> None:
         for event in filter(allowed, read_events(message)):
             receiver.process(*receiver.event_from_message(event))
 
-    def get_consumers(receiver: Any, consumer: Any, channel: Any) -> list[Any]:
-        options = {"on_message": functools.partial(take, receiver), "on_decode_error": _ignore_undecodable, "accept": receiver.accept}
+    def get_consumers(receiver: EventReceiver, consumer: Callable[..., Consumer], channel: StdChannel) -> list[Consumer]:
+        options = {"on_message": functools.partial(on_message, receiver), "on_decode_error": _ignore_undecodable, "accept": receiver.accept}
         return [consumer(queues=[receiver.queue], no_ack=True, **options)]
 
     patches.EVENT_CONSUMERS.apply(lambda _: get_consumers)
@@ -73,10 +81,10 @@ def validate_monitor_events() -> None:
 
 
 def _bounded(add_child: Callable[..., Any]) -> Callable[..., Any]:
-    def add_some(state: Any, task: Any) -> None:
-        # Those whose parent never comes would stay for ever.
+    def add_bounded(state: State, task: Task) -> None:
+        # Tasks whose parent never appears would be kept forever.
         if len(state._tasks_to_resolve) >= state.max_tasks_in_memory:
             state._tasks_to_resolve.clear()
         add_child(state, task)
 
-    return add_some
+    return add_bounded

@@ -1,25 +1,28 @@
-"""Reads the events that workers, beat and producers send, and leaves out what is none: anybody who sends tasks may write there.
+"""Validates the events that workers, beat and producers send. Anyone who can send tasks can also send arbitrary events.
 
-Celery's receiver and what keeps their state (celery/events/receiver.py, state.py, 5.7.0) take each field as it comes: one of a wrong
-type ends who listens, and one named as a method of theirs (`event`) replaces it. What is read here has only fields that Celery, this
-package and Flower know, of the types that they expect, in bounded length.
+Celery's receiver and state (celery/events/receiver.py and state.py, 5.7.0) trust every field. A field of the wrong type crashes the
+listener, and a field that is named like a method (`event`) replaces that method. A validated event has only the fields that Celery, this
+package and Flower know, with the expected types and bounded lengths.
 """
 
 from __future__ import annotations
 
 import logging
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from celery_platform._core.messages import MAX_CLOCK, MAX_NAME_LENGTH, is_number
+
+if TYPE_CHECKING:
+    from kombu.message import Message
 
 logger = logging.getLogger("celery_platform.events")
 
 
-#: Characters of a representation (Celery cuts it at 1024 itself), and of a traceback.
+#: Maximum characters of a repr (Celery itself truncates it at 1024) and of a traceback.
 MAX_REPR_LENGTH, MAX_TRACEBACK_LENGTH = 2000, 10_000
-#: Events in one message; workers gather 24 (celery/events/dispatcher.py).
+#: Maximum events in one message. Workers send batches of 24 (celery/events/dispatcher.py).
 MAX_EVENTS = 1000
-#: Different events that a monitor keeps apart by worker, type and task: each is a metric to Flower.
+#: Maximum combinations of worker, event type and task name that a monitor tracks. Flower creates a metric for each.
 MAX_KINDS = 100_000
 
 STRING_FIELDS: dict[str, int] = {
@@ -28,20 +31,20 @@ STRING_FIELDS: dict[str, int] = {
     **dict.fromkeys(("args", "kwargs", "result", "exception"), MAX_REPR_LENGTH),
     "traceback": MAX_TRACEBACK_LENGTH,
 }
-#: The least and the most.
+#: The minimum and maximum of each numeric field.
 NUMBER_FIELDS: dict[str, tuple[int, int]] = {
     **dict.fromkeys(("clock", "pid", "freq", "active", "processed", "retries", "runtime"), (0, MAX_CLOCK)),
-    # Seconds since the epoch: what can be shown as a date, whatever the offset (hours).
+    # A Unix time that can be displayed as a date with any `utcoffset`, which is in hours.
     "timestamp": (1, 2**33),
     "utcoffset": (-24, 24),
 }
 BOOLEAN_FIELDS = frozenset({"terminated", "expired"})
-#: Without these it is no event, and of a task also not without its id.
+#: An event without these fields is invalid. A task event also needs `uuid`.
 REQUIRED_FIELDS = ("type", "hostname", "timestamp")
 
 
-def read_events(message: Any) -> list[dict[str, Any]]:
-    """Return the events in a message of kombu; none if it holds none. Raises nothing."""
+def read_events(message: Message) -> list[dict[str, Any]]:
+    """Return the valid events in a message, which may be none. Never raises."""
     try:
         body = message.payload
     except Exception as error:
@@ -51,8 +54,8 @@ def read_events(message: Any) -> list[dict[str, Any]]:
     return [event for event in found if event is not None]
 
 
-def sanitize_event(value: Any) -> dict[str, Any] | None:
-    """Return an event with the fields that listeners know; None if it is none."""
+def sanitize_event(value: object) -> dict[str, Any] | None:
+    """Return an event with only its known and valid fields, or None if the value is not a valid event."""
     if not isinstance(value, dict):
         return None
     event = {name: item for name, item in ((name, _field(name, item)) for name, item in value.items()) if item is not None}
@@ -61,10 +64,10 @@ def sanitize_event(value: Any) -> dict[str, Any] | None:
     return event
 
 
-def _field(name: str, value: Any) -> Any:
-    """Return the value of a field, or None where it is not of its type."""
+def _field(name: str, value: object) -> Any:
+    """Return the value of a field, or None if the field is unknown or the value is invalid."""
     if name in STRING_FIELDS and isinstance(value, str):
-        # Valid UTF-8, or no page or metric that shows it could be written.
+        # Invalid UTF-8 would break every page or metric that includes the value.
         return value[: STRING_FIELDS[name]].encode(errors="replace").decode()
     if name in NUMBER_FIELDS and is_number(value, *NUMBER_FIELDS[name]):
         return value
@@ -76,13 +79,13 @@ def _field(name: str, value: Any) -> Any:
 
 
 class KindLimiter:
-    """Lets events through while there are not too many kinds of them: whoever listens keeps something of each for ever."""
+    """Limits the number of distinct kinds of events, because a listener keeps state for each kind forever."""
 
     def __init__(self) -> None:
-        self.known: set[tuple[Any, ...]] = set()
+        self.known: set[tuple[object, ...]] = set()
 
     def __call__(self, event: dict[str, Any]) -> bool:
-        """Tell whether an event is of a known kind, or of a new one that there is room for."""
+        """Return whether an event is of a known kind, or of a new kind that is within the limit."""
         kind = (event["hostname"], event["type"], event.get("name"))
         if kind not in self.known and len(self.known) >= MAX_KINDS:
             return False

@@ -1,7 +1,7 @@
-"""Logs where a task stands when it hits a time limit, before it is told or killed.
+"""Logs a task's stack when it reaches a time limit, before it is interrupted or killed.
 
-That applies to prefork. With gevent, the stack comes from the exception that stopped the task. Celery enforces no time limit with
-threads and solo.
+With prefork, the pool process dumps its stack. With gevent, the stack comes from the exception that stopped the task. Celery enforces no
+time limit with the threads and solo pools.
 """
 
 from __future__ import annotations
@@ -32,27 +32,27 @@ logger = logging.getLogger("celery_platform.stacks")
 
 #: No part of Python, billiard or Celery uses this signal, and billiard does not reset it in a new child.
 STACK_SIGNAL = signal.SIGRTMIN
-#: What the worker itself adds to each stack, below the task.
+#: Matches the worker's own frames, which follow the task's frames in each stack.
 WORKER_FRAMES = re.compile(r'\n  File "[^"]*/celery/app/trace\.py", .*?(?=\n\n|\Z)', re.DOTALL)
-#: Seconds to wait for the first line of a stack, for any next one, and for all of them: the main process does nothing
-#: else meanwhile, and a process in uninterruptible sleep never answers.
+#: Seconds to wait for the first line of a dump, for each further line, and in total. The main process is blocked meanwhile, and a process
+#: in uninterruptible sleep never responds.
 FIRST_LINE_TIMEOUT, NEXT_LINE_TIMEOUT, TOTAL_TIMEOUT = 0.5, 0.05, 1.0
 
 
 class Stacks:
-    """Asks a child of the pool where it stands, also one that is stuck in C code: faulthandler answers, not Python."""
+    """Dumps the stacks of a pool process. It uses faulthandler, which also works while the process is stuck in C code."""
 
     def __init__(self) -> None:
-        # Children inherit the pipe. One that finds it full leaves out the rest, it does not wait for a reader.
+        # Pool processes inherit the pipe. If it is full, they drop the rest of the dump instead of blocking.
         self._reader, self._writer = os.pipe2(os.O_NONBLOCK | os.O_CLOEXEC)
 
     def register(self, **_: object) -> None:
-        """Make this process answer."""
+        """Make this process dump its stacks when it receives the signal."""
         faulthandler.register(STACK_SIGNAL, file=self._writer, all_threads=True)
 
     def dump(self, pid: int) -> str:
-        """Return the stacks of all threads of a process, or an empty text where it does not answer."""
-        # The signal would end a process that does not catch it.
+        """Return the stacks of all threads of a process, or an empty string if it does not respond."""
+        # The signal would terminate a process that has no handler for it.
         caught = re.search(r"^SigCgt:\s*([0-9a-f]+)$", Path(f"/proc/{pid}/status").read_text(), re.MULTILINE)
         if not caught or not int(caught[1], 16) >> (STACK_SIGNAL - 1) & 1:
             return ""
@@ -61,15 +61,15 @@ class Stacks:
         while poll.poll(0):
             os.read(self._reader, 65536)
         os.kill(pid, STACK_SIGNAL)
-        stack, end, patience = b"", time.monotonic() + TOTAL_TIMEOUT, FIRST_LINE_TIMEOUT
-        while time.monotonic() < end and poll.poll(patience * 1000):
+        stack, deadline, timeout = b"", time.monotonic() + TOTAL_TIMEOUT, FIRST_LINE_TIMEOUT
+        while time.monotonic() < deadline and poll.poll(timeout * 1000):
             stack += os.read(self._reader, 65536)
-            patience = NEXT_LINE_TIMEOUT
+            timeout = NEXT_LINE_TIMEOUT
         return WORKER_FRAMES.sub("", stack.decode(errors="replace").strip())
 
 
 def _stack_of_timeout() -> str:
-    """Return the frames of a task that gevent's Timeout has just stopped, or an empty text in other pools."""
+    """Return the frames of a task that gevent's Timeout has just stopped, or an empty string in other pools."""
     if monkey.patched_by() != "gevent" or (error := sys.exception()) is None:
         return ""
     frames = traceback.extract_tb(error.__traceback__)
@@ -78,14 +78,14 @@ def _stack_of_timeout() -> str:
 
 
 def install(app: Celery, settings: Settings) -> None:
-    """Let the workers of an application do so."""
+    """Log stacks at time limits if this process becomes a worker."""
     signals.celeryd_init.connect(log_stacks, weak=False)
 
 
 def log_stacks(**_: object) -> None:
-    """Let this worker log the stacks of a task at its time limits.
+    """Make this worker log a task's stacks at its time limits.
 
-    Celery sends no signal then; billiard calls this method of the request in the main process, for both limits.
+    Celery has no signal for a time limit. For both limits, billiard calls `Request.on_timeout` in the main process.
     """
     stacks = Stacks()
     signals.worker_process_init.connect(stacks.register, weak=False)

@@ -1,8 +1,8 @@
-"""Lets the events of a task tell its name and queue, and of a failure once; sends them in batches."""
+"""Adds the task's name and queue to task events, drops duplicate failure events, and sends events in batches."""
 
 from __future__ import annotations
 
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from celery import Celery, bootsteps
 from celery.worker.consumer.events import Events
@@ -13,21 +13,24 @@ from celery_platform._compat.delayed_delivery import DELAY_PREFIX
 from celery_platform._core.messages import MAX_ERROR_LENGTH, MAX_TRACEBACK_LENGTH, shortened
 from celery_platform.settings import Settings
 
-#: Seconds for which an event waits for others.
+if TYPE_CHECKING:
+    from celery.worker.consumer import Consumer
+
+#: Seconds that an event is buffered so that others can join its batch.
 BATCH_DELAY = 0.1
 
 
 def install(app: Celery, settings: Settings) -> None:
-    """Change the events of this process."""
+    """Extend and batch the task events of an application's workers."""
     add_name_and_queue()
     app.steps["consumer"].add(EventBatches)
 
 
 def add_name_and_queue() -> None:
-    """Let each event of a task tell its name and queue, and its failure be told once.
+    """Add the task's name and queue to each of its events, and send `task-failed` only once.
 
-    Celery tells the name with the first two of a task's events only, and the queue with the first one, which its sender
-    sends, or does not: who sees the others alone (`exporter`) could not say what they are about.
+    Celery includes the name only in a task's first two events. It includes the queue only in the first, which the producer may not send. A
+    listener that sees only the later events, such as the exporter, could not attribute them.
     """
     extensions.add("request", _DescribedRequest)
 
@@ -49,36 +52,36 @@ class _DescribedRequest(Request):
 
 
 class EventBatches(bootsteps.StartStopStep):
-    """Sends the events of tasks in batches, and the last ones when the worker stops.
+    """Sends task events in batches, and flushes the last batch when the worker stops.
 
-    Celery (celery/worker/consumer/consumer.py, on_send_event_buffered) sends them each time its loop comes round, and waits
-    until RabbitMQ has confirmed the message: that took 63 % of the main process's time in a busy worker. Those that are not
-    sent when it stops are lost.
+    Celery flushes on every iteration of its event loop (on_send_event_buffered in celery/worker/consumer/consumer.py), and waits for
+    RabbitMQ to confirm the message. In a busy worker, that took 63% of the main process's time. Celery also loses the events that are still
+    buffered at shutdown.
     """
 
     requires = (Events,)
 
-    def __init__(self, consumer: Any, **_: object) -> None:
+    def __init__(self, consumer: Consumer, **_: object) -> None:
         super().__init__(consumer)
         self.scheduled = False
 
-    def start(self, consumer: Any) -> None:
+    def start(self, consumer: Consumer) -> None:
         """Take over the dispatcher's callback for a buffered event. Timers of an earlier connection may be gone."""
         self.scheduled = False
         if consumer.hub and consumer.event_dispatcher:
             # Other threads may call it, and must not touch the timer.
             consumer.event_dispatcher.on_send_buffered = lambda: consumer.hub.call_soon(self._schedule, consumer)
 
-    def shutdown(self, consumer: Any) -> None:
-        """Send what waits, before the connection closes."""
+    def shutdown(self, consumer: Consumer) -> None:
+        """Send the buffered events before the connection closes."""
         self._send(consumer)
 
-    def _schedule(self, consumer: Any) -> None:
+    def _schedule(self, consumer: Consumer) -> None:
         if not self.scheduled:
             self.scheduled = True
             consumer.hub.call_later(BATCH_DELAY, self._send, consumer)
 
-    def _send(self, consumer: Any) -> None:
+    def _send(self, consumer: Consumer) -> None:
         self.scheduled = False
         if consumer.event_dispatcher:
             consumer.event_dispatcher.flush()

@@ -1,4 +1,4 @@
-"""DOCSTRING."""
+"""Groups alerts and posts them to a Slack-compatible webhook, within a rate limit."""
 
 from __future__ import annotations
 
@@ -11,7 +11,6 @@ import time
 import urllib.request
 from collections import deque
 from dataclasses import dataclass, field
-from typing import Any
 from urllib.error import HTTPError
 
 from celery_platform import __version__
@@ -21,11 +20,11 @@ from celery_platform.settings import SecretStr, Settings
 logger = logging.getLogger("celery_platform.alerts")
 
 
-#: Alerts that wait for the thread at most; beyond it the oldest go.
+#: Maximum number of queued alerts. Beyond it, the oldest are dropped.
 MAX_PENDING = 1000
-#: Different alerts and their ids in one message, and characters of one text.
+#: Maximum distinct titles in a message, task IDs for each title, and characters of an exception's summary.
 MAX_LINES, MAX_IDS, MAX_SUMMARY_LENGTH = 20, 3, 200
-#: Characters of a title, a detail or an id, which an attacker may have chosen.
+#: Maximum characters of a title, a detail or an ID, any of which an attacker may have chosen.
 MAX_LINE_LENGTH = 500
 #: Maximum characters of a message, in the order that they are tried. Slack truncates at 4000; other services reject shorter ones.
 MESSAGE_LENGTHS = (4000, 2000, 1000, 500, 0)
@@ -39,7 +38,7 @@ HOUR = 3600
 
 @dataclass(frozen=True)
 class Alert:
-    """Something that happened: alerts of one title are counted together, each may have a detail and a task's id."""
+    """An incident, with an optional detail and task ID. Alerts with the same title are counted together."""
 
     title: str
     detail: str = ""
@@ -48,7 +47,7 @@ class Alert:
 
 @dataclass
 class Group:
-    """The alerts of one title: the detail of the first, how many, and the ids of some."""
+    """The alerts with the same title: the first alert's detail, their number, and the first few task IDs."""
 
     detail: str
     count: int = 0
@@ -56,22 +55,22 @@ class Group:
 
 
 class _NoRedirect(urllib.request.HTTPRedirectHandler):
-    """Makes a redirection an error: urllib would follow it with a GET, and the alert would be lost."""
+    """Treats a redirect as an error. urllib would follow it with a GET request, and the alert would be lost."""
 
-    def redirect_request(self, *_: Any) -> None:
+    def redirect_request(self, *_: object) -> None:
         return None
 
 
 class Webhook:
-    """Gathers alerts and posts them from a thread of its own."""
+    """Collects alerts and posts them from a dedicated thread."""
 
     def __init__(self, settings: Settings, url: SecretStr, mask: Mask) -> None:
         self.source = socket.gethostname()
         self._url = url
         self.mask = mask
         self._interval, self._timeout, self._rate = settings.alert_interval, settings.alert_timeout, settings.alert_rate
-        # A deque needs no lock, so alerts may come from anywhere, and none may ever wait.
-        self._waiting: deque[Alert] = deque(maxlen=MAX_PENDING)
+        # A deque needs no lock, so alerts can be added from any context without blocking.
+        self._pending: deque[Alert] = deque(maxlen=MAX_PENDING)
         self._dropped = 0
         self._groups: dict[str, Group] = {}
         self._suppressed = 0
@@ -82,21 +81,21 @@ class Webhook:
         self._thread = threading.Thread(target=self._run, name="alerts", daemon=True)
 
     def add(self, title: str, detail: str = "", task_id: str = "") -> None:
-        """Put an alert in the queue; never waits."""
-        if len(self._waiting) == MAX_PENDING:
+        """Queue an alert. Never blocks."""
+        if len(self._pending) == MAX_PENDING:
             self._dropped += 1
-        # Masked before it is cut, or half a secret could stay. Each in one line, of which there is one for an alert.
-        self._waiting.append(Alert(*(" ".join(self.mask(text).split())[:MAX_LINE_LENGTH] for text in (title, detail, task_id))))
+        # Mask before truncating, or part of a secret could remain. Line breaks are removed, because each alert takes one line.
+        self._pending.append(Alert(*(" ".join(self.mask(text).split())[:MAX_LINE_LENGTH] for text in (title, detail, task_id))))
 
     def start(self) -> bool:
-        """Start the thread, in the main process after the children are forked; return False if it was started before."""
+        """Start the thread, or return False if it was already started. Call this in the main process, after the pool has forked."""
         if self._thread.ident is not None:
             return False
         self._thread.start()
         return True
 
     def close(self) -> None:
-        """Post what waits, for as long as one post may take."""
+        """Post the remaining alerts, waiting at most `alert_timeout` seconds."""
         self._closing.set()
         self._thread.join(self._timeout)
 
@@ -105,9 +104,9 @@ class Webhook:
             self._post()
         self._post()
 
-    def _gather(self) -> None:
-        while self._waiting:
-            alert = self._waiting.popleft()
+    def _group_pending(self) -> None:
+        while self._pending:
+            alert = self._pending.popleft()
             title = alert.title if alert.title in self._groups or len(self._groups) < MAX_LINES else "Other alerts"
             group = self._groups.setdefault(title, Group(alert.detail))
             group.count += 1
@@ -115,7 +114,7 @@ class Webhook:
                 group.ids.append(alert.task_id)
 
     def _post(self) -> None:
-        self._gather()
+        self._group_pending()
         while self._posted and self._posted[0] <= time.monotonic() - HOUR:
             self._posted.popleft()
         if len(self._posted) >= self._rate:
@@ -128,10 +127,10 @@ class Webhook:
         try:
             self._send(list(dict.fromkeys(self._text(dropped, length) for length in MESSAGE_LENGTHS)))
         except (OSError, http.client.HTTPException, ValueError) as error:
-            # The groups stay for the next try, and what comes until then joins them.
+            # The groups are kept for the next attempt, and new alerts are added to them.
             if self._reachable:
-                told = f"HTTP {error.code}" if isinstance(error, HTTPError) else type(error).__name__
-                logger.warning("Cannot post alerts to the webhook (%s). Retrying every %s s", told, self._interval)
+                reason = f"HTTP {error.code}" if isinstance(error, HTTPError) else type(error).__name__
+                logger.warning("Cannot post alerts to the webhook (%s). Retrying every %s s", reason, self._interval)
             self._reachable = False
             return
         if not self._reachable:
@@ -143,9 +142,9 @@ class Webhook:
         self._dropped -= dropped
 
     def _send(self, texts: list[str]) -> None:
-        """Post the first of these ever shorter texts that the webhook does not reject."""
+        """Post each text in turn, from longest to shortest, until the webhook accepts one."""
         for text in texts:
-            # The scheme is checked in install().
+            # The settings have validated the scheme (`http_url`).
             request = urllib.request.Request(self._url.get_secret_value(), json.dumps({"text": text}).encode(), HEADERS)  # noqa: S310
             try:
                 with self._opener.open(request, timeout=self._timeout):
@@ -170,7 +169,7 @@ class Webhook:
                 lines.append(f"• {self._suppressed} suppressed: the limit of {self._rate} messages per hour was reached")
             if dropped:
                 lines.append(f"• {dropped} dropped: more than {MAX_PENDING} alerts were waiting to be sent")
-            # Slack's three control characters; with them a text could name a channel, or show a false link.
+            # Escape Slack's three control characters, with which a string could mention a channel or display a misleading link.
             text = "\n".join([f"*{self.source}*", *lines]).replace("&", "&amp;").replace("<", "&lt;").replace(">", "&gt;")
             if len(text) <= length:
                 break

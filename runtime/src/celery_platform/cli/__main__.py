@@ -1,4 +1,4 @@
-"""`python -m celery_platform.cli`."""
+"""The entry point for `python -m celery_platform.cli`."""
 
 from celery_platform.cli import main
 

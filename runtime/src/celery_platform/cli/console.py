@@ -1,4 +1,4 @@
-"""What the commands of `celery-platform` share: the settings, the application with its broker, and how values are printed."""
+"""Helpers that the commands share to load the settings and the application, ask for confirmation and format output."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ import os
 import shutil
 import sys
 import textwrap
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from itertools import zip_longest
 from typing import Any
@@ -27,17 +27,17 @@ from celery_platform.exceptions import BadSettings
 from celery_platform.settings import Settings, load_settings
 
 
-def format_cell(value: Any) -> str:
-    """Return a value as a cell of a table."""
+def format_cell(value: object) -> str:
+    """Format a value as a table cell."""
     if value is None or value == "":
         return "-"
     return value if isinstance(value, str) else json.dumps(value, ensure_ascii=False)
 
 
 def read_arguments(original: Original, app: Celery, mask: Mask | None = None) -> tuple[Any, Any]:
-    """Return the arguments of a task and its keyword arguments, or twice why they cannot be read.
+    """Return a task's positional and keyword arguments. If they cannot be decoded, both values are the error message.
 
-    Secrets are masked: by default, those of this process.
+    Secrets are masked with `mask`, which defaults to the secrets of this process.
     """
     try:
         accept = serialization.prepare_accept_content(app.conf.accept_content)
@@ -51,7 +51,7 @@ def read_arguments(original: Original, app: Celery, mask: Mask | None = None) ->
 
 
 def read_settings() -> Settings:
-    """Return the settings; end with 78 (EX_CONFIG) and tell why if they are bad."""
+    """Return the settings. If they are invalid, print the problems and exit with 78 (EX_CONFIG)."""
     try:
         return load_settings()
     except BadSettings as error:
@@ -61,7 +61,11 @@ def read_settings() -> Settings:
 
 @contextmanager
 def open_deployment() -> Iterator[tuple[Celery, Store]]:
-    """Load the application as its services do."""
+    """Load the application as its services do, and yield it with its dead letter store.
+
+    Raises:
+        click.ClickException: if the broker is neither Redis nor RabbitMQ, or if the block raises a broker error.
+    """
     settings = read_settings()
     from celery_platform.worker import app
 
@@ -76,37 +80,37 @@ def open_deployment() -> Iterator[tuple[Celery, Store]]:
 
 
 def printable(text: str) -> str:
-    """Return a text without what a terminal would take as a command; it may come from anybody who can send a task."""
+    """Replace the characters that a terminal would interpret. The string may come from anyone who can send a task."""
     return "".join(character if character.isprintable() or character == "\n" else "\N{REPLACEMENT CHARACTER}" for character in text)
 
 
-def print_table(columns: Any, rows: Any) -> None:
-    """Print a table that fits the terminal; to anything else, one row a line, with tabs between its cells."""
-    rows = [[printable(cell) for cell in row] for row in rows]
+def print_table(columns: Sequence[str], rows: Iterable[Sequence[str]]) -> None:
+    """Print a table that fits the terminal. If stdout is not a terminal, print one tab-separated line for each row."""
+    table = [[printable(cell) for cell in row] for row in rows]
     if not sys.stdout.isatty():
-        for row in (columns, *rows):
+        for row in (columns, *table):
             click.echo("\t".join(cell.replace("\n", " ") for cell in row))
         return
-    rows.insert(0, list(columns))
-    widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
-    # The widest columns give way.
+    table.insert(0, list(columns))
+    widths = [max(map(len, column)) for column in zip(*table, strict=True)]
+    # Shrink the widest column until the table fits.
     while sum(widths) + 2 * len(widths) > max(shutil.get_terminal_size().columns, 12 * len(widths)):
         widths[widths.index(max(widths))] -= 1
-    for row in rows:
-        cells = [_folded(cell, width) for cell, width in zip(row, widths, strict=True)]
+    for row in table:
+        cells = [_wrap_cell(cell, width) for cell, width in zip(row, widths, strict=True)]
         for line in zip_longest(*cells, fillvalue=""):
             click.echo("  ".join(part.ljust(width) for part, width in zip(line, widths, strict=True)).rstrip())
 
 
-def _folded(text: str, width: int) -> list[str]:
+def _wrap_cell(text: str, width: int) -> list[str]:
     return [part for line in text.splitlines() for part in textwrap.wrap(line, width) or [""]]
 
 
 def validate_selection(ids: tuple[str, ...], everything: bool, filters: dict[str, Any]) -> None:
-    """See that a command names what it is for.
+    """Check that a command selects its tasks either by ID or with --all.
 
     Raises:
-        click.UsageError: unless it names ids, or all with or without filters.
+        click.UsageError: if it uses both or neither, or combines IDs with filters.
     """
     if bool(ids) == everything or (ids and any(value is not None for value in filters.values())):
         raise click.UsageError("Specify either task IDs or --all. Filters can only be used with --all.")
@@ -131,7 +135,7 @@ def confirm(question: str) -> None:
 
 
 def report(done: str, count: int, wanted: Collection[str], ids: tuple[str, ...], what: str) -> None:
-    """Print how many were done, and which of the ids there are not; fail if not all that was asked for was there."""
+    """Print the number of tasks that were processed and the IDs that were not found. Exit with 1 unless all were processed."""
     click.echo(f"{count} {done}")
     missing = sorted(set(ids) - set(wanted))
     for id in missing:

@@ -1,4 +1,4 @@
-"""DOCSTRING."""
+"""Finds settings that are valid individually, but not in combination."""
 
 from __future__ import annotations
 
@@ -12,24 +12,24 @@ if TYPE_CHECKING:
 
 
 class Conflict(NamedTuple):
-    """What is wrong with a few settings together: their names, and a text as that of BadSettings."""
+    """A problem with a combination of settings: their field names, and a message in the format of BadSettings."""
 
     inputs: set[str]
     text: str
 
 
 def find_conflicts(settings: Settings) -> Iterator[Conflict]:
-    """Yield what is wrong with values that are right each by itsettings."""
+    """Yield the conflicts between settings whose values are valid individually."""
     names = [queue.name for queue in settings.queues]
     known = f"a queue in {PREFIX}QUEUES ({', '.join(names)})"
     if not settings.soft_time_limit < settings.time_limit:
-        told = f"{PREFIX}SOFT_TIME_LIMIT is {settings.soft_time_limit}; allowed: less than {PREFIX}TIME_LIMIT ({settings.time_limit})"
-        yield Conflict({"soft_time_limit", "time_limit"}, told)
+        message = f"{PREFIX}SOFT_TIME_LIMIT is {settings.soft_time_limit}; allowed: less than {PREFIX}TIME_LIMIT ({settings.time_limit})"
+        yield Conflict({"soft_time_limit", "time_limit"}, message)
     if settings.retry_backoff > settings.retry_backoff_max:
-        told = (
+        message = (
             f"{PREFIX}RETRY_BACKOFF is {settings.retry_backoff}; allowed: at most {PREFIX}RETRY_BACKOFF_MAX ({settings.retry_backoff_max})"
         )
-        yield Conflict({"retry_backoff", "retry_backoff_max"}, told)
+        yield Conflict({"retry_backoff", "retry_backoff_max"}, message)
     if len(set(names)) != len(names):
         yield Conflict({"queues"}, f"{PREFIX}QUEUES is {names}; allowed: unique queue names")
     if settings.default_queue not in names:
@@ -38,15 +38,15 @@ def find_conflicts(settings: Settings) -> Iterator[Conflict]:
         if route.queue is not None and route.queue not in names:
             yield Conflict({"routes", "queues"}, f"{PREFIX}ROUTES sends {pattern} to {route.queue}; allowed: {known}")
     if settings.encryption != "off" and settings.encryption_keys is None:
-        told = f"{PREFIX}ENCRYPTION is {settings.encryption}; allowed: off, unless there is a credential encryption_keys"
-        yield Conflict({"encryption", "encryption_keys"}, told)
+        message = f"{PREFIX}ENCRYPTION is {settings.encryption}; allowed: off, unless there is a credential encryption_keys"
+        yield Conflict({"encryption", "encryption_keys"}, message)
     if (settings.tls_cert_file is None) != (settings.tls_key_file is None):
-        told = f"{PREFIX}TLS_CERT_FILE and {PREFIX}TLS_KEY_FILE are not both set; allowed: both or neither"
-        yield Conflict({"tls_cert_file", "tls_key_file"}, told)
+        message = f"{PREFIX}TLS_CERT_FILE and {PREFIX}TLS_KEY_FILE are not both set; allowed: both or neither"
+        yield Conflict({"tls_cert_file", "tls_key_file"}, message)
     if settings.confirm_replicas and not (settings.uses_redis_broker and settings.redis_transport == "atomic"):
         allowed = f"0, unless the broker is Redis and {PREFIX}REDIS_TRANSPORT is atomic"
-        told = f"{PREFIX}CONFIRM_REPLICAS is {settings.confirm_replicas}; allowed: {allowed}"
-        yield Conflict({"broker_url", "confirm_replicas", "redis_transport"}, told)
+        message = f"{PREFIX}CONFIRM_REPLICAS is {settings.confirm_replicas}; allowed: {allowed}"
+        yield Conflict({"broker_url", "confirm_replicas", "redis_transport"}, message)
     if settings.uses_redis_broker and settings.redis_transport == "kombu":
         yield from _kombu_transport_conflicts(settings)
     if settings.uses_rabbitmq:
@@ -55,31 +55,31 @@ def find_conflicts(settings: Settings) -> Iterator[Conflict]:
 
 def _kombu_transport_conflicts(settings: Settings) -> Iterator[Conflict]:
     inputs = {"broker_url", "redis_transport", "time_limit", "visibility_timeout"}
-    left = f"{PREFIX}VISIBILITY_TIMEOUT minus {PREFIX}TIME_LIMIT"
+    formula = f"{PREFIX}VISIBILITY_TIMEOUT minus {PREFIX}TIME_LIMIT"
     if not settings.time_limit < settings.visibility_timeout:
         allowed = f"more than {PREFIX}TIME_LIMIT ({settings.time_limit}), so that running tasks are not redelivered"
         yield Conflict(inputs, f"{PREFIX}VISIBILITY_TIMEOUT is {settings.visibility_timeout}; allowed: {allowed}")
         return
     if settings.retry_tasks and settings.retry_backoff_max >= settings.longest_wait:
-        told = f"{PREFIX}RETRY_BACKOFF_MAX is {settings.retry_backoff_max}; allowed: less than {settings.longest_wait} ({left})"
-        yield Conflict(inputs | {"retry_tasks", "retry_backoff_max"}, told)
+        message = f"{PREFIX}RETRY_BACKOFF_MAX is {settings.retry_backoff_max}; allowed: less than {settings.longest_wait} ({formula})"
+        yield Conflict(inputs | {"retry_tasks", "retry_backoff_max"}, message)
     for glob, breaker in settings.breakers.items():
         if breaker.reset * 2 > settings.longest_wait:
-            told = f"{PREFIX}BREAKERS[{glob}][reset] is {breaker.reset}; allowed: at most half of {settings.longest_wait} ({left})"
-            yield Conflict(inputs | {"breakers"}, told)
+            message = f"{PREFIX}BREAKERS[{glob}][reset] is {breaker.reset}; allowed: at most half of {settings.longest_wait} ({formula})"
+            yield Conflict(inputs | {"breakers"}, message)
 
 
 def _rabbitmq_conflicts(names: list[str]) -> Iterator[Conflict]:
-    """Yield queues of which a delayed message for one would reach another, too: `orders` and `eu.orders`.
+    """Yield a conflict for each pair of queues, such as `orders` and `eu.orders`, that would both receive one delayed message.
 
-    kombu binds a queue to delayed messages whose routing key ends with its name's words
-    (bind_queue_to_native_delayed_delivery_exchange in kombu/transport/native_delayed_delivery.py: `#.orders`).
-    Can go when that is bound to the 28 words of the delay and the name.
+    kombu binds a queue to every delayed message whose routing key ends with the queue's name: `#.orders`
+    (bind_queue_to_native_delayed_delivery_exchange in kombu/transport/native_delayed_delivery.py). This check can be removed when the
+    binding matches exactly the 28 words of the delay, followed by the name.
     """
     for name in names:
         for longer in names:
             if longer.endswith(f".{name}"):
-                told = f"{PREFIX}QUEUES contains {name} and {longer}, so RabbitMQ would deliver countdown tasks for {longer} to both"
+                message = f"{PREFIX}QUEUES contains {name} and {longer}, so RabbitMQ would deliver countdown tasks for {longer} to both"
                 yield Conflict(
-                    {"broker_url", "queues"}, f"{told}; allowed: queue names that do not end with a dot and another queue's name"
+                    {"broker_url", "queues"}, f"{message}; allowed: queue names that do not end with a dot and another queue's name"
                 )

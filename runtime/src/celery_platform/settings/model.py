@@ -1,4 +1,4 @@
-"""The settings of a service: `CELERY_PLATFORM_*` from the environment, secrets from systemd credentials."""
+"""Declares every setting with its type, default and description."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ from celery_platform.settings.values import (
     valid_keys,
 )
 
-#: All but `election`, whose winner runs a task that the command names, and `pool_restart`, which loads modules that it names.
+#: All built-in control commands except `election` and `pool_restart`, which run a task or load modules that the sender names.
 CONTROL_COMMANDS = (
     *("revoke", "revoke_by_stamped_headers", "terminate", "rate_limit", "time_limit", "shutdown"),
     *("enable_events", "disable_events", "heartbeat", "add_consumer", "cancel_consumer"),
@@ -39,12 +39,12 @@ CONTROL_COMMANDS = (
 
 @dataclass(frozen=True, kw_only=True)
 class Settings:
-    """What a service is told. Values may be as the environment has them: "900", or a queue's name.
+    """The settings of a service. Values may be given as they appear in the environment, such as "900" or a queue's name.
 
-    The text below each setting is what users read of it: the table in README.md is made of it.
+    The docstring of each field is user documentation: the tables in runtime/README.md and docs/settings.md are generated from it.
 
     Raises:
-        BadSettings: if a value does not fit. Whether they fit together is told by `load_settings`.
+        BadSettings: if a value is invalid. Conflicts between values are reported by `load_settings`.
     """
 
     application: str
@@ -242,16 +242,16 @@ class Settings:
 
     #: Names of the settings that were set; the others have their defaults.
     given: frozenset[str] = frozenset()
-    #: The application's own time limits and `task_track_started`, by Celery's names, unless overridden.
+    #: The application's own time limits and `task_track_started`, by their Celery names, unless they are overridden.
     own: Mapping[str, Any] = field(default_factory=dict)
 
     def __post_init__(self) -> None:
-        """Make each value one of its field's type."""
-        wrong: list[InvalidValue] = []
+        """Convert each value to the type of its field."""
+        errors: list[InvalidValue] = []
         for name, kind in FIELDS.items():
-            object.__setattr__(self, name, parse_value(kind, getattr(self, name), (name,), wrong))
-        if wrong:
-            raise BadSettings("\n".join(map(describe_invalid, wrong)))
+            object.__setattr__(self, name, parse_value(kind, getattr(self, name), (name,), errors))
+        if errors:
+            raise BadSettings("\n".join(map(describe_invalid, errors)))
 
     def conflicts(self) -> Iterator[Conflict]:
         """Yield the problems of values that are valid individually, but not together."""
@@ -259,7 +259,7 @@ class Settings:
 
     @property
     def uses_redis_broker(self) -> bool:
-        """Whether the broker is Redis, with Sentinel or without."""
+        """Whether the broker is Redis, with or without Sentinel."""
         return self.broker_url.startswith(("redis", "sentinel"))
 
     @property
@@ -269,9 +269,9 @@ class Settings:
 
     @property
     def redis_store(self) -> tuple[str, SecretStr | None] | None:
-        """URL and password of the Redis that workers share; None: there is none.
+        """The URL and password of the Redis server that holds the workers' shared state, or None if the deployment has no Redis.
 
-        The result backend, which stays when a site changes its broker, or else the broker.
+        The result backend is preferred to the broker, because it stays in place when a deployment changes its broker.
         """
         if self.result_backend and self.result_backend.startswith(("redis", "sentinel")):
             return self.result_backend, self.result_backend_password
@@ -279,23 +279,24 @@ class Settings:
 
     @property
     def longest_wait(self) -> int:
-        """Seconds that a task may wait with kombu's transport for Redis, where it is unacknowledged meanwhile and while it runs."""
+        """Maximum seconds of a countdown with kombu's Redis transport. A task is unacknowledged while it waits and while it runs."""
         return self.visibility_timeout - self.time_limit
 
 
-#: The settings: names and types.
+#: The type of each setting, by name.
 FIELDS: dict[str, Any] = {
     name: kind for name, kind in get_type_hints(Settings, include_extras=True).items() if name not in ("given", "own")
 }
 
 
 def is_secret(name: str = "", *, field: str = "") -> bool:
-    """Tell whether a setting is a secret, which comes as a credential and is never shown."""
+    """Return whether a setting is a secret. Secrets are supplied as credentials and are never displayed."""
     # The parameter was called `field` in 0.1.0.
     return "SecretStr" in str(FIELDS[name or field])
 
 
 def describe_invalid(unfit: InvalidValue) -> str:
+    """Return the error message for an invalid value, with secrets and URL passwords masked."""
     name, *rest = unfit.path
     variable = PREFIX + name.upper() + "".join(f"[{part}]" for part in rest)
     shown = MASK if is_secret(name) else repr(unfit.value)

@@ -1,4 +1,4 @@
-"""DOCSTRING."""
+"""Converts raw values to the types that `model.py` declares, and describes those types for error messages."""
 
 from __future__ import annotations
 
@@ -12,28 +12,28 @@ from typing import Annotated, Any, Literal, NamedTuple, Union, get_args, get_ori
 
 from celery_platform.settings.values import Between, Breaker, QueueSetting, Route, SecretStr
 
-#: What stands for yes and no, in any case.
+#: The accepted spellings of true and false. They are case-insensitive.
 BOOLEANS = {"true": True, "yes": True, "on": True, "1": True, "false": False, "no": False, "off": False, "0": False}
 
 
 class InvalidValue(NamedTuple):
-    """A value that does not fit: where it stands (field, keys and indexes), and what is allowed."""
+    """An invalid value, its path (the field, then keys and indexes), and a description of the allowed values."""
 
     path: tuple[Any, ...]
-    value: Any
+    value: object
     allowed: str
 
 
-def parse_value(kind: Any, value: Any, path: tuple[Any, ...], wrong: list[InvalidValue]) -> Any:
-    """Return a value as one of this type; what does not fit is added to `wrong`."""
+def parse_value(kind: Any, value: object, path: tuple[Any, ...], wrong: list[InvalidValue]) -> Any:
+    """Convert a value to the type `kind`. Errors are appended to `wrong` instead of raised, so that all can be reported together."""
     origin, arguments = get_origin(kind), get_args(kind)
     if origin is Annotated:
         before = len(wrong)
-        found = parse_value(arguments[0], value, path, wrong)
+        parsed = parse_value(arguments[0], value, path, wrong)
         with _collecting(wrong, path, value):
             for check in arguments[1:] if len(wrong) == before else ():
-                check(found)
-        return found
+                check(parsed)
+        return parsed
     if origin in (Union, UnionType):
         return None if value is None else parse_value(arguments[0], value, path, wrong)
     if origin is list and isinstance(value, list | tuple):
@@ -46,21 +46,21 @@ def parse_value(kind: Any, value: Any, path: tuple[Any, ...], wrong: list[Invali
         return _parse_scalar(kind, value)
 
 
-def _parse_dataclass(kind: Any, value: Any, path: tuple[Any, ...], wrong: list[InvalidValue]) -> Any:
+def _parse_dataclass(kind: Any, value: object, path: tuple[Any, ...], errors: list[InvalidValue]) -> Any:
     if not isinstance(value, Mapping):
-        wrong.append(InvalidValue(path, value, describe_type(dict)))
+        errors.append(InvalidValue(path, value, describe_type(dict)))
         return None
     hints = get_type_hints(kind, include_extras=True)
     missing = [item.name for item in dataclasses.fields(kind) if item.default is dataclasses.MISSING and item.name not in value]
-    wrong += [InvalidValue((*path, name), value, "a mapping that includes this required key") for name in missing]
-    read = {name: parse_value(hint, value[name], (*path, name), wrong) for name, hint in hints.items() if name in value}
-    wrong += [InvalidValue((*path, name), item, f"only the keys {', '.join(hints)}") for name, item in value.items() if name not in hints]
-    return None if missing else kind(**read)
+    errors += [InvalidValue((*path, name), value, "a mapping that includes this required key") for name in missing]
+    parsed = {name: parse_value(hint, value[name], (*path, name), errors) for name, hint in hints.items() if name in value}
+    errors += [InvalidValue((*path, name), item, f"only the keys {', '.join(hints)}") for name, item in value.items() if name not in hints]
+    return None if missing else kind(**parsed)
 
 
 def _parse_scalar(kind: Any, value: Any) -> Any:
     if get_origin(kind) is Literal:
-        # As YAML reads on and off without quotes.
+        # YAML parses an unquoted `on` or `off` as a boolean.
         value = {"true": "on", "false": "off"}.get(str(value).lower(), value)
         if value not in get_args(kind):
             raise ValueError(describe_type(kind))
@@ -77,7 +77,7 @@ def _parse_scalar(kind: Any, value: Any) -> Any:
 
 
 def describe_type(kind: Any) -> str:
-    """Return what a type allows: `1 or more seconds`, `one of text, json`, `a list`."""
+    """Describe the values that a type allows, such as `1 or more seconds`, `one of text, json` or `a list`."""
     origin, arguments = get_origin(kind), get_args(kind)
     if origin is Annotated and isinstance(arguments[1], Between):
         return str(arguments[1])
@@ -90,8 +90,8 @@ def describe_type(kind: Any) -> str:
 
 
 @contextlib.contextmanager
-def _collecting(wrong: list[InvalidValue], path: tuple[Any, ...], value: Any) -> Iterator[None]:
+def _collecting(errors: list[InvalidValue], path: tuple[Any, ...], value: object) -> Iterator[None]:
     try:
         yield
     except ValueError as error:
-        wrong.append(InvalidValue(path, value, str(error)))
+        errors.append(InvalidValue(path, value, str(error)))

@@ -1,4 +1,4 @@
-"""DOCSTRING."""
+"""Loads and validates the settings from environment variables and systemd credentials."""
 
 from __future__ import annotations
 
@@ -23,63 +23,63 @@ def load_settings() -> Settings:
     """Return the settings of this process.
 
     Raises:
-        BadSettings: if a variable is unknown, does not fit, or is missing; all of them are named at once.
+        BadSettings: if a variable is unknown, invalid or missing. The message lists all problems.
     """
     secrets = _credentials()
-    if wrong := _problems(os.environ, secrets, here=True):
-        raise BadSettings("\n".join(wrong))
+    if problems := _problems(os.environ, secrets, check_files=True):
+        raise BadSettings("\n".join(problems))
     values = _values(os.environ) | secrets
     return Settings(**values, given=frozenset(values))
 
 
 def planned_problems(environment: Mapping[str, str], secrets: Mapping[str, str], unknown: Collection[str] = ()) -> list[str]:
-    """Return what `load_settings` would say of a service on another host, whose files are not here.
+    """Return the problems that `load_settings` would report for a service on another host. Files are not checked.
 
     Args:
-        environment: The variables of the service.
-        secrets: Its credentials, by name.
-        unknown: Settings that are not known yet: neither they nor what depends on them is judged.
+        environment: The service's environment variables.
+        secrets: The service's credentials, by name.
+        unknown: Settings whose values are not known yet. They, and any conflict that involves them, are not validated.
 
     Returns:
-        Texts: `<variable> <what is wrong>; allowed: <what is allowed>`, or `<variable> is not set`.
+        Messages of the form `<variable> <problem>; allowed: <allowed values>` or `<variable> is not set`.
     """
     return _problems(environment, secrets, unknown)
 
 
 def _problems(
-    environment: Mapping[str, str], secrets: Mapping[str, str], unknown: Collection[str] = (), *, here: bool = False
+    environment: Mapping[str, str], secrets: Mapping[str, str], unknown: Collection[str] = (), *, check_files: bool = False
 ) -> list[str]:
     values = {name: value for name, value in (_values(environment) | dict(secrets)).items() if name not in unknown}
-    wrong: list[InvalidValue] = []
-    told = _unknown_variables(environment)
-    unfit = set(unknown)
+    errors: list[InvalidValue] = []
+    messages = _unknown_variables(environment)
+    invalid = set(unknown)
     for name, kind in FIELDS.items():
-        before = len(wrong)
+        before = len(errors)
         if name in values:
-            found = parse_value(kind, values[name], (name,), wrong)
-            if here and name in FILES and not os.access(found, os.R_OK):
-                wrong.append(InvalidValue((name,), values[name], "a file that this service can read"))
+            parsed = parse_value(kind, values[name], (name,), errors)
+            if check_files and name in FILES and not os.access(parsed, os.R_OK):
+                errors.append(InvalidValue((name,), values[name], "a file that this service can read"))
         elif name in REQUIRED and name not in unknown:
-            unfit.add(name)
-            told.append(f"{PREFIX}{name.upper()} is not set")
-        if len(wrong) > before:
-            unfit.add(name)
-            told += map(describe_invalid, wrong[before:])
-    # Conflicts are looked for among values that fit; these two stand for those that do not.
-    fit = {name: value for name, value in values.items() if name not in unfit}
-    settings = Settings(**({"application": "-", "broker_url": "memory://"} | fit))
-    return told + [conflict.text for conflict in settings.conflicts() if conflict.inputs.isdisjoint(unfit)]
+            invalid.add(name)
+            messages.append(f"{PREFIX}{name.upper()} is not set")
+        if len(errors) > before:
+            invalid.add(name)
+            messages += map(describe_invalid, errors[before:])
+    # Only valid values are checked for conflicts. Placeholders replace required settings that are missing or invalid.
+    valid = {name: value for name, value in values.items() if name not in invalid}
+    settings = Settings(**({"application": "-", "broker_url": "memory://"} | valid))
+    return messages + [conflict.text for conflict in settings.conflicts() if conflict.inputs.isdisjoint(invalid)]
 
 
 def _credentials() -> dict[str, str]:
-    """Return the secrets in the files that systemd hands over (LoadCredential=), named as the settings are."""
-    folder = os.environ.get("CREDENTIALS_DIRECTORY")
-    files = {name: Path(folder, name) for name in FIELDS if is_secret(name)} if folder else {}
+    """Return the secrets that systemd provides as files (LoadCredential=). Each file is named after its setting."""
+    directory = os.environ.get("CREDENTIALS_DIRECTORY")
+    files = {name: Path(directory, name) for name in FIELDS if is_secret(name)} if directory else {}
     return {name: file.read_text().rstrip("\n") for name, file in files.items() if file.exists()}
 
 
 def _values(environment: Mapping[str, str]) -> dict[str, Any]:
-    """Return the settings in an environment by field; lists and mappings are JSON, and left as text where they are not."""
+    """Return the raw settings in an environment, by field name. Lists and mappings are parsed as JSON; invalid JSON stays a string."""
     values: dict[str, Any] = {}
     for name, kind in FIELDS.items():
         text = environment.get(PREFIX + name.upper())
@@ -94,16 +94,16 @@ def _values(environment: Mapping[str, str]) -> dict[str, Any]:
 
 def _unknown_variables(environment: Mapping[str, str]) -> list[str]:
     known = [name.upper() for name in FIELDS]
-    wrong = []
+    messages = []
     for variable in sorted(environment):
         name = variable.removeprefix(PREFIX)
         if name == variable:
             continue
         if name not in known:
             close = difflib.get_close_matches(name, known, n=1)
-            wrong.append(
+            messages.append(
                 f"{variable} is not a known setting" + (f"; allowed: a known setting, such as {PREFIX}{close[0]}" if close else "")
             )
         elif is_secret(name.lower()):
-            wrong.append(f"{variable} is a secret; allowed: the credential {name.lower()} instead of an environment variable")
-    return wrong
+            messages.append(f"{variable} is a secret; allowed: the credential {name.lower()} instead of an environment variable")
+    return messages

@@ -1,4 +1,4 @@
-"""DOCSTRING."""
+"""The value types and validators of the settings. A validator raises ValueError with a description of the allowed values."""
 
 from __future__ import annotations
 
@@ -13,51 +13,51 @@ from zoneinfo import ZoneInfo, available_timezones
 
 PREFIX = "CELERY_PLATFORM_"
 MASK = "********"
-#: Bytes of a key for AES-256.
+#: The size of an AES-256 key in bytes.
 KEY_SIZE = 32
 ALLOWED_KEYS = f"one key per line, each {KEY_SIZE} bytes in base64url, as printed by `celery-platform generate-key`"
 
 
 class SecretStr:
-    """A text that is shown only to who asks for it by `get_secret_value()`."""
+    """A secret string. Only `get_secret_value()` reveals it."""
 
     def __init__(self, text: str) -> None:
         self._text = text
 
     def get_secret_value(self) -> str:
-        """Return the text."""
+        """Return the secret."""
         return self._text
 
     def __repr__(self) -> str:
-        """Return asterisks."""
+        """Return a masked representation."""
         return f"SecretStr({MASK!r})"
 
     __str__ = __repr__
 
     def __eq__(self, other: object) -> bool:
-        """Tell whether both hold the same text."""
+        """Return whether both objects hold the same secret."""
         return isinstance(other, SecretStr) and other._text == self._text
 
     def __hash__(self) -> int:
-        """Return the text's hash."""
+        """Return the hash of the secret."""
         return hash(self._text)
 
 
 @dataclass(frozen=True)
 class Between:
-    """Whole numbers from `least` to `most`, counted in `unit`."""
+    """Validates that an integer is between `least` and `most`, inclusive. `unit` appears in messages."""
 
     least: int
     most: int | None = None
     unit: str = ""
 
     def __call__(self, value: int) -> None:
-        """Raise ValueError for others."""
+        """Raise ValueError if the value is out of range."""
         if value < self.least or (self.most is not None and value > self.most):
             raise ValueError(str(self))
 
     def __str__(self) -> str:
-        """Return what is allowed: `1 or more seconds`."""
+        """Describe the range, such as `1 or more seconds`."""
         return f"{self.least} {'or more' if self.most is None else f'to {self.most}'} {self.unit}".rstrip()
 
 
@@ -90,31 +90,35 @@ def _hosts_and_ports(value: str) -> None:
 
 
 def known_broker(value: str) -> None:
+    """Raise ValueError unless all of a broker's URLs have the same supported scheme."""
     schemes = {url.partition("://")[0] for url in value.split(";")}
     if len(schemes) != 1 or not schemes <= {"redis", "rediss", "sentinel", "amqp", "amqps", "memory"}:
         raise ValueError("a redis://, rediss://, sentinel://, amqp:// or amqps:// URL, with the same scheme for all hosts")
 
 
 def known_time_zone(name: str) -> None:
+    """Raise ValueError if the time zone does not exist."""
     try:
         ZoneInfo(name)
     except (LookupError, OSError, ValueError):
-        # Where there are none at all, the settings are judged for another machine.
+        # A machine without a time zone database is validating the settings of another host.
         if available_timezones():
             raise ValueError("a time zone name, such as Europe/Berlin") from None
 
 
 def http_url(value: SecretStr) -> None:
+    """Raise ValueError unless the value is an HTTP or HTTPS URL with a host."""
     parts = urlsplit(value.get_secret_value())
     if parts.scheme not in ("http", "https") or not parts.hostname:
         raise ValueError("an http:// or https:// URL")
 
 
 def valid_keys(value: SecretStr) -> None:
+    """Raise ValueError unless the value is a valid list of encryption keys."""
     parse_keys(value.get_secret_value())
 
 
-#: What a value is, and after that what it must keep to.
+#: Each alias is a base type followed by its validators.
 Count = Annotated[int, Between(1)]
 Seconds = Annotated[int, Between(1, unit="seconds")]
 Priority = Annotated[int, Between(0, 9)]
@@ -124,7 +128,7 @@ Url = Annotated[str, _no_password, _hosts_and_ports]
 
 @dataclass(frozen=True)
 class QueueSetting:
-    """A queue: its name, and the priority of messages that are sent to it without one."""
+    """A queue's name, and the default priority of the messages that are sent to it."""
 
     name: Annotated[str, _queue_name]
     priority: Priority | None = None
@@ -132,7 +136,7 @@ class QueueSetting:
 
 @dataclass(frozen=True)
 class Route:
-    """Where a task goes: a queue, a priority, or both."""
+    """The destination of a task: a queue, a priority, or both."""
 
     queue: str | None = None
     priority: Priority | None = None
@@ -140,17 +144,17 @@ class Route:
 
 @dataclass(frozen=True)
 class Breaker:
-    """When a circuit breaker opens: failures in a row. And for how many seconds, until one task is tried."""
+    """A circuit breaker. It opens after `failures` consecutive failures, and allows one trial task after `reset` seconds."""
 
     failures: Count = 5
     reset: Seconds = 60
 
 
 def parse_keys(text: str) -> list[bytes]:
-    """Return the keys in the credential `encryption_keys`: 32 bytes in base64url a line, with a comment after a space if wanted.
+    """Parse the `encryption_keys` credential. Each line holds 32 bytes in base64url, optionally followed by a space and a comment.
 
     Raises:
-        ValueError: if there is none, or a line that holds none.
+        ValueError: if there is no key, or if a line that is not blank holds an invalid key.
     """
     keys = []
     for number, line in enumerate(text.splitlines(), 1):
@@ -167,8 +171,8 @@ def parse_keys(text: str) -> list[bytes]:
     return keys
 
 
-def as_written(value: Any) -> Any:
-    """Return the value of a setting as it can be written in JSON: a queue without a priority is its name."""
+def as_written(value: object) -> Any:
+    """Return a setting's value in a form that JSON can serialize. A queue without a priority becomes its name."""
     if isinstance(value, QueueSetting) and value.priority is None:
         return value.name
     if dataclasses.is_dataclass(value):

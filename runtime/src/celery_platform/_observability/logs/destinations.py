@@ -32,7 +32,7 @@ from celery_platform.settings import Settings
 
 TASK_LOGGER = "celery.task"
 CONSOLE = "<console>"
-#: Where the record that is being handled was written so far: CONSOLE, and paths of files.
+#: The destinations to which the current record has been written so far: CONSOLE and file paths.
 _written: ContextVar[set[str] | None] = ContextVar("written", default=None)
 #: Set by `install`. Logging is process-wide.
 _destinations: Destinations
@@ -140,13 +140,13 @@ class Destinations:
 class _SharedLogging(Logging):
     """Hands Celery's handlers to `Destinations`. No signal follows `setup_logging`."""
 
-    def setup_handlers(self, logger: logging.Logger, *args: Any, **kwargs: Any) -> Any:
+    def setup_handlers(self, logger: logging.Logger, *args: object, **kwargs: object) -> Any:
         before = list(logger.handlers)
         result = super().setup_handlers(logger, *args, **kwargs)
         _destinations.created += [(logger, handler, handler.formatter) for handler in logger.handlers if handler not in before]
         return result
 
-    def setup_logging_subsystem(self, *args: Any, **kwargs: Any) -> Any:
+    def setup_logging_subsystem(self, *args: object, **kwargs: object) -> Any:
         set_up = super().setup_logging_subsystem
         if self.already_setup:
             return set_up(*args, **kwargs)

@@ -1,4 +1,4 @@
-"""DOCSTRING."""
+"""The text and JSON log formats."""
 
 from __future__ import annotations
 
@@ -8,15 +8,14 @@ import socket
 import traceback
 from collections.abc import Mapping
 from datetime import UTC, datetime
-from typing import Any
 
 from celery_platform._core.masking import Mask
 from celery_platform._observability.logs.records import EXTRA, Record
 
-#: Characters that terminals obey, or that end a line for some readers. Not tabs and newlines.
+#: Characters that terminals interpret, or that some readers treat as a line break. Tabs and newlines are excluded.
 CONTROL_CHARACTERS = dict.fromkeys((*range(9), *range(11, 32), *range(127, 160), 0x2028, 0x2029), "\N{REPLACEMENT CHARACTER}")
 
-#: Attributes that any record has, and that formatters add.
+#: The attributes that every record has, and those that formatters add.
 STANDARD_ATTRIBUTES = frozenset(logging.makeLogRecord({}).__dict__) | {"message", "asctime", "taskName"}
 
 
@@ -25,9 +24,9 @@ def _time(record: logging.LogRecord) -> str:
 
 
 class TextFormatter(logging.Formatter):
-    """Writes `time level process logger [queue/task id #attempt] message`, and further lines, such as tracebacks, indented below.
+    """Formats a record as `time level process logger [queue/task id #attempt] message`, with further lines, such as a traceback, indented.
 
-    The time is left out on request: the journal has its own.
+    `with_time=False` omits the time, because the journal adds its own.
     """
 
     def __init__(self, mask: Mask, with_time: bool = True) -> None:
@@ -47,12 +46,12 @@ class TextFormatter(logging.Formatter):
         return f"{time}{record.levelname} {record.processName} {record.name} {task}{record.message}"
 
     def format(self, record: logging.LogRecord) -> str:
-        """Return the whole text of a record. Its further lines are indented: whoever names a task could else write lines of others."""
+        """Return the full text of a record. Further lines are indented, so that a crafted task name cannot forge log lines."""
         return self.mask(super().format(record)).translate(CONTROL_CHARACTERS).replace("\n", "\n  ")
 
 
 class JsonFormatter(logging.Formatter):
-    """Writes one JSON object a line: what `task_fields` tells, what the caller gave as `extra`, and an exception's parts."""
+    """Formats a record as one line of JSON, including the `task_fields`, the caller's `extra` and the details of an exception."""
 
     def __init__(self, mask: Mask) -> None:
         super().__init__()
@@ -60,10 +59,12 @@ class JsonFormatter(logging.Formatter):
         self.host = socket.gethostname()
 
     def format(self, record: logging.LogRecord) -> str:
-        """Return the line."""
+        """Return the record as a JSON object."""
         message = record.getMessage()
-        left_out = STANDARD_ATTRIBUTES | {EXTRA} if isinstance(record, Record) and record.repeats_itself else STANDARD_ATTRIBUTES
-        line: dict[str, Any] = {name: value for name, value in record.__dict__.items() if name not in left_out and not name.startswith("_")}
+        excluded = STANDARD_ATTRIBUTES | {EXTRA} if isinstance(record, Record) and record.repeats_itself else STANDARD_ATTRIBUTES
+        line: dict[str, object] = {
+            name: value for name, value in record.__dict__.items() if name not in excluded and not name.startswith("_")
+        }
         line |= {
             "timestamp": _time(record),
             "level": record.levelname,
@@ -81,13 +82,13 @@ class JsonFormatter(logging.Formatter):
             line["exception"] = {"type": kind.__qualname__, "message": summary, "traceback": text}
         if record.stack_info:
             line["stack"] = record.stack_info
-        return json.dumps(self._plain(line), ensure_ascii=False)
+        return json.dumps(self._to_json(line), ensure_ascii=False)
 
-    def _plain(self, value: Any) -> Any:
+    def _to_json(self, value: object) -> object:
         if value is None or isinstance(value, bool | int | float):
             return value
         if isinstance(value, Mapping):
-            return {self.mask(str(name)): self._plain(item) for name, item in value.items()}
+            return {self.mask(str(name)): self._to_json(item) for name, item in value.items()}
         if isinstance(value, list | tuple):
-            return [self._plain(item) for item in value]
+            return [self._to_json(item) for item in value]
         return self.mask(str(value))

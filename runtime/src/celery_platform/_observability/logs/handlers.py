@@ -1,4 +1,4 @@
-"""DOCSTRING."""
+"""The log handlers for the journal and the log file. `destinations.py` installs them."""
 
 from __future__ import annotations
 
@@ -14,12 +14,12 @@ from typing import Any
 from celery_platform._observability.logs.formatters import JsonFormatter, TextFormatter
 from celery_platform._observability.logs.records import Record, report_logging_error
 
-#: Bytes at which a log file is set aside.
+#: The size in bytes above which a log file is rotated.
 MAX_FILE_SIZE = 100 * 1024 * 1024
 
 
 class _Handler(logging.Handler):
-    """Tells shortly that a line could not be written; Python would print its unmasked arguments."""
+    """Masks custom formats, and reports a failed write briefly. Python's own report would print the record's unmasked arguments."""
 
     def format(self, record: logging.LogRecord) -> str:
         text = super().format(record)
@@ -29,7 +29,7 @@ class _Handler(logging.Handler):
     def handleError(self, record: logging.LogRecord) -> None:
         error = sys.exception()
         with contextlib.suppress(OSError, RuntimeError, ValueError):
-            # sys.stderr leads back into this very log by now.
+            # Celery has redirected sys.stderr to this log.
             print(f"celery_platform: cannot write a record from logger {record.name}: {type(error).__name__}", file=sys.__stderr__)
 
 
@@ -41,39 +41,39 @@ class Journal(_Handler, logging.StreamHandler[Any]):
 
 
 class File(_Handler, WatchedFileHandler):
-    """Writes to Celery's file, and opens it again once logrotate has replaced it.
+    """Writes to Celery's log file, and reopens it after logrotate has replaced it.
 
-    logrotate runs once a day: a file that is too large by then is set aside here (`critical.earlier.log`), and with it
-    the one that was set aside before is gone.
+    logrotate runs only once a day. A file that grows too large in between is renamed here, for example to `critical.earlier.log`, which
+    replaces the previous file of that name.
     """
 
-    #: Whether it cannot be set aside: it is mounted by itself, say, or its folder is not the service's.
-    _stays = False
+    #: Whether rotation has failed, for example because the file is a mount point or the service cannot write to its directory.
+    _rotation_failed = False
 
     def emit(self, record: logging.LogRecord) -> None:
-        """Write a record; where the file cannot be opened again, WatchedFileHandler would raise that in the task."""
+        """Write a record. If the file cannot be reopened, report the error, which WatchedFileHandler would raise in the task."""
         try:
             super().emit(record)
-            if self.stream and os.fstat(self.stream.fileno()).st_size > MAX_FILE_SIZE and not self._stays:
-                self._set_aside(self.stream.fileno())
+            if self.stream and os.fstat(self.stream.fileno()).st_size > MAX_FILE_SIZE and not self._rotation_failed:
+                self._rotate(self.stream.fileno())
         except OSError:
             self.handleError(record)
 
-    def _set_aside(self, file: int) -> None:
+    def _rotate(self, file: int) -> None:
         try:
-            # A lock of the process: its children share the open file.
+            # lockf() locks per process. flock() would not work, because pool processes share the open file.
             fcntl.lockf(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except OSError:
-            # Another process is doing so.
+            # Another process is rotating the file.
             return
         path = Path(self.baseFilename)
         try:
-            # Otherwise another process has done so.
+            # If the path leads to a different file, another process has already rotated it.
             if path.exists() and os.path.samestat(path.stat(), os.fstat(file)):
                 path.replace(path.with_name(f"{path.stem}.earlier{path.suffix}"))
         except OSError as error:
-            self._stays = True
-            report_logging_error("log file rotation", __name__, error)
+            self._rotation_failed = True
+            report_logging_error("log file rotation", "celery_platform.logs", error)
         finally:
             fcntl.lockf(file, fcntl.LOCK_UN)
         self.reopenIfNeeded()

@@ -1,7 +1,7 @@
-"""Log records, formats and handlers: with the task of each line, without secrets. log_handlers.py installs the handlers.
+"""Adds the current task to every log record, and masks secrets and task arguments in it.
 
-Every record passes through `Record`, also those of applications that set up logging themselves (the signal
-`setup_logging`). What fails in logging fails nothing else.
+Every record becomes a `Record`, even if the application sets up logging itself (the `setup_logging` signal). An error in logging never
+propagates to the code that logs.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ import sys
 import traceback
 from collections.abc import Callable, Mapping
 from types import MappingProxyType
-from typing import Any, ClassVar, cast
+from typing import TYPE_CHECKING, Any, ClassVar, cast
 
 from celery import Celery, signals
 from celery._state import get_current_worker_task
@@ -26,13 +26,16 @@ from celery_platform._core import patches
 from celery_platform._core.masking import Mask, masker
 from celery_platform.settings import MASK, Settings
 
-#: What the mappings that Celery logs call arguments and results (celery.app.trace, celery.worker.strategy).
+if TYPE_CHECKING:
+    from celery.apps.worker import Worker
+
+#: The keys for arguments and results in the mappings that Celery logs (celery.app.trace, celery.worker.strategy).
 ARGUMENT_KEYS = frozenset({"args", "kwargs", "return_value"})
 
-#: Where Celery gives such a mapping to handlers as well, as an attribute of the record.
+#: The record attribute in which Celery also passes such a mapping to handlers.
 EXTRA = "data"
 
-#: Celery's other messages that show arguments, and the positions of these among the message's own.
+#: Celery's other messages that reveal task arguments, with the positions of those among the record's `args`.
 SHOWS_ARGUMENTS: dict[str, frozenset[int]] = {
     celery_consumer.UNKNOWN_FORMAT: frozenset({0}),
     celery_consumer.UNKNOWN_TASK_ERROR: frozenset({1, 2}),
@@ -43,12 +46,12 @@ SHOWS_ARGUMENTS: dict[str, frozenset[int]] = {
     "Failed to cancel active request %r after connection loss": frozenset({0}),
 }
 
-#: Beat's list of its schedule at level DEBUG, with the arguments already in the message (celery.beat).
+#: The start of beat's DEBUG dump of its schedule, which has the task arguments already formatted into the message (celery.beat).
 SCHEDULE = "Current schedule:\n"
 
 
 def task_fields(name: str, request: Context) -> dict[str, Any]:
-    """Return what the log tells of a run of a task: its name and id, queue, attempt (1 is the first) and origin."""
+    """Return the log fields for one run of a task: its name, ID, queue, attempt (starting at 1) and origin."""
     delivery = request.delivery_info or {}
     return {
         "task_id": request.id,
@@ -62,11 +65,11 @@ def task_fields(name: str, request: Context) -> dict[str, Any]:
 
 
 class Record(logging.LogRecord):
-    """A record that knows its task and shows neither secrets nor, in lines of Celery's own, arguments and results.
+    """A record that carries its task's fields and masks secrets. In Celery's own records, it also masks arguments and results.
 
-    Handlers and filters of an application find all that Celery gave it, if with asterisks in place of values. The fields
-    join the record's other attributes only when a handler asks for its message: set before, they would make
-    `extra={"task_id": …}` of an application an error in its task (logging.Logger.makeRecord).
+    An application's handlers and filters still find everything that Celery passed, with asterisks in place of the values. The task fields
+    become attributes only when a handler asks for the message. If they were set earlier, `extra={"task_id": …}` in a task would raise an
+    error (logging.Logger.makeRecord).
     """
 
     mask: ClassVar[Mask]
@@ -74,17 +77,17 @@ class Record(logging.LogRecord):
     _fields: Mapping[str, Any] = MappingProxyType({})
 
     def enter(self) -> None:
-        """Note the task, and hide arguments; called once, where and when the line is logged."""
-        self._fields = self._fields_of_task()
+        """Capture the current task and mask arguments. This is called once, in the context that creates the record."""
+        self._fields = self._find_task_fields()
         if self.name.startswith("celery.") and not self.show_arguments:
             self._hide_arguments()
 
     @property
     def repeats_itself(self) -> bool:
-        """Whether its `data` are what its message already says, and hides."""
+        """Whether the `data` attribute only repeats the message, including the arguments that the message masks."""
         return self.name.startswith("celery.") and not self.show_arguments
 
-    def _fields_of_task(self) -> dict[str, Any]:
+    def _find_task_fields(self) -> dict[str, Any]:
         task = get_current_worker_task()
         if task is not None:
             return task_fields(task.name, task.request)
@@ -108,17 +111,17 @@ class Record(logging.LogRecord):
             self.msg = SCHEDULE + MASK
 
     def hide_data(self) -> None:
-        """Hide arguments in what Celery gives to handlers as well; logging adds it once the record is made."""
+        """Mask the arguments in the `data` attribute, which logging adds only after the record is created."""
         data = self.__dict__.get(EXTRA)
         if self.repeats_itself and isinstance(data, Mapping):
             self.__dict__[EXTRA] = {**data, **dict.fromkeys(ARGUMENT_KEYS & data.keys(), MASK)}
 
     def getMessage(self) -> str:
-        """Return the message without secrets; complete the record for the handler that asks."""
+        """Return the masked message. Also add the task fields, and mask the traceback and stack, for the calling handler."""
         for name, value in self._fields.items():
             self.__dict__.setdefault(name, value)
         if self.exc_info and not self.exc_text:
-            # A formatter takes this text in place of its own, which it keeps where there is nothing to mask.
+            # A formatter uses `exc_text` instead of formatting the exception itself, so it is set only if something was masked.
             text = "".join(traceback.format_exception(*self.exc_info)).rstrip("\n")
             masked = type(self).mask(text)
             self.exc_text = masked if masked != text else None
@@ -127,33 +130,33 @@ class Record(logging.LogRecord):
         try:
             message = super().getMessage()
         except Exception:
-            # logging would show the arguments, unmasked, and lose the line.
+            # The logging module would print the unmasked arguments and drop the record.
             message = f"{self.msg} (the log arguments do not match the format string)"
         return type(self).mask(message)
 
 
-def _make_record(make: Callable[..., logging.LogRecord], *arguments: Any, **named: Any) -> logging.LogRecord:
+def _make_record(make: Callable[..., logging.LogRecord], *arguments: Any, **options: Any) -> logging.LogRecord:
     try:
-        record = make(*arguments, **named)
+        record = make(*arguments, **options)
     except Exception as error:
         report_logging_error("log record factory", arguments[0], error)
-        record = logging.LogRecord(*arguments, **named)
+        record = logging.LogRecord(*arguments, **options)
     if not isinstance(record, Record):
-        record.__class__ = _with_task(type(record))  # type: ignore[arg-type]
-        # An exception would be raised where the line is logged: in a task.
+        record.__class__ = _record_class(type(record))  # type: ignore[arg-type]  # mypy does not consider a class hashable
+        # An exception would propagate to the task that is logging.
         with contextlib.suppress(Exception):
             cast(Record, record).enter()
     return record
 
 
 @functools.cache
-def _with_task(kind: type[logging.LogRecord]) -> type[logging.LogRecord]:
-    """Return our class of records, on top of an application's own."""
+def _record_class(kind: type[logging.LogRecord]) -> type[logging.LogRecord]:
+    """Return `Record`, combined with the application's own record class if it has one."""
     return Record if kind is logging.LogRecord else type(kind.__name__, (Record, kind), {})
 
 
 def report_logging_error(what: str, name: str, error: Exception) -> None:
-    """Tell on the standard error, which is no log here, where logging itself failed."""
+    """Report an error of the logging component `what` on the original standard error, which is not redirected to the log."""
     frame = traceback.extract_tb(error.__traceback__)[-1]
     with contextlib.suppress(OSError, RuntimeError, ValueError):
         print(
@@ -162,43 +165,43 @@ def report_logging_error(what: str, name: str, error: Exception) -> None:
         )
 
 
-def _survive_handlers() -> None:
-    """Let an error of a handler or a filter not reach whoever logs: Celery, between a task's success and its acknowledgement.
+def _contain_handler_errors() -> None:
+    """Keep errors in handlers and filters from reaching the caller, which may be Celery between a task's success and its acknowledgement.
 
-    Python's own handlers catch theirs (Handler.handleError); filters, and handlers whose `emit` does not, raise it where
-    the line is logged (logging/__init__.py: Logger.handle, Handler.handle). Both are guarded, so that the other handlers
-    get the line. They are also the first to see a record that is complete.
+    Python's own handlers catch their errors (Handler.handleError). Filters, and handlers whose `emit` does not, raise them in the caller
+    (Logger.handle and Handler.handle in logging/__init__.py). Both methods are wrapped, so that the remaining handlers still get the
+    record. They are also the first to see a complete record.
     """
-    patches.LOGGER_HANDLE.apply(lambda handle: _surviving(handle, "filter"))
-    patches.HANDLER_HANDLE.apply(lambda handle: _surviving(handle, "handler"))
+    patches.LOGGER_HANDLE.apply(lambda handle: _containing_errors(handle, "filter"))
+    patches.HANDLER_HANDLE.apply(lambda handle: _containing_errors(handle, "handler"))
 
 
-def _surviving(handle: Callable[..., Any], what: str) -> Callable[..., Any]:
+def _containing_errors(handle: Callable[..., Any], component: str) -> Callable[..., Any]:
     @functools.wraps(handle)
-    def surviving(self: Any, record: logging.LogRecord) -> Any:
+    def handle_safely(self: logging.Logger | logging.Handler, record: logging.LogRecord) -> Any:
         try:
             if isinstance(record, Record):
                 record.hide_data()
             return handle(self, record)
         except SoftTimeLimitExceeded:
-            # It is raised wherever the task stands.
+            # The soft time limit can interrupt a task anywhere, and must reach it.
             raise
         except Exception as error:
-            report_logging_error(what, record.name, error)
+            report_logging_error(component, record.name, error)
             return False
 
-    return surviving
+    return handle_safely
 
 
-def _no_banner(instance: Any, **_: object) -> None:
+def _suppress_banner(instance: Worker, **_: object) -> None:
     instance.quiet = True
 
 
 def install(app: Celery, settings: Settings) -> None:
-    """Give all records of this process and its children their task and masks."""
+    """Add task fields and masking to all log records of this process and its children."""
     Record.mask = staticmethod(masker(settings))
     Record.show_arguments = settings.log_arguments and settings.encryption == "off"
     logging.setLogRecordFactory(functools.partial(_make_record, logging.getLogRecordFactory()))
-    _survive_handlers()
+    _contain_handler_errors()
     if settings.log_format == "json":
-        signals.celeryd_init.connect(_no_banner, weak=False)
+        signals.celeryd_init.connect(_suppress_banner, weak=False)

@@ -1,4 +1,4 @@
-"""DOCSTRING."""
+"""`celery-platform check`: validates the application, the broker and the result backend before a deploy."""
 
 from __future__ import annotations
 
@@ -73,7 +73,7 @@ def _worker_limits(_: click.Context, __: click.Parameter, values: tuple[str, ...
     metavar="NAME=SECONDS",
     help="A worker's own time limit, to compare with the consumer timeout. Can be repeated.",
 )
-# pools.py reads this option from the command line, as it does for `celery worker`.
+# _bootstrap/pools.py reads this option from the command line, as it does for `celery worker`.
 @click.option(
     "--pool",
     multiple=True,
@@ -150,7 +150,7 @@ def _check_waiting(settings: Settings) -> list[str]:
     """Check that this release has the task names and queues of all waiting tasks, and return what the broker does not reveal.
 
     Raises:
-        click.ClickException: if it lacks any, or if the broker cannot be read.
+        click.ClickException: if any is missing, or if the broker cannot be read.
     """
     with open_deployment() as (app, store):
         with app.connection_for_read(connect_timeout=REPLY_TIMEOUT) as connection:
@@ -160,19 +160,19 @@ def _check_waiting(settings: Settings) -> list[str]:
         found = Counter(letter.task for letter in store.list() if letter.reason not in ignored and "task" in letter.original.headers)
         if settings.uses_redis_broker:
             found += queue_status.waiting_tasks(settings)
-        left = queue_status.undeclared_queue_tasks(app, settings) if replies else {}
+        undeclared = queue_status.undeclared_queue_tasks(app, settings) if replies else {}
     # Any producer can send any name, so names that the running workers lack too are ignored. Celery appends ` [rate_limit=1/s]`.
     known = {str(name).partition(" ")[0] for names in replies.values() for name in names} if replies else found
-    if lacking := {name: count for name, count in found.items() if name in known and name not in app.tasks}:
+    if missing := {name: count for name, count in found.items() if name in known and name not in app.tasks}:
         raise click.ClickException(
-            f"{settings.application} does not define these tasks, which are still waiting in the broker: {_format_counts(lacking)}. "
+            f"{settings.application} does not define these tasks, which are still waiting in the broker: {_format_counts(missing)}. "
             "Keep the task names registered until the tasks have run, or remove the tasks with "
             "`celery-platform scheduled cancel --all --task NAME` and `celery-platform dead-letters purge --all --task NAME`."
         )
-    if left:
+    if undeclared:
         raise click.ClickException(
-            f"{PREFIX}QUEUES omits queues that still contain tasks: {_format_counts(left)}. Keep these queues declared, without routing "
-            "new tasks to them, until they are empty. To discard the tasks instead, run `celery purge -Q NAME`."
+            f"{PREFIX}QUEUES omits queues that still contain tasks: {_format_counts(undeclared)}. Keep these queues declared, without "
+            "routing new tasks to them, until they are empty. To discard the tasks instead, run `celery purge -Q NAME`."
         )
     return [
         "tasks that workers have already received",

@@ -1,11 +1,10 @@
-"""DOCSTRING."""
+"""`celery-platform config`: prints the effective configuration and the source of each value."""
 
 from __future__ import annotations
 
 import json
 import os
 from functools import partial
-from typing import Any
 
 import click
 
@@ -22,12 +21,12 @@ def config(as_json: bool) -> None:
     settings = read_settings()
     with diagnostics.exit_on_error():
         app = discovery.find(settings.application)
-        in_force = configuration.with_application_values(app, settings)
+        effective = configuration.with_application_values(app, settings)
         choices = configuration.apply(app, settings)
     hide = partial(without_secrets, mask=masker(settings))
-    ours = [(PREFIX + name.upper(), hide(_displayed_value(settings, name)), _source(name)) for name in FIELDS]
-    rows = [{"name": name, "value": value, "source": source} for name, value, source in ours]
-    for choice in overrides.effective_choices(choices, in_force):
+    platform_settings = [(PREFIX + name.upper(), hide(_displayed_value(settings, name)), _source(name)) for name in FIELDS]
+    rows = [{"name": name, "value": value, "source": source} for name, value, source in platform_settings]
+    for choice in overrides.effective_choices(choices, effective):
         row = {"name": choice.name, "value": hide(choice.value), "source": choice.source}
         rows.append(row | ({"overridden": hide(choice.overridden), "reason": hide(choice.reason)} if choice.reason else {}))
     if as_json:
@@ -37,7 +36,7 @@ def config(as_json: bool) -> None:
         print_table(("Name", "Value", "From", "Overridden"), [[format_cell(row.get(column)) for column in columns] for row in rows])
 
 
-def _displayed_value(settings: Settings, name: str) -> Any:
+def _displayed_value(settings: Settings, name: str) -> object:
     value = getattr(settings, name)
     if is_secret(name):
         return value and MASK
@@ -46,6 +45,6 @@ def _displayed_value(settings: Settings, name: str) -> Any:
 
 def _source(name: str) -> str:
     if is_secret(name):
-        folder = os.environ.get("CREDENTIALS_DIRECTORY")
-        return "credential" if folder and os.path.exists(os.path.join(folder, name)) else "default"
+        directory = os.environ.get("CREDENTIALS_DIRECTORY")
+        return "credential" if directory and os.path.exists(os.path.join(directory, name)) else "default"
     return "environment" if PREFIX + name.upper() in os.environ else "default"

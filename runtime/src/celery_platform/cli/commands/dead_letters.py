@@ -1,4 +1,4 @@
-"""The commands `celery-platform dead-letters …`: list, show, replay and purge tasks that failed for good."""
+"""`celery-platform dead-letters`: lists, shows, replays and purges permanently failed tasks."""
 
 from __future__ import annotations
 
@@ -75,13 +75,13 @@ def list_(arguments: bool, as_json: bool, **filters: Any) -> None:
     """List dead letters, oldest first."""
     mask = masker(read_settings())
     with open_deployment() as (app, store):
-        told = [_describe(letter, app if arguments else None, mask) for letter in _filtered(store.list(), **filters)]
+        rows = [_describe(letter, app if arguments else None, mask) for letter in _filtered(store.list(), **filters)]
     if as_json:
-        click.echo(json.dumps(told, indent=2))
+        click.echo(json.dumps(rows, indent=2))
         return
     columns = ["id", "task", "queue", "reason", "failed", "runs", "retries", "error"] + (["args", "kwargs"] if arguments else [])
-    print_table([column.capitalize() for column in columns], [[format_cell(row[column]) for column in columns] for row in told])
-    click.echo(f"{len(told)} dead letters")
+    print_table([column.capitalize() for column in columns], [[format_cell(row[column]) for column in columns] for row in rows])
+    click.echo(f"{len(rows)} dead letters")
 
 
 @dead_letters.command()
@@ -95,14 +95,14 @@ def show(id: str, arguments: bool, as_json: bool) -> None:
         letter = store.get(id)
         if letter is None:
             raise click.ClickException(f"There is no dead letter {id}.")
-        told = _describe(letter, app if arguments else None, mask)
+        fields = _describe(letter, app if arguments else None, mask)
     original = letter.original
     traceback = letter.traceback and mask(letter.traceback)
-    told |= {"content_type": original.content_type, "size": len(original.body), "traceback": traceback}
+    fields |= {"content_type": original.content_type, "size": len(original.body), "traceback": traceback}
     if as_json:
-        click.echo(json.dumps(told, indent=2))
+        click.echo(json.dumps(fields, indent=2))
         return
-    for name, value in told.items():
+    for name, value in fields.items():
         click.echo(f"{name + ':':<14} {printable(format_cell(value)) if name != 'traceback' else ''}")
     click.echo(printable(traceback or "-"))
 
@@ -115,10 +115,10 @@ def show(id: str, arguments: bool, as_json: bool) -> None:
 def replay(ids: tuple[str, ...], everything: bool, yes: bool, **filters: Any) -> None:
     """Requeue dead letters as fresh tasks with their original IDs, and remove them from the dead letter store."""
     with open_deployment() as (_, store):
-        wanted = _selected(store, ids, everything, filters)
-        if wanted and not yes and everything:
-            confirm(f"Replay {len(wanted)} tasks?")
-        report("replayed", store.replay(wanted), wanted, ids, "dead letter")
+        selected = _selected(store, ids, everything, filters)
+        if selected and not yes and everything:
+            confirm(f"Replay {len(selected)} tasks?")
+        report("replayed", store.replay(selected), selected, ids, "dead letter")
 
 
 @dead_letters.command()
@@ -129,10 +129,10 @@ def replay(ids: tuple[str, ...], everything: bool, yes: bool, **filters: Any) ->
 def purge(ids: tuple[str, ...], everything: bool, yes: bool, **filters: Any) -> None:
     """Delete dead letters permanently."""
     with open_deployment() as (_, store):
-        wanted = _selected(store, ids, everything, filters)
-        if wanted and not yes:
-            confirm(f"Permanently delete {len(wanted)} dead letters?")
-        report("deleted", store.remove(wanted), wanted, ids, "dead letter")
+        selected = _selected(store, ids, everything, filters)
+        if selected and not yes:
+            confirm(f"Permanently delete {len(selected)} dead letters?")
+        report("deleted", store.remove(selected), selected, ids, "dead letter")
 
 
 def _selected(store: Store, ids: tuple[str, ...], everything: bool, filters: dict[str, Any]) -> list[str]:
@@ -141,8 +141,8 @@ def _selected(store: Store, ids: tuple[str, ...], everything: bool, filters: dic
 
 
 def _describe(letter: DeadLetter, app: Celery | None, mask: Mask) -> dict[str, Any]:
-    """Return what is shown of a dead letter; its arguments only if an application is given, which can read them."""
-    told: dict[str, Any] = {
+    """Return the fields to display for a dead letter. The arguments are included only if an application is given to decode them."""
+    fields: dict[str, Any] = {
         "id": letter.id,
         "task": letter.task,
         "queue": letter.original.queue,
@@ -155,5 +155,5 @@ def _describe(letter: DeadLetter, app: Celery | None, mask: Mask) -> dict[str, A
         "hostname": letter.hostname,
     }
     if app is not None:
-        told["args"], told["kwargs"] = read_arguments(letter.original, app, mask)
-    return told
+        fields["args"], fields["kwargs"] = read_arguments(letter.original, app, mask)
+    return fields

@@ -1,4 +1,4 @@
-"""DOCSTRING."""
+"""`celery-platform exporter`: runs the Prometheus exporter."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""DOCSTRING."""
+"""`celery-platform generate-key`: prints a new encryption key."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""DOCSTRING."""
+"""`celery-platform move-tasks`: moves tasks and dead letters from another broker."""
 
 from __future__ import annotations
 
@@ -22,10 +22,10 @@ def move_tasks(url: str) -> None:
 
     with open_deployment() as (app, store):
         try:
-            brought = transfer.transfer(url, sys.stdin.readline().rstrip("\n"), app, store, read_settings())
+            moved = transfer.transfer(url, sys.stdin.readline().rstrip("\n"), app, store, read_settings())
         except (BadSettings, LookupError) as error:
             raise click.ClickException(str(error)) from error
-    for queue, count in sorted(brought.items()):
+    for queue, count in sorted(moved.items()):
         click.echo(f"{queue}: {count}")
-    if not brought:
+    if not moved:
         click.echo("nothing to move")

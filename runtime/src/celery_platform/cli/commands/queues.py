@@ -1,4 +1,4 @@
-"""DOCSTRING."""
+"""`celery-platform queues`: shows the length and the consumers of each queue."""
 
 from __future__ import annotations
 

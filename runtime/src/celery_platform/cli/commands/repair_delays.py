@@ -1,4 +1,4 @@
-"""DOCSTRING."""
+"""`celery-platform repair-delays`: releases the retries that RabbitMQ 3 has blocked in its delay queues."""
 
 from __future__ import annotations
 

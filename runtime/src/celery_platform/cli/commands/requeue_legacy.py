@@ -1,4 +1,4 @@
-"""DOCSTRING."""
+"""`celery-platform requeue-legacy`: requeues the tasks that workers of version 0.1.0 left unacknowledged in Redis."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""DOCSTRING."""
+"""`celery-platform round-trip`: sends a test task to each queue or worker, and measures the time until its reply."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from celery_platform.exceptions import PlatformError
 
 
 class Unavailable(click.ClickException, PlatformError):
-    """The broker or the result backend is away, which tells nothing of the workers."""
+    """The broker or the result backend is unreachable, so the state of the workers is unknown."""
 
     exit_code = os.EX_UNAVAILABLE
 
@@ -38,14 +38,14 @@ def round_trip(timeout: float, workers: tuple[str, ...]) -> None:
     try:
         for answer in ping.ping_workers(app, list(workers), timeout) if workers else ping.ping_queues(app, names, timeout):
             if answer.seconds is not None:
-                told = f"{answer.seconds * 1000:.0f} ms"
+                outcome = f"{answer.seconds * 1000:.0f} ms"
             elif workers and app.conf.result_backend:
-                told = answer.error or "busy with application tasks"
+                outcome = answer.error or "busy with application tasks"
             else:
-                told = answer.error or "sent; the reply cannot be checked without a result backend"
+                outcome = answer.error or "sent; the reply cannot be checked without a result backend"
             if answer.error:
                 missing.append(answer.queue)
-            click.echo(f"{answer.queue}: {printable(masker(settings)(told))}")
+            click.echo(f"{answer.queue}: {printable(masker(settings)(outcome))}")
     except (KombuError, RedisError, BackendError, OSError) as error:
         raise Unavailable(f"The broker or the result backend cannot be reached: {masker(settings)(str(error))}") from error
     if missing:

@@ -1,6 +1,6 @@
-"""The commands `celery-platform scheduled …`: tasks whose time is to come, as Redis keeps them (redis_transport.py).
+"""`celery-platform scheduled`: manages the tasks that wait in Redis for their countdown or ETA (_brokers/redis/scheduling.py).
 
-RabbitMQ keeps them in queues where nobody can look for one; there they can only be cancelled, by their ids.
+RabbitMQ holds such tasks in delay queues that cannot be searched. There, they can only be cancelled by ID.
 """
 
 from __future__ import annotations
@@ -30,13 +30,13 @@ from celery_platform.cli.console import (
     validate_selection,
 )
 
-#: Seconds that workers have to say that they cancelled something.
+#: Seconds to wait for workers to confirm a cancellation.
 REPLY_TIMEOUT = 3
 
 
 @contextmanager
 def _tasks() -> Iterator[tuple[Celery, ScheduledTasks | None]]:
-    """Yield the application, and its scheduled tasks if the broker can show them."""
+    """Yield the application and its scheduled tasks, or None instead of the tasks if the broker cannot list them."""
     with open_deployment() as (app, _):
         if not read_settings().uses_redis_broker:
             yield app, None
@@ -76,11 +76,11 @@ def _filtered(tasks: ScheduledTasks, queue: str | None, task: str | None, within
     if queue is not None and queue not in tasks.queues:
         raise click.ClickException(f"The queue {printable(queue)} is not declared, so its scheduled tasks cannot be read.")
     return [
-        each
-        for each in tasks.list()
-        if queue in (None, each.original.queue)
-        and (task is None or fnmatchcase(each.original.task, task))
-        and (within is None or each.time <= time.time() + within)
+        candidate
+        for candidate in tasks.list()
+        if queue in (None, candidate.original.queue)
+        and (task is None or fnmatchcase(candidate.original.task, task))
+        and (within is None or candidate.time <= time.time() + within)
     ]
 
 
@@ -95,12 +95,12 @@ def _describe(task: ScheduledTask) -> dict[str, Any]:
 def list_(as_json: bool, **filters: Any) -> None:
     """List scheduled tasks, earliest first."""
     with _tasks() as (_, tasks):
-        told = [_describe(task) for task in _filtered(_require_redis(tasks), **filters)]
+        rows = [_describe(task) for task in _filtered(_require_redis(tasks), **filters)]
     if as_json:
-        click.echo(json.dumps(told, indent=2))
+        click.echo(json.dumps(rows, indent=2))
         return
-    print_table(("Id", "Task", "Queue", "Time", "Retries"), [[str(value) for value in row.values()] for row in told])
-    click.echo(f"{len(told)} scheduled tasks")
+    print_table(("Id", "Task", "Queue", "Time", "Retries"), [[str(value) for value in row.values()] for row in rows])
+    click.echo(f"{len(rows)} scheduled tasks")
 
 
 @scheduled.command()
@@ -113,11 +113,11 @@ def show(id: str, as_json: bool) -> None:
         if not found:
             raise click.ClickException(f"There is no scheduled task {printable(id)}.")
         args, kwargs = read_arguments(found[0].original, app)
-    told = _describe(found[0]) | {"args": args, "kwargs": kwargs}
+    fields = _describe(found[0]) | {"args": args, "kwargs": kwargs}
     if as_json:
-        click.echo(json.dumps(told, indent=2))
+        click.echo(json.dumps(fields, indent=2))
         return
-    for name, value in told.items():
+    for name, value in fields.items():
         click.echo(f"{name + ':':<9} {printable(format_cell(value))}")
 
 
@@ -136,7 +136,7 @@ def cancel(ids: tuple[str, ...], everything: bool, yes: bool, **filters: Any) ->
     with _tasks() as (app, tasks):
         if tasks is None and ids:
             validate_selection(ids, everything, filters)
-            # Workers keep this until its time has come, also when they are restarted (revokes.py).
+            # Workers remember the revocation until the task is due, even across restarts (_control/revokes.py).
             answers = app.control.revoke(list(ids), reply=True, timeout=REPLY_TIMEOUT)
             if not answers:
                 raise click.ClickException("No worker replied. On RabbitMQ, cancelling a task requires a running worker.")
@@ -145,10 +145,12 @@ def cancel(ids: tuple[str, ...], everything: bool, yes: bool, **filters: Any) ->
                 raise click.ClickException(printable(f"The tasks may still run, because workers refused: {'; '.join(failed)}"))
             click.echo(f"{len(ids)} cancelled, confirmed by {len(answers)} workers")
             return
-        wanted = _selected(_require_redis(tasks), ids, everything, filters)
-        if wanted and everything and not yes:
-            confirm(f"Permanently cancel {len(wanted)} tasks?")
-        report("cancelled", sum(_require_redis(tasks).cancel(task) for task in wanted), {task.id for task in wanted}, ids, "scheduled task")
+        selected = _selected(_require_redis(tasks), ids, everything, filters)
+        if selected and everything and not yes:
+            confirm(f"Permanently cancel {len(selected)} tasks?")
+        report(
+            "cancelled", sum(_require_redis(tasks).cancel(task) for task in selected), {task.id for task in selected}, ids, "scheduled task"
+        )
 
 
 @scheduled.command("run-now")
@@ -159,7 +161,9 @@ def cancel(ids: tuple[str, ...], everything: bool, yes: bool, **filters: Any) ->
 def run_now(ids: tuple[str, ...], everything: bool, yes: bool, **filters: Any) -> None:
     """Run scheduled tasks as soon as a worker is free."""
     with _tasks() as (_, tasks):
-        wanted = _selected(_require_redis(tasks), ids, everything, filters)
-        if wanted and everything and not yes:
-            confirm(f"Run {len(wanted)} tasks now?")
-        report("due now", sum(_require_redis(tasks).run_now(task) for task in wanted), {task.id for task in wanted}, ids, "scheduled task")
+        selected = _selected(_require_redis(tasks), ids, everything, filters)
+        if selected and everything and not yes:
+            confirm(f"Run {len(selected)} tasks now?")
+        report(
+            "due now", sum(_require_redis(tasks).run_now(task) for task in selected), {task.id for task in selected}, ids, "scheduled task"
+        )

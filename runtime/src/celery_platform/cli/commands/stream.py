@@ -1,4 +1,4 @@
-"""The command `celery-platform stream`: a steady stream of tasks of ours, and what became of each, for drills."""
+"""`celery-platform stream`: sends test tasks at a steady rate and records the outcome of each, for drills."""
 
 from __future__ import annotations
 
@@ -6,7 +6,6 @@ import json
 import time
 from dataclasses import asdict, dataclass
 from datetime import UTC
-from typing import Any
 
 import click
 from celery import Celery
@@ -14,29 +13,29 @@ from celery import Celery
 from celery_platform._control.ping import PING
 from celery_platform.cli.console import read_settings
 
-#: Tasks whose result is looked for after each one that is sent.
+#: The number of results that are polled after each task is sent.
 POLL_BATCH = 5
 
 
 @dataclass
 class SentTask:
-    """A task of the stream. Times are seconds since the epoch."""
+    """A task of the stream. Times are Unix times."""
 
     id: str
-    #: When it was to be sent, and how long that took.
+    #: When the task was due to be sent, and the seconds from then until the publish returned.
     due: float
     took: float
-    #: Why the broker did not take it; '' if it did.
+    #: The name of the exception if the publish failed, otherwise empty.
     error: str = ""
-    #: When it first ended, as far as that was seen, and on which worker; None if it never did.
+    #: The earliest observed finish time, or None if the task never finished, and the worker that ran it.
     done: float | None = None
     worker: str = ""
-    #: Whether it ended once more.
+    #: Whether the task finished more than once.
     again: bool = False
 
     def refresh(self, app: Celery) -> bool:
-        """See whether it has ended; tell whether the result backend answered."""
-        result: Any = app.AsyncResult(self.id)
+        """Update the task from its result, and return whether the result backend responded."""
+        result = app.AsyncResult(self.id)
         try:
             if result.successful() and (when := result.date_done):
                 done = (when if when.tzinfo else when.replace(tzinfo=UTC)).timestamp()
@@ -49,19 +48,19 @@ class SentTask:
 
 
 def send_stream(app: Celery, queue: str, rate: float, seconds: float, patience: float) -> list[SentTask]:
-    """Send tasks to a queue, and return them once all have ended or patience is over.
+    """Send tasks to a queue, and return them once all have finished or the wait has timed out.
 
     Args:
-        app: the application.
-        queue: name of the queue.
-        rate: tasks a second.
-        seconds: how long to send.
-        patience: how many seconds to wait after that.
+        app: The application.
+        queue: The name of the queue.
+        rate: Tasks per second.
+        seconds: Seconds to keep sending.
+        patience: Seconds to wait for the remaining tasks afterwards.
     """
-    begun = time.time()
+    started = time.time()
     sent: list[SentTask] = []
     waiting: list[SentTask] = []
-    while (due := max(begun + len(sent) / rate, time.time())) < begun + seconds:
+    while (due := max(started + len(sent) / rate, time.time())) < started + seconds:
         time.sleep(max(0, due - time.time()))
         task = SentTask("", due, 0)
         try:
@@ -71,15 +70,15 @@ def send_stream(app: Celery, queue: str, rate: float, seconds: float, patience: 
             task.error = type(error).__name__
         task.took = time.time() - due
         sent.append(task)
-        all(one.refresh(app) for one in waiting[:POLL_BATCH])
-        waiting = [one for one in waiting if one.done is None]
-    end = time.time() + patience
-    while waiting and time.time() < end:
-        # While the result backend is away, each look takes its time.
-        all(one.refresh(app) for one in waiting)
-        waiting = [one for one in waiting if one.done is None]
+        all(entry.refresh(app) for entry in waiting[:POLL_BATCH])
+        waiting = [entry for entry in waiting if entry.done is None]
+    deadline = time.time() + patience
+    while waiting and time.time() < deadline:
+        # all() stops at the first failure, because each poll is slow while the result backend is unavailable.
+        all(entry.refresh(app) for entry in waiting)
+        waiting = [entry for entry in waiting if entry.done is None]
         time.sleep(0.2)
-    all(one.refresh(app) for one in sent if one.id)
+    all(entry.refresh(app) for entry in sent if entry.id)
     return sent
 
 
@@ -93,8 +92,10 @@ def send_stream(app: Celery, queue: str, rate: float, seconds: float, patience: 
 def stream(queue: str | None, rate: float, seconds: float, patience: float) -> None:
     """Send test tasks at a steady rate, and print the send and finish time of each task as JSON."""
     settings = read_settings()
-    if queue not in (None, *(one.name for one in settings.queues)):
-        raise click.BadParameter(f"{queue!r} is not one of {', '.join(one.name for one in settings.queues)}", param_hint="--queue")
+    if queue not in (None, *(declared.name for declared in settings.queues)):
+        raise click.BadParameter(
+            f"{queue!r} is not one of {', '.join(declared.name for declared in settings.queues)}", param_hint="--queue"
+        )
     from celery_platform.worker import app
 
     if not app.conf.result_backend:
