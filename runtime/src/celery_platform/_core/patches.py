@@ -90,6 +90,7 @@ REDIS_READ_RESPONSE = Patch(
     "After a failover behind one endpoint, open connections stay with the demoted primary. redis-py reconnects on READONLY only with "
     "Sentinel, so the error ends workers and fails tasks.",
     bug=True,
+    upstream="https://github.com/celery/celery/issues/7946",
 )
 REDIS_CONNECT = Patch(
     "kombu.transport.redis:Transport.establish_connection",
@@ -99,6 +100,7 @@ REDIS_BUSY = Patch(
     "redis._parsers.base:BaseParser.EXCEPTION_CLASSES",
     "redis-py treats LOADING as a temporary error, but not BUSY (a long script) or MISCONF (a full disk). Either ends every worker.",
     bug=True,
+    upstream="https://github.com/redis/redis-py/issues/940",
 )
 REDIS_PRIORITY = Patch(
     "kombu.transport.redis:Channel.priority",
@@ -142,11 +144,6 @@ EVENT_CONSUMERS = Patch(
     "A malformed event ends the receiver. Flower creates this class directly, so `app.events.receiver_cls` has no effect.",
     bug=True,
 )
-PENDING_CHILDREN = Patch(
-    "celery.events.state:State._add_pending_task_child",
-    "A monitor keeps an entry for every parent task that it never sees, so its memory grows without a limit.",
-    bug=True,
-)
 MINGLE_SYNC = Patch(
     "celery.worker.consumer.mingle:Mingle.sync",
     "A starting worker only reads the revoked IDs of the others. Celery's `hello` command also writes, and trusts the replies.",
@@ -163,6 +160,7 @@ CRONTAB_ESTIMATE = Patch(
     "celery.schedules:crontab.remaining_estimate",
     "When daylight saving time ends, nothing runs in the repeated hour. When it begins, a run just after the gap can be skipped.",
     bug=True,
+    upstream="https://github.com/celery/celery/issues/10107",
 )
 REDBEAT_DUE_AT = Patch(
     "redbeat.schedulers:RedBeatSchedulerEntry.due_at",
@@ -204,6 +202,7 @@ POOL_FLUSH = Patch(
     "When the broker connection is lost, the pool forgets its running tasks. They are never acknowledged, and run again.",
     bug=True,
     before="celery 5.6.3",
+    upstream="https://github.com/celery/celery/issues/8541",
 )
 POOL_EVENT_LOOP = Patch(
     "celery.concurrency.asynpool:ResultHandler.register_with_event_loop",
@@ -215,6 +214,7 @@ TIMER_CLEAR = Patch(
     "When the broker connection is lost, the worker clears its timer, including the time limits of running tasks.",
     bug=True,
     before="celery 5.7",
+    upstream="https://github.com/celery/celery/issues/7844",
 )
 RESULT_CANCEL = Patch(
     "celery.backends.redis:ResultConsumer.cancel_for",
@@ -222,12 +222,20 @@ RESULT_CANCEL = Patch(
     "thread then waits for a lock that it holds itself.",
     bug=True,
     before="celery 5.7",
+    upstream="https://github.com/celery/celery/issues/10477",
 )
 RESULT_SUBSCRIBE = Patch(
     "celery.backends.redis:ResultConsumer.consume_from", "Sends the postponed unsubscribe commands first.", before="celery 5.7"
 )
 RESULT_DRAIN = Patch(
     "celery.backends.redis:ResultConsumer.drain_events", "Sends the postponed unsubscribe commands first.", before="celery 5.7"
+)
+PENDING_CHILDREN = Patch(
+    "celery.events.state:State._add_pending_task_child",
+    "A monitor keeps an entry for every parent task that it never sees, so its memory grows without a limit.",
+    bug=True,
+    before="celery 5.7",
+    upstream="https://github.com/celery/celery/pull/10534",
 )
 HUB_WAKE_UP = Patch(
     "kombu.asynchronous.hub:Hub.call_soon",
