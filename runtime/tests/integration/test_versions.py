@@ -191,6 +191,14 @@ def test_the_transport_for_redis_keeps_its_promises(pinned: None) -> None:
     subprocess.run(command, cwd=REPOSITORY, check=True, timeout=900)
 
 
+@only_in_test_all
+def test_upstream_bugs_match_the_registry(pinned: None) -> None:
+    """Run test_upstream_bugs.py in the pinned environment, where `is_needed` sees that version."""
+    subprocess.run([UV, *INSTALL, f"--python={sys.executable}", "ansible-core", "pytest", "pytest-testinfra", "pytest-xdist"], check=True)
+    command = [sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider", Path(__file__).with_name("test_upstream_bugs.py")]
+    subprocess.run(command, cwd=REPOSITORY, check=True, timeout=900)
+
+
 #: As a web server sends it; its parts end later than results are kept, the first one, too.
 LATE = """
 from celery import chord
