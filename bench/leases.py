@@ -52,7 +52,7 @@ def renewal(url: str, held: int) -> tuple[float, float]:
             channel.leases._renewed = -math.inf
             channel.client.config_resetstat()
             start = time.monotonic()
-            channel.leases.look()
+            channel.leases.renew()
             seconds.append(time.monotonic() - start)
             stats = channel.client.info("commandstats")["cmdstat_evalsha"]
             # All but the last call, which looks for ended leases, renew a thousand at most.

@@ -303,6 +303,7 @@ MOVED: dict[str, dict[str, str]] = {
 MOVED_ATTRIBUTES: dict[str, dict[str, str]] = {
     "_brokers.redis.leases": {"Leases": "give_back=requeue keep=start look=renew take=track"},
     "_brokers.redis.qos": {"QoS": "give_back=requeue"},
+    "_brokers.redis.scheduling": {"ReleaseDue": "told=logged_at"},
     "_brokers.routing": {"Router": "shown=describe"},
     "_brokers.stats": {"RabbitMQPoller": "look=poll", "RedisPoller": "look=poll"},
     "_control.revokes": {"RevokeLog": "keep=append"},

@@ -15,7 +15,7 @@ from redbeat.schedulers import get_redis
 from celery_platform._beat import redbeat_config
 from celery_platform._brokers.redis import failover
 from celery_platform._compat import backports
-from celery_platform._results import retries
+from celery_platform._results import redis_backend, retries
 from celery_platform.settings import Settings
 from helpers.sentinels import Servers
 from helpers.sites import cli, free_port, wait_for
@@ -121,7 +121,7 @@ def test_waiter_gets_a_result_that_only_the_new_primary_has(endpoint, monkeypatc
     monkeypatch.setattr(failover, "CHECK_INTERVAL", 0.1)
     reader, worker = (Celery(backend=endpoint.url, set_as_current=False) for _ in range(2))
     backports.install(reader, endpoint.settings)
-    retries.install(reader, endpoint.settings)
+    redis_backend.install(reader, endpoint.settings)
     worker.backend.store_result("one", None, "STARTED")
     with ThreadPoolExecutor() as pool:
         waiting = pool.submit(lambda: reader.AsyncResult("one").get(timeout=20))
@@ -133,7 +133,7 @@ def test_waiter_gets_a_result_that_only_the_new_primary_has(endpoint, monkeypatc
 
 def test_chord_counter_is_written_to_the_new_primary(endpoint):
     app = Celery(backend=endpoint.url, set_as_current=False)
-    retries.install(app, endpoint.settings)
+    redis_backend.install(app, endpoint.settings)
     app.backend.get_state("opens a connection")
     endpoint.fail_over()
     app.backend.add_to_chord("group", None)
@@ -191,6 +191,7 @@ def test_worker_survives_and_no_good_task_fails(site, endpoint, transport, pool)
         wait_for("the worker to notice", lambda: "Connection to broker lost" in site.log() or worker.poll(), why=site.log)
         endpoint.redirect()
         backports.install(app, endpoint.settings)
+        redis_backend.install(app, endpoint.settings)
         retries.install(app, endpoint.settings)
         sent.append(app.send_task("work", ("after",)))
         assert [str(result.get(timeout=60, propagate=False)) for result in sent] == ["running", "bad", "after"]

@@ -207,7 +207,7 @@ def test_a_request_that_asks_the_workers_and_one_that_sends_do_not_wait_for_each
             asked, sent = pool.submit(ask), pool.submit(sell.delay, 1)
             print(type(asked.result()).__module__, len(sent.result().id))
     """
-    assert run(site, source) == "celery_platform._brokers.redis.transport 36\n"
+    assert run(site, source) == "celery_platform._brokers.redis.control 36\n"
 
 
 @only_in_test_all

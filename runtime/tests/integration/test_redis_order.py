@@ -127,7 +127,7 @@ def test_counts_include_all_lists_and_due_tasks(redis_url, server):
         schedule(connection, server, "due", 1)
         schedule(connection, server, "later", time.time() + 600)
     settings = Settings(application="shop", broker_url=redis_url, queues=[QueueSetting("work")], default_queue="work")
-    look = stats.RedisPoller(settings).look()
+    look = stats.RedisPoller(settings).poll()
     assert {step: length for (_, step), length in look.lengths.items()} == {"0": 1, "3": 0, "5": 1, "6": 0, "8": 1, "9": 0}
     assert look.scheduled == {"work": 1}
     assert waiting_tasks(settings) == {"new": 1, "old": 1}

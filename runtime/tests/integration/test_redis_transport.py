@@ -39,7 +39,7 @@ import celery_platform
 from celery_platform._brokers import outages
 from celery_platform._brokers.errors import Unconfirmed
 from celery_platform._brokers.options import HEALTH_CHECK_INTERVAL
-from celery_platform._brokers.redis import consuming, keys, leases, lua, producing, qos, scheduling
+from celery_platform._brokers.redis import consuming, failover, keys, leases, lua, producing, qos, scheduling
 from celery_platform._brokers.redis import transport as redis_transport
 from celery_platform._brokers.redis.transport import ALIASES
 from celery_platform._control import scheduled_replies
@@ -781,7 +781,7 @@ def test_the_role_allows_every_command_that_an_option_can_call(server: redis.Red
     known = {name.decode() for name in server.command_list()}
     theirs, ours = (
         (celery.backends.redis, kombu.transport.redis, redis.lock, redbeat.schedulers),
-        (chords, redis_store, consuming, leases, lua, producing, qos, redis_transport, scheduling, scheduled_replies),
+        (chords, redis_store, consuming, failover, leases, lua, producing, qos, redis_transport, scheduling, scheduled_replies),
     )
     modules = theirs + ours
     # Methods of redis-py's that are named as a command is.

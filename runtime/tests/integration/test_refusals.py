@@ -16,8 +16,9 @@ from kombu import compression
 from celery_platform._brokers.errors import TooLarge
 from celery_platform._brokers.rabbitmq.transport import use_transport
 from celery_platform._brokers.redis import transport as redis_transport
-from celery_platform._dead_letters import redis_store, transfer
+from celery_platform._dead_letters import redis_store
 from celery_platform._dead_letters.model import CODEC_HEADER, DeadLetter
+from celery_platform._operations import transfer
 from celery_platform.settings import Settings
 from helpers.shop import SHOP, letter, shop, store_of
 from helpers.sites import Site, wait_for

@@ -136,7 +136,7 @@ CONTENT_DECODE = Patch(
 )
 GOSSIP_CONSUMERS = Patch(
     "celery.worker.consumer.gossip:Gossip.get_consumers",
-    "A malformed event ends a worker that uses gossip, and an election event makes it run a task that the event names.",
+    "A malformed event ends a worker that uses gossip.",
     bug=True,
 )
 EVENT_CONSUMERS = Patch(

@@ -295,11 +295,11 @@ def is_secret(name: str = "", *, field: str = "") -> bool:
     return "SecretStr" in str(FIELDS[name or field])
 
 
-def describe_invalid(unfit: InvalidValue) -> str:
+def describe_invalid(invalid: InvalidValue) -> str:
     """Return the error message for an invalid value, with secrets and URL passwords masked."""
-    name, *rest = unfit.path
+    name, *rest = invalid.path
     variable = PREFIX + name.upper() + "".join(f"[{part}]" for part in rest)
-    shown = MASK if is_secret(name) else repr(unfit.value)
+    shown = MASK if is_secret(name) else repr(invalid.value)
     if name in ("broker_url", "result_backend"):
         shown = re.sub(r"(://[^/@;]*?:)[^;]*@", rf"\1{MASK}@", shown)
-    return f"{variable} is {shown}; allowed: {unfit.allowed}"
+    return f"{variable} is {shown}; allowed: {invalid.allowed}"

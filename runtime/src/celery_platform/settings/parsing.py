@@ -24,25 +24,25 @@ class InvalidValue(NamedTuple):
     allowed: str
 
 
-def parse_value(kind: Any, value: object, path: tuple[Any, ...], wrong: list[InvalidValue]) -> Any:
-    """Convert a value to the type `kind`. Errors are appended to `wrong` instead of raised, so that all can be reported together."""
+def parse_value(kind: Any, value: object, path: tuple[Any, ...], errors: list[InvalidValue]) -> Any:
+    """Convert a value to the type `kind`. Errors are appended to `errors` instead of raised, so that all can be reported together."""
     origin, arguments = get_origin(kind), get_args(kind)
     if origin is Annotated:
-        before = len(wrong)
-        parsed = parse_value(arguments[0], value, path, wrong)
-        with _collecting(wrong, path, value):
-            for check in arguments[1:] if len(wrong) == before else ():
+        before = len(errors)
+        parsed = parse_value(arguments[0], value, path, errors)
+        with _collecting(errors, path, value):
+            for check in arguments[1:] if len(errors) == before else ():
                 check(parsed)
         return parsed
     if origin in (Union, UnionType):
-        return None if value is None else parse_value(arguments[0], value, path, wrong)
+        return None if value is None else parse_value(arguments[0], value, path, errors)
     if origin is list and isinstance(value, list | tuple):
-        return [parse_value(arguments[0], item, (*path, index), wrong) for index, item in enumerate(value)]
+        return [parse_value(arguments[0], item, (*path, index), errors) for index, item in enumerate(value)]
     if origin is dict and isinstance(value, Mapping):
-        return {str(key): parse_value(arguments[1], item, (*path, key), wrong) for key, item in value.items()}
+        return {str(key): parse_value(arguments[1], item, (*path, key), errors) for key, item in value.items()}
     if kind in (QueueSetting, Route, Breaker) and not isinstance(value, kind):
-        return _parse_dataclass(kind, {"name": value} if kind is QueueSetting and isinstance(value, str) else value, path, wrong)
-    with _collecting(wrong, path, value):
+        return _parse_dataclass(kind, {"name": value} if kind is QueueSetting and isinstance(value, str) else value, path, errors)
+    with _collecting(errors, path, value):
         return _parse_scalar(kind, value)
 
 

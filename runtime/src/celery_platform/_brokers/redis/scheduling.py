@@ -38,7 +38,7 @@ class ReleaseDue(bootsteps.StartStopStep):
 
     requires = ("celery.worker.consumer.tasks:Tasks",)
     timer: Entry | None = None
-    told = -math.inf
+    logged_at = -math.inf
 
     def start(self, consumer: Consumer) -> None:
         """Start checking for due tasks periodically."""
@@ -55,6 +55,6 @@ class ReleaseDue(bootsteps.StartStopStep):
             try:
                 release(consumer.connection.default_channel, queue, only_due=True)
             except exceptions.ResponseError as error:
-                if time.monotonic() - self.told > LOG_INTERVAL:
-                    self.told = time.monotonic()
+                if time.monotonic() - self.logged_at > LOG_INTERVAL:
+                    self.logged_at = time.monotonic()
                     logger.error("Cannot move due scheduled tasks to queue %s: %s", queue, error)

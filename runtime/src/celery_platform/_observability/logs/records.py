@@ -155,12 +155,13 @@ def _record_class(kind: type[logging.LogRecord]) -> type[logging.LogRecord]:
     return Record if kind is logging.LogRecord else type(kind.__name__, (Record, kind), {})
 
 
-def report_logging_error(what: str, name: str, error: Exception) -> None:
-    """Report an error of the logging component `what` on the original standard error, which is not redirected to the log."""
+def report_logging_error(component: str, name: str, error: Exception) -> None:
+    """Report an error of the logging component `component` on the original standard error, which is not redirected to the log."""
     frame = traceback.extract_tb(error.__traceback__)[-1]
     with contextlib.suppress(OSError, RuntimeError, ValueError):
         print(
-            f"celery_platform: the {what} failed on a record from logger {name}: {type(error).__name__} in {frame.filename}:{frame.lineno}",
+            f"celery_platform: the {component} failed on a record from logger {name}: "
+            f"{type(error).__name__} in {frame.filename}:{frame.lineno}",
             file=sys.__stderr__,
         )
 
