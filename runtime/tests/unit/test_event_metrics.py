@@ -163,4 +163,4 @@ def test_a_look_that_hangs_is_waited_for_again(events: event_metrics.EventMetric
     assert collector.poll_broker() is None
     assert len(looks) == 1
     answered.set()
-    wait_for("the answer", collector.look)
+    wait_for("the answer", collector.poll_broker)
