@@ -45,8 +45,13 @@ app = Celery("shop")
 async def changes():
     return audit.changes()
 """
-#: Replaced by the standard library's and Celery's own functions for that purpose.
-EXTENSION_POINTS = {"logging:_logRecordFactory", "warnings:showwarning", "celery.app.task:Task.__call__", "celery.app.trace:trace_task_ret"}
+#: Replaced by Celery itself, or through the function that the standard library has for it.
+NOT_PATCHES = {
+    "billiard.pool:Lock",
+    "celery.app.task:Task.__call__",
+    "logging:_logRecordFactory",
+    "warnings:showwarning",
+}
 
 
 def test_worker_changes_only_registered_targets(site, redis_url):
@@ -61,7 +66,7 @@ def test_worker_changes_only_registered_targets(site, redis_url):
 
     declared = {patch.target for patch in REGISTRY.values()}
     declared |= {f"{module}:{patch.target.partition(':')[2]}" for patch in REGISTRY.values() for module in patch.imported_by}
-    assert changed - declared - EXTENSION_POINTS == set()
+    assert changed - declared - NOT_PATCHES == set()
     assert {"celery.app.task:Task.bind", "logging:Logger.handle", "kombu.serialization:_decode"} <= changed
 
 

@@ -27,7 +27,7 @@ OVERRIDES = {
     "exit_detection_check_exit": "ExitDetection._check_exit in _execution/prefork.py",
     "failover_backend": "FailoverBackend._set in _results/redis_backend.py",
     "failover_result_consumer": "The second read in FailoverResultConsumer._reconnect_pubsub in _results/redis_backend.py",
-    "line_proxy": "LineProxy in _observability/logs/printing.py",
+    "line_proxy": "LoggingProxy in _observability/logs/printing.py",
     "memory_error_request": "_MemoryErrorRequest in _execution/exits.py",
 }
 #: The first Celery version with the bug, where older supported versions do not have it.

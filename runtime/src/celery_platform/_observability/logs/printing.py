@@ -8,7 +8,7 @@ import threading
 
 from celery import Celery, signals
 from celery.app.log import Logging
-from celery.utils.log import LoggingProxy
+from celery.utils import log
 from kombu.utils.encoding import safe_str
 
 from celery_platform._compat import extensions
@@ -26,8 +26,8 @@ def install(app: Celery, settings: Settings) -> None:
     signals.task_postrun.connect(_flush_all, weak=False)
 
 
-def _partial_lines() -> dict[LineProxy, str]:
-    lines: dict[LineProxy, str] = vars(_thread).setdefault("lines", {})
+def _partial_lines() -> dict[LoggingProxy, str]:
+    lines: dict[LoggingProxy, str] = vars(_thread).setdefault("lines", {})
     return lines
 
 
@@ -36,8 +36,8 @@ def _flush_all(**_: object) -> None:
         proxy.flush()
 
 
-class LineProxy(LoggingProxy):
-    """A file-like object that logs complete lines."""
+class LoggingProxy(log.LoggingProxy):
+    """A file-like object that logs complete lines. It has the name of the class that applications expect in `sys.stdout`."""
 
     def write(self, data: str | bytes) -> int:
         """Log the complete lines, keep the rest, and return the number of characters."""
@@ -62,8 +62,8 @@ class LineProxy(LoggingProxy):
 class _LineBufferedLogging(Logging):
     def redirect_stdouts_to_logger(
         self, logger: logging.Logger, loglevel: int | str | None = None, stdout: bool = True, stderr: bool = True
-    ) -> LineProxy:
-        proxy = LineProxy(logger, loglevel)
+    ) -> LoggingProxy:
+        proxy = LoggingProxy(logger, loglevel)
         if stdout:
             sys.stdout = proxy
         if stderr:
