@@ -15,7 +15,7 @@ from redbeat.schedulers import get_redis
 from celery_platform._beat import redbeat_config
 from celery_platform._brokers.redis import failover
 from celery_platform._compat import backports
-from celery_platform._results import redis_backend, retries
+from celery_platform._results import redis_backend
 from celery_platform.settings import Settings
 from helpers.sentinels import Servers
 from helpers.sites import cli, free_port, wait_for
@@ -183,6 +183,8 @@ def test_worker_survives_and_no_good_task_fails(site, endpoint, transport, pool)
     site.write(SHOP)
     site.set(broker_url=f"{endpoint.url}/0", result_backend=f"{endpoint.url}/1", queues='["default"]', redis_transport=transport)
     app, ran = site.producer(), site.folder / "ran"
+    backports.install(app, endpoint.settings)
+    redis_backend.install(app, endpoint.settings)
     with site.worker("--concurrency=3", f"--pool={pool}", "--without-mingle") as worker:
         sent = [app.send_task("work", (name, True)) for name in ("running", "bad")]
         wait_for("both to start", lambda: ran.exists() and len(ran.read_text().split()) == 2)
@@ -190,9 +192,6 @@ def test_worker_survives_and_no_good_task_fails(site, endpoint, transport, pool)
         (site.folder / "go").touch()
         wait_for("the worker to notice", lambda: "Connection to broker lost" in site.log() or worker.poll(), why=site.log)
         endpoint.redirect()
-        backports.install(app, endpoint.settings)
-        redis_backend.install(app, endpoint.settings)
-        retries.install(app, endpoint.settings)
         sent.append(app.send_task("work", ("after",)))
         assert [str(result.get(timeout=60, propagate=False)) for result in sent] == ["running", "bad", "after"]
         wait_for("the acknowledgements", lambda: endpoint.new.hlen("dead-letters") and not endpoint.new.hlen("unacked"), why=site.log)
