@@ -6,6 +6,7 @@ import hashlib
 import os
 import pwd
 import re
+import shlex
 import shutil
 import subprocess
 from collections.abc import Iterable, Mapping
@@ -76,6 +77,7 @@ class Sandbox:
         # No dash: systemd applies the drop-ins of every prefix that ends in one, such as celery-.service.d (systemd.unit(5)).
         self.unit = f"celery_build_{hashlib.sha256(bytes(release)).hexdigest()[:12]}.service"
         self.variables = release.with_name(f".{release.name}.environment")
+        self.script = release.with_name(f".{release.name}.command")
         # Of a run that was killed, this may go on.
         subprocess.run(["systemctl", "stop", self.unit], capture_output=True, check=False)  # noqa: S603, S607
 
@@ -117,14 +119,18 @@ class Sandbox:
         """
         caches = {name: f"/var/cache/{USER}/{self.group}/{tool}" for name, tool in (("PIP_CACHE_DIR", "pip"), ("UV_CACHE_DIR", "uv"))}
         variables = caches | dict(environment) | {"HOME": str(self.folders[0]), "USER": USER, "LOGNAME": USER}
-        self.variables.unlink(missing_ok=True)
-        self.variables.touch(mode=0o600)
+        for file in (self.variables, self.script):
+            file.unlink(missing_ok=True)
+            file.touch(mode=0o600)
         # systemd.exec(5), EnvironmentFile=.
         quoted = {name: re.sub(r'(["\\`$])', r"\\\1", value) for name, value in variables.items() if VARIABLE.fullmatch(name)}
         self.variables.write_text("".join(f'{name}="{value}"\n' for name, value in quoted.items()))
+        # Not on the unit's command line: systemd expands variables there, and a daemon-reload just before the start corrupts it.
+        self.script.write_text(f"exec {shlex.join(command)}\n")
         properties = self.properties | {
             "CacheDirectory": f"{USER}/{self.group}",
             "EnvironmentFile": str(self.variables),
+            "LoadCredential": f"command:{self.script}",
             "ReadWritePaths": " ".join(f'"-{folder}"' for folder in self.folders),
             "WorkingDirectory": str(folder),
         }
@@ -132,13 +138,12 @@ class Sandbox:
             # The folder of releases is for the application alone.
             properties["SupplementaryGroups"] = self.group
         options = [f"--property={name}={value}" for name, value in properties.items()]
-        # systemd expands variables in arguments, and --expand-environment=no needs version 254.
-        # The shell reports a program that cannot be run on stderr; systemd would do so only in the journal.
-        arguments = [argument.replace("$", "$$") for argument in ("/bin/sh", "-c", 'exec "$@"', "sh", *command)]
+        arguments = ["/bin/sh", f"/run/credentials/{self.unit}/command"]
         return ["systemd-run", "--quiet", "--pipe", "--wait", "--collect", f"--unit={self.unit}", *options, "--", *arguments]
 
     def close(self) -> None:
-        """Give the folders to root, and remove the home and the variables."""
+        """Give the folders to root, and remove the home, the variables and the script."""
         self.variables.unlink(missing_ok=True)
+        self.script.unlink(missing_ok=True)
         shutil.rmtree(self.folders[0], ignore_errors=True)
         own([folder for folder in self.folders if folder.exists()], "root")
