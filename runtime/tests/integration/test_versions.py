@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import functools
 import json
+import os
 import subprocess
 import sys
+import sysconfig
 import time
 from collections.abc import Callable
 from importlib.metadata import version
@@ -188,7 +190,9 @@ def test_the_transport_for_redis_keeps_its_promises(pinned: None) -> None:
     subprocess.run([UV, *INSTALL, f"--python={sys.executable}", *tools], check=True)
     tests = [Path(__file__).with_name(f"test_{name}.py") for name in ("leases", "redis_transport", "scheduled")]
     command = [sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider", "-m", "not slow and not drill", *tests]
-    subprocess.run(command, cwd=REPOSITORY, check=True, timeout=900)
+    # The tests render the roles' broker users, which needs the collections of the checkout's own environment.
+    environment = os.environ | {"ANSIBLE_COLLECTIONS_PATH": sysconfig.get_path("purelib")}
+    subprocess.run(command, cwd=REPOSITORY, env=environment, check=True, timeout=900)
 
 
 @only_in_test_all
