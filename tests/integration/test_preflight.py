@@ -1011,3 +1011,13 @@ def test_where_an_application_may_connect_to_is_judged(tmp_path: Path) -> None:
     assert site(tmp_path / "good", celery_app_egress=["redis", "192.0.2.0/24"]).judge() == []
     problem = 'celery_app_egress has ["unknown inventory host or group: nobody"]'
     assert told(site(tmp_path / "bad", celery_app_egress=["nobody"]).judge()) == [problem]
+
+
+@pytest.mark.parametrize("template", ["celery_app/templates/celery-exec.j2", "celery_producer/templates/celery-producer-exec.j2"])
+def test_exec_script_restores_escaped_arguments(tmp_path: Path, template: str) -> None:
+    here = site(tmp_path / "inventory", {**ONE_HOST, "celery_producer": ["one"]}, celery_producer_redis_password=SECRET)
+    script = tmp_path / "exec"
+    script.write_text(here.render(template))
+    subprocess.run(["sh", "-n", script], check=True)
+    run = subprocess.run(["sh", script, "--run-escaped", "printf", "[%s]", r"\0044a\0073\0134n", ""], capture_output=True, text=True)
+    assert run.stdout == r"[$a;\n][]"
