@@ -69,10 +69,11 @@ def test_a_rollback_that_was_interrupted_is_finished_by_the_next_one(cluster: Cl
         return [Path(host.host.check_output("readlink -f /etc/celery/orders/current/release")).name for host in hosts]
 
     first = runs()[0]
+    second = f"{'0' * 12}-{first.partition('-')[2]}"
     for host in hosts:
-        host.host.check_output(f"cd /opt/celery/orders/releases && cp -a {first} {first}-new && touch {first}-new/.complete")
+        host.host.check_output(f"cd /opt/celery/orders/releases && cp -a {first} {second} && touch {second}/.complete")
     with restarted_senders(node) as tasks:
-        shown, code = node.type_make(f"rollback TO={first}-new")
+        shown, code = node.type_make(f"rollback TO={second}")
         assert code == 0, shown
         with node.start_playbook("playbooks/operations/rollback.yml") as interrupted:
             wait_for("the first host's switch", lambda: len(set(runs())) > 1, seconds=180, every=0.2)
