@@ -156,9 +156,12 @@ class CountingConsumer(SettlingConsumer):
                 logger.exception("Cannot report an invalid task message")
                 if not message.acknowledged:
                     message.reject_log_error(logger, self.connection_errors)
+            finally:
+                _release_frames(failure.exception)
 
+        failure = Failure(reason, error, "".join(traceback.format_exception(error)))
         self.acknowledge_on_reject(message)
-        self.store_then_settle(self.letter(message, Failure(reason, error, "".join(traceback.format_exception(error)))), settle_or_reject)
+        self.store_then_settle(self.letter(message, failure), settle_or_reject)
 
     def acknowledge_on_reject(self, message: Message) -> None:
         """Make Celery's handlers acknowledge a message that is stored as a dead letter, where they would reject it.
@@ -231,6 +234,13 @@ class CountingConsumer(SettlingConsumer):
             return Original.of(message, route[1])
         by_route = (name for name, queue in self.app.amqp.queues.items() if (queue.exchange.name, queue.routing_key) == route)
         return Original.of(message, next(by_tag, None) or next(by_route, None) or str(route[1]))
+
+
+def _release_frames(error: BaseException | None) -> None:
+    """Clear the variables in an exception's traceback. They hold the message's body in a cycle, which Python collects only much later."""
+    while error is not None:
+        traceback.clear_frames(error.__traceback__)
+        error = error.__context__
 
 
 def install(app: Celery, settings: Settings) -> None:
