@@ -109,10 +109,10 @@ class Taker:
 
     def take(self, count: int, seconds: float = 20) -> list[Any]:
         """Return the bodies taken so far once there are so many."""
-        wait_for(f"{count} messages", lambda: self.renew(0.2) or len(self.bodies) >= count, seconds, every=0)
+        wait_for(f"{count} messages", lambda: self.look(0.2) or len(self.bodies) >= count, seconds, every=0)
         return self.bodies
 
-    def renew(self, seconds: float) -> None:
+    def look(self, seconds: float) -> None:
         with suppress(TimeoutError):
             self.connection.drain_events(timeout=seconds)
 
@@ -292,7 +292,7 @@ def test_no_more_is_taken_than_the_prefetch_count_allows(redis_url: str, server:
         send(connection, *range(5))
         taker = Taker(connection, prefetch=2, ack=False)
         taker.take(2)
-        taker.renew(1)
+        taker.look(1)
         assert (taker.bodies, server.hlen("unacked"), server.llen("work")) == ([0, 1], 2, 3)
         taker.messages[0].ack()
         assert taker.take(3) == [0, 1, 2]
@@ -318,7 +318,7 @@ def test_messages_of_a_lost_consumer_return_without_an_event_loop(redis_url: str
         finder = Taker(connection)
         end = time.monotonic() + 20
         while not finder.bodies and time.monotonic() < end:
-            finder.renew(2)
+            finder.look(2)
         assert finder.bodies == ["task"]
 
 
@@ -355,7 +355,7 @@ def test_what_cannot_be_recorded_stays_in_its_queue(redis_url: str, server: redi
         send(connection, "first", "second")
         before = server.lrange("work", 0, -1)
         taker = Taker(connection)
-        wait_for("what is told", lambda: taker.renew(0.2) or "WRONGTYPE" in caplog.text)
+        wait_for("what is told", lambda: taker.look(0.2) or "WRONGTYPE" in caplog.text)
         assert (server.lrange("work", 0, -1), taker.bodies) == (before, [])
         server.delete("unacked")
         taker.take(2)
@@ -388,7 +388,7 @@ def test_a_full_redis_is_emptied_and_takes_tasks_again(redis_url: str, server: r
             assert taker.take(3) == ["first", "second", "third"]
             publisher = threading.Thread(target=send, args=(other, "fourth"), kwargs={"retry": True, "retry_policy": retry})
             publisher.start()
-            taker.renew(1)
+            taker.look(1)
         finally:
             server.config_set("maxmemory", 0)
         assert taker.take(4)[3:] == ["fourth"]
@@ -548,7 +548,7 @@ def test_what_was_claimed_by_a_lost_worker_returns_whatever_its_form(redis_url: 
         server.lpush("work", json.dumps(message), b"no JSON \xff", json.dumps(message))
         lost = Taker(connection, ack=False)
         lost.consumer.on_message = lost.messages.append
-        wait_for("all claims", lambda: lost.renew(0.2) or server.hlen("unacked") == 3)
+        wait_for("all claims", lambda: lost.look(0.2) or server.hlen("unacked") == 3)
         assert len(set(server.hkeys("unacked"))) == 3
         server.hset("unacked", "1", json.dumps([message, "work", "work"]))
         server.zadd("unacked_index", {"1": 1})
@@ -556,7 +556,7 @@ def test_what_was_claimed_by_a_lost_worker_returns_whatever_its_form(redis_url: 
         with connect(redis_url, lease=1) as second:
             finder = Taker(second)
             finder.consumer.on_message = finder.messages.append
-            wait_for("all", lambda: finder.renew(0.2) or len(finder.messages) == 4)
+            wait_for("all", lambda: finder.look(0.2) or len(finder.messages) == 4)
     unreadable = {"application/octet-stream": b"no JSON \xff"}
     assert {found.content_type: found.body for found in finder.messages if found.content_type} == unreadable
     assert [found.headers.get("file") for found in finder.messages].count("\udcff") == 3
@@ -570,7 +570,7 @@ def test_a_message_wakes_a_waiting_worker(redis_url: str, monkeypatch: pytest.Mo
     monkeypatch.setattr(consuming, "POLL_AT_START", 0)
     with connect(redis_url) as connection, connect(redis_url) as producer:
         taker = Taker(connection, QUEUE, kombu.Queue("other", routing_key="other"))
-        taker.renew(0.5)
+        taker.look(0.5)
         assert taker.channel._wait
         send(producer, "task")
         assert taker.take(1) == ["task"]
@@ -581,7 +581,7 @@ def test_messages_without_a_wake_up_are_found(redis_url: str, monkeypatch: pytes
     monkeypatch.setattr(consuming, "POLL_AT_START", 0)
     with connect(redis_url) as connection, connect(redis_url, KOMBUS) as producer:
         taker = Taker(connection)
-        taker.renew(0.5)
+        taker.look(0.5)
         assert taker.channel._wait[-1] == consuming.IDLE_WAIT
         send(producer, "first")
         taker.take(1)
@@ -589,7 +589,7 @@ def test_messages_without_a_wake_up_are_found(redis_url: str, monkeypatch: pytes
         waits, start = [], taker.channel._brpop_start
         monkeypatch.setattr(taker.channel, "_brpop_start", lambda *arguments: waits.append(taker.channel._wait) or start(*arguments))
         for number in range(2):
-            wait_for("a wait", lambda: taker.renew(0.3) or any(waits))
+            wait_for("a wait", lambda: taker.look(0.3) or any(waits))
             send(producer, number)
             assert taker.take(number + 2)[-1] == number
         assert {wait[-1] for wait in waits if wait} == {consuming.POLL_INTERVAL}
@@ -601,7 +601,7 @@ def test_worker_waits_only_until_the_next_scheduled_task(redis_url, server, monk
     server.zadd(keys.times_key("work"), {"0later": time.time() + 300})
     with connect(redis_url) as connection:
         taker = Taker(connection)
-        wait = wait_for("the wait command", lambda: taker.renew(0.2) or taker.channel._wait)
+        wait = wait_for("the wait command", lambda: taker.look(0.2) or taker.channel._wait)
         assert consuming.POLL_INTERVAL < wait[-1] <= 300
 
 
@@ -658,7 +658,7 @@ def test_a_half_open_connection_is_dropped(
         if loop:
             hub = Hub()
             connection.register_with_event_loop(hub)
-            taker.renew = lambda _: hub.run_once()  # type: ignore[method-assign]
+            taker.look = lambda _: hub.run_once()  # type: ignore[method-assign]
 
         def thaw(record: logging.LogRecord) -> bool:
             if "got no reply" in record.getMessage():
@@ -667,9 +667,9 @@ def test_a_half_open_connection_is_dropped(
 
         # The server is back before the next connection.
         monkeypatch.setattr(caplog.handler, "filters", [thaw])
-        taker.renew(0.5)
+        taker.look(0.5)
         servers.running[port].send_signal(signal.SIGSTOP)
-        wait_for("a dropped connection", lambda: taker.renew(0.5) or "got no reply" in caplog.text, every=0)
+        wait_for("a dropped connection", lambda: taker.look(0.5) or "got no reply" in caplog.text, every=0)
         send(connection, "task")
         assert taker.take(1) == ["task"]
 
@@ -681,7 +681,7 @@ def test_a_connection_that_waits_is_not_taken_for_half_open(
     with connect(redis_url, health_check_interval=1) as connection:
         taker = Taker(connection)
         for _ in range(8):
-            taker.renew(0.5)
+            taker.look(0.5)
     assert "got no reply" not in caplog.text
 
 
@@ -689,7 +689,7 @@ def test_a_lost_connection_does_not_keep_its_channel_from_closing(servers: Serve
     port = servers.redis()
     with connect(f"redis://127.0.0.1:{port}") as connection:
         taker = Taker(connection)
-        taker.renew(0.5)
+        taker.look(0.5)
         servers.running[port].send_signal(signal.SIGSTOP)
         # Sends a command, to which no reply comes.
         connection.transport.cycle.on_poll_start()
@@ -727,11 +727,11 @@ def test_new_credentials_reach_the_waiting_connection(redis_url: str, server: re
     token = import_module("redis.auth.token").SimpleToken("new", -1, 0, {"oid": "rotated"})
     with connect(redis_url, client_name="taker") as connection:
         taker = Taker(connection)
-        taker.renew(0.5)
+        taker.look(0.5)
         server.acl_setuser("rotated", enabled=True, passwords="+new", commands=["+@all"], keys=["*"], channels=["*"])
         waiting = taker.channel.client.connection
         waiting.set_re_auth_token(token)
-        taker.renew(1)
+        taker.look(1)
         send(connection, "task")
         assert taker.take(1) == ["task"]
         assert waiting is taker.channel.client.connection
@@ -884,7 +884,7 @@ def test_an_unconfirmed_message_that_a_worker_took_counts_as_published(servers: 
         published = pool.submit(send, producer, "taken")
         assert taker.take(1) == ["taken"]
         published.result()
-        taker.renew(0.5)
+        taker.look(0.5)
         assert taker.bodies == ["taken"]
 
 
