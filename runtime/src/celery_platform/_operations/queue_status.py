@@ -112,7 +112,7 @@ def undeclared_queue_tasks(app: Celery, settings: Settings) -> Counter[str]:
     """Return the number of tasks in each undeclared queue that running workers consume. Raises the same errors as `read_status`."""
     found: Counter[str] = Counter()
     for name in consumers_of(app, REPLY_TIMEOUTS[0]).keys() - {queue.name for queue in settings.queues}:
-        # A reply may contain any name, including that of a queue that does not exist.
+        # A reply may name any queue, even one that does not exist.
         with suppress(BadSettings):
             snapshot, waiting = _poll(app, replace(settings, queues=[QueueSetting(name)], declare_queues=True))
             found[name] = waiting[name] + snapshot.scheduled.get(name, 0)
