@@ -278,7 +278,7 @@ bench-scale: packages ## Time runs on 2, 12 and 40 hosts with workers (half an h
 
 docs: $(VENV)/test ## Generate the tables of variables and settings, and the dashboards
 	@for role in roles/*/; do $(BIN)/aar-doc --output-template docs/role-variables.md.j2 $$role markdown; done
-	@PYTHONPATH=plugins $(BIN)/python docs/runtime_settings.py
+	@PYTHONPATH=collections $(BIN)/python docs/runtime_settings.py
 	@$(BIN)/python docs/all_settings.py
 	@PYTHONPATH=runtime/src $(BIN)/python docs/generate_reference.py
 	@$(BIN)/python roles/dashboards/dashboards.py

@@ -3,9 +3,13 @@
 from __future__ import annotations
 
 import pytest
+from ansible.plugins.loader import init_plugin_loader
 
 from helpers import REPOSITORY
 from helpers.targets import default_selection
+
+# Lets tests import plugins as Ansible does, from ansible_collections.celery_platform.stack.
+init_plugin_loader([str(REPOSITORY / "collections")])
 
 #: Directory name: the markers of the tests below it.
 TIERS = {"unit": ["unit"], "integration": ["integration"], "e2e": ["e2e", "slow"], "vm": ["vm", "slow"], "molecule": ["e2e"]}

@@ -13,8 +13,7 @@ import json
 from typing import Any
 
 import yaml
-
-from action import check_settings
+from ansible_collections.celery_platform.stack.plugins.action import check_settings
 
 RUNTIME = check_settings.ROLES.parent / "runtime" / "README.md"
 CELERY_APP = check_settings.ROLES / "celery_app" / "README.md"

@@ -1,13 +1,17 @@
 ---
+- name: Read which hosts belong to the deployment
+  import_playbook: hosts.yml
+
 - name: Run the deploy commands
   hosts: celery_worker:celery_beat
+  vars_files: "{{ lookup('celery_platform') }}"
   become: true
   gather_facts: false
   any_errors_fatal: true
   tasks:
     - name: Check that the application starts on new hosts
       ansible.builtin.include_role:
-        name: celery_app
+        name: celery_platform.stack.celery_app
         tasks_from: check.yml
         apply:
           tags: [always]
@@ -18,18 +22,19 @@
 
     - name: Run the deploy commands
       ansible.builtin.import_role:
-        name: celery_app
+        name: celery_platform.stack.celery_app
         tasks_from: migrate.yml
       tags: [celery_app, celery_worker, celery_beat, celery_worker_start, celery_beat_start]
 
 # Before another host starts its own, or two would send each periodic task.
 - name: Stop beat on hosts outside the celery_beat group
-  hosts: all:!celery_beat
+  hosts: ~^celery_platform$:!celery_beat
+  vars_files: "{{ lookup('celery_platform') }}"
   become: true
   gather_facts: false
   tasks:
     - name: Stop beat
-      systemd_units:
+      celery_platform.stack.systemd_units:
         units:
           - {name: "celery-{{ celery_app_name }}-beat.service", state: stopped}
       when: celery_app_name is defined
@@ -37,31 +42,33 @@
 
 - name: Start the new revision, host by host
   hosts: celery_worker:celery_beat
+  vars_files: "{{ lookup('celery_platform') }}"
   become: true
   gather_facts: false
-  serial: "{{ hostvars[groups['all'] | first].celery_app_deploy_serial | default(1) }}"
+  serial: "{{ hostvars[groups['celery_platform'] | first].celery_app_deploy_serial | default(1) }}"
   any_errors_fatal: true
   tasks:
     - name: Check that no earlier host became unreachable
       ansible.builtin.import_role:
-        name: common
+        name: celery_platform.stack.common
         tasks_from: turn.yml
       tags: [celery_app, celery_worker, celery_beat, celery_worker_start, celery_beat_start]
 
     - name: Start the new revision
       ansible.builtin.import_role:
-        name: celery_app
+        name: celery_platform.stack.celery_app
         tasks_from: activate.yml
       when: not ansible_check_mode or site_app_deployed
       tags: [celery_app, celery_worker, celery_beat, celery_worker_start, celery_beat_start]
 
 - name: Restore tasks after an upgrade from 0.1.0
   hosts: celery_worker:celery_beat
+  vars_files: "{{ lookup('celery_platform') }}"
   become: true
   gather_facts: false
   tasks:
     - name: Restore unacknowledged tasks
       ansible.builtin.import_role:
-        name: celery_app
+        name: celery_platform.stack.celery_app
         tasks_from: requeue_legacy.yml
       tags: [celery_app, celery_worker, celery_beat, celery_worker_start, celery_beat_start]

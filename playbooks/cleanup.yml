@@ -1,8 +1,12 @@
 ---
 # Data stay, but those of a RabbitMQ node that its cluster has forgotten. So does a Redis or RabbitMQ that no other has taken the place
 # of: whoever takes it out of its group moves the data first.
+- name: Read which hosts belong to the deployment
+  import_playbook: hosts.yml
+
 - name: Stop services removed from the inventory
-  hosts: all:!~^celery_alias$
+  hosts: ~^celery_platform$:!~^celery_alias$
+  vars_files: "{{ lookup('celery_platform') }}"
   become: true
   gather_facts: false
   vars:
@@ -41,16 +45,16 @@
   tasks:
     - name: Read the shared variables
       ansible.builtin.import_role:
-        name: site
+        name: celery_platform.stack.site
 
     - name: Stop services that are no longer assigned to this host
-      systemd_units:
+      celery_platform.stack.systemd_units:
         units: "{{ __services | rejectattr('name', 'in', __wanted) | community.general.remove_keys(['groups'])
           | map('combine', {'state': 'absent'}) }}"
 
     # By now, those that send tasks of another application have its settings. One by one, since they are restarted.
     - name: Remove unused producer configuration
-      celery_revision:
+      celery_platform.stack.celery_revision:
         state: absent
         keep_producers: "{{ __senders }}"
       throttle: 1
@@ -60,15 +64,15 @@
 
     - name: Stop Redis replicas that were removed from the inventory
       ansible.builtin.include_role:
-        name: redis
+        name: celery_platform.stack.redis
         tasks_from: retire.yml
       when:
         - "'redis' not in group_names"
-        - redis_address | endpoint(redis_port) in __strangers
+        - redis_address | celery_platform.stack.endpoint(redis_port) in __strangers
 
     - name: Remove RabbitMQ nodes that have left the cluster
       ansible.builtin.include_role:
-        name: rabbitmq
+        name: celery_platform.stack.rabbitmq
         tasks_from: retire.yml
       when:
         - "'rabbitmq' not in group_names"
@@ -77,11 +81,12 @@
 
 - name: Remove retired servers from Sentinel
   hosts: ~^redis_sentinel$
+  vars_files: "{{ lookup('celery_platform') }}"
   become: true
   gather_facts: false
   tasks:
     - name: Remove retired servers from Sentinel
       ansible.builtin.import_role:
-        name: redis_sentinel
+        name: celery_platform.stack.redis_sentinel
         tasks_from: forget.yml
       tags: [redis_sentinel]

@@ -1,6 +1,7 @@
 ---
 - name: Check that this machine can run a lab
   hosts: localhost
+  vars_files: "{{ lookup('celery_platform') }}"
   connection: local
   gather_facts: false
   vars:
@@ -10,7 +11,8 @@
       ansible.builtin.fail:
         msg: >-
           The environment {{ hostvars[groups['all'] | first]['inventory_dir'] | basename }} runs its hosts as local containers,
-          which requires root on a Debian machine. To deploy to your own hosts instead, run: make environment ENV=shop
+          which requires root on a Debian machine. To deploy to your own hosts instead, run: {{ 'make environment ENV=shop'
+          | celery_platform.stack.commands }}
       when:
         - groups['lab'] | default([]) | length > 0
         - lookup('ansible.builtin.pipe', 'command -v apt-get >/dev/null && id -u || echo none') != '0'
@@ -25,6 +27,7 @@
 
 - name: Configure the lab host variables
   hosts: lab
+  vars_files: "{{ lookup('celery_platform') }}"
   gather_facts: false
   tasks:
     - name: Read the generated secrets
@@ -52,10 +55,11 @@
 
 - name: Start or stop the lab hosts
   hosts: localhost
+  vars_files: "{{ lookup('celery_platform') }}"
   connection: local
   gather_facts: false
   vars:
     ansible_become: false
     ansible_python_interpreter: "{{ ansible_playbook_python }}"
   roles:
-    - role: lab
+    - role: celery_platform.stack.lab

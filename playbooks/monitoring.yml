@@ -2,16 +2,17 @@
 # Where the site has a host in the group monitoring, each of its hosts is measured.
 - name: Configure monitoring
   hosts: ~^(redis|redis_sentinel|rabbitmq|celery_worker|celery_beat|celery_producer|celery_flower|monitoring)$:!~^celery_alias$
+  vars_files: "{{ lookup('celery_platform') }}"
   become: true
   tasks:
     - name: Configure the exporters
-      ansible.builtin.import_role: {name: exporters, rolespec_validate: false}
+      ansible.builtin.import_role: {name: celery_platform.stack.exporters, rolespec_validate: false}
       when: groups['monitoring'] | default([]) | length > 0
 
     # Included, not imported: one step to leave out where there is no collector.
     - name: Configure the log forwarder
       ansible.builtin.include_role:
-        name: log_forwarder
+        name: celery_platform.stack.log_forwarder
         rolespec_validate: false
         apply:
           tags: [always]
@@ -21,13 +22,14 @@
 - name: Configure metrics, alerts and dashboards
   # The group monitoring need not exist.
   hosts: ~^monitoring$
+  vars_files: "{{ lookup('celery_platform') }}"
   become: true
   tasks:
     - name: Configure Alertmanager
-      ansible.builtin.import_role: {name: alertmanager, rolespec_validate: false}
+      ansible.builtin.import_role: {name: celery_platform.stack.alertmanager, rolespec_validate: false}
 
     - name: Configure Prometheus
-      ansible.builtin.import_role: {name: prometheus, rolespec_validate: false}
+      ansible.builtin.import_role: {name: celery_platform.stack.prometheus, rolespec_validate: false}
 
     - name: Configure the dashboards
-      ansible.builtin.import_role: {name: dashboards, rolespec_validate: false}
+      ansible.builtin.import_role: {name: celery_platform.stack.dashboards, rolespec_validate: false}

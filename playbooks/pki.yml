@@ -1,7 +1,8 @@
 ---
 - name: Create host certificates
   hosts: pki:!~^celery_alias$
+  vars_files: "{{ lookup('celery_platform') }}"
   become: true
   tasks:
     - name: Create certificates
-      ansible.builtin.import_role: {name: pki, rolespec_validate: false}
+      ansible.builtin.import_role: {name: celery_platform.stack.pki, rolespec_validate: false}

@@ -1,21 +1,26 @@
 ---
 # Judges all settings of all hosts before the first change: a mistake stops the run here, in one message.
 # With check_settings_without_hosts, for a lab whose hosts are not there yet, what only they can tell is left out.
+- name: Read which hosts belong to the deployment
+  import_playbook: hosts.yml
+
 - name: Check the inventory
   # Without any host, Ansible would skip every play and report success.
-  hosts: "{{ 'all' if groups['all'] else 'localhost' }}"
+  hosts: "{{ 'celery_platform' if groups['celery_platform'] | default([]) else 'localhost' }}"
+  vars_files: "{{ lookup('celery_platform') }}"
   gather_facts: false
   any_errors_fatal: true
   tags: [always]
   tasks:
     # A lab's hosts have no address yet, but one that stands for it.
     - name: Check for placeholder values and missing secrets
-      check_inventory:
+      celery_platform.stack.check_inventory:
       run_once: true
       when: not check_settings_without_hosts | default(false)
 
 - name: Check which hosts are reachable
-  hosts: all
+  hosts: ~^celery_platform$
+  vars_files: "{{ lookup('celery_platform') }}"
   gather_facts: "{{ not check_settings_without_hosts | default(false) }}"
   gather_subset: ["!all", "!min", distribution, dns, env, hardware, network, platform, python, virtual]
   tags: [always]
@@ -32,7 +37,8 @@
       when: ansible_play_hosts | length < ansible_play_hosts_all | length
 
 - name: Check all settings
-  hosts: all
+  hosts: ~^celery_platform$
+  vars_files: "{{ lookup('celery_platform') }}"
   gather_facts: false
   any_errors_fatal: true
   tags: [always]
@@ -41,7 +47,7 @@
   tasks:
     - name: Check the hosts and their role settings
       ansible.builtin.import_role:
-        name: common
+        name: celery_platform.stack.common
         tasks_from: preflight.yml
       vars:
         common_roles: "{{ site_roles }}"
@@ -49,7 +55,7 @@
     # With settings that are wrong it could not be told.
     - name: Check the RabbitMQ definitions against the cluster
       ansible.builtin.include_role:
-        name: rabbitmq
+        name: celery_platform.stack.rabbitmq
         tasks_from: compare.yml
       when:
         - not check_settings_without_hosts | default(false)
@@ -72,7 +78,7 @@
           {{ __problems | length }} {{ 'setting is' if __problems | length == 1 else 'settings are' }} invalid;
           {#- #} nothing was changed on any host.
 
-          {% for problem in __problems | grouped_problems %}
+          {% for problem in __problems | celery_platform.stack.grouped_problems %}
           {{ problem }}
 
           {% endfor %}
@@ -81,25 +87,27 @@
 
 - name: Check that the application can be packaged
   hosts: celery_worker:celery_beat
+  vars_files: "{{ lookup('celery_platform') }}"
   gather_facts: false
   any_errors_fatal: true
   tags: [always]
   tasks:
     - name: Create the application archive
       ansible.builtin.import_role:
-        name: celery_app
+        name: celery_platform.stack.celery_app
         tasks_from: pack.yml
       when: not site_keep_release
 
 - name: Check that the new settings strand no stored data
-  hosts: all
+  hosts: ~^celery_platform$
+  vars_files: "{{ lookup('celery_platform') }}"
   gather_facts: false
   any_errors_fatal: true
   tags: [always]
   tasks:
     - name: Read the shared variables
       ansible.builtin.import_role:
-        name: site
+        name: celery_platform.stack.site
 
     - name: Read the deployed and the new settings
       ansible.builtin.set_fact:

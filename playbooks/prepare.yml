@@ -2,29 +2,30 @@
 # Before anything else of the site changes: what cannot be built, or does not start, leaves all as it was.
 - name: Install the new application revision
   hosts: celery_worker:celery_beat
+  vars_files: "{{ lookup('celery_platform') }}"
   become: true
   # Where one host cannot run it, none changes what it runs.
   any_errors_fatal: true
   tasks:
     # Workers and beat need what it works out: the release, and what they are restarted for.
     - name: Install the application
-      ansible.builtin.import_role: {name: celery_app, rolespec_validate: false}
+      ansible.builtin.import_role: {name: celery_platform.stack.celery_app, rolespec_validate: false}
       tags: [celery_worker, celery_beat, celery_worker_start, celery_beat_start]
 
     - name: Configure the workers
-      ansible.builtin.import_role: {name: celery_worker, rolespec_validate: false}
+      ansible.builtin.import_role: {name: celery_platform.stack.celery_worker, rolespec_validate: false}
       when: "'celery_worker' in group_names"
       tags: [celery_worker_start]
 
     - name: Configure beat
-      ansible.builtin.import_role: {name: celery_beat, rolespec_validate: false}
+      ansible.builtin.import_role: {name: celery_platform.stack.celery_beat, rolespec_validate: false}
       when: "'celery_beat' in group_names"
       tags: [celery_beat_start]
 
     # On a new site only once its brokers are there, which the application may look for when it is loaded.
     - name: Check that the application starts on previously deployed hosts
       ansible.builtin.import_role:
-        name: celery_app
+        name: celery_platform.stack.celery_app
         tasks_from: check.yml
       when:
         - __common_probe.ownership.deployed

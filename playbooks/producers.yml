@@ -3,13 +3,15 @@
 - name: Configure producer services
   # The group need not exist.
   hosts: ~^celery_producer$
+  vars_files: "{{ lookup('celery_platform') }}"
   become: true
   tasks:
     - name: Configure producers
-      ansible.builtin.import_role: {name: celery_producer, rolespec_validate: false}
+      ansible.builtin.import_role: {name: celery_platform.stack.celery_producer, rolespec_validate: false}
 
 - name: Restart producer services, host by host
   hosts: ~^celery_producer$
+  vars_files: "{{ lookup('celery_platform') }}"
   become: true
   gather_facts: false
   serial: 1
@@ -17,11 +19,11 @@
   tasks:
     - name: Check that no earlier host became unreachable
       ansible.builtin.import_role:
-        name: common
+        name: celery_platform.stack.common
         tasks_from: turn.yml
       tags: [celery_producer]
 
     - name: Restart producer services
       ansible.builtin.import_role:
-        name: celery_producer
+        name: celery_platform.stack.celery_producer
         tasks_from: restart.yml

@@ -2,7 +2,8 @@
 - name: Configure RabbitMQ
   # The group rabbitmq need not exist.
   hosts: ~^rabbitmq$
+  vars_files: "{{ lookup('celery_platform') }}"
   become: true
   tasks:
     - name: Configure RabbitMQ
-      ansible.builtin.import_role: {name: rabbitmq, rolespec_validate: false}
+      ansible.builtin.import_role: {name: celery_platform.stack.rabbitmq, rolespec_validate: false}

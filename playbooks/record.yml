@@ -1,18 +1,20 @@
 ---
 # playbooks/operations/deployed.yml compares the inventory with this record. A run with tags deploys only some of the settings.
 - name: Create the record of the deployed settings
-  hosts: all
+  hosts: ~^celery_platform$
+  vars_files: "{{ lookup('celery_platform') }}"
   become: true
   gather_facts: false
   tasks:
     - name: Read the shared variables
       ansible.builtin.import_role:
-        name: site
+        name: celery_platform.stack.site
 
     - name: Create the record of the deployed settings
-      config_files:
+      celery_platform.stack.config_files:
         files:
-          - {path: "{{ site_settings_record }}", content: "{{ lookup('settings_digests') | to_nice_json }}", mode: "0600"}
+          - {path: "{{ site_settings_record }}", content: "{{ lookup('celery_platform.stack.settings_digests')
+              | to_nice_json }}", mode: "0600"}
       # The record configures nothing.
       changed_when: false
       when:

@@ -2,14 +2,16 @@
 # Neither of the groups need exist.
 - name: Configure Redis
   hosts: ~^redis$
+  vars_files: "{{ lookup('celery_platform') }}"
   become: true
   tasks:
     - name: Configure Redis
-      ansible.builtin.import_role: {name: redis, rolespec_validate: false}
+      ansible.builtin.import_role: {name: celery_platform.stack.redis, rolespec_validate: false}
 
 - name: Configure Sentinel
   hosts: ~^redis_sentinel$
+  vars_files: "{{ lookup('celery_platform') }}"
   become: true
   tasks:
     - name: Configure Sentinel
-      ansible.builtin.import_role: {name: redis_sentinel, rolespec_validate: false}
+      ansible.builtin.import_role: {name: celery_platform.stack.redis_sentinel, rolespec_validate: false}

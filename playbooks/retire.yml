@@ -1,11 +1,15 @@
 ---
 # Before the brokers forget its users: its workers finish their tasks.
+- name: Read which hosts belong to the deployment
+  import_playbook: hosts.yml
+
 - name: Remove retired applications
-  hosts: all:!~^celery_alias$
+  hosts: ~^celery_platform$:!~^celery_alias$
+  vars_files: "{{ lookup('celery_platform') }}"
   become: true
   gather_facts: false
   tasks:
     - name: Remove applications
       ansible.builtin.import_role:
-        name: celery_app
+        name: celery_platform.stack.celery_app
         tasks_from: retire.yml

@@ -1,18 +1,19 @@
 ---
 # After the next revision was checked, and before any deploy command or switch. The preflight has compared the settings; this adds the code.
 - name: Check that the new revision reads all stored data
-  hosts: all
+  hosts: ~^celery_platform$
+  vars_files: "{{ lookup('celery_platform') }}"
   gather_facts: false
   any_errors_fatal: true
   tags: [celery_app, celery_worker, celery_beat, celery_worker_start, celery_beat_start]
   tasks:
     - name: Read the shared variables
       ansible.builtin.import_role:
-        name: site
+        name: celery_platform.stack.site
 
     # One host of each application is enough: the first that still runs another revision.
     - name: Read the current and the next revision
-      celery_deployed:
+      celery_platform.stack.celery_deployed:
         compare: "{{ celery_app_name }}"
       become: true
       when:

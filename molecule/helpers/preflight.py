@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import functools
-import importlib
 import itertools
 import re
 import warnings
@@ -16,12 +15,13 @@ from ansible.inventory.manager import InventoryManager
 from ansible.parsing.dataloader import DataLoader
 from ansible.playbook.play_context import PlayContext
 from ansible.playbook.task import Task
-from ansible.plugins.loader import connection_loader, filter_loader, init_plugin_loader, lookup_loader
+from ansible.plugins.loader import connection_loader, filter_loader
 from ansible.template import Templar, trust_as_template
 from ansible.vars.hostvars import HostVars
 from ansible.vars.manager import VariableManager
+from ansible_collections.celery_platform.stack.plugins.action import check_settings, config_files
+from ansible_collections.celery_platform.stack.plugins.plugin_utils import ansible_patches
 
-from action import check_settings, config_files
 from helpers import REPOSITORY
 
 FACTS = {
@@ -62,11 +62,10 @@ MAIN = {
 VAULT = {"vault_redis_requirepass": SECRET, "vault_celery_app_redis_password": SECRET[::-1]}
 ONE_HOST = {"redis": ["one"], "celery_worker": ["one"], "celery_beat": ["one"]}
 
-init_plugin_loader()
+# Tests name filters without the collection's prefix.
 filter_loader.add_directory(str(REPOSITORY / "plugins" / "filter"))
-lookup_loader.add_directory(str(REPOSITORY / "plugins" / "lookup"))
 # As Ansible does before the first playbook.
-importlib.import_module("vars.faster_ansible")
+ansible_patches.apply()
 
 
 @functools.cache

@@ -1,8 +1,12 @@
 ---
 # Saves what Redis holds, encrypted, into a folder on this machine: tasks that wait or are scheduled, dead letters, results. A replica is
 # asked, if there is one. What RabbitMQ holds cannot be read without taking it: its quorum queues keep each message on three hosts.
+- name: Read which hosts belong to the deployment
+  import_playbook: ../hosts.yml
+
 - name: Check the inventory
-  hosts: "{{ 'all' if groups['all'] else 'localhost' }}"
+  hosts: "{{ 'celery_platform' if groups['celery_platform'] | default([]) else 'localhost' }}"
+  vars_files: "{{ lookup('celery_platform') }}"
   gather_facts: false
   tasks:
     - name: Check that the run includes a Redis host
@@ -10,6 +14,7 @@
 
 - name: Create a Redis backup on the controller
   hosts: redis
+  vars_files: "{{ lookup('celery_platform') }}"
   become: true
   gather_facts: false
   vars:
@@ -22,7 +27,7 @@
 
     - name: Read the shared variables
       ansible.builtin.import_role:
-        name: site
+        name: celery_platform.stack.site
 
     # A deploy refuses to remove a key that a kept backup needs.
     - name: Read which encryption keys the data needs
@@ -33,7 +38,7 @@
 
     - name: Create a Redis backup on the controller
       ansible.builtin.import_role:
-        name: redis
+        name: celery_platform.stack.redis
         tasks_from: backup.yml
         rolespec_validate: false
 
@@ -44,8 +49,8 @@
         mode: "0644"
       vars:
         ansible_become: false
-        __needed: "{{ __stored_answers | backup_key_ids(__backup_encrypted | map(attribute='celery_app_encryption_keys.0'))
-          if __backup_applications else [] }}"
+        __needed: "{{ __stored_answers | celery_platform.stack.backup_key_ids(__backup_encrypted
+          | map(attribute='celery_app_encryption_keys.0')) if __backup_applications else [] }}"
       delegate_to: localhost
       when: __redis_stored.path is defined
 

@@ -5,6 +5,7 @@
 
 - name: Configure facts for the containers
   hosts: all
+  vars_files: "{{ lookup('celery_platform') }}"
   gather_facts: false
   tasks:
     - name: Read the generated secrets
@@ -26,10 +27,11 @@
 
 - name: Configure the Compose project
   hosts: celery_worker[0]
+  vars_files: "{{ lookup('celery_platform') }}"
   connection: local
   gather_facts: false
   vars:
     ansible_become: false
     ansible_python_interpreter: "{{ ansible_playbook_python }}"
   roles:
-    - role: compose
+    - role: celery_platform.stack.compose

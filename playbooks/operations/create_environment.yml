@@ -2,6 +2,7 @@
 # make environment ENV=shop [FROM=quickstart|compose]: an inventory of one's own, as a copy of one of this project.
 - name: Create an environment
   hosts: localhost
+  vars_files: "{{ lookup('celery_platform') }}"
   connection: local
   gather_facts: false
   vars:
@@ -9,8 +10,12 @@
     __name: "{{ lookup('ansible.builtin.env', 'ENV') }}"
     __source: "{{ lookup('ansible.builtin.env', 'FROM') | default('production', true) }}"
   tasks:
+    - name: Read the shared variables
+      ansible.builtin.import_role:
+        name: celery_platform.stack.site
+
     - name: Copy the example inventory
-      create_environment:
+      celery_platform.stack.create_environment:
         name: "{{ __name }}"
         source: "{{ __source }}"
       register: __created

@@ -3,9 +3,13 @@
 #   -e "dead_letters_do='replay ID'"   what `celery-platform dead-letters` has: list, show, replay and purge, with their options
 #   -e dead_letters_application=<name>
 # Ansible cannot relay a confirmation prompt, so the command is confirmed here. Only `purge --all` requires an explicit --yes.
+- name: Read which hosts belong to the deployment
+  import_playbook: ../hosts.yml
+
 - name: Check the dead letter command
   # Not celery_worker: Ansible skips a play without hosts, and reports success.
-  hosts: all:localhost
+  hosts: ~^celery_platform$:localhost
+  vars_files: "{{ lookup('celery_platform') }}"
   gather_facts: false
   run_once: true
   any_errors_fatal: true
@@ -14,14 +18,14 @@
   tasks:
     - name: Read the shared variables
       ansible.builtin.import_role:
-        name: site
+        name: celery_platform.stack.site
 
     # Ansible splits -e name=value at spaces, and puts the remaining words into _raw_params.
     - name: Check that the command is complete
       ansible.builtin.assert:
         that:
           - _raw_params is not defined and __dead_letters_do is string
-          - __dead_letters_do | trim != '' and [__dead_letters_do] | invalid_commands | length == 0
+          - __dead_letters_do | trim != '' and [__dead_letters_do] | celery_platform.stack.invalid_commands | length == 0
         fail_msg: >-
           The command is incomplete, or has an unclosed quote. Write it as DO='replay ID', or as -e "dead_letters_do='replay ID'".
         quiet: true
@@ -31,13 +35,14 @@
         that: __dead_letters_do | split | first != 'purge' or '--all' not in __dead_letters_do or '--yes' in __dead_letters_do | split
         fail_msg: >-
           `purge --all` permanently deletes every matching dead letter. Review them with `list` and the same filters, then add --yes,
-          as in DO='purge --all --yes'. Nothing was deleted.
+          as in {{ "DO='purge --all --yes'" | celery_platform.stack.commands('dead-letters') }}. Nothing was deleted.
         quiet: true
 
     - name: Check that the application exists
       ansible.builtin.assert:
         that: dead_letters_application is not defined or dead_letters_application in site_applications | map(attribute='name')
-        fail_msg: "Unknown application. Set APP to one of: {{ site_applications | map(attribute='name') | join(', ') }}"
+        fail_msg: "Unknown application. Set {{ 'APP' | celery_platform.stack.commands('dead-letters') }} to one of: {{ site_applications
+          | map(attribute='name') | join(', ') }}"
         quiet: true
 
     - name: Check that a worker host can run the command
@@ -45,17 +50,20 @@
         that: __workers | length > 0 and __without_host | length == 0
         fail_msg: >-
           This run includes no host in celery_worker{{ ' for ' ~ __without_host | join(', ') if __without_host else '' }}, so the command
-          was not run. Check the inventory and --limit, or select an application with APP.
+          was not run. Check the inventory and --limit, or select an application with {{ 'APP'
+          | celery_platform.stack.commands('dead-letters') }}.
         quiet: true
       vars:
         __workers: "{{ groups['celery_worker'] | default([]) | select('in', ansible_play_hosts) }}"
-        __every: "{{ {'celery_worker': groups['celery_worker']} | applications(hostvars, __workers[0]) if __workers else [] }}"
-        __included: "{{ {'celery_worker': __workers} | applications(hostvars, __workers[0]) if __workers else [] }}"
+        __every: "{{ {'celery_worker': groups['celery_worker']} | celery_platform.stack.applications(hostvars, __workers[0]) if __workers
+          else [] }}"
+        __included: "{{ {'celery_worker': __workers} | celery_platform.stack.applications(hostvars, __workers[0]) if __workers else [] }}"
         __without_host: "{{ ([dead_letters_application] if dead_letters_application is defined else __every | map(attribute='name'))
           | reject('in', __included | map(attribute='name')) }}"
 
 - name: Show or change the dead letters
   hosts: celery_worker
+  vars_files: "{{ lookup('celery_platform') }}"
   become: true
   gather_facts: false
   vars:
@@ -67,7 +75,7 @@
 
     - name: Read the shared variables
       ansible.builtin.import_role:
-        name: site
+        name: celery_platform.stack.site
 
     - name: Run celery-platform dead-letters
       ansible.builtin.command:
@@ -82,5 +90,5 @@
 
     - name: Show the dead letters
       ansible.builtin.debug:
-        msg: "{{ celery_app_name }}:\n{{ __dead_letters.stdout | aligned }}"
+        msg: "{{ celery_app_name }}:\n{{ __dead_letters.stdout | celery_platform.stack.aligned }}"
       when: __dead_letters.stdout is defined

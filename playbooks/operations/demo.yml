@@ -2,11 +2,12 @@
 # Sends tasks through all queues: the example's own, or, for any other application, one of the platform's for each queue.
 - name: Run tasks in all queues
   hosts: celery_worker
+  vars_files: "{{ lookup('celery_platform') }}"
   gather_facts: false
   tasks:
     - name: Read the shared variables
       ansible.builtin.import_role:
-        name: site
+        name: celery_platform.stack.site
 
     - name: Run tasks in all queues
       ansible.builtin.command: timeout 120 celery-exec --application {{ celery_app_name }} {{ site_app_demo }}

@@ -6,19 +6,20 @@
     site_keep_release: true
 
 - name: Check that the inventory has no undeployed changes
-  hosts: all
+  hosts: ~^celery_platform$
+  vars_files: "{{ lookup('celery_platform') }}"
   become: true
   gather_facts: false
   any_errors_fatal: true
   vars:
     __recorded: "{{ __settings_record.content | b64decode | from_json }}"
-    __current: "{{ lookup('settings_digests') }}"
+    __current: "{{ lookup('celery_platform.stack.settings_digests') }}"
     __undeployed: "{{ (__recorded | dict2items | reject('in', __current | dict2items)
       + __current | dict2items | reject('in', __recorded | dict2items)) | map(attribute='key') | unique | sort }}"
   tasks:
     - name: Read the shared variables
       ansible.builtin.import_role:
-        name: site
+        name: celery_platform.stack.site
 
     - name: Read the deployed settings
       ansible.builtin.slurp:
@@ -31,7 +32,7 @@
       ansible.builtin.debug:
         msg: >-
           {{ inventory_hostname }} has no record of its deployed settings, so this run also applies any edits of the inventory. The next
-          `make deploy` creates the record.
+          `{{ 'make deploy' | celery_platform.stack.commands }}` creates the record.
       when: __settings_record.content is not defined
 
     # Settings that embed a secret differ while a rotation is unfinished.
@@ -40,7 +41,8 @@
         that: __undeployed | length == 0
         fail_msg: >-
           These settings have changed since the last complete deploy: {{ __undeployed | join(', ') }}. This operation would deploy them as a
-          side effect, so nothing was changed. Revert the edits, or deploy them first. `make deploy KEEP_RELEASE=yes` deploys settings
+          side effect, so nothing was changed. Revert the edits, or deploy them first. `{{ 'make deploy KEEP_RELEASE=yes'
+          | celery_platform.stack.commands }}` deploys settings
           without new code.
         quiet: true
       when:

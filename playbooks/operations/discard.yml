@@ -1,8 +1,12 @@
 ---
 # Deletes the tasks and dead letters that `make status` reports as unread: those of removed applications, queues and brokers.
 #   -e discard_sure=yes   without it, the data is only listed
+- name: Read which hosts belong to the deployment
+  import_playbook: ../hosts.yml
+
 - name: Remove tasks that no worker will read
-  hosts: all
+  hosts: ~^celery_platform$
+  vars_files: "{{ lookup('celery_platform') }}"
   gather_facts: false
   any_errors_fatal: true
   vars:
@@ -13,12 +17,12 @@
   tasks:
     - name: Read the shared variables
       ansible.builtin.import_role:
-        name: site
+        name: celery_platform.stack.site
 
     # An absent host may run the only worker for some of the data.
     - name: Check that the run includes all hosts
       ansible.builtin.assert:
-        that: groups['all'] | reject('in', ansible_play_hosts) | length == 0
+        that: groups['celery_platform'] | reject('in', ansible_play_hosts) | length == 0
         fail_msg: This operation needs all hosts of the inventory. Run it without --limit.
         quiet: true
       run_once: true
@@ -29,7 +33,7 @@
     - name: Check that the deletion is confirmed
       ansible.builtin.fail:
         msg: |-
-          Nothing was deleted. Add SURE=yes to delete this data permanently:
+          Nothing was deleted. Add {{ 'SURE=yes' | celery_platform.stack.commands('discard') }} to delete this data permanently:
           {% for found in __discard %}
           - {{ found.text }}
           {% endfor %}
@@ -39,7 +43,7 @@
       run_once: true
 
     - name: Remove the unread data
-      stored_data:
+      celery_platform.stack.stored_data:
         discard: "{{ __discard_rows | selectattr('broker', 'in', __discard_brokers) }}"
         redis: "{{ __redis_server if 'redis' in group_names else omit }}"
         rabbitmq: "{{ __rabbitmq_node if 'rabbitmq' in group_names else omit }}"
@@ -48,7 +52,8 @@
 
     - name: Show the deleted data
       ansible.builtin.debug:
-        msg: "{{ 'Would delete' if ansible_check_mode else 'Deleted' }} {{ __discard_rows | counted_items or 'nothing' }}."
+        msg: "{{ 'Would delete' if ansible_check_mode else 'Deleted' }} {{ __discard_rows | celery_platform.stack.counted_items
+          or 'nothing' }}."
       run_once: true
 
     - name: Check that no unread data remains

@@ -3,6 +3,7 @@
 # before it is taken away. `--limit` says which; with -e drain_state=active it takes tasks again.
 - name: Drain or undrain a host
   hosts: celery_worker:celery_beat
+  vars_files: "{{ lookup('celery_platform') }}"
   become: true
   gather_facts: false
   vars:
@@ -17,19 +18,20 @@
   tasks:
     - name: Read the shared variables
       ansible.builtin.import_role:
-        name: site
+        name: celery_platform.stack.site
 
     - name: Check that a host was specified
       ansible.builtin.assert:
         that: ansible_limit is defined
-        fail_msg: "No host was specified. Set HOST to one of: {{ ansible_play_hosts_all | join(', ') }}"
+        fail_msg: "No host was specified. Set {{ 'HOST' | celery_platform.stack.commands('drain') }} to one of: {{ ansible_play_hosts_all
+          | join(', ') }}"
         quiet: true
       run_once: true
 
     - name: Read the active tasks
       ansible.builtin.command:
         argv: [timeout, "60", celery-exec, --application, "{{ item }}", celery, inspect, active, --json, --timeout=3,
-               "--destination={{ [inventory_hostname] | worker_names(groups, hostvars) | join(',') }}"]
+               "--destination={{ [inventory_hostname] | celery_platform.stack.worker_names(groups, hostvars) | join(',') }}"]
       loop: "{{ __drain_applications }}"
       register: __drain_tasks
       changed_when: false
@@ -41,7 +43,8 @@
     - name: Show the active tasks and the queues left without workers
       ansible.builtin.debug:
         msg: |-
-          {% set tasks = __drain_tasks.results | map(attribute='stdout') | map('running_tasks', now().timestamp()) | flatten %}
+          {% set tasks = __drain_tasks.results | map(attribute='stdout') | map('celery_platform.stack.running_tasks', now().timestamp())
+          | flatten %}
           {% if __drain_tasks.results | rejectattr('rc', 'eq', 0) | length > 0 %}
           {{ inventory_hostname }} is finishing its active tasks. They cannot be counted because some workers did not reply.
           {%- else %}
@@ -58,7 +61,7 @@
       when: __drain
 
     - name: Drain or undrain the host
-      celery_drain:
+      celery_platform.stack.celery_drain:
         state: "{{ 'drained' if __drain else 'active' }}"
         note: since {{ now(utc=true, fmt='%Y-%m-%d %H:%M') }} UTC, by {{ lookup('ansible.builtin.env', 'USER') | default('root', true) }}
       register: __drained

@@ -3,8 +3,12 @@
 # Of an environment that is no lab, its name must be said once more.
 #   -e drill_fault=<one of __drill_faults>
 #   -e drill_sure=<name of the environment>
+- name: Read which hosts belong to the deployment
+  import_playbook: ../hosts.yml
+
 - name: Run the drill
-  hosts: all
+  hosts: ~^celery_platform$
+  vars_files: "{{ lookup('celery_platform') }}"
   become: true
   gather_facts: false
   any_errors_fatal: true
@@ -40,31 +44,33 @@
   tasks:
     - name: Read the shared variables
       ansible.builtin.import_role:
-        name: site
+        name: celery_platform.stack.site
 
     - name: Check that the fault name is valid
       ansible.builtin.assert:
         that: __drill_fault in __drill_faults
-        fail_msg: "Unknown fault {{ __drill_fault }}. Set FAULT to one of: {{ __drill_faults | join(', ') }}"
+        fail_msg: "Unknown fault {{ __drill_fault }}. Set {{ 'FAULT'
+          | celery_platform.stack.commands('drill') }} to one of: {{ __drill_faults | join(', ') }}"
         quiet: true
       run_once: true
 
     - name: Check that the drill was confirmed for this environment
       ansible.builtin.assert:
         that: __drill_in_lab or drill_sure | default('') == __drill_site
-        fail_msg: "{{ __drill_site }} is not a lab, and the drill causes a real failure. To confirm, add SURE={{ __drill_site }}"
+        fail_msg: "{{ __drill_site }} is not a lab, and the drill causes a real failure. To confirm, add {{ ('SURE=' ~ __drill_site)
+          | celery_platform.stack.commands('drill') }}"
         quiet: true
       run_once: true
 
     - name: Check that the fault does not affect the controller
       ansible.builtin.assert:
         that: not __drill_in_lab or __drill_fault != 'broker_disk_full'
-        fail_msg: FAULT=broker_disk_full cannot run in a lab, because it would fill this machine's disk. Choose another fault.
+        fail_msg: The fault broker_disk_full cannot run in a lab, because it would fill this machine's disk. Choose another fault.
         quiet: true
       run_once: true
 
     - name: Read the replication roles
-      redis_dump:
+      celery_platform.stack.redis_dump:
         server: "{{ __redis_server }}"
       when: "'redis' in group_names"
       register: __drill_role
@@ -102,12 +108,12 @@
       delay: 2
 
     - name: Create the report
-      drill_report:
+      celery_platform.stack.drill_report:
         tasks: "{{ hostvars[__drill_from].__drill_told.stdout | from_json }}"
         title: "{{ __drill_fault | replace('_', ' ') | capitalize }} on {{ __drill_on }} ({{ __drill_site }})"
         begun: "{{ hostvars[__drill_on].__drill_broken.stdout_lines | first }}"
         ended: "{{ hostvars[__drill_on].__drill_broken.stdout_lines | last }}"
-        dest: "{{ drill_directory | default(playbook_dir | dirname | dirname ~ '/drills/' ~ __drill_site) }}/{{
+        dest: "{{ drill_directory | default('drills' | celery_platform.stack.output_path ~ '/' ~ __drill_site) }}/{{
           now(utc=true, fmt='%Y-%m-%dT%H%M%SZ') }}-{{ __drill_fault }}"
       delegate_to: localhost
       become: false

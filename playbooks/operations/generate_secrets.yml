@@ -4,14 +4,19 @@
 # play, and not Ansible, opens its vault, and can say how.
 - name: Create missing secrets
   hosts: localhost
+  vars_files: "{{ lookup('celery_platform') }}"
   connection: local
   gather_facts: false
   vars:
     ansible_become: false
     ansible_python_interpreter: "{{ ansible_playbook_python }}"
   tasks:
+    - name: Read the shared variables
+      ansible.builtin.import_role:
+        name: celery_platform.stack.site
+
     - name: Create random values for missing secrets
-      generate_secrets:
+      celery_platform.stack.generate_secrets:
         inventory: "{{ secrets_inventory | default(hostvars[groups['all'] | first]['inventory_dir'], true) }}"
       register: __secrets
 
@@ -24,14 +29,15 @@
 
     - name: Show the names of the generated secrets
       vars:
-        __file: "{{ __secrets.vault | relpath(playbook_dir | dirname | dirname) }}"
+        __file: "{{ __secrets.vault | relpath('.' | celery_platform.stack.output_path) }}"
       ansible.builtin.debug:
         msg: |-
           Written to {{ __file }}: {{ __secrets.missing | join(', ') }}.
           {% if __secrets.encrypted %}
-          The file is encrypted. To view or edit it, run: .venv/bin/ansible-vault edit {{ __file }}
+          The file is encrypted. To view or edit it, run: {{ '.venv/bin/ansible-vault' | celery_platform.stack.commands }} edit {{ __file }}
           {% else %}
-          The file is in plain text. Before you commit or share it, run: .venv/bin/ansible-vault encrypt {{ __file }}
+          The file is in plain text. Before you commit or share it, run: {{ '.venv/bin/ansible-vault'
+          | celery_platform.stack.commands }} encrypt {{ __file }}
           {% endif %}
       when:
         - __secrets is changed

@@ -2,6 +2,7 @@
 # Lists the releases of each application with their history. Hosts of one application that differ from its first host are listed too.
 - name: Show the releases
   hosts: celery_worker:celery_beat
+  vars_files: "{{ lookup('celery_platform') }}"
   become: true
   gather_facts: false
   tasks:
@@ -10,16 +11,18 @@
 
     - name: Read the shared variables
       ansible.builtin.import_role:
-        name: site
+        name: celery_platform.stack.site
 
     - name: Read the releases
-      celery_releases:
+      celery_platform.stack.celery_releases:
         application: "{{ celery_app_name }}"
         releases: "{{ celery_app_home }}/releases"
       register: __releases
 
     - name: Show the releases
       ansible.builtin.debug:
-        msg: "{{ celery_app_name }} on {{ inventory_hostname }}:\n{{ (__releases.releases + __releases.removed) | release_table }}"
+        msg: "{{ celery_app_name }} on {{ inventory_hostname }}:\n{{ (__releases.releases + __releases.removed)
+          | celery_platform.stack.release_table }}"
       when: inventory_hostname == site_app_first_host
-        or __releases.releases | release_states != hostvars[site_app_first_host].__releases.releases | release_states
+        or __releases.releases | celery_platform.stack.release_states != hostvars[site_app_first_host].__releases.releases
+        | celery_platform.stack.release_states

@@ -3,6 +3,7 @@
 # It needs no inventory, which may have been deleted.
 - name: Remove the Compose project
   hosts: localhost
+  vars_files: "{{ lookup('celery_platform') }}"
   connection: local
   gather_facts: false
   vars:
@@ -13,7 +14,7 @@
   tasks:
     - name: Remove the Compose project
       ansible.builtin.import_role:
-        name: compose
+        name: celery_platform.stack.compose
         rolespec_validate: false
       vars:
         compose_state: absent

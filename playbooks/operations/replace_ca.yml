@@ -1,14 +1,18 @@
 ---
 # Replaces the private CA without downtime: hosts trust the next one before it signs, and the old one until all have new certificates. A
 # run that was interrupted is finished by the next one.
+- name: Read which hosts belong to the deployment
+  import_playbook: ../hosts.yml
+
 - name: Replace the CA if an earlier run was interrupted
-  hosts: all
+  hosts: ~^celery_platform$
+  vars_files: "{{ lookup('celery_platform') }}"
   gather_facts: false
   any_errors_fatal: true
   tasks:
     - name: Replace the signing CA
       ansible.builtin.import_role:
-        name: pki
+        name: celery_platform.stack.pki
         tasks_from: replace_ca.yml
         rolespec_validate: false
       when: (pki_ca_directory ~ '/old.crt') is file
@@ -20,13 +24,14 @@
     pki_next_ca: &first_stage "{{ (pki_ca_directory ~ '/old.crt') is not file }}"
 
 - name: Install the new CA alongside the old CA
-  import_playbook: ../../site.yml
+  import_playbook: ../site.yml
   vars:
     site_keep_release: true
     pki_next_ca: *first_stage
 
 - name: Replace the signing CA
-  hosts: all
+  hosts: ~^celery_platform$
+  vars_files: "{{ lookup('celery_platform') }}"
   gather_facts: false
   any_errors_fatal: true
   tasks:
@@ -37,17 +42,18 @@
 
     - name: Replace the signing CA
       ansible.builtin.import_role:
-        name: pki
+        name: celery_platform.stack.pki
         tasks_from: replace_ca.yml
         rolespec_validate: false
 
 - name: Create new certificates
-  import_playbook: ../../site.yml
+  import_playbook: ../site.yml
   vars:
     site_keep_release: true
 
 - name: Remove the old CA
-  hosts: all
+  hosts: ~^celery_platform$
+  vars_files: "{{ lookup('celery_platform') }}"
   gather_facts: false
   any_errors_fatal: true
   tasks:
@@ -58,11 +64,11 @@
 
     - name: Remove the old CA
       ansible.builtin.import_role:
-        name: pki
+        name: celery_platform.stack.pki
         tasks_from: forget_ca.yml
         rolespec_validate: false
 
 - name: Remove the old CA from the hosts
-  import_playbook: ../../site.yml
+  import_playbook: ../site.yml
   vars:
     site_keep_release: true

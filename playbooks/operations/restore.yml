@@ -3,8 +3,12 @@
 #   -e redis_restore_file=<path>   the backup; by default, the newest in redis_backup_directory
 #   -e redis_restore_merge=true    also if Redis already holds tasks
 #   -e redis_restore_again=true    also the tasks that an earlier restore of the same backup has added
+- name: Read which hosts belong to the deployment
+  import_playbook: ../hosts.yml
+
 - name: Check the inventory
-  hosts: "{{ 'all' if groups['all'] else 'localhost' }}"
+  hosts: "{{ 'celery_platform' if groups['celery_platform'] | default([]) else 'localhost' }}"
+  vars_files: "{{ lookup('celery_platform') }}"
   gather_facts: false
   tasks:
     - name: Check that the run includes a Redis host
@@ -13,6 +17,7 @@
 # One play that collects its errors and fails at the end: Ansible would otherwise stop with the workers drained.
 - name: Restore the backup
   hosts: ~^(redis|celery_worker|celery_beat)$
+  vars_files: "{{ lookup('celery_platform') }}"
   become: true
   gather_facts: false
   ignore_unreachable: true
@@ -26,7 +31,7 @@
   tasks:
     - name: Check the backup and the target Redis
       ansible.builtin.import_role:
-        name: redis
+        name: celery_platform.stack.redis
         tasks_from: restore_check.yml
         rolespec_validate: false
 
@@ -40,7 +45,7 @@
       when: __restore_has_workers and __restore_needed
       block:
         - name: Drain the host
-          celery_drain:
+          celery_platform.stack.celery_drain:
             state: drained
             note: "{{ __restore_note }}, since {{ now(utc=true, fmt='%Y-%m-%d %H:%M') }} UTC"
       rescue:
@@ -51,7 +56,7 @@
 
     - name: Restore the backup
       ansible.builtin.import_role:
-        name: redis
+        name: celery_platform.stack.redis
         tasks_from: restore.yml
         rolespec_validate: false
       when: inventory_hostname in __redis_masters and __restore_needed
@@ -61,14 +66,14 @@
       when: __restore_has_workers and not ansible_check_mode
       block:
         - name: Read who drained the host
-          celery_drain:
+          celery_platform.stack.celery_drain:
             state: active
           check_mode: true
           changed_when: false
           register: __restore_drain
 
         - name: Undrain the host
-          celery_drain:
+          celery_platform.stack.celery_drain:
             state: active
           register: __restore_undrained
           when: __restore_drain.note | default('') is match(__restore_note)
@@ -81,18 +86,19 @@
 
         - name: Show that the host stays drained
           ansible.builtin.debug:
-            msg: "{{ inventory_hostname }} stays drained ({{ __restore_drain.note }}). Undrain it with `make undrain`."
+            msg: "{{ inventory_hostname }} stays drained ({{ __restore_drain.note }}). Undrain it with `{{ 'make undrain'
+              | celery_platform.stack.commands }}`."
           when: __restore_drain.note | length > 0 and __restore_undrained is skipped
       rescue:
         - name: Read the error
           ansible.builtin.set_fact:
             __restore_undrain_error: |-
               The workers on {{ inventory_hostname }} may not be running: {{ ansible_failed_result.msg }}
-              Fix the cause, then run `make undrain HOST={{ inventory_hostname }}`.
+              Fix the cause, then run `{{ ('make undrain HOST=' ~ inventory_hostname) | celery_platform.stack.commands }}`.
 
     - name: Remove the decrypted backup
       ansible.builtin.import_role:
-        name: redis
+        name: celery_platform.stack.redis
         tasks_from: restore_cleanup.yml
         rolespec_validate: false
 

@@ -3,8 +3,12 @@
 # back, unless it completes an interrupted rollback (docs/runbooks/GoBack.md).
 #   -e rollback_to=<release>           a release that playbooks/operations/releases.yml lists; by default, the previous one
 #   -e rollback_application=<name>     where the site has several
+- name: Read which hosts belong to the deployment
+  import_playbook: ../hosts.yml
+
 - name: Check the release on all hosts
   hosts: celery_worker:celery_beat
+  vars_files: "{{ lookup('celery_platform') }}"
   become: true
   gather_facts: false
   # What one host lacks, or what does not start on one, becomes current on none.
@@ -16,18 +20,19 @@
 
     - name: Read the shared variables
       ansible.builtin.import_role:
-        name: site
+        name: celery_platform.stack.site
 
     - name: Check that a valid application was specified
       ansible.builtin.assert:
         that: rollback_application | default('') in site_applications | map(attribute='name')
           or site_applications | length == 1 and rollback_application is not defined
-        fail_msg: "Missing or unknown application. Set APP to one of: {{ site_applications | map(attribute='name') | join(', ') }}"
+        fail_msg: "Missing or unknown application. Set {{ 'APP'
+          | celery_platform.stack.commands('rollback') }} to one of: {{ site_applications | map(attribute='name') | join(', ') }}"
         quiet: true
       run_once: true
 
     - name: Read the installed releases
-      celery_releases: &releases
+      celery_platform.stack.celery_releases: &releases
         application: "{{ celery_app_name }}"
         releases: "{{ celery_app_home }}/releases"
       register: __rollback_kept
@@ -39,26 +44,26 @@
         - name: Read the target from the release histories
           ansible.builtin.set_fact:
             __rollback_plan: "{{ site_app_hosts | select('in', ansible_play_hosts) | list
-              | rollback_plan(hostvars, '__rollback_kept', rollback_to | default('') | string) }}"
+              | celery_platform.stack.rollback_plan(hostvars, '__rollback_kept', rollback_to | default('') | string) }}"
 
         - name: Check that there is a release to roll back to
           ansible.builtin.assert:
             that: __rollback_plan.releases | length > 0
             fail_msg: |-
               There is no previous release of {{ celery_app_name }} that is known to have worked. Nothing was changed.
-              To run another release, name it with TO=<release>.
-              {{ __rollback_kept.releases | release_table }}
+              To run another release, name it with {{ 'TO=<release>' | celery_platform.stack.commands('rollback') }}.
+              {{ __rollback_kept.releases | celery_platform.stack.release_table }}
             quiet: true
 
         - name: Configure the release to roll back to
-          celery_releases:
+          celery_platform.stack.celery_releases:
             <<: *releases
             choose: "{{ __rollback_plan.releases[inventory_hostname] }}"
           register: __rollback
 
     - name: Check that the release starts with the current settings
       ansible.builtin.import_role:
-        name: celery_app
+        name: celery_platform.stack.celery_app
         tasks_from: check.yml
       vars:
         __celery_app_revision_contents: ["*"]
@@ -72,13 +77,14 @@
 
 - name: Run the rollback commands
   hosts: celery_worker:celery_beat
+  vars_files: "{{ lookup('celery_platform') }}"
   become: true
   gather_facts: false
   any_errors_fatal: true
   tasks:
     - name: Run the rollback commands
       ansible.builtin.import_role:
-        name: celery_app
+        name: celery_platform.stack.celery_app
         tasks_from: commands.yml
       vars:
         __celery_app_commands: {kind: rollback, revision: current, list: "{{ celery_app_rollback_commands }}"}
@@ -88,19 +94,20 @@
 
 - name: Start the release, host by host
   hosts: celery_worker:celery_beat
+  vars_files: "{{ lookup('celery_platform') }}"
   become: true
   gather_facts: false
-  serial: "{{ hostvars[groups['all'] | first].celery_app_deploy_serial | default(1) }}"
+  serial: "{{ hostvars[groups['celery_platform'] | first].celery_app_deploy_serial | default(1) }}"
   any_errors_fatal: true
   tasks:
     - name: Check that no earlier host became unreachable
       ansible.builtin.import_role:
-        name: common
+        name: celery_platform.stack.common
         tasks_from: turn.yml
 
     - name: Start the release
       ansible.builtin.import_role:
-        name: celery_app
+        name: celery_platform.stack.celery_app
         tasks_from: activate.yml
       vars:
         __celery_app_rollback: "{{ __rollback_plan.direction }}"
@@ -110,13 +117,14 @@
 
 - name: Show the active release
   hosts: celery_worker:celery_beat
+  vars_files: "{{ lookup('celery_platform') }}"
   become: true
   gather_facts: false
   any_errors_fatal: true
   tasks:
     - name: Read the shared variables
       ansible.builtin.import_role:
-        name: site
+        name: celery_platform.stack.site
 
     - name: Check that all hosts were rolled back
       vars:
@@ -133,7 +141,7 @@
         - inventory_hostname == site_app_first_host
 
     - name: Configure the next rollback to go further back
-      celery_releases:
+      celery_platform.stack.celery_releases:
         <<: *releases
         finish: true
       when: __rollback is not skipped
@@ -142,10 +150,11 @@
       ansible.builtin.debug:
         msg: |-
           {{ celery_app_name }} {{ 'would run' if ansible_check_mode else 'runs' }} {{ __rollback.chosen.name }}, built {{
-            __rollback.chosen.built }} UTC from {{ __rollback.chosen.source }}. The next `make deploy` deploys celery_app_source again.
+            __rollback.chosen.built }} UTC from {{ __rollback.chosen.source }}. The next deploy installs celery_app_source again.
           {%- if __rollback_plan.resumed %}
 
-          This run completes an interrupted rollback. To go further back, run `make rollback` again.
+          This run completes an interrupted rollback. To go further back, run `{{ 'make rollback'
+          | celery_platform.stack.commands }}` again.
           {%- endif %}
           {%- if __rollback_plan.commands_done and celery_app_rollback_commands %}
 

@@ -8,7 +8,8 @@
   import_playbook: deployed.yml
 
 - name: Create new secrets in the vault
-  hosts: all
+  hosts: ~^celery_platform$
+  vars_files: "{{ lookup('celery_platform') }}"
   gather_facts: false
   any_errors_fatal: true
   vars:
@@ -16,7 +17,7 @@
   tasks:
     - name: Read the shared variables
       ansible.builtin.import_role:
-        name: site
+        name: celery_platform.stack.site
 
     - name: Read the secrets that the services use
       ansible.builtin.debug:
@@ -29,7 +30,7 @@
       register: __rotate_known
 
     - name: Create new secrets alongside the current secrets
-      generate_secrets:
+      celery_platform.stack.generate_secrets:
         inventory: "{{ inventory_dir }}"
         rotation: begun
         names: "{{ (rotate_names | default('*')).split(',') }}"
@@ -41,7 +42,8 @@
     - name: Check that at least one secret matches
       ansible.builtin.assert:
         that: __rotate_begun.under_way or __rotate_begun.names | length > 0
-        fail_msg: "No rotatable secret in group_vars/all/vault.yml matches {{ rotate_names | default('*') }}. Check the value of SECRETS."
+        fail_msg: "No rotatable secret in group_vars/all/vault.yml matches {{ rotate_names
+          | default('*') }}. Check the value of {{ 'SECRETS' | celery_platform.stack.commands('rotate') }}."
         quiet: true
       run_once: true
 
@@ -59,12 +61,13 @@
       no_log: true
 
 - name: Configure services to accept old and new secrets
-  import_playbook: ../../site.yml
+  import_playbook: ../site.yml
   vars:
     site_keep_release: true
 
 - name: Remove the old secrets
-  hosts: all
+  hosts: ~^celery_platform$
+  vars_files: "{{ lookup('celery_platform') }}"
   gather_facts: false
   any_errors_fatal: true
   vars:
@@ -78,8 +81,9 @@
     - name: Show how to finish the rotation
       ansible.builtin.debug:
         msg: >-
-          Paused. The new secrets are in the vault, and the old secrets are still valid. Update your other clients, then run `make rotate`
-          without PAUSE. RabbitMQ accepts one password per user, so it switches to the new passwords only then.
+          Paused. The new secrets are in the vault, and the old secrets are still valid. Update your other clients, then run
+          `{{ 'make rotate' | celery_platform.stack.commands }}` without {{ 'PAUSE' | celery_platform.stack.commands('rotate') }}.
+          RabbitMQ accepts one password per user, so it switches to the new passwords only then.
       when: rotate_pause | default(false) | bool
       run_once: true
 
@@ -88,7 +92,7 @@
       when: rotate_pause | default(false) | bool
 
     - name: Remove the previous secrets from the vault
-      generate_secrets:
+      celery_platform.stack.generate_secrets:
         inventory: "{{ inventory_dir }}"
         rotation: ended
       run_once: true
@@ -101,7 +105,7 @@
       no_log: true
 
 - name: Configure services to accept only the new secrets
-  import_playbook: ../../site.yml
+  import_playbook: ../site.yml
   vars:
     site_keep_release: true
   when: not rotate_pause | default(false) | bool

@@ -2,14 +2,19 @@
 # Shows what runs where, who is master, what waits, and how long certificates last; fails if something is wrong.
 #   -e status_format=json   for machines
 #   -e status_strict=false  only warn of the problems that do not block an upgrade
+- name: Read which hosts belong to the deployment
+  import_playbook: ../hosts.yml
+
 - name: Show the deployment status
-  hosts: all
+  hosts: ~^celery_platform$
+  vars_files: "{{ lookup('celery_platform') }}"
   gather_facts: false
   vars:
-    __status: "{{ hostvars | site_status(ansible_play_hosts_all, ansible_play_hosts, __status_queues.results | default([])) }}"
+    __status: "{{ hostvars | celery_platform.stack.site_status(ansible_play_hosts_all, ansible_play_hosts, __status_queues.results
+      | default([])) }}"
     # Problems that make an upgrade unsafe.
-    __blocking_problems: "{{ __status.problems
-      + (['A secret rotation was interrupted. Run `make rotate` to finish it.'] if site_previous_secrets else []) }}"
+    __blocking_problems: "{{ __status.problems + (['A secret rotation was interrupted. Run `make rotate` to finish it.'
+      | celery_platform.stack.commands] if site_previous_secrets else []) }}"
     # Problems that fail `make status`, but do not stop `make upgrade`.
     __nonblocking_problems: "{{ __status.nonblocking_problems + __redis_backup_status.problems
       + __stored_unread | map(attribute='text') }}"
@@ -19,11 +24,11 @@
   tasks:
     - name: Read the shared variables
       ansible.builtin.import_role:
-        name: site
+        name: celery_platform.stack.site
 
     # Of a machine once, by the name that is no alias.
     - name: Read the state of the services
-      service_status:
+      celery_platform.stack.service_status:
         units:
           ["celery-*", nftables-celery, log-forwarder, "{{ site_redis_server }}*", "{{ site_redis_sentinel }}", rabbitmq-server, flower,
            nginx, "prometheus*"]
@@ -32,7 +37,7 @@
       register: __status_services
 
     - name: Read the state of the brokers
-      broker_status:
+      celery_platform.stack.broker_status:
         redis: "{{ __redis_server if 'redis' in group_names else omit }}"
         rabbitmq: "{{ __rabbitmq_node if 'rabbitmq' in group_names else omit }}"
       become: true
@@ -40,7 +45,7 @@
       register: __status_brokers
 
     - name: Read the active release
-      celery_releases:
+      celery_platform.stack.celery_releases:
         application: "{{ celery_app_name }}"
         releases: "{{ celery_app_home }}/releases"
       become: true
@@ -49,7 +54,7 @@
 
     - name: Check the certificates
       ansible.builtin.import_role:
-        name: pki
+        name: celery_platform.stack.pki
         tasks_from: status.yml
       when:
         - "'pki' in group_names"
@@ -57,7 +62,7 @@
 
     - name: Check the backups
       ansible.builtin.import_role:
-        name: redis
+        name: celery_platform.stack.redis
         tasks_from: backup_status.yml
         rolespec_validate: false
 
@@ -76,7 +81,8 @@
     - name: Read the queue lengths
       ansible.builtin.command: timeout 60 celery-exec --application {{ item.application }} celery-platform queues --json
       become: true
-      loop: "{{ hostvars | queue_readers(groups['celery_worker'] | default([]), ansible_play_hosts_all, ansible_play_hosts) }}"
+      loop: "{{ hostvars | celery_platform.stack.queue_readers(groups['celery_worker']
+        | default([]), ansible_play_hosts_all, ansible_play_hosts) }}"
       delegate_to: "{{ item.host or inventory_hostname }}"
       run_once: true
       register: __status_queues
@@ -93,7 +99,8 @@
       vars:
         __json: "{{ __status | combine({'problems': __blocking_problems + __nonblocking_problems,
           'nonblocking_problems': __nonblocking_problems, 'backups': __backups}) | to_nice_json }}"
-        __table: "{{ __status | status_table(lookup('ansible.builtin.config', 'DEFAULT_STDOUT_CALLBACK') == 'progress') }}"
+        __table: "{{ __status
+          | celery_platform.stack.status_table(lookup('ansible.builtin.config', 'DEFAULT_STDOUT_CALLBACK') == 'progress') }}"
         __last_backup: "{{ '\n\n' ~ __redis_backup_status.summary if __redis_backup_status.summary else '' }}"
       run_once: true
 

@@ -3,15 +3,19 @@
 # The next run finishes an interrupted one. Hosts are never rebooted. See docs/runbooks/UpgradePackages.md.
 
 # The status check would report a worker that is still finishing its tasks as a problem.
+- name: Read which hosts belong to the deployment
+  import_playbook: ../hosts.yml
+
 - name: Wait for the restarts of an interrupted upgrade
-  hosts: all:!~^celery_alias$
+  hosts: ~^celery_platform$:!~^celery_alias$
+  vars_files: "{{ lookup('celery_platform') }}"
   become: true
   gather_facts: false
   # The status check reports them.
   ignore_unreachable: true
   tasks:
     - name: Wait for services that are restarting
-      outdated_services:
+      celery_platform.stack.outdated_services:
         state: settled
 
 - name: Check the deployment status before upgrading
@@ -20,14 +24,15 @@
     status_strict: false
 
 - name: Check for package upgrades
-  hosts: all:!~^celery_alias$
+  hosts: ~^celery_platform$:!~^celery_alias$
+  vars_files: "{{ lookup('celery_platform') }}"
   become: true
   gather_facts: false
   any_errors_fatal: true
   tasks:
     - name: Read the shared variables
       ansible.builtin.import_role:
-        name: site
+        name: celery_platform.stack.site
 
     # A separate task, because check mode does not update the lists.
     - name: Reload the apt package lists
@@ -52,9 +57,10 @@
 
     - name: Check that Python keeps its minor version
       ansible.builtin.assert:
-        that: not __upgrade_planned.stdout | python_change
+        that: not __upgrade_planned.stdout | celery_platform.stack.python_change
         fail_msg: >-
-          apt would upgrade Python from {{ __upgrade_planned.stdout | python_change }} on {{ inventory_hostname }}, but the running
+          apt would upgrade Python from {{ __upgrade_planned.stdout
+          | celery_platform.stack.python_change }} on {{ inventory_hostname }}, but the running
           release was built for the installed version. No package was changed. Restore the apt sources of the host's Debian release.
           To move to the next release, see docs/runbooks/UpgradePackages.md.
         quiet: true
@@ -68,23 +74,25 @@
     rabbitmq_upgrade: true
 
 - name: Start the upgrade
-  hosts: all:!~^celery_alias$
+  hosts: ~^celery_platform$:!~^celery_alias$
+  vars_files: "{{ lookup('celery_platform') }}"
   become: true
   gather_facts: false
   any_errors_fatal: true
   tasks:
     - name: Create a record of the packages and services
-      upgrade_record:
+      celery_platform.stack.upgrade_record:
         state: started
 
 - name: Upgrade Redis
   hosts: ~^redis$
+  vars_files: "{{ lookup('celery_platform') }}"
   become: true
   gather_facts: false
   tasks:
     - name: Upgrade Redis
       ansible.builtin.import_role:
-        name: redis
+        name: celery_platform.stack.redis
         tasks_from: upgrade.yml
 
 - name: Upgrade RabbitMQ
@@ -92,7 +100,8 @@
   vars: *keep_release
 
 - name: Upgrade all other packages, host by host
-  hosts: all:!~^celery_alias$
+  hosts: ~^celery_platform$:!~^celery_alias$
+  vars_files: "{{ lookup('celery_platform') }}"
   become: true
   gather_facts: false
   serial: 1
@@ -103,22 +112,22 @@
   tasks:
     - name: Check that no earlier host became unreachable
       ansible.builtin.import_role:
-        name: common
+        name: celery_platform.stack.common
         tasks_from: turn.yml
 
     - name: Read the shared variables
       ansible.builtin.import_role:
-        name: site
+        name: celery_platform.stack.site
 
     # A drain lasts as long as the longest task. Where that would stall a queue, the workers keep running until their own restart.
     - name: Drain the host if other hosts can do its work
-      celery_drain:
+      celery_platform.stack.celery_drain:
         state: drained
         note: for an upgrade, since {{ now(utc=true, fmt='%Y-%m-%d %H:%M') }} UTC
       when:
         - __upgrade_names | length > 0
         - __upgrade_is_due
-        - __upgrade_names | is_redundant(hostvars, groups['all'])
+        - __upgrade_names | celery_platform.stack.is_redundant(hostvars, groups['celery_platform'])
 
     - name: Install package upgrades
       ansible.builtin.apt: *upgrade
@@ -128,39 +137,42 @@
 
     # Also after an interrupted run. An operator's drain has a different note, and stays.
     - name: Undrain the host
-      celery_drain:
+      celery_platform.stack.celery_drain:
         state: active
         only_note: for an upgrade
       when: __upgrade_names | length > 0
 
     # Also if no package was due: unattended-upgrades replaces libraries, too.
     - name: Restart services that use replaced libraries
-      outdated_services:
+      celery_platform.stack.outdated_services:
         exclude: ["{{ site_redis_server }}.service", "{{ site_redis_sentinel }}.service", rabbitmq-server.service, epmd.service]
 
 # The brokers come last, so that the tasks that the workers were finishing keep their connections.
 - name: Restart Redis if it uses replaced libraries
   hosts: ~^redis$
+  vars_files: "{{ lookup('celery_platform') }}"
   become: true
   gather_facts: false
   tasks:
     - name: Restart Redis
       ansible.builtin.import_role:
-        name: redis
+        name: celery_platform.stack.redis
         tasks_from: restart_outdated.yml
 
 - name: Restart Sentinel if it uses replaced libraries
   hosts: ~^redis_sentinel$
+  vars_files: "{{ lookup('celery_platform') }}"
   become: true
   gather_facts: false
   tasks:
     - name: Restart Sentinel
       ansible.builtin.import_role:
-        name: redis_sentinel
+        name: celery_platform.stack.redis_sentinel
         tasks_from: restart_outdated.yml
 
 - name: Restart RabbitMQ if it uses replaced libraries
   hosts: ~^rabbitmq$
+  vars_files: "{{ lookup('celery_platform') }}"
   become: true
   gather_facts: false
   serial: 1
@@ -168,21 +180,22 @@
   tasks:
     - name: Check that no earlier host became unreachable
       ansible.builtin.import_role:
-        name: common
+        name: celery_platform.stack.common
         tasks_from: turn.yml
 
     - name: Restart RabbitMQ
       ansible.builtin.import_role:
-        name: rabbitmq
+        name: celery_platform.stack.rabbitmq
         tasks_from: restart_outdated.yml
 
 - name: Show the results of the upgrade
-  hosts: all:!~^celery_alias$
+  hosts: ~^celery_platform$:!~^celery_alias$
+  vars_files: "{{ lookup('celery_platform') }}"
   become: true
   gather_facts: false
   tasks:
     - name: Read the changes
-      upgrade_record:
+      celery_platform.stack.upgrade_record:
         state: finished
       register: __upgrade_result
 
@@ -196,7 +209,7 @@
 
     - name: Show the upgraded packages and the restarted services
       ansible.builtin.debug:
-        msg: "{{ __upgrade_result | upgrade_report(inventory_hostname) }}{{ __reboot if __needs_reboot else '' }}"
+        msg: "{{ __upgrade_result | celery_platform.stack.upgrade_report(inventory_hostname) }}{{ __reboot if __needs_reboot else '' }}"
       vars:
         __needs_reboot: "{{ __upgrade_reboot.results[0].stat.exists or (__upgrade_reboot.results[1].stat.exists
           and __upgrade_reboot.results[1].stat.lnk_source | basename != 'vmlinuz-' ~ ansible_facts['kernel']) }}"
@@ -205,6 +218,7 @@
     - name: Check that no service still uses replaced libraries
       ansible.builtin.assert:
         that: __upgrade_result.outdated | length == 0
-        fail_msg: "These services still use replaced libraries: {{ __upgrade_result.outdated | join(', ') }}. Run `make upgrade` again."
+        fail_msg: "These services still use replaced libraries: {{ __upgrade_result.outdated | join(', ') }}. Run `{{ 'make upgrade'
+          | celery_platform.stack.commands }}` again."
         quiet: true
       when: not ansible_check_mode

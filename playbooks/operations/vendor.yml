@@ -8,11 +8,12 @@
     packages_vendor: false
 
 - name: Copy missing packages to the controller
-  hosts: all:!celery_alias
+  hosts: ~^celery_platform$:!celery_alias
+  vars_files: "{{ lookup('celery_platform') }}"
   gather_facts: false
   any_errors_fatal: true
   tasks:
     - name: Copy missing packages to the controller
       ansible.builtin.import_role:
-        name: packages
+        name: celery_platform.stack.packages
         tasks_from: gather.yml

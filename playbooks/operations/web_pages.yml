@@ -2,10 +2,11 @@
 # Shows where to open Flower and the dashboards. It connects to no host.
 - name: Show the address of the web pages
   hosts: ~^(celery_flower|monitoring)$
+  vars_files: "{{ lookup('celery_platform') }}"
   gather_facts: false
   tasks:
     - name: Show the address of the web pages
       ansible.builtin.import_role:
-        name: monitoring_proxy
+        name: celery_platform.stack.monitoring_proxy
         tasks_from: address.yml
         rolespec_validate: false

@@ -3,7 +3,8 @@
 # difference could do so, which lets a deploy repair a broker that is down.
 - name: Read the changes that could strand stored data
   ansible.builtin.set_fact:
-    __stored_plans: "{{ hostvars | storage_plans(groups, ansible_play_hosts, '__stored_revisions', __stored_data_moves | default(false)) }}"
+    __stored_plans: "{{ hostvars | celery_platform.stack.storage_plans(groups, ansible_play_hosts, '__stored_revisions', __stored_data_moves
+      | default(false)) }}"
   run_once: true
 
 - name: Check the stored data

@@ -9,7 +9,7 @@
     __stored_refused: "{{ __findings | rejectattr('application', 'in', site_abandon_data) }}"
     __stored_abandoned: "{{ __findings | selectattr('application', 'in', site_abandon_data) }}"
   vars:
-    __findings: "{{ __stored_plans | stranded_data(__stored_answers, site_backup_keys) }}"
+    __findings: "{{ __stored_plans | celery_platform.stack.stranded_data(__stored_answers, site_backup_keys) }}"
   run_once: true
 
 - name: Check that no stored data is stranded
@@ -21,8 +21,9 @@
       - {{ finding.text }}
       {% endfor %}
 
-      To continue anyway and abandon this data, add ABANDON={{ __applications | join(',') }} to `make deploy` or `make rollback`,
-      or pass -e '{{ {"site_abandon_data": __applications} | to_json }}' to ansible-playbook.
+      To continue anyway and abandon this data, run the command again with {{ ('ABANDON=' ~ __applications | join(','))
+        | celery_platform.stack.commands('deploy') }}.
+      With ansible-playbook, the variable is site_abandon_data.
   vars:
     __applications: "{{ __stored_refused | map(attribute='application') | unique }}"
   when: __stored_refused | length > 0
@@ -31,7 +32,8 @@
 - name: Show the abandoned data
   ansible.builtin.debug:
     msg: |-
-      Continuing because of site_abandon_data. Nothing is deleted, and `make status` reports tasks that remain unread.
+      Continuing because of site_abandon_data. Nothing is deleted, and `{{ 'make status'
+      | celery_platform.stack.commands }}` reports tasks that remain unread.
       {% for finding in __stored_abandoned %}
       - {{ finding.text }}
       {% endfor %}

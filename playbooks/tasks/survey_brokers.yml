@@ -1,7 +1,7 @@
 ---
 # Makes the surveys in `__stored_surveys`, and leaves the answers of all hosts in `__stored_answers`.
 - name: Read the stored data from the brokers
-  stored_data:
+  celery_platform.stack.stored_data:
     surveys: "{{ __own_surveys }}"
     redis: "{{ __redis_server if 'redis' in group_names else omit }}"
     rabbitmq: "{{ __rabbitmq_node if 'rabbitmq' in group_names else omit }}"

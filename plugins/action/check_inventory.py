@@ -17,6 +17,9 @@ from typing import Any, NamedTuple
 
 from ansible.parsing.vault import is_encrypted
 from ansible.plugins.action import ActionBase
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.commands import adapted
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.paths import PLAYBOOKS, shown
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.variable_names import PREFIX, aliased, settings_among
 
 try:
     # Where a value was read: internal to ansible-core 2.19, and used in messages only.
@@ -31,7 +34,6 @@ EXAMPLE = re.compile(
     r"|(?<![\w.-])(?:[\w-]+\.)*example\.(?:com|net|org)(?![\w-]|\.\w)",
     re.IGNORECASE,
 )
-PLAYBOOKS = Path(__file__).resolve().parents[2] / "playbooks"
 #: A variable of the vault in a template, unless it has a default there.
 REFERENCE = re.compile(r"\b(vault_\w+)\b(?!\s*\|\s*(?:default|d)\b)")
 
@@ -61,9 +63,19 @@ def texts_in(value: Any) -> Iterator[str]:
             yield from texts_in(item)
 
 
-def shown(path: Path) -> str:
-    """Return a path as a reader types it: relative to the current folder where it lies below that."""
-    return str(path.relative_to(Path.cwd())) if path.is_relative_to(Path.cwd()) else str(path)
+def used_variables(values: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the collection's settings among a host's variables, Ansible's own, and the variables that these refer to."""
+    overridden = aliased(values)
+    waiting = {PREFIX + name if name in overridden else name for name in settings_among(values)}
+    waiting |= {name for name in values if name.startswith("ansible_") and name != "ansible_facts"} | {"inventory_file"}
+    used: dict[str, Any] = {}
+    while waiting := {name for name in waiting if name in values and name not in used}:
+        used |= {name: values[name] for name in waiting}
+        waiting = {
+            word for name in waiting for text in texts_in(values[name]) if re.search("{[{%]", text) for word in re.findall(r"\w+", text)
+        }
+        waiting -= {"groups", "hostvars", "ansible_facts"}
+    return used
 
 
 @functools.cache
@@ -91,17 +103,22 @@ class ActionModule(ActionBase):
         """Fail with one message that lists all that is wrong, by file and line."""
         result: dict[str, Any] = super().run(tmp, task_vars)
         variables = task_vars or {}
-        if not variables["groups"]["all"]:
+        if not (members := variables["groups"].get("celery_platform")):
             sources = ", ".join(shown(Path(source)) for source in variables["ansible_inventory_sources"])
-            return result | {"failed": True, "msg": f"The inventory has no hosts: {sources}. See inventories/production/hosts.yml."}
+            which = " in a group such as redis or celery_worker" if variables["groups"]["all"] else ""
+            return result | {"failed": True, "msg": f"The inventory has no hosts{which}: {sources}. See docs/application.md."}
         inventory = Path(variables.get("inventory_dir") or Path.cwd())
-        hosts = {host: variables["hostvars"].raw_get(host) for host in variables["groups"]["all"]}
+        hosts = {host: variables["hostvars"].raw_get(host) for host in members}
         known = {name for values in hosts.values() for name in values}
         problems: set[tuple[Place, str]] = set()
         missing: set[str] = set()
         for host in variables["ansible_play_hosts_all"]:
             ignored = self._templar.template(hosts[host].get("check_settings_ignore") or [])
-            own = {name: value for name, value in hosts[host].items() if not any(fnmatch.fnmatch(name, glob) for glob in ignored)}
+            own = {
+                name: value
+                for name, value in used_variables(hosts[host]).items()
+                if not any(fnmatch.fnmatch(name, glob) for glob in ignored)
+            }
             problems |= set(self._problems(host, own))
             missing |= {name for text in texts_in(own) if "{{" in text for name in REFERENCE.findall(text)} - known
         # Alone, they are for check_settings to report, with all else that is wrong with the settings.
@@ -117,20 +134,18 @@ class ActionModule(ActionBase):
                 file = place.file
                 message += ["", file]
             message.append(f"    line {place.line}: {text}" if place.line else f"    {text}")
-        return result | {"failed": True, "msg": "\n".join(message)}
+        return result | {"failed": True, "msg": adapted("\n".join(message))}
 
     @staticmethod
     def _problems(host: str, values: Mapping[str, Any]) -> Iterator[tuple[Place, str]]:
         file = Place(shown(Path(values.get("inventory_file") or "")), 0)
         if "ansible_host" not in values and EXAMPLE.search(host):
             yield file, f"The host {host} is a placeholder. Replace it with your own host."
-        used = {name for text in texts_in(values) for name in re.findall(r"\bvault_\w+", text)}
         for name, value in values.items():
-            unused = name.startswith("vault_") and name not in used
             for text in texts_in(value):
                 place = place_of(text) or (file if name == "ansible_host" else None)
                 # Only the example is shown: the rest may be a secret.
-                if place and not unused and (found := EXAMPLE.search(text)):
+                if place and (found := EXAMPLE.search(text)):
                     of = f" of {host}" if name == "ansible_host" else ""
                     yield place, f"{name}{of} is a placeholder ({found[0]}). Replace it with your own value."
                 if place and text and name.startswith("vault_") and plain_text_in_git(Path(place.file).resolve()):

@@ -10,13 +10,12 @@ from __future__ import annotations
 import difflib
 import fnmatch
 import functools
+import importlib.metadata
 import importlib.util
 import itertools
 import json
 import math
-import os
 import re
-import runpy
 import sys
 from collections.abc import Generator, Iterator, Mapping, Sequence
 from pathlib import Path
@@ -24,20 +23,28 @@ from types import ModuleType
 from typing import Any
 
 import jinja2
-import yaml
 from ansible import constants, context
-from ansible.errors import AnsibleActionFail, AnsibleError
+from ansible.errors import AnsibleError
 from ansible.module_utils.common.arg_spec import ArgumentSpecValidator
 from ansible.plugins.action import ActionBase
 from ansible.template import trust_as_template
 from ansible.utils.vars import load_extra_vars
+from ansible_collections.celery_platform.stack.plugins.module_utils.application_variables import of_applications
+from ansible_collections.celery_platform.stack.plugins.plugin_utils import run_lock
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.commands import adapted
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.paths import ROLES, ROOT, shown
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.variable_names import (
+    PREFIX,
+    aliased,
+    all_options,
+    has_alias,
+    intended_name,
+    role_options,
+    settings_among,
+)
 
-ROLES = Path(__file__).resolve().parents[2] / "roles"
 #: The one module of the runtime package that needs nothing but Python.
-RUNTIME_PACKAGE = ROLES.parent / "runtime" / "src" / "celery_platform"
-
-#: What action plugins share is no package that they could import.
-of_applications = runpy.run_path(str(ROLES.parent / "plugins/module_utils/application_variables.py"))["of_applications"]
+RUNTIME_PACKAGE = ROOT / "runtime" / "src" / "celery_platform"
 
 #: Shortest secret that is accepted, in characters. 24 letters and digits carry over 140 bits.
 MIN_SECRET_LENGTH = 24
@@ -97,24 +104,8 @@ NEVER_CONVERTED = {"list": bool | int | float, "str": Mapping | list | tuple, "p
 SWITCHES = {"pki_next_ca", "pki_replace", "rabbitmq_upgrade"}
 #: Stands for a value that cannot be told yet.
 UNKNOWN = object()
-#: How alike a name must be to a known one to be taken for a typing error (difflib's ratio, 0 to 1).
-LIKENESS = 0.9
-
-
-@functools.cache
-def role_options(role: str) -> dict[str, Any]:
-    """Return the options of a role's entry point, by name; empty if it has no argument specs."""
-    path = ROLES / role / "meta" / "argument_specs.yml"
-    if not path.exists():
-        return {}
-    specs = yaml.load(path.read_text(), Loader=yaml.CSafeLoader)["argument_specs"]
-    return dict(next(iter(specs.values())).get("options", {}))
-
-
-@functools.cache
-def all_options() -> dict[str, Any]:
-    """Return the options of all roles, by name."""
-    return {name: option for role in sorted(ROLES.iterdir()) for name, option in role_options(role.name).items()}
+#: Prefixes under which an unknown name is more likely a mistake than the team's own variable.
+OWN_PREFIXES = (PREFIX, "celery_app_", "celery_worker_", "celery_beat_", "celery_producer_", "celery_monitor_", "celery_flower_")
 
 
 @functools.cache
@@ -174,18 +165,6 @@ def in_words(message: str) -> tuple[str, str]:
     if wrong := re.match(r"([\w.]+?)\.([\w, .]+)\. Supported parameters include: (.*?)\.?$", message):
         return f"has {wrong[2].replace(f'{wrong[1]}.', '')}, which is unknown", f"{wrong[3]}"
     return f"is invalid: {message}", ""
-
-
-def unknown_names(names: set[str]) -> Iterator[tuple[str, str]]:
-    """Yield each name that looks like one of ours but is none, with the likeliest meant name or ''."""
-    known = all_options()
-    prefixes = tuple(f"{role.name}_" for role in ROLES.iterdir())
-    for name in sorted(names - known.keys()):
-        if name.startswith(("_", "ansible_", "vault_")):
-            continue
-        close = difflib.get_close_matches(name, known, n=1, cutoff=LIKENESS)
-        if close or name.startswith(prefixes):
-            yield name, (close or difflib.get_close_matches(name, known, n=1) or [""])[0]
 
 
 def secret_problem(value: Any, ours: bool = True) -> str:
@@ -293,28 +272,6 @@ def without_none(value: Any) -> Any:
     return [without_none(item) for item in value] if isinstance(value, list) else value
 
 
-def shown(path: Path) -> str:
-    """Return a path as a reader types it: relative to the current folder where it lies below that."""
-    try:
-        return str(path.relative_to(Path.cwd()))
-    except ValueError:
-        return str(path)
-
-
-def require_run_lock() -> None:
-    """Make sure that the callback plugin `one_run` has locked the inventory. Ansible skips a callback that it does not find.
-
-    Raises:
-        AnsibleActionFail: if this run can change hosts and holds no lock.
-    """
-    locked = os.environ.get("CELERY_PLATFORM_LOCKED_BY") == str(os.getppid())
-    if not locked and not context.CLIARGS.get("check") and any(map(os.path.exists, context.CLIARGS.get("inventory") or ())):
-        raise AnsibleActionFail(
-            "This run holds no lock on its inventory, so another run could change the same hosts at the same time. "
-            f"Add {ROLES.parent / 'plugins/callback'} to callback_plugins in your ansible.cfg, or to ANSIBLE_CALLBACK_PLUGINS."
-        )
-
-
 class ActionModule(ActionBase):
     """Arguments: `roles`, which are judged one after the other by their meta/rules.yml; or one role, and `rules` in place of its own.
 
@@ -334,6 +291,8 @@ class ActionModule(ActionBase):
     - `problem` (optional): instead of `found`, a template that completes the sentence after the variable's name.
     - `file` (optional): the file to edit, if it is not the one that sets the variable; or "none, ", and what it is.
 
+    `controller_packages` lists the Python packages that the role needs on the controller.
+
     `warnings` have a condition, `that`, and a `text` for the operator if it does not hold.
 
     `environments` and what else roles/site/meta/environments.yml has rules for name variables that hold variables of an environment,
@@ -350,7 +309,7 @@ class ActionModule(ActionBase):
     def run(self, tmp: str | None = None, task_vars: dict[str, Any] | None = None) -> dict[str, Any]:
         """Judge the settings of this host for one role."""
         result: dict[str, Any] = super().run(tmp, task_vars)
-        require_run_lock()
+        run_lock.require()
         self._vars = task_vars or {}
         groups = set(self._vars.get("group_names", ()))
         if "celery_app_name" not in self._vars and groups & WATCHING and not groups & RUNNING:
@@ -381,7 +340,7 @@ class ActionModule(ActionBase):
     def _misfits(self, roles: Sequence[str]) -> Iterator[str]:
         """Yield which variables of the inventory are of the wrong type, of whichever role: others are made of them."""
         needed = set(itertools.chain(*map(role_options, roles)))
-        for name in sorted(self._inventory_names() & all_options().keys()):
+        for name in sorted(settings_among(self._inventory_names())):
             try:
                 value = self._templar.template(self._vars[name])
             except AnsibleError as error:
@@ -420,13 +379,17 @@ class ActionModule(ActionBase):
                 problems = [("contains a line break or another control character", "a single line of text")]
         for what, allowed in problems:
             self._unfit.add(name)
-            yield self._problem(name, what, allowed or self._allowed(name))
+            allowed = allowed or self._allowed(name)
+            if "choices" in option and has_alias(name) and PREFIX + name not in self._vars:
+                allowed += f". If another role uses this name, keep it and also set {PREFIX}{name}"
+            yield self._problem(name, what, allowed)
 
     def _problems(self, role: str) -> Iterator[str]:
         options = role_options(role)
         self._rules = self._loader.load_from_file(str(ROLES / role / "meta" / "rules.yml"), trusted_as_template=True)
         if "rules" in self._task.args:
             self._rules = {"rules": self._task.args["rules"]}
+        yield from self._missing_packages(role)
         values: dict[str, Any] = {}
         for name, option in options.items():
             if not self._fits(name):
@@ -458,6 +421,14 @@ class ActionModule(ActionBase):
                     yield self._problem(name or path, problem, allowed, name or variable)
         yield from self._runtime_problems(values)
         yield from self._broken_rules({name: value for name, value in converted.items() if value is not None})
+
+    def _missing_packages(self, role: str) -> Iterator[str]:
+        for package in self._rules.get("controller_packages", ()):
+            try:
+                importlib.metadata.version(package)
+            except importlib.metadata.PackageNotFoundError:
+                allowed = f"a controller that has it, because the role {role} needs it. Run: {sys.executable} -m pip install {package}"
+                yield self._problem(package, "is not installed", allowed, file="none, this is a Python package on the controller")
 
     def _runtime_problems(self, values: dict[str, Any]) -> Iterator[str]:
         """Yield what the runtime package would refuse, said of the role's variables; `values` are those that are known."""
@@ -545,16 +516,27 @@ class ActionModule(ActionBase):
         self._rules = self._loader.load_from_file(str(ROLES / "site" / "meta" / "rules.yml"), trusted_as_template=True)
         yield from self._broken_rules({})
 
+        yield from self._unknown_names()
+
+    def _unknown_names(self) -> Iterator[str]:
+        """Yield a problem for each misspelled variable. Other unknown names belong to the team's own roles."""
+        names = self._inventory_names()
         ignored = self._vars.get("check_settings_ignore", [])
-        for name, meant in unknown_names(self._inventory_names() - {"check_settings_ignore"}):
+        for name in sorted(names - all_options().keys() - {PREFIX + name for name in aliased(names)}):
+            advice = "If this is your own variable, add it to check_settings_ignore"
             if name in DEPRECATED or (name in GROUP_VARIABLES and self._raw(name) == GROUP_VARIABLES[name]):
                 self._warnings.append(f"{name} is deprecated. {DEPRECATED.get(name, 'Remove it. Group names cannot be changed.')}")
-            elif not any(fnmatch.fnmatch(name, pattern) for pattern in ignored):
-                perhaps = f"Did you mean {meant}? " if meant else ""
-                allowed = f"the variables in docs/settings.md. {perhaps}If this is your own variable, add it to check_settings_ignore"
-                if name.endswith("_group"):
-                    allowed = "no value. Remove the variable, because group names cannot be changed (see inventories/*/hosts.yml)"
+            elif name.startswith(("_", "ansible_", "vault_")) or any(fnmatch.fnmatch(name, pattern) for pattern in ignored):
+                continue
+            elif name in GROUP_VARIABLES:
+                self._warnings.append(f"{name} has no effect on Celery Platform, whose group names cannot be changed. {advice}.")
+            elif meant := intended_name(name.removeprefix(PREFIX)):
+                meant = PREFIX + meant if name.startswith(PREFIX) and has_alias(meant) else meant
+                allowed = f"the variables in docs/settings.md. Did you mean {meant}? {advice}"
                 yield self._problem(name, "is not a Celery Platform variable", allowed)
+            elif name.startswith(OWN_PREFIXES):
+                perhaps = "".join(f"Did you mean {close}? " for close in difflib.get_close_matches(name, all_options(), n=1))
+                self._warnings.append(f"{name} is not a Celery Platform variable, and has no effect. {perhaps}{advice}.")
 
     def _broken_rules(self, values: dict[str, Any]) -> Iterator[str]:
         # Rules see values as the argument specs convert them: "2" as a number.
@@ -686,6 +668,8 @@ class ActionModule(ActionBase):
 
     def _problem(self, name: str, what: str, allowed: str, set_by: str = "", file: str = "") -> str:
         """Return one problem as the operator reads it."""
+        if has_alias(name) and PREFIX + name in self._vars:
+            name = PREFIX + name
         if (set_by or name) in load_extra_vars(self._loader):
             file = "none, it is set on the command line (-e)"
         elif file == "hosts.yml":
@@ -698,4 +682,4 @@ class ActionModule(ActionBase):
             given = [path for path in map(Path, context.CLIARGS.get("inventory") or []) if path.exists()]
             inventories = given or [Path(self._vars["inventory_dir"])]
             file = defining_file(set_by or name, inventories, self._vars["inventory_hostname"], self._vars["group_names"])
-        return f"{name} {what}.\n    File: {file}\n    Allowed: {allowed}"
+        return f"{name} {what}.\n    File: {adapted(file)}\n    Allowed: {adapted(allowed, 'deploy' if 'make deploy' in allowed else '')}"

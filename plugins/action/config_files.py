@@ -6,7 +6,6 @@ import base64
 import functools
 import json
 import re
-import runpy
 import zlib
 from collections.abc import Iterator
 from pathlib import Path
@@ -15,9 +14,8 @@ from typing import Any
 from ansible.errors import AnsibleActionFail
 from ansible.plugins.action import ActionBase
 from ansible.template import trust_as_template
+from ansible_collections.celery_platform.stack.plugins.module_utils.application_variables import of_applications
 
-#: What action plugins share is no package that they could import.
-of_applications = runpy.run_path(str(Path(__file__).resolve().parents[1] / "module_utils/application_variables.py"))["of_applications"]
 #: Templates that those of any role may include.
 SHARED_TEMPLATES = Path(__file__).resolve().parents[2] / "roles/common/templates"
 #: Delimiters of a template for files in which curly brackets have a meaning of their own, as Jinja names them.
@@ -78,7 +76,7 @@ class ActionModule(ActionBase):
         payload = json.dumps(wanted)
         packed = base64.b64encode(zlib.compress(payload.encode("utf-8", "surrogateescape"))).decode()
         arguments = {"payload": packed, "transaction": self._task.args.get("transaction")}
-        return dict(self._execute_module("config_files", arguments, task_vars=task_vars))
+        return dict(self._execute_module("celery_platform.stack.config_files", arguments, task_vars=task_vars))
 
     @functools.cached_property
     def _of_applications(self) -> dict[str, dict[str, Any]]:

@@ -22,6 +22,8 @@ from ansible import constants
 from ansible.errors import AnsibleActionFail, AnsibleError
 from ansible.parsing.vault import VaultLib, is_encrypted, parse_vaulttext_envelope
 from ansible.plugins.action import ActionBase
+from ansible_collections.celery_platform.stack.plugins.plugin_utils import paths
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.commands import adapted
 
 #: Length of a secret in characters. 40 letters and digits carry 238 bits.
 LENGTH = 40
@@ -240,7 +242,7 @@ class ActionModule(ActionBase):
 
     def _rotate(self, vault: Path) -> dict[str, Any]:
         if not vault.is_file():
-            raise AnsibleActionFail(f"The vault file {vault} does not exist. Run `make secrets` to create it.")
+            raise AnsibleActionFail(f"The vault file {vault} does not exist. Run `{adapted('make secrets')}` to create it.")
         library = VaultLib(self._loader._vault.secrets)
         content, encrypt = vault.read_bytes(), None
         if is_encrypted(content):
@@ -276,6 +278,8 @@ class ActionModule(ActionBase):
         label = None if label == constants.DEFAULT_VAULT_IDENTITY else label
         named = f"--vault-id {label}@" if label else "--vault-password-file "
         how = f'Pass its password with ARGS=--ask-vault-pass or ARGS="{named}FILE"'
+        if paths.INSTALLED:
+            how = f"Pass its password with --ask-vault-pass or {named}FILE"
         if not library.secrets:
             raise AnsibleActionFail(f"{path} is encrypted{f' with the vault ID {label}' if label else ''}. {how}. Nothing was changed.")
         try:

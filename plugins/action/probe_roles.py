@@ -3,13 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from pathlib import Path
 from typing import Any
 
 from ansible.errors import AnsibleError
 from ansible.plugins.action import ActionBase
-
-ROLES = Path(__file__).resolve().parents[2] / "roles"
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.paths import COLLECTION, ROLES
 
 
 class ActionModule(ActionBase):
@@ -40,7 +38,7 @@ class ActionModule(ActionBase):
                 except AnsibleError as error:
                     unmade[probe["name"]] = str(error)
         for name, (module, arguments) in wanted.items():
-            answer = self._execute_module(module, arguments, task_vars=task_vars)
+            answer = self._execute_module(f"{COLLECTION}.{module}", arguments, task_vars=task_vars)
             if answer.get("failed"):
                 # The first task of a run that needs root.
                 if "you must have a tty" in answer.get("module_stderr", ""):

@@ -11,6 +11,8 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.commands import adapted
+
 NAME = "redis-%Y-%m-%dT%H%M%SZ.rdb.age"
 KINDS = {
     "queued": "queued",
@@ -97,7 +99,7 @@ def backup_health(records: Sequence[Mapping[str, Any]], directory: str, max_age:
         problem = f"the last Redis backup, {backup_name(record['last'])}, is missing from {directory}"
     else:
         problem = f"Redis has never been backed up, and was deployed {duration(now - deployed)} ago"
-    return {"summary": summary, "problems": [f"{problem}. Run `make backup`, and check its cron job."]}
+    return {"summary": summary, "problems": [f"{problem}. Run `{adapted('make backup')}`, and check its cron job."]}
 
 
 def has_tasks(counts: Counts) -> bool:
@@ -127,7 +129,7 @@ def _earlier_backups(path: str, index_name: str) -> list[str]:
             lines.append(f"  {other}" + (f" ({known['tasks']} tasks and dead letters, {known['results']} results)" if known else ""))
     if not lines:
         return [f"There is no earlier backup in {directory}."]
-    return ["To restore an earlier backup, add FILE=<path>:", *lines[:MOST_SHOWN]]
+    return [f"To restore an earlier backup, add {adapted('FILE=<path>', 'restore')}:", *lines[:MOST_SHOWN]]
 
 
 def restore_preview(result: Mapping[str, Any], path: str, index_name: str, now: float) -> str:
@@ -152,7 +154,8 @@ def restore_summary(result: Mapping[str, Any], check: bool = False) -> str:
     if skipped := [f"{result['omitted'][reason]} {text}" for reason, text in SKIPPED.items() if result["omitted"].get(reason)]:
         lines.append(f"Skipped tasks and dead letters: {', '.join(skipped)}.")
     if result["omitted"].get("restored_before"):
-        lines.append("The tasks that were restored before have left Redis and may have run. To queue them again, add AGAIN=yes.")
+        again = adapted("AGAIN=yes", "restore")
+        lines.append(f"The tasks that were restored before have left Redis and may have run. To queue them again, add {again}.")
     return "\n".join(lines)
 
 

@@ -10,6 +10,8 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 from urllib.parse import urlsplit
 
+from ansible_collections.celery_platform.stack.plugins.filter.topology import variable_of
+
 #: In place of groups and networks: from anywhere.
 EVERYWHERE = "everywhere"
 KEYS = {"name", "port", "protocol", "from", "to"}
@@ -73,7 +75,7 @@ class Inventory:
         The inventory alone says so, never facts: a run that leaves hosts out must find the same.
         """
         variables = self.hostvars[host]
-        for name in variables.get("firewall_addresses") or [variables.get("ansible_host") or host]:
+        for name in variable_of(host, "firewall_addresses", self.hostvars) or [variables.get("ansible_host") or host]:
             if literal := network(name):
                 yield literal
             else:

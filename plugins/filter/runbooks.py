@@ -2,15 +2,18 @@
 
 from __future__ import annotations
 
+import functools
 import re
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import jinja2
-from markdown_it import MarkdownIt
-from markdown_it.token import Token
 from markupsafe import Markup
+
+if TYPE_CHECKING:
+    from markdown_it import MarkdownIt
+    from markdown_it.token import Token
 
 #: The page that lists all others. Web servers show it for the folder, as Git forges show its source.
 INDEX = "index.html"
@@ -19,8 +22,15 @@ INDEX_SOURCE = "README.md"
 BEGINNING = re.compile(r"\A# (?P<title>.+)\n+(?:Severity: (?P<severity>\w+)\. (?P<summary>.+(?:\n.+)*)\n)?")
 #: A link to another runbook, and maybe to a heading in it.
 SOURCE_LINK = re.compile(r"(?P<name>\w+)\.md(?P<heading>#.*)?")
-# HTML in a runbook is shown as text, and links to scripts are none.
-MARKDOWN = MarkdownIt("commonmark", {"html": False})
+
+
+@functools.cache
+def markdown() -> MarkdownIt:
+    """Return the parser. Ansible imports all filters at once, and only monitoring needs this package."""
+    from markdown_it import MarkdownIt
+
+    # HTML in a runbook is shown as text, and links to scripts are none.
+    return MarkdownIt("commonmark", {"html": False})
 
 
 class RunbookError(Exception):
@@ -44,14 +54,14 @@ def rendered(source: Path, sources: set[str]) -> dict[str, Any]:
     beginning = BEGINNING.match(text)
     if not beginning:
         raise RunbookError(f"{source} does not begin with a title. Add a first line such as '# {source.stem}'.")
-    tokens = MARKDOWN.parse(text[beginning.end() :])
+    tokens = markdown().parse(text[beginning.end() :])
     for token in tokens_of(tokens):
         if token.type == "link_open" and (link := SOURCE_LINK.fullmatch(str(token.attrGet("href")))):
             if link["name"] + ".md" not in sources:
                 raise RunbookError(f"{source} links to {link['name']}.md, which does not exist. Correct the link or add that runbook.")
             token.attrSet("href", page_name(link["name"] + ".md") + (link["heading"] or ""))
-    body = MARKDOWN.renderer.render(tokens, MARKDOWN.options, {})
-    summary = MARKDOWN.renderInline(beginning["summary"] or "")
+    body = markdown().renderer.render(tokens, markdown().options, {})
+    summary = markdown().renderInline(beginning["summary"] or "")
     return {**beginning.groupdict(), "summary": Markup(summary), "body": Markup(body), "page": page_name(source.name)}  # noqa: S704
 
 

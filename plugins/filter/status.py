@@ -8,6 +8,8 @@ from collections.abc import Collection, Mapping, Sequence
 from itertools import zip_longest
 from typing import Any
 
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.commands import adapted
+
 ROW = "{:<{width}} {:<34} {:<10} {}"
 QUEUE_ROW = "{:<34} {:>8} {:>9} {:>10}  {}"
 #: How a terminal shows what is wrong.
@@ -35,7 +37,7 @@ def queues_of(result: Mapping[str, Any], application: str = "", drained: Collect
     found, wrong = [], []
     for queue in told["queues"]:
         stalled = queue["waiting"] and not queue["consumers"]
-        what = "" if not stalled else "waiting for `make undrain`" if queue["name"] in drained else "NO CONSUMER"
+        what = "" if not stalled else adapted("waiting for `make undrain`") if queue["name"] in drained else "NO CONSUMER"
         found.append(queue | {"name": f"{prefix}{queue['name']}", "what": what})
         if what == "NO CONSUMER":
             wrong.append(f"{prefix}queue {queue['name']} has {queue['waiting']} tasks and no consumer")
@@ -164,7 +166,8 @@ def site_status(
             f"{service['name']} on {host} is {service['state']}" for service in found if service["wrong"] and service["state"] != "outdated"
         ]
         if outdated := [service["name"] for service in found if service["state"] == "outdated"]:
-            nonblocking.append(f"Services on {host} use replaced libraries: {', '.join(outdated)}. Run `make upgrade` to restart them.")
+            remedy = adapted("Run `make upgrade` to restart them.")
+            nonblocking.append(f"Services on {host} use replaced libraries: {', '.join(outdated)}. {remedy}")
         if note := told["__status_services"].get("drained_for"):
             nonblocking.append(f"{host} is drained {note}. If that operation was interrupted, run it again.")
         for release in (told.get("__status_releases") or {}).get("releases", []):

@@ -2,16 +2,13 @@
 
 from __future__ import annotations
 
-import functools
-import runpy
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from contextlib import suppress
-from pathlib import Path
-from types import SimpleNamespace
 from typing import Any
 
-from ansible.errors import AnsibleError
+from ansible_collections.celery_platform.stack.plugins.filter.topology import variable_of
+from ansible_collections.celery_platform.stack.plugins.module_utils import deployed_revision, storage_rules
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.commands import adapted
 
 Facts = Mapping[str, Any]
 #: The inventory's groups for each broker, and the variable with a member's address.
@@ -21,15 +18,9 @@ NOUNS = {"queued": "queued task", "scheduled": "scheduled task", "unacknowledged
 SAMPLE = 200
 
 
-@functools.cache
-def _shared(name: str) -> Any:
-    """Load a file of module_utils, which is no package on the controller."""
-    return SimpleNamespace(**runpy.run_path(str(Path(__file__).resolve().parents[1] / "module_utils" / f"{name}.py")))
-
-
 def encryption_key_ids(keys: Sequence[str]) -> list[str]:
     """Return the ids by which encrypted data names these keys."""
-    return list(_shared("deployed_revision").key_ids("\n".join(keys)))
+    return list(deployed_revision.key_ids("\n".join(keys)))
 
 
 def _own_addresses(hostvars: Facts, groups: Facts, host: str) -> dict[str, set[str]]:
@@ -41,9 +32,7 @@ def _own_addresses(hostvars: Facts, groups: Facts, host: str) -> dict[str, set[s
             known, facts = hostvars[member], hostvars[member].get("ansible_facts", {})
             own[broker] |= {member, str(known.get("ansible_host", member))}
             own[broker] |= {*facts.get("all_ipv4_addresses", []), *facts.get("all_ipv6_addresses", [])}
-            # It may refer to facts that this run has not gathered.
-            with suppress(AnsibleError):
-                own[broker].add(str(known.get(variable, member)))
+            own[broker].add(str(variable_of(member, variable, hostvars) or member))
             if known.get("ansible_host", member) == hostvars[host].get("ansible_host", host):
                 own[broker].add("localhost")
         own[broker] = {address.lower() for address in own[broker]}
@@ -53,16 +42,18 @@ def _own_addresses(hostvars: Facts, groups: Facts, host: str) -> dict[str, set[s
 def _located(facts: Facts, application: str, own: Facts) -> dict[str, Any]:
     """Return a profile with the names of its settings that lead to the inventory's brokers."""
     urls = {name: facts["settings"].get(name) for name in ("broker_url", "result_backend")}
-    is_managed = _shared("storage_rules").is_managed
     return {
         **facts,
-        "managed": [name for name, url in urls.items() if url and is_managed(url, application, facts.get("addresses", {}), own)],
+        "managed": [
+            name for name, url in urls.items() if url and storage_rules.is_managed(url, application, facts.get("addresses", {}), own)
+        ],
     }
 
 
 def _changes(plan: Facts) -> list[Any]:
-    rules = _shared("storage_rules")
-    return list(rules.changes(rules.Profile(plan["before"]), plan["after"] and rules.Profile(plan["after"]), plan["moving"]))
+    return list(
+        storage_rules.changes(storage_rules.Profile(plan["before"]), plan["after"] and storage_rules.Profile(plan["after"]), plan["moving"])
+    )
 
 
 def _application_names(hostvars: Facts, groups: Facts) -> set[str]:
@@ -86,7 +77,7 @@ def _pairs(hostvars: Facts, groups: Facts, compared: Facts) -> Iterator[tuple[st
 
 def _survey(plan: Facts, data: str, groups: Facts, hosts: Sequence[str]) -> dict[str, Any]:
     """Return the survey of a plan's tasks or results, with the `hosts` that make it."""
-    before = _shared("storage_rules").Profile(plan["before"])
+    before = storage_rules.Profile(plan["before"])
     place = before.broker if data == "tasks" else before.backend
     servers = [host for host in groups.get(place.broker, []) if host in hosts]
     managed = bool(place.managed and servers)
@@ -167,7 +158,7 @@ def _findings(plan: Facts, answers: Sequence[Facts], backups: Facts) -> Iterator
         if files := [name for name, needed in backups.items() if needed is None or key in needed]:
             yield (
                 f"celery_app_encryption_keys no longer contains the key with the id {key}, which {len(files)} of the kept backups "
-                f"may need: {_shared('storage_rules').listed(files)}. Keep the key in the list until these backups are deleted."
+                f"may need: {storage_rules.listed(files)}. Keep the key in the list until these backups are deleted."
             )
 
 
@@ -195,7 +186,7 @@ def _deployed(hostvars: Facts, groups: Facts, hosts: Sequence[str]) -> Iterator[
             if "error" not in facts:
                 # The user name decides, not the address. A mistake in this direction never offers live tasks for deletion.
                 own = {broker: {"localhost", *facts["addresses"]} for broker in GROUPS if groups.get(broker)}
-                yield name, host, _shared("storage_rules").Profile(_located(facts, name, own))
+                yield name, host, storage_rules.Profile(_located(facts, name, own))
 
 
 def unread_surveys(hostvars: Facts, groups: Facts, hosts: Sequence[str], redis_users: Sequence[str]) -> list[dict[str, Any]]:
@@ -252,7 +243,7 @@ def unread_data(hostvars: Facts, groups: Facts, hosts: Sequence[str], surveys: S
             if row["application"] not in undecided and all(obstacles) and obstacles[0]:
                 unread.setdefault((row["application"], *obstacles[0]), []).append({**row, "broker": survey["broker"]})
     for (name, reason, can_delete), rows in unread.items():
-        text = f"{name} has {counted_items(rows)} {reason}{', or run `make discard`' if can_delete else ''}."
+        text = f"{name} has {counted_items(rows)} {reason}{adapted(', or run `make discard`') if can_delete else ''}."
         problems.append({"text": text, "rows": rows if can_delete else []})
     return problems
 

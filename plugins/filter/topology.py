@@ -11,6 +11,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
 from ansible.errors import AnsibleError
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.variable_names import PREFIX, has_alias
 
 #: Groups whose hosts have an application, and the one of further names.
 GROUPS = ("celery_worker", "celery_beat", "celery_producer")
@@ -45,7 +46,8 @@ def variables_of(host: str, hostvars: Hostvars) -> Mapping[str, Any]:
 def variable_of(host: str, name: str, hostvars: Hostvars) -> Any:
     """Return a variable that the inventory sets for a host; None if it does not, or if one that it names is missing."""
     try:
-        return variables_of(host, hostvars).get(name)
+        variables = variables_of(host, hostvars)
+        return variables.get(PREFIX + name if PREFIX + name in variables and has_alias(name) else name)
     except AnsibleError:
         return None
 
@@ -68,7 +70,8 @@ def names_of_machine(host: str, groups: Groups, hostvars: Hostvars) -> list[str]
         return tuple(map(str.lower, address(name, hostvars)))
 
     here = place(host)
-    return sorted((name for name in groups["all"] if place(name) == here), key=groups.get(ALIASES, []).__contains__)
+    names = dict.fromkeys([*groups.get("celery_platform", groups["all"]), host])
+    return sorted((name for name in names if place(name) == here), key=groups.get(ALIASES, []).__contains__)
 
 
 def machine_of(host: str, groups: Groups, hostvars: Hostvars) -> str:
@@ -240,6 +243,7 @@ class FilterModule:
             "ports_of_group": ports_of_group,
             "redis_acl_rule": redis_acl_rule,
             "redis_scopes": redis_scopes,
+            "setting_of": variable_of,
             "shared_passwords": shared_passwords,
             "worker_names": worker_names,
         }

@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-import runpy
 from collections.abc import Sequence
-from pathlib import Path
 from typing import Any
 
 from ansible.plugins.lookup import LookupBase
+from ansible_collections.celery_platform.stack.plugins.module_utils.application_variables import of_applications
 
 DOCUMENTATION = r"""
 name: for_applications
@@ -31,9 +30,6 @@ _list:
   description: The values, in the order of the variable site_monitored.
   type: list
 """
-
-#: What plugins share is no package that they could import.
-of_applications = runpy.run_path(str(Path(__file__).resolve().parents[1] / "module_utils/application_variables.py"))["of_applications"]
 
 
 class LookupModule(LookupBase):

@@ -25,13 +25,12 @@ import json
 import re
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from pathlib import Path
 from typing import Any
 
 from ansible.errors import AnsibleError
 from ansible.plugins.lookup import LookupBase
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.variable_names import settings_among
 
-ROLES = Path(__file__).resolve().parents[2] / "roles"
 #: Variables that configure no running service: they describe how a release is built, belong to the controller, or apply to one run.
 NOT_DEPLOYED = re.compile(
     r"celery_app_(source|requirements|lock_\w+|exclude|include|python|python_path|install|image|uv|vendor|build_\w+|keep_releases"
@@ -60,11 +59,10 @@ class LookupModule(LookupBase):
     def run(self, terms: Sequence[str], variables: dict[str, Any] | None = None, **_: Any) -> list[dict[str, str]]:
         """Return the digests of this host's settings."""
         known = variables or {}
-        prefixes = ("celery_broker", *(f"{role.name}_" for role in ROLES.iterdir()))
         groups = {group: known["groups"].get(group) for group in self._templar.template(known["site_groups"])}
         digests = {f"the group {group}": digest(sorted(members)) for group, members in groups.items() if members}
-        for name in map(str, known["hostvars"].raw_get(known["inventory_hostname"])):
-            if name.startswith(prefixes) and not NOT_DEPLOYED.fullmatch(name) and not SECRET.search(name):
+        for name in settings_among(known["hostvars"].raw_get(known["inventory_hostname"])):
+            if not NOT_DEPLOYED.fullmatch(name) and not SECRET.search(name):
                 # The preflight has validated every variable that this host uses. Others may be undefined here.
                 with suppress(AnsibleError):
                     digests[name] = digest(self._templar.template(known[name]))

@@ -5,10 +5,10 @@ from __future__ import annotations
 import glob
 import os
 
-from ansible.module_utils.legacy_layout import LOGROTATE_SIGNATURE
-from ansible.module_utils.ownership import UNITS, contains, remove_if_empty
-from ansible.module_utils.revisions import PLATFORM, PREVIOUS, RELEASE, linked_units, prefixes_of, remove_drop_ins, remove_unit
-from ansible.module_utils.systemd_units import Systemd
+from .legacy_layout import LOGROTATE_SIGNATURE
+from .ownership import UNITS, contains, remove_if_empty
+from .revisions import PLATFORM, PREVIOUS, RELEASE, linked_units, prefixes_of, remove_drop_ins, remove_unit
+from .systemd_units import Systemd
 
 #: The producers' settings and runtime package, with one subdirectory per application.
 PRODUCERS = ("/etc/celery-producer", "/opt/celery-producer")

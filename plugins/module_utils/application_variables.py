@@ -3,17 +3,14 @@
 from __future__ import annotations
 
 import functools
-import runpy
 from collections.abc import Mapping
-from pathlib import Path
 from typing import Any
 
 from ansible.parsing.dataloader import DataLoader
 
-PLUGINS = Path(__file__).resolve().parents[1]
-ROLES = PLUGINS.parent / "roles"
-#: What action and lookup plugins share is no package that they could import.
-variable_of = runpy.run_path(str(PLUGINS / "filter/topology.py"))["variable_of"]
+from ..filter.topology import variable_of
+from ..plugin_utils.paths import ROLES
+
 #: Variables of an application besides those of roles/celery_app.
 OF_MONITORS = ("celery_monitor_broker_url", "celery_monitor_broker_password")
 

@@ -12,8 +12,8 @@ from collections.abc import Callable, Mapping
 from pathlib import Path
 from urllib.parse import unquote, urlsplit
 
-from ansible.module_utils import host_configuration
-from ansible.module_utils.build_errors import HostError
+from . import host_configuration
+from .build_errors import HostError
 
 #: Variables that name one file or directory.
 PATHS = (

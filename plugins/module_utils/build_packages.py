@@ -10,9 +10,9 @@ import time
 from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 
-from ansible.module_utils.apt_packages import APT_ENVIRONMENT, LOCK_TIME
-from ansible.module_utils.build_errors import BuildError
-from ansible.module_utils.requirements_file import without_logins
+from .apt_packages import APT_ENVIRONMENT, LOCK_TIME
+from .build_errors import BuildError
+from .requirements_file import without_logins
 
 OPTIONS = (
     f"DPkg::Lock::Timeout={LOCK_TIME}",

@@ -12,7 +12,7 @@ import subprocess
 from collections.abc import Iterable, Mapping
 from pathlib import Path
 
-from ansible.module_utils.build_home import Home
+from .build_home import Home
 
 #: Made by roles/common/tasks/release.yml.
 USER = "celery-build"

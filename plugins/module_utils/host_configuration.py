@@ -10,8 +10,8 @@ import subprocess
 from collections.abc import Mapping
 from pathlib import Path
 
-from ansible.module_utils.build_errors import HostError
-from ansible.module_utils.requirements_file import OF_UV
+from .build_errors import HostError
+from .requirements_file import OF_UV
 
 #: pip's other names for an option.
 ALIASES = {"PIP_DEFAULT_TIMEOUT": "PIP_TIMEOUT", "PIP_PYPI_URL": "PIP_INDEX_URL"}

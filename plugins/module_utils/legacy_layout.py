@@ -9,8 +9,8 @@ import re
 import stat
 from pathlib import Path
 
-from ansible.module_utils.ownership import UNITS, contains, is_own_release, is_own_unit_file, remove_if_empty
-from ansible.module_utils.systemd_units import Systemd, UnitError
+from .ownership import UNITS, contains, is_own_release, is_own_unit_file, remove_if_empty
+from .systemd_units import Systemd, UnitError
 
 #: Directories that held the application's state and beat's schedule, and now hold one directory for each application.
 STATE = ("/var/lib/celery", "/var/lib/celery-beat")

@@ -10,7 +10,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from ansible.module_utils.requirements_file import BadRequirements, Line, parse, without_logins
+from .requirements_file import BadRequirements, Line, parse, without_logins
 
 
 @dataclass(frozen=True)

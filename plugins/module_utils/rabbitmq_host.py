@@ -12,7 +12,7 @@ import socket
 import subprocess
 from pathlib import Path
 
-from ansible.module_utils.ownership import contains, is_managed, takeover_record
+from .ownership import contains, is_managed, takeover_record
 
 SERVICE = "rabbitmq-server.service"
 ACCOUNT = "rabbitmq"

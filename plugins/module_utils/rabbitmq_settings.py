@@ -11,7 +11,7 @@ import tempfile
 from collections.abc import Iterable
 from typing import Any
 
-from ansible.module_utils.rabbitmq_host import ACCOUNT, read, run_as_rabbitmq
+from .rabbitmq_host import ACCOUNT, read, run_as_rabbitmq
 
 #: The package links this script to the directory of its version.
 SERVER = "/usr/lib/rabbitmq/bin/rabbitmq-server"

@@ -11,9 +11,9 @@ import re
 from collections import Counter
 from collections.abc import Iterable
 
-from ansible.module_utils import stored_items as items
-from ansible.module_utils.rabbitmq_cli import Rabbit, RabbitError
-from ansible.module_utils.stored_items import Item, Tally
+from . import stored_items as items
+from .rabbitmq_cli import Rabbit, RabbitError
+from .stored_items import Item, Tally
 
 DEAD_LETTERS = "dead-letters"
 DELAY_QUEUE = re.compile(r"celery_delayed_\d+")

@@ -9,7 +9,7 @@ import re
 from dataclasses import asdict, dataclass, field
 from pathlib import Path
 
-from ansible.module_utils.redis_client import Client, configuration, settings_of, write_file
+from .redis_client import Client, configuration, settings_of, write_file
 
 #: The rules of each user, by name.
 Users = dict[str, list[str]]

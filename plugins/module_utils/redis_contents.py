@@ -12,7 +12,7 @@ import re
 from collections.abc import Iterator
 from typing import Any, NamedTuple
 
-from ansible.module_utils.redis_client import Client
+from .redis_client import Client
 
 KINDS = ("queued", "scheduled", "unacknowledged", "dead_letters", "results")
 #: Each kind that is stored in a hash: the pattern of the hash's name, and the name of the sorted set that indexes it.

@@ -8,8 +8,8 @@ from collections.abc import Iterator
 from datetime import UTC, datetime
 from typing import NamedTuple
 
-from ansible.module_utils.redis_client import Client, RedisError
-from ansible.module_utils.redis_contents import RESULT, Store, application_of, databases, keys, pages, parsed, stores, task_id
+from .redis_client import Client, RedisError
+from .redis_contents import RESULT, Store, application_of, databases, keys, pages, parsed, stores, task_id
 
 #: A hash in database 0: for each backup, LOADING or the time at which it was restored. It describes one server, so it is not restored.
 HISTORY = b"celery-platform:restored"

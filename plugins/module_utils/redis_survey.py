@@ -8,10 +8,10 @@ from collections.abc import Callable, Iterable, Iterator
 from functools import partial
 from urllib.parse import unquote, urlsplit
 
-from ansible.module_utils import stored_items as items
-from ansible.module_utils.deployed_revision import Revision
-from ansible.module_utils.redis_client import Client, RedisError
-from ansible.module_utils.stored_items import Item, Tally
+from . import stored_items as items
+from .deployed_revision import Revision
+from .redis_client import Client, RedisError
+from .stored_items import Item, Tally
 
 #: Suffixes of a queue's lists, one for each priority that the application's `priority_steps` may name (kombu/transport/redis.py).
 PRIORITIES = ("", *(f"\x06\x16{priority}" for priority in range(1, 10)))

@@ -8,9 +8,9 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
-from ansible.module_utils.redis_acl import Users, hashed, render, users_in
-from ansible.module_utils.redis_client import Client, RedisError, aof_manifest, configuration, connect, settings_of
-from ansible.module_utils.redis_trial import private_server
+from .redis_acl import Users, hashed, render, users_in
+from .redis_client import Client, RedisError, aof_manifest, configuration, connect, settings_of
+from .redis_trial import private_server
 
 #: Seconds that loading or writing all data may take.
 DATA_TIME = 3600

@@ -13,7 +13,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
-from ansible.module_utils.redis_client import Client, RedisError, connect
+from .redis_client import Client, RedisError, connect
 
 #: Read last, so that the process shares nothing with the real service.
 ISOLATION = ["port 0", "tls-port 0", "daemonize no", "supervised no", 'pidfile ""', 'logfile ""', "syslog-enabled no"]

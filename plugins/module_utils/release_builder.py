@@ -15,12 +15,13 @@ from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-from ansible.module_utils import build_sandbox, host_configuration
-from ansible.module_utils.build_errors import BuildError, Conflict, HostError, host_cause, index_failure, offered_versions
-from ansible.module_utils.build_packages import installed_packages
-from ansible.module_utils.logins import Netrc, variables_of_git, without_repository_logins
-from ansible.module_utils.requirements_file import RUNTIME_EXTRAS, SOURCE, give_way, project_name, without_logins
 from packaging.requirements import InvalidRequirement, Requirement
+
+from . import build_sandbox, host_configuration
+from .build_errors import BuildError, Conflict, HostError, host_cause, index_failure, offered_versions
+from .build_packages import installed_packages
+from .logins import Netrc, variables_of_git, without_repository_logins
+from .requirements_file import RUNTIME_EXTRAS, SOURCE, give_way, project_name, without_logins
 
 #: Prints which Python an environment has, and what is installed in it.
 INSTALLED = """

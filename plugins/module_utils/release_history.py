@@ -14,8 +14,8 @@ import os
 import time
 from dataclasses import asdict, dataclass
 
-from ansible.module_utils.revisions import PREVIOUS, RELEASE, has_started
-from ansible.module_utils.systemd_units import Systemd, UnitError, remove_files, replace_file, replace_link
+from .revisions import PREVIOUS, RELEASE, has_started
+from .systemd_units import Systemd, UnitError, remove_files, replace_file, replace_link
 
 #: In the directory of the releases, so that it lasts as long as they do.
 HISTORY_FILE = ".history.json"

@@ -8,9 +8,10 @@ import os
 import shutil
 
 from ansible.module_utils.basic import AnsibleModule
-from ansible.module_utils.ownership import is_own_release
-from ansible.module_utils.release_history import UNKNOWN, History
-from ansible.module_utils.revisions import RELEASE
+
+from .ownership import is_own_release
+from .release_history import UNKNOWN, History
+from .revisions import RELEASE
 
 
 def image_names(release: str) -> list[str]:

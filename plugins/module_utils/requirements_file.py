@@ -13,8 +13,9 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import NoReturn
 
-from ansible.module_utils.private_environment import LOGIN
 from packaging.requirements import InvalidRequirement, Requirement
+
+from .private_environment import LOGIN
 
 #: Extras of the runtime package (runtime/pyproject.toml) that every release has: settings that need one can then change without a build.
 RUNTIME_EXTRAS = ("beat", "encryption")

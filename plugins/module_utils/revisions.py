@@ -9,8 +9,8 @@ import os
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from ansible.module_utils.ownership import CONTAINERS, UNITS, container_of, contains, links_to_revision, remove_if_empty
-from ansible.module_utils.systemd_units import Systemd, digest, remove_files, replace_link
+from .ownership import CONTAINERS, UNITS, container_of, contains, links_to_revision, remove_if_empty
+from .systemd_units import Systemd, digest, remove_files, replace_link
 
 #: The link from a revision to its release.
 RELEASE = "release"

@@ -12,7 +12,7 @@ from collections.abc import Mapping
 from contextlib import suppress
 from typing import Any, NamedTuple
 
-from ansible.module_utils.deployed_revision import KEY_ID_SIZE
+from .deployed_revision import KEY_ID_SIZE
 
 QUEUED, SCHEDULED, UNACKNOWLEDGED, DEAD_LETTER, RESULT = "queued", "scheduled", "unacknowledged", "dead letter", "result"
 #: The content type of encrypted messages, and their formats by first byte (celery_platform/_serialization).

@@ -18,7 +18,8 @@ from collections.abc import Callable, Sequence
 from typing import Any
 
 from ansible.module_utils.basic import AnsibleModule
-from ansible.module_utils.ownership import (
+
+from .ownership import (
     SERVICE_DROP_IN,
     UNITS,
     contains,

@@ -12,9 +12,9 @@ import tempfile
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
-from ansible.module_utils import host_configuration
-from ansible.module_utils.build_errors import HostError
-from ansible.module_utils.requirements_file import INDEX_OPTIONS, SOURCE, BadRequirements, Line, give_way, without_logins
+from . import host_configuration
+from .build_errors import HostError
+from .requirements_file import INDEX_OPTIONS, SOURCE, BadRequirements, Line, give_way, without_logins
 
 #: The newest glibc that wheels may want (2.28, as uv takes it for Linux); Debian 12 has 2.36.
 NEWEST_GLIBC, OLDEST_GLIBC = 28, 5

@@ -81,10 +81,11 @@ from collections.abc import Callable
 from pathlib import Path
 
 from ansible.module_utils.basic import AnsibleModule, missing_required_lib
-from ansible.module_utils.private_environment import take_environment
+
+from ..module_utils.private_environment import take_environment
 
 try:
-    from ansible.module_utils.release_builder import BuildError, build
+    from ..module_utils.release_builder import BuildError, build
 
     MISSING = None
 except ImportError:

@@ -38,9 +38,10 @@ import os
 from contextlib import suppress
 from typing import Any
 
-from ansible.module_utils.application_script import ScriptError, run_script
 from ansible.module_utils.basic import AnsibleModule
-from ansible.module_utils.deployed_revision import APPLICATIONS, Revision, current_revisions
+
+from ..module_utils.application_script import ScriptError, run_script
+from ..module_utils.deployed_revision import APPLICATIONS, Revision, current_revisions
 
 #: The application cannot choose its own Redis, so only other backends are named, without their login and options.
 DESCRIBE = """

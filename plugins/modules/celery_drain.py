@@ -41,9 +41,10 @@ import os
 from typing import Any
 
 from ansible.module_utils.basic import AnsibleModule
-from ansible.module_utils.release_history import record_starts
-from ansible.module_utils.revisions import locked
-from ansible.module_utils.systemd_units import (
+
+from ..module_utils.release_history import record_starts
+from ..module_utils.revisions import locked
+from ..module_utils.systemd_units import (
     DRAINED,
     Systemd,
     UnitError,

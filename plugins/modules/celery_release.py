@@ -138,11 +138,14 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from ansible.module_utils import lock_file, wheels
 from ansible.module_utils.basic import AnsibleModule
-from ansible.module_utils.logins import variables_of_git, without_repository_logins
-from ansible.module_utils.private_environment import take_environment
-from ansible.module_utils.requirements_file import (
+from packaging.requirements import Requirement
+from packaging.version import Version
+
+from ..module_utils import lock_file, wheels
+from ..module_utils.logins import variables_of_git, without_repository_logins
+from ..module_utils.private_environment import take_environment
+from ..module_utils.requirements_file import (
     INDEX_OPTIONS,
     RUNTIME_EXTRAS,
     SOURCE,
@@ -156,8 +159,6 @@ from ansible.module_utils.requirements_file import (
     unpinned,
     without_logins,
 )
-from packaging.requirements import Requirement
-from packaging.version import Version
 
 #: Time of every packed file, in seconds since 1970: 1 January 2000. Wheels, being zip files, refuse times before 1980.
 PACKED_TIME = 946_684_800

@@ -49,9 +49,10 @@ from dataclasses import asdict
 from typing import Any
 
 from ansible.module_utils.basic import AnsibleModule
-from ansible.module_utils.release_history import History
-from ansible.module_utils.revisions import PREVIOUS, RELEASE, locked
-from ansible.module_utils.systemd_units import Systemd, UnitError, remove_files, replace_link, result_of
+
+from ..module_utils.release_history import History
+from ..module_utils.revisions import PREVIOUS, RELEASE, locked
+from ..module_utils.systemd_units import Systemd, UnitError, remove_files, replace_link, result_of
 
 
 def text_of(path: str) -> str:

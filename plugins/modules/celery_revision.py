@@ -141,13 +141,14 @@ from contextlib import contextmanager
 from copy import deepcopy
 from typing import Any
 
-from ansible.module_utils.application_removal import remove_others, remove_producers
 from ansible.module_utils.basic import AnsibleModule
-from ansible.module_utils.legacy_layout import LegacyLayout
-from ansible.module_utils.ownership import UNITS
-from ansible.module_utils.release_history import FAILED_CHECK, FAILED_START, History
-from ansible.module_utils.release_pruning import prune
-from ansible.module_utils.revisions import (
+
+from ..module_utils.application_removal import remove_others, remove_producers
+from ..module_utils.legacy_layout import LegacyLayout
+from ..module_utils.ownership import UNITS
+from ..module_utils.release_history import FAILED_CHECK, FAILED_START, History
+from ..module_utils.release_pruning import prune
+from ..module_utils.revisions import (
     PLATFORM,
     RELEASE,
     contents_of,
@@ -161,7 +162,7 @@ from ansible.module_utils.revisions import (
     shared_digest,
     units_of,
 )
-from ansible.module_utils.systemd_units import DRAINED, Systemd, UnitError, replace_link, result_of
+from ..module_utils.systemd_units import DRAINED, Systemd, UnitError, replace_link, result_of
 
 #: Lines of a failed check that are shown.
 CHECK_LINES = 20
@@ -444,10 +445,10 @@ class Site:
 
     def _warn_untried(self, release: str) -> None:
         subject = f"release {release}" if release else "new revision"
-        remedy = "run `make rollback`" if release else "correct the settings and deploy again"
+        remedy = "roll back" if release else "correct the settings and deploy again"
         self._module.warn(
-            f"The {subject} of {self.application} was not tried on {socket.gethostname()}, because the host is drained. `make undrain` "
-            f"starts its workers. If they fail, {remedy}."
+            f"The {subject} of {self.application} was not tried on {socket.gethostname()}, because the host is drained. Undraining "
+            f"the host starts its workers. If they fail, {remedy}."
         )
 
     def would_do(self) -> dict[str, str]:

@@ -106,8 +106,9 @@ import zlib
 from typing import Any
 
 from ansible.module_utils.basic import AnsibleModule
-from ansible.module_utils.ownership import contains, report_removed
-from ansible.module_utils.transactions import Transaction
+
+from ..module_utils.ownership import contains, report_removed
+from ..module_utils.transactions import Transaction
 
 
 class Refused(Exception):

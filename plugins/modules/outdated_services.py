@@ -31,8 +31,9 @@ import time
 from typing import Any
 
 from ansible.module_utils.basic import AnsibleModule
-from ansible.module_utils.replaced_libraries import outdated_services
-from ansible.module_utils.systemd_units import DRAINED, SETTLED, STOPPED_BY_DRAIN, Systemd, UnitError, result_of
+
+from ..module_utils.replaced_libraries import outdated_services
+from ..module_utils.systemd_units import DRAINED, SETTLED, STOPPED_BY_DRAIN, Systemd, UnitError, result_of
 
 
 def jobs(systemd: Systemd) -> dict[str, tuple[str, str]]:

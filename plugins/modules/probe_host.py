@@ -91,7 +91,8 @@ from pathlib import Path
 from typing import Any
 
 from ansible.module_utils.basic import AnsibleModule
-from ansible.module_utils.listeners import LISTEN, sockets_in
+
+from ..module_utils.listeners import LISTEN, sockets_in
 
 #: dpkg's list of packages (dpkg(1)).
 STATUS = Path("/var/lib/dpkg/status")

@@ -100,11 +100,12 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-from ansible.module_utils import ownership
 from ansible.module_utils.basic import AnsibleModule
-from ansible.module_utils.deployed_revision import APPLICATIONS, current_revisions
-from ansible.module_utils.legacy_layout import LegacyLayout
-from ansible.module_utils.listeners import Listeners
+
+from ..module_utils import ownership
+from ..module_utils.deployed_revision import APPLICATIONS, current_revisions
+from ..module_utils.legacy_layout import LegacyLayout
+from ..module_utils.listeners import Listeners
 
 Claim = dict[str, Any]
 

@@ -42,12 +42,13 @@ import os
 import socket
 from typing import Any
 
-from ansible.module_utils import rabbitmq_adoption as adoption
 from ansible.module_utils.basic import AnsibleModule
-from ansible.module_utils.ownership import SERVICE_DROP_IN, UNITS, is_managed
-from ansible.module_utils.rabbitmq_cli import Rabbit, RabbitError, registered_names
-from ansible.module_utils.rabbitmq_host import ADOPTED_SETTINGS, NODE_NAME, SERVICE, Installation, account, read, unit_environment
-from ansible.module_utils.rabbitmq_settings import (
+
+from ..module_utils import rabbitmq_adoption as adoption
+from ..module_utils.ownership import SERVICE_DROP_IN, UNITS, is_managed
+from ..module_utils.rabbitmq_cli import Rabbit, RabbitError, registered_names
+from ..module_utils.rabbitmq_host import ADOPTED_SETTINGS, NODE_NAME, SERVICE, Installation, account, read, unit_environment
+from ..module_utils.rabbitmq_settings import (
     InvalidSettings,
     evaluate,
     missing_plugins,

@@ -44,7 +44,8 @@ from functools import partial
 from typing import Any
 
 from ansible.module_utils.basic import AnsibleModule
-from ansible.module_utils.rabbitmq_cli import Rabbit, RabbitError, wait_for
+
+from ..module_utils.rabbitmq_cli import Rabbit, RabbitError, wait_for
 
 Item = dict[str, Any]
 Key = tuple[str, ...]

@@ -16,7 +16,8 @@ options:
 """
 
 from ansible.module_utils.basic import AnsibleModule
-from ansible.module_utils.rabbitmq_cli import START_TIME, Rabbit, RabbitError
+
+from ..module_utils.rabbitmq_cli import START_TIME, Rabbit, RabbitError
 
 
 def forget(rabbit: Rabbit, node: str, runs: bool) -> None:

@@ -18,7 +18,8 @@ import re
 from pathlib import Path
 
 from ansible.module_utils.basic import AnsibleModule
-from ansible.module_utils.rabbitmq_cli import Rabbit, registered_names
+
+from ..module_utils.rabbitmq_cli import Rabbit, registered_names
 
 
 def versions(module: AnsibleModule, package: str) -> dict[str, str]:

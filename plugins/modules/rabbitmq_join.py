@@ -20,8 +20,9 @@ options:
 from typing import Any
 
 from ansible.module_utils.basic import AnsibleModule
-from ansible.module_utils.rabbitmq_cli import START_TIME, Rabbit, RabbitError
-from ansible.module_utils.rabbitmq_host import NODE_NAME
+
+from ..module_utils.rabbitmq_cli import START_TIME, Rabbit, RabbitError
+from ..module_utils.rabbitmq_host import NODE_NAME
 
 #: The cluster as a stopped node last recorded it.
 FORMER_CLUSTER = "rabbit_node_monitor:read_cluster_status()."

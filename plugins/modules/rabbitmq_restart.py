@@ -29,12 +29,13 @@ import os
 import re
 import time
 
-from ansible.module_utils import apt_packages
 from ansible.module_utils.basic import AnsibleModule
-from ansible.module_utils.rabbitmq_cli import Rabbit, RabbitError, registered_names
-from ansible.module_utils.replaced_libraries import outdated_services
-from ansible.module_utils.systemd_units import DROP_IN, UNITS, Systemd, UnitError, digest_of
-from ansible.module_utils.transactions import Transaction
+
+from ..module_utils import apt_packages
+from ..module_utils.rabbitmq_cli import Rabbit, RabbitError, registered_names
+from ..module_utils.replaced_libraries import outdated_services
+from ..module_utils.systemd_units import DROP_IN, UNITS, Systemd, UnitError, digest_of
+from ..module_utils.transactions import Transaction
 
 PORT_MAPPER = "epmd.socket"
 PORT_MAPPER_SERVICE = "epmd.service"

@@ -30,7 +30,8 @@ import time
 from typing import Any
 
 from ansible.module_utils.basic import AnsibleModule
-from ansible.module_utils.systemd_units import replace_file
+
+from ..module_utils.systemd_units import replace_file
 
 HEADER = "# Celery Platform backup record: "
 METRICS = {

@@ -30,7 +30,8 @@ from pathlib import Path
 from typing import Any
 
 from ansible.module_utils.basic import AnsibleModule
-from ansible.module_utils.redis_client import sync_directory
+
+from ..module_utils.redis_client import sync_directory
 
 
 def read_index(path: Path) -> dict[str, dict[str, int]]:

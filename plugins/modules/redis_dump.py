@@ -47,8 +47,9 @@ from contextlib import suppress
 from typing import Any
 
 from ansible.module_utils.basic import AnsibleModule
-from ansible.module_utils.redis_client import SERVER, Client, RedisError, connect, locked
-from ansible.module_utils.redis_contents import counts
+
+from ..module_utils.redis_client import SERVER, Client, RedisError, connect, locked
+from ..module_utils.redis_contents import counts
 
 
 def rank(role: list[Any]) -> int:

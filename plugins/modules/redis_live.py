@@ -31,10 +31,11 @@ import re
 import ssl
 
 from ansible.module_utils.basic import AnsibleModule
-from ansible.module_utils.redis_acl import Record, users_in
-from ansible.module_utils.redis_client import SERVER, Client, RedisError, connect, lines_of, plain, speaks_tls, strangers, wait_for
-from ansible.module_utils.systemd_units import Systemd, UnitError
-from ansible.module_utils.transactions import Transaction
+
+from ..module_utils.redis_acl import Record, users_in
+from ..module_utils.redis_client import SERVER, Client, RedisError, connect, lines_of, plain, speaks_tls, strangers, wait_for
+from ..module_utils.systemd_units import Systemd, UnitError
+from ..module_utils.transactions import Transaction
 
 END = "-----END CERTIFICATE-----"
 #: Seconds that a server may take to load its data.

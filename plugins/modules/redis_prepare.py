@@ -37,8 +37,9 @@ from contextlib import suppress
 from typing import Any
 
 from ansible.module_utils.basic import AnsibleModule
-from ansible.module_utils.redis_acl import Record, Users, divide, generated, is_own, live_users, parse_users, render, users_in
-from ansible.module_utils.redis_client import (
+
+from ..module_utils.redis_acl import Record, Users, divide, generated, is_own, live_users, parse_users, render, users_in
+from ..module_utils.redis_client import (
     SERVER,
     Client,
     RedisError,
@@ -49,9 +50,9 @@ from ansible.module_utils.redis_client import (
     words_of,
     write_file,
 )
-from ansible.module_utils.redis_takeover import DATA_TIME, Existing, administrator_passwords, is_running, wait_for_rewrite
-from ansible.module_utils.redis_trial import Rejected, private_server
-from ansible.module_utils.systemd_units import Systemd
+from ..module_utils.redis_takeover import DATA_TIME, Existing, administrator_passwords, is_running, wait_for_rewrite
+from ..module_utils.redis_trial import Rejected, private_server
+from ..module_utils.systemd_units import Systemd
 
 COPY_HEADER = "# Ansible managed: a copy of {} without its users, which are in the ACL file. Edit the original and run the playbook.\n"
 

@@ -29,11 +29,12 @@ from collections.abc import Iterator
 from contextlib import suppress
 from typing import Any
 
-from ansible.module_utils.apt_packages import has_newer, upgrade
 from ansible.module_utils.basic import AnsibleModule
-from ansible.module_utils.redis_client import SERVER, Client, RedisError, connect, endpoint, joined, wait_for
-from ansible.module_utils.replaced_libraries import outdated_services
-from ansible.module_utils.transactions import Transaction
+
+from ..module_utils.apt_packages import has_newer, upgrade
+from ..module_utils.redis_client import SERVER, Client, RedisError, connect, endpoint, joined, wait_for
+from ..module_utils.replaced_libraries import outdated_services
+from ..module_utils.transactions import Transaction
 
 #: Seconds that a failover may take, and loading and synchronizing all data.
 FAILOVER_TIME = 30

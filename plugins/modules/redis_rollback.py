@@ -20,9 +20,10 @@ author: Celery Platform
 import os
 
 from ansible.module_utils.basic import AnsibleModule
-from ansible.module_utils.redis_acl import Record
-from ansible.module_utils.systemd_units import Systemd, UnitError
-from ansible.module_utils.transactions import Transaction
+
+from ..module_utils.redis_acl import Record
+from ..module_utils.systemd_units import Systemd, UnitError
+from ..module_utils.transactions import Transaction
 
 
 def runs_since_before(systemd: Systemd, service: str, paths: list[str]) -> bool:

@@ -28,7 +28,8 @@ from collections.abc import Iterator
 from typing import Any
 
 from ansible.module_utils.basic import AnsibleModule
-from ansible.module_utils.redis_client import SERVER, Client, RedisError, endpoint, joined, write_file
+
+from ..module_utils.redis_client import SERVER, Client, RedisError, endpoint, joined, write_file
 
 
 def masters_by_sentinels(sentinels: list[str], name: str, server: dict[str, Any]) -> Iterator[tuple[int, str]]:

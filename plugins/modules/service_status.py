@@ -40,9 +40,10 @@ import time
 from typing import Any
 
 from ansible.module_utils.basic import AnsibleModule
-from ansible.module_utils.ownership import is_managed
-from ansible.module_utils.replaced_libraries import outdated_services
-from ansible.module_utils.systemd_units import DRAINED, STOPPED_BY_DRAIN, drained_note, is_temporary_drain, parse_properties
+
+from ..module_utils.ownership import is_managed
+from ..module_utils.replaced_libraries import outdated_services
+from ..module_utils.systemd_units import DRAINED, STOPPED_BY_DRAIN, drained_note, is_temporary_drain, parse_properties
 
 PROPERTIES = (
     "Id",

@@ -53,14 +53,15 @@ answers:
 from contextlib import suppress
 from typing import Any
 
-from ansible.module_utils import rabbitmq_survey
-from ansible.module_utils.application_script import ScriptError, run_script
 from ansible.module_utils.basic import AnsibleModule
-from ansible.module_utils.deployed_revision import APPLICATIONS, current_revisions
-from ansible.module_utils.rabbitmq_cli import Rabbit, RabbitError
-from ansible.module_utils.redis_client import SERVER, Client, RedisError, connect
-from ansible.module_utils.redis_survey import TIMEOUT, RedisSurvey, connect_as_application
-from ansible.module_utils.stored_items import Tally
+
+from ..module_utils import rabbitmq_survey
+from ..module_utils.application_script import ScriptError, run_script
+from ..module_utils.deployed_revision import APPLICATIONS, current_revisions
+from ..module_utils.rabbitmq_cli import Rabbit, RabbitError
+from ..module_utils.redis_client import SERVER, Client, RedisError, connect
+from ..module_utils.redis_survey import TIMEOUT, RedisSurvey, connect_as_application
+from ..module_utils.stored_items import Tally
 
 Survey = dict[str, Any]
 

@@ -100,8 +100,9 @@ done:
 from typing import Any
 
 from ansible.module_utils.basic import AnsibleModule
-from ansible.module_utils.systemd_units import Systemd, UnitError, digest_of, result_of
-from ansible.module_utils.transactions import Transaction
+
+from ..module_utils.systemd_units import Systemd, UnitError, digest_of, result_of
+from ..module_utils.transactions import Transaction
 
 
 def expanded(units: list[dict[str, Any]], systemd: Systemd) -> list[dict[str, Any]]:

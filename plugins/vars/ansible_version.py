@@ -6,6 +6,7 @@ Ansible imports vars plugins in alphabetical order before the first task, so thi
 from __future__ import annotations
 
 import sys
+from pathlib import Path
 from typing import Any
 
 from ansible.plugins.vars import BaseVarsPlugin
@@ -14,9 +15,14 @@ from ansible.utils.display import Display
 
 DOCUMENTATION = r"""
 name: ansible_version
+author: Celery Platform
 short_description: Refuse an unsupported version of ansible-core
 description:
-  - It sets no variables.
+  - It sets no variables. The collection's playbooks and roles load it. You do not need to enable it.
+"""
+
+EXAMPLES = r"""
+# ansible-playbook -i inventory celery_platform.stack.site
 """
 
 MINIMUM = (2, 19)
@@ -24,7 +30,7 @@ MINIMUM = (2, 19)
 if tuple(map(int, __version__.split(".")[:2])) < MINIMUM:
     Display().error(
         f"Celery Platform needs ansible-core {MINIMUM[0]}.{MINIMUM[1]} or later, but {sys.argv[0]} is version {__version__}. "
-        "Nothing was changed. Use the make targets, which install a supported version into .venv, or install requirements.txt with pip.",
+        f"Nothing was changed. To install a supported version, run: pip install -r {Path(__file__).resolve().parents[2]}/requirements.txt",
         wrap_text=False,
     )
     # Ansible turns any other exception of a plugin into a warning.
@@ -34,7 +40,6 @@ if tuple(map(int, __version__.split(".")[:2])) < MINIMUM:
 class VarsModule(BaseVarsPlugin):
     """Exists so that Ansible imports this file."""
 
-    REQUIRES_ENABLED = False
     is_stateless = True
 
     def get_vars(self, loader: Any, path: str, entities: Any, cache: bool = True) -> dict[str, Any]:

@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-import dataclasses
 import re
-import runpy
 from pathlib import Path
 from typing import Any
 
@@ -13,38 +11,24 @@ from ansible import context
 
 # What errors and warnings show of a file: internal to ansible-core 2.19.
 from ansible._internal._datatag._tags import Origin
-from ansible._internal._errors._error_utils import SourceContext
 from ansible.errors import AnsibleError
 from ansible.plugins.vars import host_group_vars
 from ansible.template import is_trusted_as_template
+from ansible_collections.celery_platform.stack.plugins.action.check_inventory import texts_in, used_variables
+from ansible_collections.celery_platform.stack.plugins.plugin_utils import paths, scope
 
 DOCUMENTATION = r"""
 name: inventory_files
+author: Celery Platform
 short_description: Report errors in group_vars and host_vars by file and line, without their text
 description:
   - It sets no variables. ansible.builtin.host_group_vars loads them, but reports only the first line of an error.
+  - The collection's playbooks load it. It does nothing when you run a playbook of your own.
 """
 
-PROJECT = Path(__file__).resolve().parents[2]
-#: Folders whose text errors may show.
-WITHOUT_SECRETS = (PROJECT / "playbooks", PROJECT / "roles")
-#: What action plugins have is no package that others could import.
-texts_in = runpy.run_path(str(PROJECT / "plugins/action/check_inventory.py"))["texts_in"]
-
-
-def hide_text_of_variables() -> None:
-    """Let Ansible's errors and warnings show lines of playbooks and roles only; of other files, where they are."""
-    original = SourceContext.from_origin
-
-    def from_origin(origin: Any) -> Any:
-        context = original(origin)
-        shown = any(Path(origin.path).is_relative_to(folder) for folder in WITHOUT_SECRETS)
-        return context if shown else dataclasses.replace(context, annotated_source_lines=[])
-
-    SourceContext.from_origin = from_origin
-
-
-hide_text_of_variables()
+EXAMPLES = r"""
+# ansible-playbook -i inventory celery_platform.stack.site
+"""
 
 
 def unusual_space(source: Any) -> str:
@@ -64,8 +48,9 @@ class VarsModule(host_group_vars.VarsModule):
 
     def __init__(self) -> None:
         super().__init__()
+        self._active = scope.runs_own_playbooks()
         # No task of ours could tell: the first ones are those that are left out.
-        if context.CLIARGS.get("start_at_task"):
+        if context.CLIARGS.get("start_at_task") and self._active:
             raise AnsibleError(
                 "--start-at-task is not supported, because later tasks depend on earlier ones. Select a role with a tag instead, such as "
                 "--tags redis."
@@ -78,7 +63,7 @@ class VarsModule(host_group_vars.VarsModule):
         Raises:
             AnsibleError: if a file of these hosts or groups is no YAML, or a text in it is no template, with file and line.
         """
-        for entity in entities:
+        for entity in entities if self._active else ():
             if (path, entity) not in self._read:
                 self._judge(self._variables(loader, path, entity))
                 self._read.add((path, entity))
@@ -92,12 +77,16 @@ class VarsModule(host_group_vars.VarsModule):
             # A value that begins with ! or * is a tag or an alias to YAML.
             text = re.sub(r"\b(tag|alias|handle) '.*'", r"\1", str(cause))
             if "vault secrets" in text:
-                text += " Pass the vault password with --ask-vault-pass or --vault-id NAME@FILE. With make, use ARGS=--ask-vault-pass."
+                text += " Pass the vault password with --ask-vault-pass or --vault-id NAME@FILE."
+                text += "" if paths.INSTALLED else " With make, use ARGS=--ask-vault-pass."
             raise AnsibleError(text + unusual_space(cause.obj), obj=cause.obj) from None
 
     @staticmethod
     def _judge(variables: dict[str, Any]) -> None:
+        used = used_variables(variables)
         for name, value in variables.items():
+            if not name.startswith("vault_") and name not in used:
+                continue
             for text in texts_in(value):
                 if is_trusted_as_template(text) and re.search("{[{%#]", text):
                     try:

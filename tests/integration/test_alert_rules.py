@@ -15,8 +15,8 @@ from typing import Any
 import jinja2
 import pytest
 import yaml
+from ansible_collections.celery_platform.stack.plugins.filter import escape
 
-from filter import escape
 from helpers import REPOSITORY
 
 ROLE = REPOSITORY / "roles" / "prometheus"

@@ -11,8 +11,8 @@ from typing import Any
 
 import pytest
 from ansible.errors import AnsibleError
+from ansible_collections.celery_platform.stack.plugins.action import check_settings
 
-from action import check_settings
 from helpers import REPOSITORY
 from helpers.preflight import SECRET, Site, site
 from helpers.targets import only_in_test_all

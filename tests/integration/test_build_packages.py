@@ -5,11 +5,11 @@ import shutil
 import subprocess
 
 import pytest
-from ansible.module_utils.build_errors import BuildError
-from ansible.module_utils.build_packages import install, installed_packages
+from ansible_collections.celery_platform.stack.plugins.module_utils.build_errors import BuildError
+from ansible_collections.celery_platform.stack.plugins.module_utils.build_packages import install, installed_packages
+from ansible_collections.celery_platform.stack.plugins.modules import gather_packages
 
 from helpers.targets import only_in_test_all
-from modules import gather_packages
 
 pytestmark = [only_in_test_all, pytest.mark.skipif(os.geteuid() != 0 or not shutil.which("apt-get"), reason="needs root and apt")]
 

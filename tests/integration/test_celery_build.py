@@ -17,12 +17,12 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
-from ansible.module_utils import release_builder, requirements_file
+from ansible_collections.celery_platform.stack.plugins.module_utils import release_builder, requirements_file
+from ansible_collections.celery_platform.stack.plugins.modules import celery_build, celery_release
 
 from helpers import REPOSITORY
 from helpers.private_server import commit, serve
 from helpers.targets import only_in_test_all
-from modules import celery_build, celery_release
 
 #: Builds a wheel of what stands in its pyproject.toml, without help of any other package.
 BACKEND = """

@@ -19,13 +19,13 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from ansible.module_utils.requirements_file import parse, project_name, read, unpinned
+from ansible_collections.celery_platform.stack.plugins.module_utils.requirements_file import parse, project_name, read, unpinned
+from ansible_collections.celery_platform.stack.plugins.modules import celery_release
 from packaging.requirements import Requirement
 
 from celery_platform._brokers.redis import transport
 from helpers import REPOSITORY, private_server
 from helpers.targets import only_in_test_all
-from modules import celery_release
 
 REQUIREMENTS = "celery==5.7.0\nredis==8.1.0\n"
 

@@ -9,9 +9,8 @@ from types import SimpleNamespace
 from typing import Any
 
 import pytest
-from ansible.module_utils.systemd_units import UnitError
-
-from modules import celery_releases
+from ansible_collections.celery_platform.stack.plugins.module_utils.systemd_units import UnitError
+from ansible_collections.celery_platform.stack.plugins.modules import celery_releases
 
 
 @pytest.fixture

@@ -10,10 +10,10 @@ from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
-from ansible.module_utils import application_removal, ownership, revisions, systemd_units
+from ansible_collections.celery_platform.stack.plugins.module_utils import application_removal, ownership, revisions, systemd_units
+from ansible_collections.celery_platform.stack.plugins.modules import celery_revision
 
 from helpers import preflight
-from modules import celery_revision
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="only root can give files away")
 

@@ -12,10 +12,10 @@ from socketserver import BaseRequestHandler, TCPServer
 from tempfile import TemporaryDirectory
 
 import pytest
+from ansible_collections.celery_platform.stack.plugins.modules.certificate_check import check, describe, shows
 from cryptography.x509.oid import ExtendedKeyUsageOID
 
 from helpers.authority import Authority, Issued
-from modules.certificate_check import check, describe, shows
 
 NAMES = ["data1", "localhost", "192.0.2.1"]
 AUTHORITY = Authority()

@@ -7,8 +7,12 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from ansible_collections.celery_platform.stack.plugins.filter.certificates import (
+    certificate_differences,
+    certificate_profile,
+    certificates_are_due,
+)
 
-from filter.certificates import certificate_differences, certificate_profile, certificates_are_due
 from helpers import preflight
 
 PROFILE = {

@@ -9,8 +9,8 @@ import sys
 from pathlib import Path
 
 import pytest
+from ansible_collections.celery_platform.stack.plugins.action import check_inventory
 
-from action import check_inventory
 from helpers import REPOSITORY
 
 BIN = Path(sys.executable).parent

@@ -15,8 +15,8 @@ from typing import Any, NamedTuple
 
 import pytest
 import yaml
+from ansible_collections.celery_platform.stack.plugins.action import check_settings
 
-from action import check_settings
 from helpers import REPOSITORY
 from helpers.preflight import Site
 from helpers.targets import only_in_test_all

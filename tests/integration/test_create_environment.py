@@ -12,8 +12,8 @@ from pathlib import Path
 
 import pytest
 import yaml
+from ansible_collections.celery_platform.stack.plugins.action import create_environment
 
-from action import create_environment
 from helpers import REPOSITORY
 from helpers.targets import only_in_test_all
 

@@ -8,11 +8,11 @@ from types import SimpleNamespace
 
 import pytest
 import yaml
-from ansible.module_utils.systemd_units import UnitError
+from ansible_collections.celery_platform.stack.plugins.module_utils.systemd_units import UnitError
+from ansible_collections.celery_platform.stack.plugins.modules import celery_revision
 
 from helpers import REPOSITORY
 from helpers.preflight import ONE_HOST, site
-from modules import celery_revision
 
 REDIS, RABBITMQ = "rediss://cache.example.net/0", "amqps://shop@mq.example.net/shop"
 WORKERS = [{"name": "mail", "queues": ["default"]}, {"name": "batch", "queues": ["default"], "time_limit": "3600"}]

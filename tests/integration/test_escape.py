@@ -30,14 +30,14 @@ from ansible.errors import AnsibleFilterError
 from ansible.parsing.dataloader import DataLoader
 from ansible.plugins.loader import filter_loader, init_plugin_loader
 from ansible.template import Templar, trust_as_template
+from ansible_collections.celery_platform.stack.plugins.filter import escape
+from ansible_collections.celery_platform.stack.plugins.module_utils import redis_client
 from jinja2 import nodes
 
-from filter import escape
 from helpers import REPOSITORY
 from helpers.preflight import of_roles, site
 from helpers.sites import free_port
 from helpers.waiting import wait_for
-from module_utils import redis_client
 
 #: What Ansible or the inventory says of a lonely host.
 HOST: dict[str, Any] = {

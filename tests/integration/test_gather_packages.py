@@ -8,8 +8,7 @@ import subprocess
 from pathlib import Path
 
 import pytest
-
-from modules import gather_packages
+from ansible_collections.celery_platform.stack.plugins.modules import gather_packages
 
 #: What a host has: an older version of `library` than the one that `server` needs.
 STATUS = """Package: dpkg

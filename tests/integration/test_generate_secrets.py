@@ -11,8 +11,8 @@ from pathlib import Path
 
 import pytest
 import yaml
+from ansible_collections.celery_platform.stack.plugins.action import generate_secrets
 
-from action import generate_secrets
 from celery_platform.settings import Settings
 from helpers import REPOSITORY
 from helpers.terminal import typed
@@ -246,7 +246,7 @@ def test_a_kill_while_writing_leaves_the_old_file(tmp_path: Path, call: str) -> 
     code = f"""
 import os, signal, sys
 from pathlib import Path
-from action import generate_secrets
+from ansible_collections.celery_platform.stack.plugins.action import generate_secrets
 os.{call} = lambda *arguments: os.kill(os.getpid(), signal.SIGKILL)
 generate_secrets.replace(Path(sys.argv[1]), b"new")
 """

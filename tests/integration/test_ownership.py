@@ -10,13 +10,13 @@ import subprocess
 from types import SimpleNamespace
 
 import pytest
-from ansible.module_utils import ownership, systemd_units
-from ansible.module_utils.listeners import Listeners
+from ansible_collections.celery_platform.stack.plugins.module_utils import ownership, systemd_units
+from ansible_collections.celery_platform.stack.plugins.module_utils.listeners import Listeners
+from ansible_collections.celery_platform.stack.plugins.modules import probe_host, probe_ownership
 
 from celery_platform._serialization.keyring import generate_key
 from helpers import REPOSITORY, preflight
 from helpers.systemctl import systemd_in
-from modules import probe_host, probe_ownership
 
 FOREIGN = "# Ansible managed\n[Service]\nExecStart=/srv/venv/bin/celery -A shop flower\n"
 FINGERPRINT = "[Service]\nExecStartPost=-+/bin/ln -sfT 1.2 /run/%n.fingerprint\n"

@@ -13,8 +13,8 @@ from typing import Any
 
 import pytest
 import yaml
+from ansible_collections.celery_platform.stack.plugins.callback.progress import NAME_WIDTH
 
-from callback.progress import NAME_WIDTH
 from helpers import REPOSITORY
 from helpers.targets import only_in_test_all
 

@@ -18,17 +18,17 @@ import pytest
 import yaml
 from ansible.inventory.manager import InventoryManager
 from ansible.parsing.dataloader import DataLoader
+from ansible_collections.celery_platform.stack.plugins.action import check_settings
+from ansible_collections.celery_platform.stack.plugins.modules import probe_host
 from hypothesis import HealthCheck, event, example, given, settings
 from hypothesis import strategies as st
 
-from action import check_settings
 from celery_platform._brokers import options
 from celery_platform.exceptions import BadSettings
 from celery_platform.settings import Settings, load_settings
 from helpers import REPOSITORY
 from helpers.preflight import MAIN, ONE_HOST, PROBE, SECRET, VAULT, Site, site
 from helpers.targets import ALL, only_in_test_all
-from modules import probe_host
 
 KEY = "A" * 43
 #: As providers choose them: shorter than ours must be.

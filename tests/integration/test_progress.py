@@ -11,8 +11,8 @@ from pathlib import Path
 
 import pytest
 import yaml
+from ansible_collections.celery_platform.stack.plugins.callback.progress import duration
 
-from callback.progress import duration
 from helpers import REPOSITORY
 from helpers.targets import only_in_test_all
 

@@ -9,11 +9,17 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from ansible.module_utils.rabbitmq_host import Installation, unit_environment
+from ansible_collections.celery_platform.stack.plugins.module_utils.rabbitmq_host import Installation, unit_environment
+from ansible_collections.celery_platform.stack.plugins.modules.rabbitmq_check import (
+    Problem,
+    Settings,
+    check_data,
+    check_ports,
+    check_takeover,
+)
 
 from helpers.preflight import site
 from helpers.targets import only_in_test_all
-from modules.rabbitmq_check import Problem, Settings, check_data, check_ports, check_takeover
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="the files are evaluated as RabbitMQ's account")
 

@@ -18,13 +18,13 @@ from uuid import uuid4
 
 import pytest
 import redis
+from ansible_collections.celery_platform.stack.plugins.modules import redis_dump, redis_load
 from kombu.transport.redis import Channel
 
 from celery_platform._brokers.redis.keys import tasks_key, times_key
 from celery_platform._dead_letters import redis_store
 from celery_platform._dead_letters.model import NAME
 from helpers.sites import free_port, wait_for
-from modules import redis_dump, redis_load
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="starts servers as another user")
 

@@ -12,14 +12,14 @@ from contextlib import ExitStack, contextmanager, suppress
 
 import pytest
 import redis
+from ansible_collections.celery_platform.stack.plugins.filter.status import site_status
+from ansible_collections.celery_platform.stack.plugins.modules import broker_status, probe_host
 
 from celery_platform._brokers.redis.lua import CLAIM
-from filter.status import site_status
 from helpers import REPOSITORY
 from helpers.sentinels import MASTER, Servers
 from helpers.targets import only_in_test_all
 from helpers.waiting import wait_for
-from modules import broker_status, probe_host
 
 SCRIPT = REPOSITORY / "roles/redis/files/host/disk_guard.py"
 SETTINGS = {"requirepass": "secret", "masterauth": "secret", "appendonly": "yes", "maxmemory": "100mb"}

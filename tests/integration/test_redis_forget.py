@@ -5,11 +5,11 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
+from ansible_collections.celery_platform.stack.plugins.module_utils.redis_client import Client, strangers
+from ansible_collections.celery_platform.stack.plugins.modules import redis_forget
 
 from helpers.sentinels import MASTER, Servers
 from helpers.waiting import wait_for
-from module_utils.redis_client import Client, strangers
-from modules import redis_forget
 
 
 def test_what_is_gone_is_forgotten_and_what_runs_is_told(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

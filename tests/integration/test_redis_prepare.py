@@ -13,14 +13,14 @@ from types import SimpleNamespace
 
 import pytest
 import redis
-from ansible.module_utils.redis_acl import Record, generated, parse_users
-from ansible.module_utils.redis_client import RedisError, connect
-from ansible.module_utils.redis_takeover import Existing
-from ansible.module_utils.redis_trial import Rejected
+from ansible_collections.celery_platform.stack.plugins.module_utils.redis_acl import Record, generated, parse_users
+from ansible_collections.celery_platform.stack.plugins.module_utils.redis_client import RedisError, connect
+from ansible_collections.celery_platform.stack.plugins.module_utils.redis_takeover import Existing
+from ansible_collections.celery_platform.stack.plugins.module_utils.redis_trial import Rejected
+from ansible_collections.celery_platform.stack.plugins.modules import redis_inspect, redis_live, redis_prepare
 
 from helpers.preflight import SECRET, site
 from helpers.sites import free_port
-from modules import redis_inspect, redis_live, redis_prepare
 
 HASH = hashlib.sha256(SECRET.encode()).hexdigest()
 DEFAULT = f"user default on #{HASH} ~* &* +@all\n"

@@ -10,11 +10,11 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from ansible_collections.celery_platform.stack.plugins.modules import redis_restart
 
 from helpers.sentinels import MASTER, Servers
 from helpers.sites import free_port
 from helpers.waiting import wait_for
-from modules import redis_restart
 
 
 def arguments_for(master: int, sentinel: int, state: str) -> dict[str, Any]:

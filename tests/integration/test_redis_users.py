@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 import redis
+from ansible_collections.celery_platform.stack.plugins.filter.topology import redis_acl_rule
 
-from filter.topology import redis_acl_rule
 from helpers.preflight import SECRET, site
 from helpers.sentinels import Servers
 

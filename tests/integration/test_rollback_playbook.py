@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 import yaml
-from ansible.module_utils.systemd_units import replace_link
+from ansible_collections.celery_platform.stack.plugins.module_utils.systemd_units import replace_link
 
 from helpers import REPOSITORY
 

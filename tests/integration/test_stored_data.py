@@ -10,16 +10,16 @@ from types import SimpleNamespace
 
 import pytest
 import redis
-from ansible.module_utils import rabbitmq_survey
-from ansible.module_utils.deployed_revision import Revision
-from ansible.module_utils.rabbitmq_cli import Rabbit
+from ansible_collections.celery_platform.stack.plugins.filter import stored_data as filters
+from ansible_collections.celery_platform.stack.plugins.filter.escape import environment_file
+from ansible_collections.celery_platform.stack.plugins.module_utils import rabbitmq_survey
+from ansible_collections.celery_platform.stack.plugins.module_utils.deployed_revision import Revision
+from ansible_collections.celery_platform.stack.plugins.module_utils.rabbitmq_cli import Rabbit
+from ansible_collections.celery_platform.stack.plugins.modules import stored_data
 
 from celery_platform._serialization.keyring import KeyRing, generate_key
-from filter import stored_data as filters
-from filter.escape import environment_file
 from helpers.brokers import lasting_redis, rabbitmq_node
 from helpers.sites import Site, free_port
-from modules import stored_data
 
 __all__ = ["rabbitmq_node"]
 

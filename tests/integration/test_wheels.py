@@ -9,10 +9,10 @@ import zipfile
 from pathlib import Path
 
 import pytest
-from ansible.module_utils import requirements_file, wheels
-from ansible.module_utils.requirements_file import BadRequirements
+from ansible_collections.celery_platform.stack.plugins.filter.python_targets import python_targets
+from ansible_collections.celery_platform.stack.plugins.module_utils import requirements_file, wheels
+from ansible_collections.celery_platform.stack.plugins.module_utils.requirements_file import BadRequirements
 
-from filter.python_targets import python_targets
 from helpers.targets import only_in_test_all
 
 TARGETS = ["3.11.2-x86_64", "3.13.5-x86_64"]

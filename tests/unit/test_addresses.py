@@ -5,8 +5,7 @@ from __future__ import annotations
 from urllib.parse import urlsplit
 
 import pytest
-
-from filter import addresses
+from ansible_collections.celery_platform.stack.plugins.filter import addresses
 
 
 @pytest.mark.parametrize(

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from filter.entries import entries
+from ansible_collections.celery_platform.stack.plugins.filter.entries import entries
 
 
 def test_each_value_gets_a_mapping_with_what_all_share() -> None:

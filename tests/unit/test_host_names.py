@@ -6,9 +6,9 @@ import re
 from pathlib import Path
 
 import pytest
+from ansible_collections.celery_platform.stack.plugins.modules.probe_host import is_foreign
 
 from helpers.preflight import MAIN, PROBE, SECRET, VAULT, Site, site
-from modules.probe_host import is_foreign
 
 NAME = "Web-01.Shop"
 

@@ -2,8 +2,8 @@
 
 import pytest
 import yaml
+from ansible_collections.celery_platform.stack.plugins.filter.lab import lab_containers, lab_id, stale_lab_containers
 
-from filter.lab import lab_containers, lab_id, stale_lab_containers
 from helpers import REPOSITORY
 
 CONFINED = "containers-default-0.62.2"

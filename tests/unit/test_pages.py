@@ -11,6 +11,7 @@ from pathlib import Path
 import flower.urls
 import pytest
 import yaml
+from ansible_collections.celery_platform.stack.plugins.filter.runbooks import RunbookError, runbook_pages
 from celery import Celery
 from flower.app import Flower
 from flower.options import default_options
@@ -19,7 +20,6 @@ from tornado.httpserver import HTTPServer
 from tornado.ioloop import IOLoop
 from tornado.testing import bind_unused_port
 
-from filter.runbooks import RunbookError, runbook_pages
 from helpers import REPOSITORY
 
 PROXY = REPOSITORY / "roles/monitoring_proxy"

@@ -1,10 +1,10 @@
 """Which certificates and keys the role pki may replace."""
 
 import pytest
+from ansible_collections.celery_platform.stack.plugins.modules.pki_foreign_files import foreign_files
 
 from helpers.authority import Authority
 from helpers.preflight import ONE_HOST, PROBE, SECRET, site
-from modules.pki_foreign_files import foreign_files
 
 GENERATED = Authority("Celery Platform production 2026-01-02 03:04:05")
 COMPANY = Authority("Example Inc. CA")

@@ -4,8 +4,7 @@ import json
 from unittest.mock import Mock
 
 import pytest
-
-from modules import rabbitmq_restart
+from ansible_collections.celery_platform.stack.plugins.modules import rabbitmq_restart
 
 NODES = ["rabbit@a", "rabbit@b", "rabbit@c"]
 STATUS = json.dumps({"disk_nodes": NODES, "ram_nodes": [], "running_nodes": NODES, "versions": {}})

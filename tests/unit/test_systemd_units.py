@@ -12,10 +12,9 @@ from types import SimpleNamespace
 from typing import Any
 
 import pytest
-from ansible.module_utils import ownership, systemd_units
-
-from modules.celery_revision import contents_of, copy, identity
-from modules.systemd_units import bring_all, expanded
+from ansible_collections.celery_platform.stack.plugins.module_utils import ownership, systemd_units
+from ansible_collections.celery_platform.stack.plugins.modules.celery_revision import contents_of, copy, identity
+from ansible_collections.celery_platform.stack.plugins.modules.systemd_units import bring_all, expanded
 
 digest_of, replace_file, replace_link = systemd_units.digest_of, systemd_units.replace_file, systemd_units.replace_link
 

@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 import yaml
+from ansible_collections.celery_platform.stack.plugins.action.check_settings import ROLES
 
-from action.check_settings import ROLES
 from helpers.preflight import SECRET, Site, site
 
 GROUPS = {group: ["one"] for group in ("redis", "redis_sentinel", "rabbitmq", "celery_worker", "celery_flower", "monitoring", "pki")}

@@ -9,8 +9,8 @@ from typing import Any
 
 import pytest
 import yaml
+from ansible_collections.celery_platform.stack.plugins.filter import topology
 
-from filter import topology
 from helpers import REPOSITORY
 from helpers.preflight import SECRET, VAULT, Site
 

@@ -6,10 +6,9 @@ import os
 from types import SimpleNamespace
 
 import pytest
-from ansible.module_utils import systemd_units, transactions
-from ansible.module_utils.transactions import Transaction
-
-from modules.systemd_units import bring_or_roll_back
+from ansible_collections.celery_platform.stack.plugins.module_utils import systemd_units, transactions
+from ansible_collections.celery_platform.stack.plugins.module_utils.transactions import Transaction
+from ansible_collections.celery_platform.stack.plugins.modules.systemd_units import bring_or_roll_back
 
 
 @pytest.fixture(autouse=True)

@@ -6,10 +6,9 @@ import shutil
 from pathlib import Path
 
 import pytest
-from ansible.module_utils.replaced_libraries import DELETED, outdated_services
-
-from filter.upgrade import is_redundant, python_change, upgrade_report
-from modules.upgrade_record import compare
+from ansible_collections.celery_platform.stack.plugins.filter.upgrade import is_redundant, python_change, upgrade_report
+from ansible_collections.celery_platform.stack.plugins.module_utils.replaced_libraries import DELETED, outdated_services
+from ansible_collections.celery_platform.stack.plugins.modules.upgrade_record import compare
 
 LIBSSL = "/usr/lib/x86_64-linux-gnu/libssl.so.3"
 

@@ -6,9 +6,7 @@ import re
 from pathlib import Path
 from typing import Any
 
-from celery.bin import celery, worker
-
-from filter.workers import (
+from ansible_collections.celery_platform.stack.plugins.filter.workers import (
     environment_of_workers,
     pool_options,
     queues_by_time_limit,
@@ -17,6 +15,8 @@ from filter.workers import (
     workers_that_cannot_grow,
     workers_without_grace,
 )
+from celery.bin import celery, worker
+
 from helpers.preflight import site
 
 

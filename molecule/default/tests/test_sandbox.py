@@ -8,8 +8,8 @@ import re
 import jinja2
 import pytest
 from ansible.plugins.filter.core import combine, flatten
+from ansible_collections.celery_platform.stack.plugins.filter import escape
 
-from filter import escape
 from helpers import REPOSITORY
 from helpers.nodes import Node
 

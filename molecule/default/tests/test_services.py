@@ -6,8 +6,8 @@ import json
 import string
 
 import pytest
+from ansible_collections.celery_platform.stack.plugins.filter import escape
 
-from filter import escape
 from helpers.nodes import Node, texts
 
 testinfra_hosts = ["ansible://celery_worker"]

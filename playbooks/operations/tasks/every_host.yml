@@ -4,7 +4,7 @@
 - name: Check that no host was skipped
   vars:
     # Also by --limit.
-    __left_out: "{{ groups['all'] | reject('in', ansible_play_hosts) }}"
+    __left_out: "{{ groups['celery_platform'] | reject('in', ansible_play_hosts) }}"
   ansible.builtin.assert:
     that: __left_out | length == 0
     fail_msg: "{{ __left_out | join(', ') }} did not receive {{ every_host_lacks }}. Run the command again for all hosts."

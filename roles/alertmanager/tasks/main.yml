@@ -1,7 +1,7 @@
 ---
 - name: Check the settings and install the packages
   ansible.builtin.include_role:
-    name: common
+    name: celery_platform.stack.common
     tasks_from: prepare.yml
     apply:
       tags: [always]
@@ -16,7 +16,7 @@
   tags: [alertmanager, alertmanager_configure]
   block:
     - name: Configure Alertmanager
-      config_files:
+      celery_platform.stack.config_files:
         transaction: alertmanager
         files:
           - {path: "{{ __alertmanager_webhook_file | dirname }}", state: directory, mode: "0700"}
@@ -33,7 +33,7 @@
             template: override.conf.j2
 
     - name: Start Alertmanager
-      systemd_units:
+      celery_platform.stack.systemd_units:
         transaction: [alertmanager]
         units:
           - name: prometheus-alertmanager.service

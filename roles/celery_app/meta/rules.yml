@@ -13,7 +13,7 @@ probes:
         - /sys/fs/cgroup/unified
   - name: order
     module: unit_order
-    when: celery_app_after | length > 0 and celery_app_after | invalid_unit_names | length == 0
+    when: celery_app_after | length > 0 and celery_app_after | celery_platform.stack.invalid_unit_names | length == 0
     arguments:
       after: "{{ celery_app_after }}"
       # The target is ordered after the services that it wants.
@@ -28,13 +28,10 @@ warnings:
     text: >-
       celery_app_after lists units that are not installed on {{ inventory_hostname }}, and that are ignored there:
       {{ __common_probe.order.missing | join(', ') }}.
-  - that: >-
-      (celery_app_deploy_commands + celery_app_rollback_commands)
-      | shell_syntax(__celery_app_other_variables + celery_app_secret_environment | list) | length == 0
+  - that: __celery_app_shell_syntax | length == 0
     text: >-
-      Deploy and rollback commands do not run in a shell, so the following is passed as literal text: {{ (celery_app_deploy_commands +
-      celery_app_rollback_commands) | shell_syntax(__celery_app_other_variables + celery_app_secret_environment | list) | join(' ') }} (to
-      use shell syntax, write the command as sh -c '...').
+      Deploy and rollback commands do not run in a shell, so the following is passed as literal text:
+      {{ __celery_app_shell_syntax | join(' ') }} (to use shell syntax, write the command as sh -c '...').
 rules:
   - variable: "{{ inventory_hostname }}"
     that: >-
@@ -111,20 +108,20 @@ rules:
     that: "[celery_app_deploy_serial] | flatten | map('string') | reject('match', '^([1-9][0-9]*|[1-9][0-9]?%|100%)$') | length == 0"
     allowed: a number of hosts, a percentage (50%), or a list of these ([1, 100%])
   - variable: celery_app_after
-    that: celery_app_after | invalid_unit_names | length == 0
-    found: celery_app_after | invalid_unit_names
+    that: celery_app_after | celery_platform.stack.invalid_unit_names | length == 0
+    found: celery_app_after | celery_platform.stack.invalid_unit_names
     allowed: full names of systemd units, such as postgresql.service or postgresql@15-main.service
   - variable: celery_app_after
     that: __common_probe.order.cycles | default([]) | length == 0
     found: __common_probe.order.cycles
     allowed: units that do not start after the workers, beat or multi-user.target. The listed units would create an ordering cycle
   - variable: celery_app_deploy_commands
-    that: celery_app_deploy_commands | invalid_commands | length == 0
-    found: celery_app_deploy_commands | invalid_commands
+    that: celery_app_deploy_commands | celery_platform.stack.invalid_commands | length == 0
+    found: celery_app_deploy_commands | celery_platform.stack.invalid_commands
     allowed: non-empty commands with balanced quotes
   - variable: celery_app_rollback_commands
-    that: celery_app_rollback_commands | invalid_commands | length == 0
-    found: celery_app_rollback_commands | invalid_commands
+    that: celery_app_rollback_commands | celery_platform.stack.invalid_commands | length == 0
+    found: celery_app_rollback_commands | celery_platform.stack.invalid_commands
     allowed: non-empty commands with balanced quotes
   - variable: celery_app_user
     that: __celery_app_others_here | selectattr('celery_app_user', 'defined') | selectattr('celery_app_user', 'equalto', celery_app_user)
@@ -136,8 +133,9 @@ rules:
     that: __celery_app_others_here | selectattr('celery_app_home', 'defined') | selectattr('celery_app_home', 'equalto', celery_app_home)
       | length == 0
     allowed: a separate directory for each application on the same machine ({{ site_machine_names | join(', ') }})
-  - variable: "{{ site_applications | shared_passwords(celery_app_name) | first | default('celery_app_redis_password') }}"
-    that: site_applications | shared_passwords(celery_app_name) | length == 0
+  - variable: "{{ site_applications | celery_platform.stack.shared_passwords(celery_app_name) | first
+      | default('celery_app_redis_password') }}"
+    that: site_applications | celery_platform.stack.shared_passwords(celery_app_name) | length == 0
     problem: is shared with another application
     allowed: >-
       a different password for each application, so that one cannot log in as another. Set it in the group_vars of the application's hosts

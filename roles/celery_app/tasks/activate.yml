@@ -1,6 +1,6 @@
 ---
 - name: Start the services with the new revision
-  celery_revision:
+  celery_platform.stack.celery_revision:
     application: "{{ celery_app_name }}"
     user: "{{ celery_app_user }}"
     writable_paths: "{{ celery_app_writable_paths }}"
@@ -9,8 +9,8 @@
     releases: "{{ celery_app_home }}/releases"
     keep_releases: "{{ celery_app_keep_releases }}"
     rollback: "{{ __celery_app_rollback | default(omit) }}"
-    failure_note: "{{ __celery_app_command_results | commands_report('rollback' if __celery_app_rollback is defined else 'deploy')
-      or (__celery_app_earlier_commands if __celery_app_ran_commands_earlier else '') }}"
+    failure_note: "{{ __celery_app_command_results | celery_platform.stack.commands_report('rollback' if __celery_app_rollback is defined
+      else 'deploy') or (__celery_app_earlier_commands if __celery_app_ran_commands_earlier else '') }}"
     state: active
   vars:
     # They ran on one host, which may not be this one.

@@ -16,6 +16,6 @@
 
 - name: Check that the commands succeeded
   ansible.builtin.fail:
-    msg: "{{ __celery_app_commands_run.results | commands_report(__celery_app_commands.kind)
+    msg: "{{ __celery_app_commands_run.results | celery_platform.stack.commands_report(__celery_app_commands.kind)
       if __celery_app_commands_run.results is defined else __celery_app_commands_run.msg }}"
   when: __celery_app_commands_run is failed

@@ -7,9 +7,12 @@
 
 # Those that systemd creates for other services: here it does not know whose they are.
 - name: Create directories for containerized services
-  config_files:
-    files: "{{ ([site_app_logs] + ([] if __celery_app_shares_state else [site_app_state, site_app_state ~ '/tmp'] + site_app_state_folders))
-      | entries('path', state='directory', owner=celery_app_user, group=celery_app_user, mode=__celery_app_directory_mode) }}"
+  celery_platform.stack.config_files:
+    files: "{{ __celery_app_folders | celery_platform.stack.entries('path', state='directory', owner=celery_app_user,
+      group=celery_app_user, mode=__celery_app_directory_mode) }}"
+  vars:
+    __celery_app_folders: "{{ [site_app_logs]
+      + ([] if __celery_app_shares_state else [site_app_state, site_app_state ~ '/tmp'] + site_app_state_folders) }}"
   when: site_app_in_container
 
 - name: Configure the state directory
@@ -17,7 +20,7 @@
 
 # systemd reads what is secret as root, before a service has its user.
 - name: Configure the new revision, log rotation and celery-exec
-  config_files:
+  celery_platform.stack.config_files:
     files:
       # First, because it proves to later runs whose directory this is.
       - {path: "{{ site_app_next }}/platform.conf", template: services.conf.j2, vars: {__celery_app_revision: current}}

@@ -1,6 +1,6 @@
 ---
 - name: Check for the image
-  probe_host:
+  celery_platform.stack.probe_host:
     paths: ["{{ __celery_app_release_directory }}/.complete"]
   register: __celery_app_image_found
 
@@ -19,7 +19,7 @@
     ansible_python_interpreter: "{{ ansible_playbook_python }}"
   block:
     - name: Create the image
-      ansible.builtin.import_role: {name: image, rolespec_validate: false}
+      ansible.builtin.import_role: {name: celery_platform.stack.image, rolespec_validate: false}
 
     - name: Copy the image to a file
       ansible.builtin.command:
@@ -34,7 +34,7 @@
     - not ansible_check_mode
   block:
     - name: Create the releases directory
-      config_files:
+      celery_platform.stack.config_files:
         files:
           - {path: "{{ celery_app_home }}/releases", state: directory}
       when: not site_app_deployed
@@ -65,7 +65,7 @@
 
     # The last one says that the others are there.
     - name: Create the release metadata
-      config_files:
+      celery_platform.stack.config_files:
         files:
           - {path: "{{ __celery_app_release_directory }}.tar", state: absent}
           - {path: "{{ __celery_app_release_directory }}/image", content: "{{ site_image }}"}

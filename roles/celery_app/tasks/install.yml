@@ -1,7 +1,7 @@
 ---
 - name: Create the application account
   ansible.builtin.include_role:
-    name: common
+    name: celery_platform.stack.common
     tasks_from: account.yml
     rolespec_validate: false
     apply:

@@ -1,6 +1,6 @@
 ---
 - name: Create the application archive
-  celery_release:
+  celery_platform.stack.celery_release:
     source: "{{ __celery_app_source }}"
     repository: "{{ __celery_app_git_parts[0] | default('') }}"
     version: "{{ __celery_app_git_parts[1] | default('HEAD', true) }}"
@@ -36,7 +36,7 @@
       {%- if site_app_packed.unpinned | length > 3 %} and {{ site_app_packed.unpinned | length - 3 }} more{% endif %}.
           File: {{ __celery_app_source_shown }}/{{ celery_app_requirements }}
           Allowed: name==version on every line, or a constraints file (-c) that pins each package. To generate a pinned file, run:
-          .venv/bin/uv pip compile requirements.txt --output-file pinned.txt
+          {{ '.venv/bin/uv' | celery_platform.stack.commands }} pip compile requirements.txt --output-file pinned.txt
     quiet: true
   when:
     - inventory_hostname == site_app_first_host

@@ -1,7 +1,7 @@
 ---
 - name: Install the release
   ansible.builtin.import_role:
-    name: common
+    name: celery_platform.stack.common
     tasks_from: release.yml
   vars:
     common_release:

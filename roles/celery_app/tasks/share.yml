@@ -1,6 +1,6 @@
 ---
 - name: Configure the shared state folders
-  shared_state:
+  celery_platform.stack.shared_state:
     path: "{{ site_app_state }}"
     user: "{{ celery_app_user }}"
     group: "{{ celery_app_shared_group or celery_app_user }}"

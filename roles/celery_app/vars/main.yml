@@ -1,6 +1,6 @@
 ---
 __celery_app_egress: "{{ (celery_app_egress + [inventory_hostname])
-  | resolved_egress(__celery_app_brokers + __celery_app_nameservers, hostvars, groups, site_groups) }}"
+  | celery_platform.stack.resolved_egress(__celery_app_brokers + __celery_app_nameservers, hostvars, groups, site_groups) }}"
 # Also the site's other broker, which a move empties, and what Sentinels may name as master.
 __celery_app_brokers: "{{ [celery_app_broker_url, celery_app_result_backend]
   + redis_endpoints + redis_sentinel_endpoints + rabbitmq_endpoints }}"
@@ -20,14 +20,14 @@ __celery_app_directory_mode: "{{ '0750' if celery_app_umask == __celery_app_defa
   else '0700' }}"
 __celery_app_revision_contents: "{{ ['celery.env', 'platform.conf', 'release', 'run' if site_app_in_container else 'secret.env']
   + __celery_app_credentials | map('regex_replace', '^', 'credentials/') + __celery_app_worker_units + __celery_app_beat_units }}"
-__celery_app_worker_units: "{{ celery_worker_list | worker_units('units/' ~ site_app_units ~ '-worker', site_app_unit_type)
-  | map(attribute='path') if 'celery_worker' in group_names else [] }}"
+__celery_app_worker_units: "{{ celery_worker_list | celery_platform.stack.worker_units('units/' ~ site_app_units
+  ~ '-worker', site_app_unit_type) | map(attribute='path') if 'celery_worker' in group_names else [] }}"
 __celery_app_beat_units: "{{ ['units/' ~ site_app_units ~ '-beat.' ~ site_app_unit_type] if 'celery_beat' in group_names else [] }}"
 __celery_app_cli: [celery-exec, --application, "{{ celery_app_name }}", celery-platform]
 __celery_app_check_options: "{{ __celery_app_check_strict + (__celery_app_check_limits if celery_app_broker_url is match('amqp') else [])
   + ['--scheduler=' ~ celery_beat_scheduler if 'celery_beat' in group_names else ''] + __celery_app_check_pools }}"
 # A host without workers must not fail for a pool that it never uses.
-__celery_app_check_pools: "{{ celery_worker_list | pool_options(celery_worker_pool) if 'celery_worker' in group_names
+__celery_app_check_pools: "{{ celery_worker_list | celery_platform.stack.pool_options(celery_worker_pool) if 'celery_worker' in group_names
   else ['--pool=none'] }}"
 # A managed server must respond. The inventory's own servers are exempt, because the run configures or repairs them after the check.
 # So is a rollback, which changes no server.
@@ -44,7 +44,7 @@ __celery_app_check_worker_limits: "{{ __celery_app_check_workers | map(attribute
 __celery_app_check_timeout: "{{ rabbitmq_consumer_timeout if site_app_uses_rabbitmq else rabbitmq_managed_consumer_timeout }}"
 __celery_app_check_workers: "{{ celery_worker_list | selectattr('time_limit', 'defined') if 'celery_worker' in group_names else [] }}"
 __celery_app_round_trip: "{{ __celery_app_cli + ['round-trip']
-  + [inventory_hostname] | worker_names(groups, hostvars) | map('regex_replace', '^', '--worker=') }}"
+  + [inventory_hostname] | celery_platform.stack.worker_names(groups, hostvars) | map('regex_replace', '^', '--worker=') }}"
 __celery_app_credentials: "{{ site_app_container_credentials if site_app_in_container else site_app_credentials }}"
 # By these names people and units know what is in the current revision.
 __celery_app_links:
@@ -67,11 +67,13 @@ __celery_app_variables_of_celery:
   [CELERY_BROKER_URL, CELERY_BROKER_READ_URL, CELERY_BROKER_WRITE_URL, CELERY_RESULT_BACKEND, CELERY_CONFIG_MODULE,
    CELERY_CUSTOM_WORKER_POOL, CELERY_LOADER]
 __celery_app_other_variables: "{{ celery_app_environment | list + __celery_app_credential_variables }}"
-__celery_app_runtime_source: "{{ __celery_app_top }}/runtime"
+__celery_app_shell_syntax: "{{ (celery_app_deploy_commands + celery_app_rollback_commands)
+  | celery_platform.stack.shell_syntax(__celery_app_other_variables + celery_app_secret_environment | list) }}"
+__celery_app_runtime_source: "{{ 'runtime' | celery_platform.stack.collection_path }}"
 # Where Redis or its Sentinels are, with the user. A host that runs the only Redis itself uses the first address of redis_bind.
 __celery_app_redis_scheme: "{{ 'sentinel' if redis_sentinel_endpoints else 'rediss' if redis_tls else 'redis' }}"
-__celery_app_redis_hosts: "{{ redis_sentinel_endpoints
-  or ([redis_bind | local_address | endpoint(redis_port)] if groups['redis'] | default([]) == [site_machine] else redis_endpoints) }}"
+__celery_app_redis_hosts: "{{ redis_sentinel_endpoints or ([redis_bind | celery_platform.stack.local_address
+  | celery_platform.stack.endpoint(redis_port)] if groups['redis'] | default([]) == [site_machine] else redis_endpoints) }}"
 __celery_app_redis_urls: "{{ __celery_app_redis_hosts
   | map('regex_replace', '^', __celery_app_redis_scheme ~ '://' ~ celery_app_name ~ '@') }}"
 __celery_app_uses_redis: "{{ celery_app_broker_url.startswith(__celery_app_redis_urls | first | default('none')) }}"
@@ -87,7 +89,7 @@ __celery_app_runtime_secrets:
   encryption_keys: "{{ celery_app_encryption_keys | join('\n') or none }}"
   alert_webhook: "{{ celery_app_alert_webhook or none }}"
 # The same of RabbitMQ; the vhost is named as the application. Each host begins with another node, so that all have clients.
-__celery_app_rabbitmq_hosts: "{{ [rabbitmq_bind | local_address | endpoint(rabbitmq_port)]
+__celery_app_rabbitmq_hosts: "{{ [rabbitmq_bind | celery_platform.stack.local_address | celery_platform.stack.endpoint(rabbitmq_port)]
   if groups['rabbitmq'] | default([]) == [site_machine] else rabbitmq_endpoints | shuffle(seed=inventory_hostname) }}"
 __celery_app_rabbitmq_urls: "{{ __celery_app_rabbitmq_hosts
   | map('regex_replace', '^(.*)$', ('amqps' if rabbitmq_tls else 'amqp') ~ '://' ~ celery_app_name ~ '@\\1/' ~ celery_app_name) }}"
@@ -95,22 +97,22 @@ __celery_app_rabbitmq_urls: "{{ __celery_app_rabbitmq_hosts
 __celery_app_rabbitmq_administrator: "{{ site_rabbitmq_users | selectattr('purpose', 'defined')
   | selectattr('purpose', 'equalto', 'administrator') | first }}"
 __celery_app_other_broker_url: "{{ (__celery_app_redis_urls | map('regex_replace', '$', '/0') if celery_broker == 'rabbitmq'
-  else __celery_app_rabbitmq_urls | map('as_user', __celery_app_rabbitmq_urls, __celery_app_rabbitmq_administrator.name)) | join(';') }}"
+  else __celery_app_administrator_urls) | join(';') }}"
+__celery_app_administrator_urls: "{{ __celery_app_rabbitmq_urls
+  | map('celery_platform.stack.as_user', __celery_app_rabbitmq_urls, __celery_app_rabbitmq_administrator.name) }}"
 __celery_app_other_broker_password: "{{ celery_app_redis_password if celery_broker == 'rabbitmq'
   else __celery_app_rabbitmq_administrator.password }}"
 __celery_app_urls: "{{ celery_app_broker_url }} {{ celery_app_result_backend }}"
 __celery_app_tls: "{{ __celery_app_urls is search('(rediss|amqps)://')
   or (__celery_app_uses_sentinel and (redis_tls or not site_app_uses_own_sentinel)) }}"
 __celery_app_uses_sentinel: "{{ __celery_app_urls is search('sentinel://') }}"
-# A relative path is one from the top of this project, whatever folder Ansible is started in.
-__celery_app_top: "{{ role_path | dirname | dirname }}"
 __celery_app_is_git: "{{ celery_app_source.startswith('git+') }}"
-__celery_app_source: "{{ __celery_app_checkout if __celery_app_is_git else [__celery_app_top, celery_app_source | expanduser]
-  | path_join }}"
+__celery_app_source: "{{ __celery_app_checkout if __celery_app_is_git else celery_app_source | celery_platform.stack.project_path }}"
 # Without the login of a private repository.
 __celery_app_source_shown: "{{ celery_app_source | regex_replace('://[^/@]*@', '://') }}"
 __celery_app_is_wheel: "{{ celery_app_source.endswith('.whl') }}"
-__celery_app_requirements: "{{ [__celery_app_top if __celery_app_is_wheel else __celery_app_source, celery_app_requirements] | path_join }}"
+__celery_app_requirements: "{{ celery_app_requirements | celery_platform.stack.project_path if __celery_app_is_wheel
+  else [__celery_app_source, celery_app_requirements] | path_join }}"
 __celery_app_git_parts: "{{ celery_app_source
   | regex_search('^git\\+([^/]+://[^/]*/.+?)(?:@([^@:]+))?$', '\\1', '\\2') | default([], true) }}"
 __celery_app_checkout: "{{ celery_app_build_directory }}/{{ celery_app_name }}-{{ (__celery_app_git_parts[0] | hash('sha1'))[:8] }}.git"

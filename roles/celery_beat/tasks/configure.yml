@@ -1,6 +1,6 @@
 ---
 - name: Configure the beat unit
-  config_files:
+  celery_platform.stack.config_files:
     files:
       - {path: "{{ site_app_next }}/units/{{ site_app_units }}-beat.{{ site_app_unit_type }}", template: celery-beat.service.j2}
       # systemd creates it for a service of the host.

@@ -1,7 +1,7 @@
 ---
 - name: Check the settings and install the packages
   ansible.builtin.include_role:
-    name: common
+    name: celery_platform.stack.common
     tasks_from: prepare.yml
     apply:
       tags: [always]
@@ -16,12 +16,12 @@
   tags: [celery_flower, celery_flower_configure]
   block:
     - name: Configure Flower
-      config_files:
+      celery_platform.stack.config_files:
         transaction: celery_monitor
-        files: "{{ __celery_flower_common_files + query('for_applications', '__celery_flower_files') | flatten }}"
+        files: "{{ __celery_flower_common_files + query('celery_platform.stack.for_applications', '__celery_flower_files') | flatten }}"
 
     - name: Start Flower
-      systemd_units:
+      celery_platform.stack.systemd_units:
         transaction: [celery_monitor]
-        units: "{{ query('for_applications', '__celery_flower_unit') + __celery_flower_gone }}"
+        units: "{{ query('celery_platform.stack.for_applications', '__celery_flower_unit') + __celery_flower_gone }}"
       tags: [celery_flower_start]

@@ -1,7 +1,7 @@
 ---
 # The runtime package with its pins; its hash names the folder, so that a change of any makes a new one.
 - name: Create the runtime package archive
-  celery_release:
+  celery_platform.stack.celery_release:
     source: "{{ role_path }}/files/environment"
     requirements: "{{ role_path }}/files/environment/requirements.txt"
     runtime: "{{ __celery_monitor_sources }}"
@@ -19,7 +19,7 @@
 # Celery, Flower and the client for Prometheus, with the runtime package.
 - name: Install the release and switch to it
   ansible.builtin.import_role:
-    name: common
+    name: celery_platform.stack.common
     tasks_from: release.yml
   vars:
     common_release:

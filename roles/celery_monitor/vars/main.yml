@@ -54,7 +54,7 @@ __celery_monitor_files:
     when: "{{ 'monitoring' in group_names }}"
 __celery_monitor_gone:
   - {path: "{{ site_monitor_etc }}/applications/*", state: absent}
-__celery_monitor_sources: "{{ role_path | dirname | dirname }}/runtime"
+__celery_monitor_sources: "{{ 'runtime' | celery_platform.stack.collection_path }}"
 # A virtual environment belongs to one Python.
 __celery_monitor_release: "{{ __celery_monitor_packed.id }}-py{{ ansible_facts['python']['version']['major']
   }}.{{ ansible_facts['python']['version']['minor'] }}"

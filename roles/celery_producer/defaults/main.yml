@@ -9,8 +9,8 @@ celery_producer_user: "{{ celery_app_name }}-producer"
 # celery_producer_redis_password:
 # celery_producer_rabbitmq_password:
 # Broker and result backend, without password: the application's (celery_app_broker_url), by that user if they are this inventory's.
-celery_producer_broker_url: "{{ celery_app_broker_url | as_user(site_app_own_urls, celery_producer_user) }}"
-celery_producer_result_backend: "{{ celery_app_result_backend | as_user(site_app_own_urls, celery_producer_user) }}"
+celery_producer_broker_url: "{{ celery_app_broker_url | celery_platform.stack.as_user(site_app_own_urls, celery_producer_user) }}"
+celery_producer_result_backend: "{{ celery_app_result_backend | celery_platform.stack.as_user(site_app_own_urls, celery_producer_user) }}"
 celery_producer_broker_password: "{{ celery_app_broker_password if celery_producer_broker_url == celery_app_broker_url
   else celery_producer_rabbitmq_password if site_app_uses_rabbitmq else celery_producer_redis_password }}"
 celery_producer_result_backend_password: "{{ celery_app_result_backend_password

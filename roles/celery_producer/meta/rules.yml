@@ -16,14 +16,14 @@ probes:
       python_path: "{{ celery_producer_python_path | select('match', '^/[^:]*$') }}"
   - name: producer_order
     module: unit_order
-    when: __celery_producer_after | length > 0 and celery_app_after | invalid_unit_names | length == 0
+    when: __celery_producer_after | length > 0 and celery_app_after | celery_platform.stack.invalid_unit_names | length == 0
     arguments:
       after: "{{ __celery_producer_after }}"
       services: "{{ celery_producer_units + ['multi-user.target'] if celery_producer_units else [] }}"
 rules:
   - variable: celery_app_after
-    that: celery_app_after | invalid_unit_names | length == 0
-    found: celery_app_after | invalid_unit_names
+    that: celery_app_after | celery_platform.stack.invalid_unit_names | length == 0
+    found: celery_app_after | celery_platform.stack.invalid_unit_names
     allowed: full names of systemd units, such as postgresql.service or postgresql@15-main.service
   - variable: celery_app_after
     that: __common_probe.producer_order.cycles | default([]) | length == 0

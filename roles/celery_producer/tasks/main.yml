@@ -1,7 +1,7 @@
 ---
 - name: Check the settings and install the packages
   ansible.builtin.include_role:
-    name: common
+    name: celery_platform.stack.common
     tasks_from: prepare.yml
     apply:
       tags: [always]
@@ -12,7 +12,7 @@
 
 # systemd reads what is secret as root, before a service has its user.
 - name: Configure producer services
-  config_files:
+  celery_platform.stack.config_files:
     # Without a restart, nothing shows whether the new files work.
     transaction: "{{ __celery_producer_transaction if celery_producer_units and celery_producer_restart else omit }}"
     files: "{{ __celery_producer_host_files + __celery_producer_drop_ins + __celery_producer_gone }}"

@@ -30,7 +30,7 @@ __celery_producer_files:
    "{{ __celery_producer_package }}"]
 __celery_producer_host_files:
   - path: "{{ __celery_producer_package }}/celery_platform"
-    source: "{{ role_path | dirname | dirname }}/runtime/src/celery_platform"
+    source: "{{ 'runtime/src/celery_platform' | celery_platform.stack.collection_path }}"
     recursive: true
     only: true
   - path: "{{ __celery_producer_etc }}/credentials"
@@ -44,7 +44,7 @@ __celery_producer_host_files:
   - {path: "{{ __celery_producer_etc }}/secret.env", template: secret.env.j2, mode: "0600", secret: true}
   - {path: /usr/local/sbin/celery-producer-exec, template: celery-producer-exec.j2, mode: "0755"}
 __celery_producer_drop_ins: "{{ celery_producer_units | map('regex_replace', '^(.*)$',
-  '/etc/systemd/system/\\1.d/' ~ __celery_producer_drop_in) | entries('path', template='producer.conf.j2') }}"
+  '/etc/systemd/system/\\1.d/' ~ __celery_producer_drop_in) | celery_platform.stack.entries('path', template='producer.conf.j2') }}"
 # A service sends the tasks of one application.
 __celery_producer_drop_in: "celery-producer-{{ celery_app_name }}.conf"
 # Services that are no longer named, and the drop-ins of earlier versions.

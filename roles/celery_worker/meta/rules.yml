@@ -32,9 +32,11 @@ rules:
     found: celery_worker_list | selectattr('concurrency', 'defined') | map(attribute='concurrency')
     allowed: a concurrency of 1 or more
   - variable: celery_worker_list
-    that: celery_worker_list | selectattr('concurrency_max', 'defined') | list | workers_that_cannot_grow(celery_worker_concurrency,
+    that: celery_worker_list | selectattr('concurrency_max', 'defined') | list
+      | celery_platform.stack.workers_that_cannot_grow(celery_worker_concurrency,
       celery_worker_pool) | length == 0
-    found: celery_worker_list | selectattr('concurrency_max', 'defined') | list | workers_that_cannot_grow(celery_worker_concurrency,
+    found: celery_worker_list | selectattr('concurrency_max', 'defined') | list
+      | celery_platform.stack.workers_that_cannot_grow(celery_worker_concurrency,
       celery_worker_pool)
     allowed: a concurrency_max that is greater than the worker's concurrency. Autoscaling also requires the prefork pool
   - variable: celery_worker_list

@@ -1,6 +1,6 @@
 ---
 - name: Check the host
-  probe_roles:
+  celery_platform.stack.probe_roles:
     # With those that came before in this run, which still look at what was found.
     roles: "{{ (__common_probe.roles | default([]) + common_roles) | unique }}"
   become: true
@@ -8,5 +8,5 @@
   when: not check_settings_without_hosts | default(false)
 
 - name: Check the settings
-  check_settings:
+  celery_platform.stack.check_settings:
     roles: "{{ common_roles }}"

@@ -4,4 +4,4 @@
   ansible.builtin.import_tasks: preflight.yml
 
 - name: Install the packages
-  ansible.builtin.import_role: {name: packages, rolespec_validate: false}
+  ansible.builtin.import_role: {name: celery_platform.stack.packages, rolespec_validate: false}

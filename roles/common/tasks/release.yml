@@ -1,7 +1,7 @@
 ---
 # An archive that celery_release packed on the controller, and its virtual environment.
 - name: Check for the release
-  probe_host:
+  celery_platform.stack.probe_host:
     paths: ["{{ common_release.path | dirname }}", "{{ common_release.path }}/.complete"]
   register: __common_release
 
@@ -12,7 +12,7 @@
   block:
     # Each release is open to its own group.
     - name: Create the releases directory
-      config_files:
+      celery_platform.stack.config_files:
         files:
           - {path: "{{ common_release.path | dirname }}", state: directory}
       when: common_release.path | dirname not in __common_release.paths
@@ -20,7 +20,7 @@
     # Packages run code of their own when they are built (celery_build).
     - name: Create the account that builds releases
       ansible.builtin.include_role:
-        name: common
+        name: celery_platform.stack.common
         tasks_from: account.yml
         rolespec_validate: false
         apply:
@@ -39,7 +39,7 @@
 
 # As the application pins it, or not at all: before anything is switched.
 - name: Create the release
-  celery_build:
+  celery_platform.stack.celery_build:
     path: "{{ common_release.path }}"
     archive: "{{ common_release.path }}.tar.gz"
     group: "{{ common_release.group }}"

@@ -3,7 +3,7 @@
 common_pip_configuration: |
   [global]
   cert = /etc/ssl/certs/ca-certificates.crt
-  {% for name, value in __common_package_configuration.results[0].stdout | portable_pip_options | items %}
+  {% for name, value in __common_package_configuration.results[0].stdout | celery_platform.stack.portable_pip_options | items %}
   {{ name }} = {{ value }}
   {% endfor %}
 common_apt_configuration: |

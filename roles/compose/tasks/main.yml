@@ -13,13 +13,13 @@
   when: compose_state == 'started'
   block:
     - name: Create the project directory
-      owned_folder:
+      celery_platform.stack.owned_folder:
         path: "{{ compose_directory }}"
         signatures: "{{ __compose_signatures }}"
         setting: compose_directory
 
     - name: Create the application image
-      ansible.builtin.import_role: {name: image, rolespec_validate: false}
+      ansible.builtin.import_role: {name: celery_platform.stack.image, rolespec_validate: false}
 
     - name: Configure the container runtime
       ansible.builtin.import_tasks: runtime.yml

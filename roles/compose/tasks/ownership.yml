@@ -1,6 +1,6 @@
 ---
 - name: Read existing resources that use the project name
-  compose_conflicts:
+  celery_platform.stack.compose_conflicts:
     engine: "{{ image_engine }}"
     name: "{{ __compose_project }}"
     directory: "{{ compose_directory }}"

@@ -14,7 +14,7 @@
   when: not ansible_check_mode
 
 - name: Remove the Compose project
-  owned_folder:
+  celery_platform.stack.owned_folder:
     path: "{{ compose_directory }}"
     state: absent
     signatures: "{{ __compose_signatures }}"

@@ -7,7 +7,7 @@
 - name: Check that the application starts with its settings
   ansible.builtin.command: >-
     {{ compose_directory }}/compose run --rm --no-deps -T {{ celery_worker_list[0].name }} celery-platform check
-    {{ celery_worker_list | pool_options(celery_worker_pool) | join(' ') }}
+    {{ celery_worker_list | celery_platform.stack.pool_options(celery_worker_pool) | join(' ') }}
   register: __compose_checked
   changed_when: false
 
@@ -28,7 +28,7 @@
 
 - name: Configure a stable address for the network bridge
   ansible.builtin.include_role:
-    name: common
+    name: celery_platform.stack.common
     tasks_from: pin_bridge.yml
   vars:
     common_network: "{{ __compose_project }}_default"

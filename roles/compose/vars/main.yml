@@ -17,10 +17,10 @@ __compose_uses_runc: "{{ __compose_signals.rc | default(0) != 0 }}"
 __compose_brokers: "{{ ['redis'] + (['rabbitmq'] if celery_broker == 'rabbitmq' else []) }}"
 # What the services are told, as on hosts.
 __compose_environment: "{{ site_runtime_defaults | combine(celery_app_settings, site_runtime_settings, site_runtime_connections)
-  | compose_settings | combine(celery_app_environment, __compose_optional_environment, site_app_credential_files) }}"
+  | celery_platform.stack.compose_settings | combine(celery_app_environment, __compose_optional_environment, site_app_credential_files) }}"
 __compose_optional_environment: "{{ {'TZ': celery_app_timezone, 'STATE_FOLDERS': site_app_state_folders | join(' ')}
   | dict2items | selectattr('value') | items2dict }}"
-__compose_monitor_environment: "{{ site_monitor_runtime | compose_settings }}"
+__compose_monitor_environment: "{{ site_monitor_runtime | celery_platform.stack.compose_settings }}"
 __compose_monitor_secrets: "{{ site_monitor_credentials | combine({'flower_users': celery_flower_users | map(attribute='name')
   | zip(celery_flower_users | map(attribute='password')) | map('join', ':') | join('\n')}) }}"
 __compose_secret_files: "{{ site_app_container_credentials | combine(dict(__compose_monitor_secrets | map('regex_replace', '^', 'monitor_')
@@ -39,7 +39,7 @@ __compose_debian_build:
 __compose_owner: "{{ lookup('ansible.builtin.pipe', 'id -un') }}"
 __compose_group: "{{ lookup('ansible.builtin.pipe', 'id -gn') }}"
 __compose_roles: "{{ role_path | dirname }}"
-__compose_sources: "{{ role_path | dirname | dirname }}"
+__compose_sources: "{{ '.' | celery_platform.stack.collection_path }}"
 __compose_files:
   - {path: "{{ compose_directory }}", state: directory, mode: "0700"}
   - {path: "{{ compose_directory }}/compose.yml", template: compose.yml.j2}

@@ -1,6 +1,6 @@
 ---
 - name: Configure Grafana's data source and dashboards
-  config_files:
+  celery_platform.stack.config_files:
     transaction: grafana
     files:
       - path: /etc/grafana/provisioning/datasources/celery-platform.yml
@@ -13,7 +13,7 @@
         mode: "0640"
 
 - name: Restart Grafana if its settings have changed
-  systemd_units:
+  celery_platform.stack.systemd_units:
     transaction: [grafana]
     units:
       - name: grafana-server.service

@@ -1,6 +1,6 @@
 ---
 - name: Install the dashboards and their viewer
-  config_files:
+  celery_platform.stack.config_files:
     files:
       - path: "{{ dashboards_folder }}"
         contents: "{{ dict(__dashboards_files | map('basename') | zip(query('ansible.builtin.file', *__dashboards_files, rstrip=false)))

@@ -1,7 +1,7 @@
 ---
 - name: Check the settings and install the packages
   ansible.builtin.include_role:
-    name: common
+    name: celery_platform.stack.common
     tasks_from: prepare.yml
     apply:
       tags: [always]
@@ -16,7 +16,7 @@
   tags: [exporters, exporters_configure]
   block:
     - name: Configure the exporters
-      config_files:
+      celery_platform.stack.config_files:
         transaction: exporters
         files: "{{ __exporters_shared_files + __exporters_here | map(attribute='files') | flatten + __exporters_celery_files }}"
       vars:
@@ -30,7 +30,7 @@
           - {path: "{{ __exporters_web_config }}", template: celery-platform-web.yml.j2, when: "{{ exporters_tls }}"}
 
     - name: Start the required exporters and stop unused exporters
-      systemd_units:
+      celery_platform.stack.systemd_units:
         transaction: [exporters, celery_monitor]
         units: "{{ __exporters_here | map(attribute='unit') + __exporters_others | map('combine', {'state': 'stopped'})
           + __exporters_others | map('combine', {'state': 'absent'}) + __exporters_celery_units }}"

@@ -2,8 +2,8 @@
 __exporters_collects: "{{ 'monitoring' in group_names }}"
 __exporters_has_redis: "{{ 'redis' in group_names }}"
 __exporters_has_sentinel: "{{ 'redis_sentinel' in group_names }}"
-__exporters_cache_hosts: "{{ groups['redis'] | default([]) | map('extract', hostvars) | selectattr('redis_cache_maxmemory', 'defined')
-  | selectattr('redis_cache_maxmemory') | map(attribute='inventory_hostname') }}"
+__exporters_cache_hosts: "{{ groups['redis'] | default([]) | zip(groups['redis'] | default([])
+  | map('celery_platform.stack.setting_of', 'redis_cache_maxmemory', hostvars)) | selectattr(1) | map('first') }}"
 __exporters_etc: /etc/prometheus
 __exporters_web_config: "{{ __exporters_etc }}/celery-platform-web.yml"
 __exporters_blackbox_config: "{{ __exporters_etc }}/celery-platform-blackbox.yml"
@@ -117,27 +117,30 @@ __exporters_known:
 __exporters_here: "{{ __exporters_known | selectattr('here') }}"
 __exporters_packages: "{{ __exporters_here | map(attribute='packages') | flatten | unique }}"
 __exporters_ports: "{{ __exporters_here | map(attribute='target.port')
-  + (query('for_applications', '__exporters_celery_port') if __exporters_collects else []) }}"
+  + (query('celery_platform.stack.for_applications', '__exporters_celery_port') if __exporters_collects else []) }}"
 # Its certificate is looked at, too.
 __exporters_proxy_flow: {name: certificate of the proxy, port: "{{ monitoring_proxy_port }}", from: [monitoring], to: [celery_flower]}
 # The one that may only look.
 __exporters_redis_user: "{{ site_redis_users | selectattr('purpose', 'defined') | selectattr('purpose', 'equalto', 'exporter')
   | first | default({}) }}"
 # By the address that the certificate holds; without TLS, by the one that Redis is sure to have.
-__exporters_redis_host: "{{ redis_address if redis_tls else redis_bind | local_address }}"
+__exporters_redis_host: "{{ redis_address if redis_tls else redis_bind | celery_platform.stack.local_address }}"
 __exporters_redis_scheme: "{{ 'rediss' if redis_tls else 'redis' }}"
-__exporters_redis_target: "{{ __exporters_redis_scheme }}://{{ __exporters_redis_host | endpoint(redis_port) }}"
-__exporters_redis_cache_target: "{{ __exporters_redis_scheme }}://{{ __exporters_redis_host | endpoint(redis_cache_port) }}"
-__exporters_sentinel_target: "{{ __exporters_redis_scheme }}://{{ __exporters_redis_host | endpoint(redis_sentinel_port) }}"
+__exporters_redis_target: "{{ __exporters_redis_scheme }}://{{ __exporters_redis_host | celery_platform.stack.endpoint(redis_port) }}"
+__exporters_redis_cache_target: "{{ __exporters_redis_scheme }}://{{ __exporters_redis_host
+  | celery_platform.stack.endpoint(redis_cache_port) }}"
+__exporters_sentinel_target: "{{ __exporters_redis_scheme }}://{{ __exporters_redis_host
+  | celery_platform.stack.endpoint(redis_sentinel_port) }}"
 # The names under which all workers of the application are known (roles/celery_worker: celery@<worker>.<host>).
-__exporters_workers: "{{ groups['celery_worker'] | default([]) | select('in', site_app_hosts) | worker_names(groups, hostvars) }}"
+__exporters_workers: "{{ groups['celery_worker'] | default([]) | select('in', site_app_hosts)
+  | celery_platform.stack.worker_names(groups, hostvars) }}"
 # For Celery, one for each application that is looked at.
-__exporters_celery_files: "{{ query('for_applications', '__exporters_celery_file') if __exporters_collects else [] }}"
+__exporters_celery_files: "{{ query('celery_platform.stack.for_applications', '__exporters_celery_file') if __exporters_collects else [] }}"
 __exporters_celery_file:
   path: "/etc/systemd/system/{{ __exporters_celery_unit.name }}"
   template: celery.service.j2
   application: "{{ celery_app_name }}"
-__exporters_celery_units: "{{ (query('for_applications', '__exporters_celery_unit') if __exporters_collects else [])
+__exporters_celery_units: "{{ (query('celery_platform.stack.for_applications', '__exporters_celery_unit') if __exporters_collects else [])
   + [{'name': 'prometheus-celery-exporter*.service', 'state': 'absent'}] }}"
 __exporters_celery_unit:
   name: "prometheus-celery-exporter{{ site_monitor_suffix }}.service"
@@ -153,4 +156,4 @@ __exporters_celery_target:
   applications: "{{ site_monitored | map(attribute='name') }}"
 __exporters_celery_port: "{{ exporters_celery_port | int + site_application_number }}"
 __exporters_redis_passwords: "{{ [__exporters_redis_target, __exporters_redis_cache_target, __exporters_sentinel_target]
-  | exporter_passwords(__exporters_redis_user) }}"
+  | celery_platform.stack.exporter_passwords(__exporters_redis_user) }}"

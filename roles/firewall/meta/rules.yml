@@ -35,7 +35,7 @@ rules:
   - variable: firewall_ssh_sources
     that: >-
       firewall_state == 'absent' or __firewall_connection | length == 0 or __firewall_resolved.problems | length > 0
-      or __firewall_resolved.flows | first | admits(__firewall_connection[0])
+      or __firewall_resolved.flows | first | celery_platform.stack.admits(__firewall_connection[0])
     found: firewall_ssh_sources
     allowed: >-
       inventory groups, hosts, networks, or everywhere. The list must include {{ __firewall_connection | first | default('') }}, the address

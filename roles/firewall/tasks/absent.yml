@@ -1,6 +1,6 @@
 ---
 - name: Remove the rules
-  firewall_table:
+  celery_platform.stack.firewall_table:
     table: "{{ __firewall_table_name }}"
     path: "{{ __firewall_file }}"
     state: absent
@@ -12,7 +12,7 @@
     enabled: false
 
 - name: Remove the unit and the drop-in
-  config_files:
+  celery_platform.stack.config_files:
     files:
       - {path: /etc/systemd/system/nftables.service.d/nftables-celery.conf, state: absent}
       - {path: "{{ __firewall_unit_file }}", state: absent}

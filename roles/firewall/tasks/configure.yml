@@ -1,6 +1,6 @@
 ---
 - name: Install the rules with automatic rollback
-  firewall_table:
+  celery_platform.stack.firewall_table:
     table: "{{ __firewall_table_name }}"
     path: "{{ __firewall_file }}"
     content: "{{ __firewall_content }}"

@@ -1,6 +1,6 @@
 ---
 - name: Install the units that load the rules at boot
-  config_files:
+  celery_platform.stack.config_files:
     files:
       - {path: "{{ __firewall_unit_file }}", source: "system/{{ __firewall_unit }}"}
       - {path: /etc/systemd/system/nftables.service.d/nftables-celery.conf, source: system/nftables.service.d/nftables-celery.conf}

@@ -7,7 +7,7 @@
         timeout: "{{ firewall_rollback_seconds | int // 2 }}"
 
     - name: Install the rules permanently
-      firewall_table:
+      celery_platform.stack.firewall_table:
         table: "{{ __firewall_table_name }}"
         path: "{{ __firewall_file }}"
         content: "{{ __firewall_content }}"

@@ -1,12 +1,12 @@
 ---
 - name: Read the controller's package sources
   ansible.builtin.include_role:
-    name: common
+    name: celery_platform.stack.common
     tasks_from: package_configuration.yml
     public: true
 
 - name: Create the image build context
-  config_files:
+  celery_platform.stack.config_files:
     files: "{{ __image_files | map('combine', {'owner': lookup('ansible.builtin.pipe', 'id -un'),
       'group': lookup('ansible.builtin.pipe', 'id -gn')}) }}"
 

@@ -1,6 +1,6 @@
 ---
 - name: Create the build directory
-  owned_folder:
+  celery_platform.stack.owned_folder:
     path: "{{ image_directory }}"
     # Earlier versions left no marker.
     signatures: {builder/ansible/module_utils/release_builder.py: "from ansible.module_utils."}

@@ -10,8 +10,8 @@ __image_arguments:
   PACKAGES: "{{ celery_app_packages | join(' ') }}"
   NAME: "{{ celery_app_name }}"
   RELEASE: "{{ site_app_packed.id }}"
-__image_build: "{{ image_engine | build_command(image_directory, site_image, __image_arguments, __image_secrets) }}"
-__image_sources: "{{ role_path | dirname | dirname }}"
+__image_build: "{{ image_engine | celery_platform.stack.build_command(image_directory, site_image, __image_arguments, __image_secrets) }}"
+__image_sources: "{{ '.' | celery_platform.stack.collection_path }}"
 # What builds the release, as on a host.
 __image_builder:
   [apt_packages, build_errors, build_home, build_packages, build_sandbox, host_configuration, logins, private_environment, release_builder,
@@ -26,7 +26,8 @@ __image_files:
   - {path: "{{ image_directory }}/pip.conf", content: "{{ common_pip_configuration }}", secret: true}
   - {path: "{{ image_directory }}/apt.conf", content: "{{ common_apt_configuration }}", secret: true}
   - {path: "{{ image_directory }}/ca.crt", source: /etc/ssl/certs/ca-certificates.crt}
-  - {path: "{{ image_directory }}/environment", content: "{{ celery_app_build_environment | shell_exports }}", secret: true}
+  - {path: "{{ image_directory }}/environment", content: "{{ celery_app_build_environment
+      | celery_platform.stack.shell_exports }}", secret: true}
   - {path: "{{ image_directory }}/Containerfile", source: "{{ __image_sources }}/containers/Containerfile"}
   - {path: "{{ image_directory }}/Containerfile.debian", source: "{{ __image_sources }}/containers/Containerfile.debian"}
   - {path: "{{ image_directory }}/celery-service", source: "{{ __image_sources }}/containers/celery-service", mode: "0755"}

@@ -15,6 +15,6 @@ lab_preloaded_packages:
 lab_nested: "{{ groups['all'] | map('extract', hostvars) | selectattr('celery_app_runtime', 'defined')
   | selectattr('celery_app_runtime', 'equalto', 'container') | length > 0 }}"
 # Folder for what a lab keeps on the controller: ssh key, known hosts, pip's cache.
-lab_directory: "{{ role_path | dirname | dirname }}/.lab"
+lab_directory: "{{ '.lab' | celery_platform.stack.output_path }}"
 # Folder of the inventory that the lab serves; its path is what tells one lab from another.
 lab_inventory: "{{ hostvars[groups['all'] | first]['inventory_dir'] }}"

@@ -1,7 +1,7 @@
 ---
 - name: Read the controller's package sources
   ansible.builtin.include_role:
-    name: common
+    name: celery_platform.stack.common
     tasks_from: package_configuration.yml
     public: true
 

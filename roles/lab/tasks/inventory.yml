@@ -13,9 +13,9 @@
           vars:
             ansible_user: root
             ansible_python_interpreter: /usr/bin/python3
-            ansible_ssh_private_key_file: {{ (__lab_files ~ '/id_ed25519') | yaml_quote }}
+            ansible_ssh_private_key_file: {{ (__lab_files ~ '/id_ed25519') | celery_platform.stack.yaml_quote }}
             ansible_ssh_common_args: >-
-              -o {{ ('UserKnownHostsFile=' ~ (__lab_files ~ '/known_hosts') | ssh_config_quote) | quote }}
+              -o {{ ('UserKnownHostsFile=' ~ (__lab_files ~ '/known_hosts') | celery_platform.stack.ssh_config_quote) | quote }}
               -o StrictHostKeyChecking=accept-new
           hosts:
         {% for host in groups['lab'] %}
@@ -30,8 +30,8 @@
         {% endfor %}
         Host *
           User root
-          IdentityFile {{ (__lab_files ~ '/id_ed25519') | ssh_config_quote }}
-          UserKnownHostsFile {{ (__lab_files ~ '/known_hosts') | ssh_config_quote }}
+          IdentityFile {{ (__lab_files ~ '/id_ed25519') | celery_platform.stack.ssh_config_quote }}
+          UserKnownHostsFile {{ (__lab_files ~ '/known_hosts') | celery_platform.stack.ssh_config_quote }}
           StrictHostKeyChecking accept-new
   loop_control:
     label: "{{ item.dest }}"

@@ -1,10 +1,10 @@
 ---
 - name: Read the lab's host and resource names
   ansible.builtin.set_fact:
-    __lab_hosts: "{{ ['lab'] | machines(groups) }}"
-    __lab_name: "celery-lab-{{ lab_inventory | lab_id }}"
-    __lab_snapshot: "localhost/celery-lab-snapshot:{{ lab_inventory | lab_id }}"
-    __lab_files: "{{ lab_directory }}/{{ lab_inventory | relpath(role_path | dirname | dirname) | replace('/', '-') }}"
+    __lab_hosts: "{{ ['lab'] | celery_platform.stack.machines(groups) }}"
+    __lab_name: "celery-lab-{{ lab_inventory | celery_platform.stack.lab_id }}"
+    __lab_snapshot: "localhost/celery-lab-snapshot:{{ lab_inventory | celery_platform.stack.lab_id }}"
+    __lab_files: "{{ lab_directory }}/{{ lab_inventory | relpath('.' | celery_platform.stack.output_path) | replace('/', '-') }}"
 
 - name: Check that the inventory has no custom lab.yml
   ansible.builtin.assert:

@@ -7,7 +7,8 @@
 - name: Check that there is a snapshot
   ansible.builtin.assert:
     that: __lab_saved.images | length == __lab_hosts | length
-    fail_msg: "The lab {{ lab_inventory }} has no snapshot. Create one first: make lab-snapshot ENV={{ lab_inventory | basename }}"
+    fail_msg: "The lab {{ lab_inventory }} has no snapshot. Create one first: {{ ('make lab-snapshot ENV=' ~ lab_inventory | basename)
+      | celery_platform.stack.commands }}"
     quiet: true
 
 - name: Read the hosts
@@ -19,5 +20,5 @@
 - name: Remove the current hosts
   ansible.builtin.import_tasks: remove_hosts.yml
   vars:
-    __lab_unwanted: "{{ __lab_found.containers | lab_containers(lab_inventory) }}"
+    __lab_unwanted: "{{ __lab_found.containers | celery_platform.stack.lab_containers(lab_inventory) }}"
     __lab_reason: replaced by the snapshot

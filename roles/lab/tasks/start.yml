@@ -21,7 +21,7 @@
 - name: Read the existing hosts
   ansible.builtin.set_fact:
     __lab_address_prefix: "{{ __lab_network.networks[0].subnets[0].subnet | regex_replace('\\.\\d+/\\d+$', '') }}"
-    __lab_standing: "{{ __lab_all.containers | lab_containers(lab_inventory) }}"
+    __lab_standing: "{{ __lab_all.containers | celery_platform.stack.lab_containers(lab_inventory) }}"
 
 - name: Read which hosts are missing
   ansible.builtin.set_fact:
@@ -42,7 +42,7 @@
       | rejectattr('ImageName', 'match', 'localhost/celery-lab(:' ~ lab_release ~ '|-snapshot:)') | length == 0
     fail_msg: >-
       The lab {{ lab_inventory }} already runs a Debian release other than lab_release={{ lab_release }}.
-      Remove it first: make destroy ENV={{ lab_inventory | basename }}
+      Remove it first: {{ ('make destroy ENV=' ~ lab_inventory | basename) | celery_platform.stack.commands }}
     quiet: true
 
 - name: Show a warning for outdated lab hosts
@@ -107,7 +107,7 @@
 
 - name: Configure a stable address for the network bridge
   ansible.builtin.include_role:
-    name: common
+    name: celery_platform.stack.common
     tasks_from: pin_bridge.yml
   vars:
     common_network: "{{ __lab_name }}"

@@ -20,7 +20,7 @@
     - name: Remove the hosts
       ansible.builtin.import_tasks: remove_hosts.yml
       vars:
-        __lab_unwanted: "{{ __lab_all.containers | lab_containers(lab_inventory) }}"
+        __lab_unwanted: "{{ __lab_all.containers | celery_platform.stack.lab_containers(lab_inventory) }}"
         __lab_reason: the hosts of this lab
 
     # Without --force, Podman keeps an image or network that another container uses, and exits with 2. With 1, it does not exist.
@@ -42,7 +42,7 @@
       when: __lab_reported | length > 0
 
 - name: Remove the lab's files
-  owned_folder:
+  celery_platform.stack.owned_folder:
     path: "{{ __lab_files }}"
     state: absent
     signatures: {id_ed25519.pub: "{{ __lab_name }}"}

@@ -8,4 +8,4 @@ galaxy_info:
   platforms:
     - name: Debian
       versions: [bookworm, trixie]
-dependencies: [site]
+dependencies: [celery_platform.stack.site]

@@ -1,7 +1,7 @@
 ---
 - name: Check the settings and install the packages
   ansible.builtin.include_role:
-    name: common
+    name: celery_platform.stack.common
     tasks_from: prepare.yml
     apply:
       tags: [always]
@@ -16,7 +16,7 @@
   tags: [log_forwarder]
   block:
     - name: Configure the log forwarder
-      config_files:
+      celery_platform.stack.config_files:
         transaction: log_forwarder
         files:
           - path: "{{ __log_forwarder_config }}"
@@ -25,6 +25,6 @@
           - {path: /etc/systemd/system/log-forwarder.service, template: log-forwarder.service.j2}
 
     - name: Start the log forwarder
-      systemd_units:
+      celery_platform.stack.systemd_units:
         transaction: [log_forwarder]
         units: "{{ __log_forwarder_units }}"

@@ -1,4 +1,5 @@
 ---
+controller_packages: [passlib]
 probes:
   - name: host
     module: probe_host

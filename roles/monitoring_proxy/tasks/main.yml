@@ -1,7 +1,7 @@
 ---
 - name: Check the settings and install the packages
   ansible.builtin.include_role:
-    name: common
+    name: celery_platform.stack.common
     tasks_from: prepare.yml
     apply:
       tags: [always]
@@ -17,7 +17,7 @@
   block:
     - name: Create the proxy's account
       ansible.builtin.include_role:
-        name: common
+        name: celery_platform.stack.common
         tasks_from: account.yml
         rolespec_validate: false
         apply:
@@ -27,7 +27,7 @@
       when: __monitoring_proxy_is_second and __monitoring_proxy_account not in site_complete_accounts
 
     - name: Configure the proxy
-      config_files:
+      celery_platform.stack.config_files:
         transaction: monitoring_proxy
         files:
           # nginx reads it for each request.
@@ -45,7 +45,7 @@
 
     # Connections that exist are served to their end. New addresses that it cannot have, it tells the journal alone.
     - name: Start the proxy
-      systemd_units:
+      celery_platform.stack.systemd_units:
         transaction: [monitoring_proxy]
         units:
           - name: "{{ __monitoring_proxy_service }}"

@@ -17,7 +17,7 @@ __monitoring_proxy_users_file: "{{ __monitoring_proxy_directory }}/htpasswd"
 __monitoring_proxy_backends: "{{ (__monitoring_proxy_of_flower if 'celery_flower' in group_names else [])
   + (__monitoring_proxy_of_monitoring if 'monitoring' in group_names else []) }}"
 # Those below the path of the first come before it.
-__monitoring_proxy_of_flower: "{{ query('for_applications', '__monitoring_proxy_flower') | reverse }}"
+__monitoring_proxy_of_flower: "{{ query('celery_platform.stack.for_applications', '__monitoring_proxy_flower') | reverse }}"
 __monitoring_proxy_flower:
   name: Flower
   path: "{{ site_flower_path }}"
@@ -27,7 +27,7 @@ __monitoring_proxy_flower:
 __monitoring_proxy_of_monitoring:
   - {name: Prometheus, path: prometheus, address: "http://127.0.0.1:{{ prometheus_port }}"}
   - {name: Alertmanager, path: alertmanager, address: "http://127.0.0.1:{{ alertmanager_port }}"}
-__monitoring_proxy_local_address: "{{ monitoring_proxy_bind | local_address }}"
+__monitoring_proxy_local_address: "{{ monitoring_proxy_bind | celery_platform.stack.local_address }}"
 __monitoring_proxy_applications: "{{ site_monitored | map(attribute='name') | join(', ') }}"
 # Name of the site, as alerts have it.
 __monitoring_proxy_site: "{{ prometheus_site | default(inventory_dir | basename) }}"

@@ -15,7 +15,7 @@
   when: packages_sources | length == 0
 
 - name: Copy the host's missing packages to the controller
-  gather_packages:
+  celery_platform.stack.gather_packages:
     names: "{{ __packages_missing }}"
     status: "{{ __packages_cache }}/status/{{ inventory_hostname }}"
     # The host's own with no options: they have to be signed by keys that this machine trusts.

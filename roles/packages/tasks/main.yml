@@ -1,7 +1,7 @@
 ---
 # Beside the host's own configuration of apt, which knows nothing of it: APT_CONFIG names it.
 - name: Configure apt's sources
-  config_files:
+  celery_platform.stack.config_files:
     files:
       # For root alone: proxies and sources may have logins.
       - {path: "{{ site_apt_environment.APT_CONFIG }}", template: apt.conf.j2, mode: "0600", secret: true}
@@ -12,7 +12,7 @@
 
 # Before the installation, which may bring unattended-upgrades.
 - name: Configure unattended upgrades
-  config_files:
+  celery_platform.stack.config_files:
     files: "{{ __packages_upgrade_files | selectattr('when') + __packages_stale_files }}"
   when: __packages_upgrade_files | selectattr('when') | length > 0 or __packages_stale_files | length > 0
 
@@ -29,8 +29,8 @@
 
 # Without these records, the run after an interrupted one could not tell a newly installed service from the host's own.
 - name: Create ownership records for installed and adopted services
-  config_files:
-    files: "{{ __common_probe.ownership.records | entries('path', content='') }}"
+  celery_platform.stack.config_files:
+    files: "{{ __common_probe.ownership.records | celery_platform.stack.entries('path', content='') }}"
   when: __common_probe.ownership.records | default([]) | length > 0
 
 # A service would run with its package's settings: without a password, on all addresses.
@@ -55,7 +55,7 @@
   register: __common_packages
 
 - name: Remove the vendored package files
-  config_files:
+  celery_platform.stack.config_files:
     files:
       - {path: "{{ __packages_repository }}", state: absent}
   when:

@@ -1,4 +1,5 @@
 ---
+controller_packages: [cryptography]
 probes:
   - name: host
     module: probe_host
@@ -118,6 +119,6 @@ rules:
       names and addresses (in pki_names and pki_addresses) that belong to this host only. Remove those of other inventory hosts, and
       rabbitmq_tls_name
   - variable: inventory_hostname
-    that: inventory_hostname | lower not in groups['all'] | reject('in', [inventory_hostname]) | map('lower')
+    that: inventory_hostname | lower not in site_assigned_hosts | reject('in', [inventory_hostname]) | map('lower')
     file: hosts.yml
     allowed: a host name that is unique in the inventory, ignoring case

@@ -1,6 +1,6 @@
 ---
 - name: Install the CAs that the host trusts
-  config_files:
+  celery_platform.stack.config_files:
     files:
       # An existing directory, such as /etc/ssl/private, keeps its owner and mode.
       - {path: "{{ pki_directory }}", state: directory, when: "{{ pki_directory not in __common_probe.host.paths }}"}
@@ -8,7 +8,7 @@
   notify: Reload certificates
 
 - name: Check the existing certificates
-  certificate_check:
+  celery_platform.stack.certificate_check:
     certificate: "{{ pki_certificate_file }}"
     key: "{{ pki_key_file }}"
     ca: "{{ pki_ca_file }}"
@@ -30,7 +30,7 @@
         __pki_one: "{{ lookup('vars', __pki_kind) }}"
 
     - name: Check the new certificates
-      certificate_check:
+      celery_platform.stack.certificate_check:
         certificate: "{{ pki_certificate_file }}"
         key: "{{ pki_key_file }}"
         ca: "{{ pki_ca_file }}"

@@ -36,7 +36,7 @@
     __asked: "{{ __pki_request.csr | community.crypto.openssl_csr_info }}"
   ansible.builtin.assert:
     that:
-      - __asked | certificate_differences(__pki_one.profile) | length == 0
+      - __asked | celery_platform.stack.certificate_differences(__pki_one.profile) | length == 0
       - __asked.extensions_by_oid | length == (4 if __pki_one.profile.subject_alt_name else 3)
     fail_msg: >-
       {{ inventory_hostname }} returned an unexpected certificate signing request, which was not signed. Requested:
@@ -66,7 +66,7 @@
   register: __pki_signed
 
 - name: Install the certificate
-  config_files:
+  celery_platform.stack.config_files:
     files:
       - {path: "{{ __pki_one.certificate }}", content: "{{ __pki_signed.certificate }}"}
   notify: Reload certificates

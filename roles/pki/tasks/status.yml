@@ -1,6 +1,6 @@
 ---
 - name: Check the certificate
-  certificate_check:
+  celery_platform.stack.certificate_check:
     certificate: "{{ pki_certificate_file }}"
     key: "{{ pki_key_file }}"
     ca: "{{ pki_ca_file }}"

@@ -4,8 +4,8 @@ __pki_is_address: '^([0-9]+\.){3}[0-9]+$|^[0-9a-f]*:[0-9a-f:.]*$'
 __pki_wanted: "{{ ([inventory_hostname, ansible_host | default(inventory_hostname), 'localhost', '127.0.0.1', '::1']
   + pki_names + pki_addresses + (site_certificate_names | select)) | map('lower') }}"
 __pki_names: "{{ __pki_wanted | reject('match', __pki_is_address) | unique }}"
-__pki_addresses: "{{ __pki_wanted | select('match', __pki_is_address) | map('compressed') | unique }}"
-__pki_other_hosts: "{{ groups['all'] | reject('in', [inventory_hostname]) }}"
+__pki_addresses: "{{ __pki_wanted | select('match', __pki_is_address) | map('celery_platform.stack.compressed') | unique }}"
+__pki_other_hosts: "{{ site_assigned_hosts | reject('in', [inventory_hostname]) }}"
 __pki_of_others: "{{ (__pki_other_hosts | map('extract', hostvars) | map(attribute='ansible_host', default='') | select
   + __pki_other_hosts + ([] if 'rabbitmq' in group_names else [rabbitmq_tls_name])) | map('lower') }}"
 __pki_subject_alt_name: "{{ __pki_names | map('regex_replace', '^', 'DNS:') + __pki_addresses | map('regex_replace', '^', 'IP:') }}"
@@ -44,20 +44,24 @@ __pki_host:
   key: "{{ pki_key_file }}"
   group: "{{ pki_group }}"
   present: "{{ __pki_present }}"
-  profile: "{{ inventory_hostname | certificate_profile(__pki_subject_alt_name) }}"
+  profile: "{{ inventory_hostname | celery_platform.stack.certificate_profile(__pki_subject_alt_name) }}"
 # It holds no name of the host either, for those who look at nothing else.
 __pki_client:
   certificate: "{{ pki_client_certificate_file }}"
   key: "{{ pki_client_key_file }}"
   group: "{{ pki_client_group }}"
   present: "{{ __pki_present.client }}"
-  profile: "{{ ('client on ' ~ inventory_hostname) | certificate_profile }}"
+  profile: "{{ ('client on ' ~ inventory_hostname) | celery_platform.stack.certificate_profile }}"
 __pki_found: ["{{ __pki_present }}", "{{ __pki_present.client }}"]
 # Both are signed together, so that they end together: only what services show is watched (CertificateExpiring). A key that is too open
 # alone is no reason for new ones.
-__pki_certificates_are_due: "{{ __pki_found | certificates_are_due(pki_renew_days | int) or __pki_differences | length > 0 }}"
-__pki_differences: "{{ __pki_present.content | community.crypto.x509_certificate_info | certificate_differences(__pki_host.profile)
-  + __pki_present.client.content | community.crypto.x509_certificate_info | certificate_differences(__pki_client.profile) }}"
+__pki_certificates_are_due: "{{ __pki_found | celery_platform.stack.certificates_are_due(pki_renew_days | int) or __pki_differences
+  | length > 0 }}"
+__pki_differences: "{{ __pki_host_differences + __pki_client_differences }}"
+__pki_host_differences: "{{ __pki_present.content | community.crypto.x509_certificate_info
+  | celery_platform.stack.certificate_differences(__pki_host.profile) }}"
+__pki_client_differences: "{{ __pki_present.client.content | community.crypto.x509_certificate_info
+  | celery_platform.stack.certificate_differences(__pki_client.profile) }}"
 __pki_are_due: "{{ pki_replace | bool or __pki_found | selectattr('problems') | length > 0 or __pki_certificates_are_due
   or __pki_found | map(attribute='key_file') | list != __pki_key_files }}"
 __pki_key_files:

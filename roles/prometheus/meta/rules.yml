@@ -1,4 +1,5 @@
 ---
+controller_packages: [markdown-it-py]
 probes:
   - name: host
     module: probe_host

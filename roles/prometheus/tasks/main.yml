@@ -1,7 +1,7 @@
 ---
 - name: Check the settings and install the packages
   ansible.builtin.include_role:
-    name: common
+    name: celery_platform.stack.common
     tasks_from: prepare.yml
     apply:
       tags: [always]
@@ -16,7 +16,7 @@
   tags: [prometheus, prometheus_configure]
   block:
     - name: Configure Prometheus
-      config_files:
+      celery_platform.stack.config_files:
         transaction: prometheus
         files:
           - path: "{{ __prometheus_config }}"
@@ -55,7 +55,7 @@
             template: override.conf.j2
 
     - name: Start Prometheus
-      systemd_units:
+      celery_platform.stack.systemd_units:
         transaction: [prometheus]
         units:
           - name: prometheus.service

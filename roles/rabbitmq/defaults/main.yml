@@ -56,7 +56,7 @@ rabbitmq_upgrade: false
 # The groups whose hosts connect to it.
 rabbitmq_client_groups: [celery_worker, celery_beat, celery_producer, celery_flower, monitoring]
 # Where it is, as host:port, for other roles.
-rabbitmq_endpoints: "{{ __rabbitmq_group_addresses | endpoints(rabbitmq_port) }}"
+rabbitmq_endpoints: "{{ __rabbitmq_group_addresses | celery_platform.stack.endpoints(rabbitmq_port) }}"
 # Names that certificates of the nodes must hold (roles/pki).
 rabbitmq_certificate_names: "{{ [rabbitmq_host, rabbitmq_tls_name] | select if 'rabbitmq' in group_names else [] }}"
 # What Prometheus collects (roles/prometheus); see exporters_targets.

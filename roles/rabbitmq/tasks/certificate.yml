@@ -1,10 +1,10 @@
 ---
 - name: Check which certificate RabbitMQ serves
-  certificate_check:
+  celery_platform.stack.certificate_check:
     certificate: "{{ pki_certificate_file }}"
     key: "{{ pki_key_file }}"
     ca: "{{ pki_ca_file }}"
-    service: "{{ __rabbitmq_local_address | endpoint(rabbitmq_port) }}"
+    service: "{{ __rabbitmq_local_address | celery_platform.stack.endpoint(rabbitmq_port) }}"
   register: __rabbitmq_certificate
   when: rabbitmq_tls
 

@@ -1,13 +1,13 @@
 ---
 # Where the preflight saw all nodes in one cluster, they are not asked again.
 - name: Read which cluster each node belongs to
-  rabbitmq_info:
+  celery_platform.stack.rabbitmq_info:
     node: "{{ __rabbitmq_node }}"
   register: __rabbitmq_started
   when: not __rabbitmq_complete
 
 - name: Configure cluster membership
-  rabbitmq_join:
+  celery_platform.stack.rabbitmq_join:
     node: "{{ __rabbitmq_node }}"
     nodes: "{{ __rabbitmq_nodes }}"
     names_file: "{{ __rabbitmq_inetrc }}"
@@ -17,7 +17,7 @@
   when: not __rabbitmq_complete
 
 - name: Remove nodes that left the inventory
-  rabbitmq_forget:
+  celery_platform.stack.rabbitmq_forget:
     node: "{{ __rabbitmq_node }}"
     nodes: "{{ __rabbitmq_nodes }}"
     members: "{{ __rabbitmq_members }}"

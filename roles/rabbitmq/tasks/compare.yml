@@ -1,6 +1,6 @@
 ---
 - name: Check the definitions against the cluster
-  rabbitmq_definitions:
+  celery_platform.stack.rabbitmq_definitions:
     node: "{{ __rabbitmq_node }}"
     mark: "{{ __rabbitmq_mark }}"
     definitions: "{{ site_rabbitmq_definitions }}"
@@ -12,7 +12,7 @@
   register: __rabbitmq_compared
 
 - name: Check that the definitions can be applied
-  check_settings:
+  celery_platform.stack.check_settings:
     roles: [rabbitmq]
     rules:
       - variable: rabbitmq_applications

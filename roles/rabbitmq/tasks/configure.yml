@@ -9,7 +9,7 @@
   when: rabbitmq_tls
 
 - name: Configure an existing RabbitMQ with drop-in files
-  config_files:
+  celery_platform.stack.config_files:
     transaction: rabbitmq
     files:
       # First, because this file marks the node as adopted.
@@ -26,7 +26,7 @@
   when: __rabbitmq_adopted
 
 - name: Configure RabbitMQ
-  config_files:
+  celery_platform.stack.config_files:
     # A new node has no working configuration to return to: the package's would listen on all addresses.
     transaction: "{{ 'rabbitmq' if __rabbitmq_checked.configured else omit }}"
     files:

@@ -1,7 +1,7 @@
 ---
 # Any node does: what it is told, it tells the others.
 - name: Configure vhosts, users, permissions, policies and queues
-  rabbitmq_definitions:
+  celery_platform.stack.rabbitmq_definitions:
     node: "{{ __rabbitmq_node }}"
     mark: "{{ __rabbitmq_mark }}"
     definitions: "{{ site_rabbitmq_definitions }}"

@@ -1,7 +1,7 @@
 ---
 - name: Check the settings and install the packages
   ansible.builtin.include_role:
-    name: common
+    name: celery_platform.stack.common
     tasks_from: prepare.yml
     apply:
       tags: [always]
@@ -16,7 +16,7 @@
   tags: [rabbitmq]
   block:
     - name: Check the configuration with the installed RabbitMQ
-      rabbitmq_check:
+      celery_platform.stack.rabbitmq_check:
         node: "{{ __rabbitmq_node }}"
         nodes: "{{ __rabbitmq_nodes }}"
         settings: "{{ __rabbitmq_settings_text }}"
@@ -30,7 +30,7 @@
 
     # A node that did not respond may still be serving, and must not restart at the same time as another.
     - name: Check whether an unresponsive node is running
-      service_status:
+      celery_platform.stack.service_status:
         units: [rabbitmq-server]
       register: __rabbitmq_unit
       when: __rabbitmq_nodes | length > 1 and not __common_probe.rabbitmq.running | default(false)
@@ -38,7 +38,7 @@
 
     # Before the turns, which may stop at a node that the queues need until a new one has joined.
     - name: Configure the addresses of the other nodes
-      config_files:
+      celery_platform.stack.config_files:
         files:
           - {path: "{{ __rabbitmq_inetrc }}", template: inetrc.j2}
           - {path: "{{ __rabbitmq_nodes_file }}", template: nodes.conf.j2}

@@ -1,7 +1,7 @@
 ---
 # Run this on one host at a time.
 - name: Restart the node if it uses replaced libraries
-  rabbitmq_restart:
+  celery_platform.stack.rabbitmq_restart:
     service: "{{ __rabbitmq_service }}"
     node: "{{ __rabbitmq_node }}"
     cluster: "{{ __rabbitmq_cluster }}"

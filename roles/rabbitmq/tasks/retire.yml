@@ -2,15 +2,15 @@
 # By itself, such a node cannot start again: it would be restarted for ever, from the next boot on.
 # One that is only stopped may have the last copy of a queue.
 - name: Read the cluster members
-  rabbitmq_info:
+  celery_platform.stack.rabbitmq_info:
     node: "{{ __rabbitmq_nodes[groups['rabbitmq'].index(__rabbitmq_present | first)] }}"
   delegate_to: "{{ __rabbitmq_present | first }}"
   register: __rabbitmq_left_by
 
 - name: Remove a node that is no longer a cluster member
-  rabbitmq_retire:
+  celery_platform.stack.rabbitmq_retire:
     cluster: "{{ __rabbitmq_left_by.nodes }}"
-    cookie: "{{ hostvars[__rabbitmq_present | first].rabbitmq_cookie | default(rabbitmq_cookie) }}"
+    cookie: "{{ __rabbitmq_present | first | celery_platform.stack.setting_of('rabbitmq_cookie', hostvars) or rabbitmq_cookie }}"
     cookie_file: "{{ __rabbitmq_cookie_file }}"
     files: "{{ __rabbitmq_own_files + [__rabbitmq_inetrc, __rabbitmq_nodes_file] }}"
   when: __rabbitmq_left_by.running

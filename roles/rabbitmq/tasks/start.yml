@@ -1,7 +1,7 @@
 ---
 # The node tells it its port again within a minute.
 - name: Start the Erlang port mapper (epmd)
-  systemd_units:
+  celery_platform.stack.systemd_units:
     units:
       - name: epmd.socket
         files: ["{{ __rabbitmq_epmd_sandbox }}"]
@@ -16,7 +16,7 @@
 
 # Also starts a stopped node. An interrupted run resumes here.
 - name: Restart nodes whose changes require a restart
-  rabbitmq_restart:
+  celery_platform.stack.rabbitmq_restart:
     service: "{{ __rabbitmq_service }}"
     node: "{{ __rabbitmq_node }}"
     cluster: "{{ __rabbitmq_cluster }}"

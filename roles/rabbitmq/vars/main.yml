@@ -1,6 +1,6 @@
 ---
 # Whether another machine uses it.
-__rabbitmq_for_others: "{{ (['rabbitmq'] + rabbitmq_client_groups) | machines(groups) | length > 1 }}"
+__rabbitmq_for_others: "{{ (['rabbitmq'] + rabbitmq_client_groups) | celery_platform.stack.machines(groups) | length > 1 }}"
 __rabbitmq_package: rabbitmq-server
 __rabbitmq_service: rabbitmq-server.service
 __rabbitmq_distribution_port: 25672
@@ -51,10 +51,10 @@ __rabbitmq_owned_prefixes:
 __rabbitmq_owned_settings: "^({{ __rabbitmq_owned_prefixes | join('|') }})([._]|$)"
 # What a value in rabbitmq.conf can be.
 __rabbitmq_is_value: '^(?![\s''])((?!\$\()[^#\u0100-\U0010ffff])+(?<!\s)$'
-__rabbitmq_group_addresses: "{{ 'rabbitmq' | addresses_of_group('rabbitmq_address', groups, hostvars) }}"
+__rabbitmq_group_addresses: "{{ 'rabbitmq' | celery_platform.stack.addresses_of_group('rabbitmq_address', groups, hostvars) }}"
 # By the inventory, so that a host that is down is known, too.
 __rabbitmq_group_hosts: "{{ groups['rabbitmq'] | default([]) | map('extract', hostvars) }}"
-__rabbitmq_group_names: "{{ __rabbitmq_group_hosts | map(attribute='rabbitmq_host', default='')
+__rabbitmq_group_names: "{{ groups['rabbitmq'] | default([]) | map('celery_platform.stack.setting_of', 'rabbitmq_host', hostvars)
   | zip(__rabbitmq_group_hosts | map(attribute='inventory_hostname_short') | map('lower')) | map('select') | map('first') }}"
 # Of those that are no such addresses (inetrc.j2), the system must know the names.
 __rabbitmq_resolved_names: "{{ __rabbitmq_group_addresses | zip(__rabbitmq_group_names)
@@ -86,7 +86,7 @@ __rabbitmq_own_series: "{{ (__rabbitmq_info.installed if __rabbitmq_info.install
 __rabbitmq_allowed_series: "{{ [__rabbitmq_own_series, __rabbitmq_all_series | zip(__rabbitmq_all_series[1:])
   | selectattr(1, 'equalto', __rabbitmq_own_series) | map('first') | first | default('')] }}"
 __rabbitmq_refused_series: "{{ __rabbitmq_running_series | reject('in', __rabbitmq_allowed_series) if __rabbitmq_own_series else [] }}"
-__rabbitmq_local_address: "{{ rabbitmq_bind | local_address }}"
+__rabbitmq_local_address: "{{ rabbitmq_bind | celery_platform.stack.local_address }}"
 __rabbitmq_client_flows:
   - name: rabbitmq
     port: "{{ rabbitmq_port }}"
@@ -98,7 +98,7 @@ __rabbitmq_client_flows:
     to: [rabbitmq]
 # The port mapper, the nodes, and their commands.
 __rabbitmq_node_flows: "{{ ([4369, __rabbitmq_distribution_port] + __rabbitmq_command_ports)
-  | entries('port', name='rabbitmq nodes', from=['rabbitmq'], to=['rabbitmq']) }}"
+  | celery_platform.stack.entries('port', name='rabbitmq nodes', from=['rabbitmq'], to=['rabbitmq']) }}"
 # --- Definitions ---
 # What tells users and policies of ours from those of others: a tag, and the begin of a name.
 __rabbitmq_mark: celery-platform

@@ -48,7 +48,7 @@ redis_min_replicas_max_lag: 5
 # Who can decrypt what `make backup` saves: public keys of age (age1…) or ssh (ssh-ed25519 …).
 redis_backup_recipients: []
 # Folder on the controller for it, and how many files are kept there.
-redis_backup_directory: "{{ inventory_dir | dirname | dirname }}/backups/{{ inventory_dir | basename }}"
+redis_backup_directory: "{{ __redis_backup_parent }}/backups/{{ inventory_dir | basename }}"
 redis_backup_keep: 14
 # Seconds after which a backup is overdue: a day, and two hours for the cron job to finish. 0 disables the check and the alert.
 redis_backup_max_age: 93600
@@ -62,8 +62,8 @@ redis_kernel_settings: true
 # The groups whose hosts connect to it.
 redis_client_groups: [redis_sentinel, celery_worker, celery_beat, celery_producer, celery_flower, monitoring]
 # Where it is, as host:port, for other roles.
-redis_endpoints: "{{ 'redis' | addresses_of_group('redis_address', groups, hostvars)
-  | endpoints('redis' | ports_of_group('redis_port', 6379, groups, hostvars)) }}"
+redis_endpoints: "{{ 'redis' | celery_platform.stack.addresses_of_group('redis_address', groups, hostvars)
+  | celery_platform.stack.endpoints('redis' | celery_platform.stack.ports_of_group('redis_port', 6379, groups, hostvars)) }}"
 # Names that certificates must hold (roles/pki).
 redis_certificate_names: "{{ [redis_address] if group_names | select('in', ['redis', 'redis_sentinel']) | length > 0 else [] }}"
 # What the firewall lets in (roles/firewall).

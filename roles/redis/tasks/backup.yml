@@ -10,14 +10,14 @@
   run_once: true
 
 - name: Read the replication roles
-  redis_dump:
+  celery_platform.stack.redis_dump:
     server: "{{ __redis_server }}"
   register: __redis_dump
 
 # A fact, because the choice must not change when the chosen host fails.
 - name: Read which host to back up
   ansible.builtin.set_fact:
-    __redis_source: "{{ __redis_roles | backup_source }}"
+    __redis_source: "{{ __redis_roles | celery_platform.stack.backup_source }}"
     __redis_backup_time: "{{ now().timestamp() | int }}"
   run_once: true
 
@@ -43,7 +43,7 @@
     - not ansible_check_mode
   block:
     - name: Create an encrypted Redis backup
-      redis_dump:
+      celery_platform.stack.redis_dump:
         server: "{{ __redis_server }}"
         dest: "{{ __redis_backup }}"
         recipients: "{{ redis_backup_recipients }}"
@@ -59,9 +59,9 @@
 
     # A run that was interrupted leaves no file that looks like a backup.
     - name: Create the final backup file and remove old backups
-      redis_backup_store:
+      celery_platform.stack.redis_backup_store:
         src: "{{ __redis_backup_folder }}/.partial"
-        dest: "{{ __redis_backup_folder }}/{{ __redis_backup_time | backup_name }}"
+        dest: "{{ __redis_backup_folder }}/{{ __redis_backup_time | celery_platform.stack.backup_name }}"
         saved: "{{ __redis_saved.saved }}"
         older: "{{ __redis_backups }}"
         keep: "{{ redis_backup_keep }}"
@@ -79,13 +79,13 @@
       ansible.builtin.debug:
         msg: |-
           Saved {{ __redis_saved.bytes | human_readable }} from Redis on {{ inventory_hostname }} to {{ __redis_stored.path }}
-          {{ __redis_saved.saved | backup_table }}
+          {{ __redis_saved.saved | celery_platform.stack.backup_table }}
 
 # On every host, so that the status and the alert do not depend on one host or on this controller.
 - name: Create the record of the backup
-  redis_backup_record:
+  celery_platform.stack.redis_backup_record:
     path: "{{ __redis_backup_record }}"
     deployed_files: "{{ __redis_backup_record_files }}"
     taken: "{{ __redis_backup_time }}"
-    location: "{{ __redis_backup_folder | backup_location }}"
+    location: "{{ __redis_backup_folder | celery_platform.stack.backup_location }}"
   when: hostvars[__redis_source].__redis_stored.path is defined

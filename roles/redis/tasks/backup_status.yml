@@ -6,7 +6,7 @@
     - redis_backup_recipients | length > 0
   block:
     - name: Read the record of the last backup
-      redis_backup_record:
+      celery_platform.stack.redis_backup_record:
         path: "{{ __redis_backup_record }}"
         deployed_files: "{{ __redis_backup_record_files }}"
       become: true
@@ -14,7 +14,8 @@
 
     - name: Check the age of the last backup
       ansible.builtin.set_fact:
-        __redis_backup_health: "{{ __redis_records | backup_health(__redis_backup_folder, redis_backup_max_age | int, now().timestamp()) }}"
+        __redis_backup_health: "{{ __redis_records | celery_platform.stack.backup_health(__redis_backup_folder, redis_backup_max_age
+          | int, now().timestamp()) }}"
       vars:
         __redis_records: "{{ ansible_play_hosts | map('extract', hostvars) | map(attribute='__redis_recorded.record', default={})
           | select }}"

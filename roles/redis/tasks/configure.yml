@@ -1,6 +1,6 @@
 ---
 - name: Configure Redis
-  config_files:
+  celery_platform.stack.config_files:
     # A new host has no configuration to return to: Debian's would run without a password.
     transaction: "{{ 'redis' if __redis_prepared.configured else omit }}"
     files:
@@ -22,7 +22,7 @@
       - {path: "/etc/systemd/system/{{ __redis_guard_service }}", template: disk-guard.service.j2, when: "{{ __redis_has_guard }}"}
 
 - name: Configure the cache
-  config_files:
+  celery_platform.stack.config_files:
     transaction: redis-cache
     files:
       - {path: "{{ __redis_cache_config }}", template: celery-platform-cache.conf.j2, group: "{{ redis_implementation }}", mode: "0640"}

@@ -1,6 +1,6 @@
 ---
 - name: Replace the Redis master with a replica
-  redis_restart:
+  celery_platform.stack.redis_restart:
     server: "{{ __redis_server }}"
     sentinels: "{{ redis_sentinel_endpoints }}"
     master_name: "{{ redis_sentinel_master }}"

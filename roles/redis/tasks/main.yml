@@ -1,7 +1,7 @@
 ---
 - name: Check the settings and install the packages
   ansible.builtin.include_role:
-    name: common
+    name: celery_platform.stack.common
     tasks_from: prepare.yml
     apply:
       tags: [always]
@@ -36,7 +36,7 @@
 
     # Outside the block, since the progress callback shows no failure from within it.
     - name: Restore the previous configuration of Redis
-      redis_rollback:
+      celery_platform.stack.redis_rollback:
         service: "{{ __redis_service }}"
         acl: "{{ __redis_acl }}"
         transactions: [redis, redis-cache]
@@ -45,10 +45,10 @@
       tags: [redis_configure, redis_start]
 
 - name: Configure backup monitoring
-  redis_backup_record:
+  celery_platform.stack.redis_backup_record:
     path: "{{ __redis_backup_record }}"
     deployed_files: "{{ __redis_backup_record_files }}"
     max_age: "{{ redis_backup_max_age if redis_backup_recipients else 0 }}"
-    inherited: "{{ __redis_backups | first | default('') | backup_time if redis_backup_recipients else 0 }}"
+    inherited: "{{ __redis_backups | first | default('') | celery_platform.stack.backup_time if redis_backup_recipients else 0 }}"
   when: redis_backup_recipients | length > 0 or __redis_backup_record in __common_probe.host.paths
   tags: [redis, redis_configure]

@@ -18,7 +18,7 @@
     - __redis_in_container
 
 - name: Check the new Redis configuration and write the ACL file
-  redis_prepare:
+  celery_platform.stack.redis_prepare:
     server: "{{ __redis_server }}"
     settings: "{{ query('ansible.builtin.template', 'celery-platform.conf.j2', 'celery-platform-secrets.conf.j2') | select | join('\n') }}"
     users: "{{ lookup('ansible.builtin.template', 'users.acl.j2') }}"
@@ -31,7 +31,7 @@
   register: __redis_prepared
 
 - name: Check the new cache configuration and write the ACL file
-  redis_prepare:
+  celery_platform.stack.redis_prepare:
     server: "{{ __redis_server | combine({'port': redis_cache_port, 'service': __redis_cache_service}) }}"
     settings: "{{ lookup('ansible.builtin.template', 'celery-platform-cache.conf.j2') }}"
     users: "{{ lookup('ansible.builtin.template', 'cache-users.acl.j2') }}"

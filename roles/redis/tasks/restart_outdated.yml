@@ -1,12 +1,12 @@
 ---
 - name: Read the replication roles
-  redis_dump:
+  celery_platform.stack.redis_dump:
     server: "{{ __redis_server }}"
   register: __redis_dump
 
 # Replicas first, so that there is only one failover.
 - name: Restart replicas that use replaced libraries
-  redis_restart: &restart
+  celery_platform.stack.redis_restart: &restart
     server: "{{ __redis_server }}"
     sentinels: "{{ redis_sentinel_endpoints }}"
     master_name: "{{ redis_sentinel_master }}"
@@ -18,7 +18,7 @@
   when: __redis_dump.rank != 1
 
 - name: Restart the master if it uses replaced libraries
-  redis_restart: *restart
+  celery_platform.stack.redis_restart: *restart
   throttle: 1
   any_errors_fatal: true
   when: __redis_dump.rank == 1

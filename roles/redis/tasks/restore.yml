@@ -1,7 +1,7 @@
 ---
 # Loads the file that restore_check.yml has left on the master.
 - name: Restore the backup
-  redis_load:
+  celery_platform.stack.redis_load:
     server: "{{ __redis_server }}"
     path: "{{ __redis_restored }}"
     backup: "{{ __redis_staged.checksum }}"
@@ -13,7 +13,7 @@
 
 - name: Show the restore result
   ansible.builtin.debug:
-    msg: "{{ __redis_loaded | restore_summary }}"
+    msg: "{{ __redis_loaded | celery_platform.stack.restore_summary }}"
   when: __redis_loaded.added is defined
 
 - name: Read the error

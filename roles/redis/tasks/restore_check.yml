@@ -2,7 +2,7 @@
 # Finds the master, and compares the backup with it. Leaves the decrypted backup on the master for restore.yml; restore_cleanup.yml
 # removes it. A failure is stored in __redis_restore_error, so that the playbook can clean up before it fails.
 - name: Read the replication roles
-  redis_dump:
+  celery_platform.stack.redis_dump:
     server: "{{ __redis_server }}"
   register: __redis_dump
   # Only the master is needed.
@@ -11,7 +11,7 @@
 
 - name: Read which host is the master
   ansible.builtin.set_fact:
-    __redis_masters: "{{ __redis_roles | redis_masters }}"
+    __redis_masters: "{{ __redis_roles | celery_platform.stack.redis_masters }}"
   run_once: true
 
 - name: Check the backup and the master
@@ -23,7 +23,7 @@
         that: __redis_masters | length == 1
         fail_msg: |-
           {{ 'Several hosts claim to be the Redis master: ' ~ __redis_masters | join(', ') if __redis_masters
-          else 'No Redis master is reachable' }}. Nothing was restored. Run `make status`.
+          else 'No Redis master is reachable' }}. Nothing was restored. Run `{{ 'make status' | celery_platform.stack.commands }}`.
           {%- for host, role in __redis_roles.items() if role.msg is defined %}
 
           {{ host }}: {{ role.msg }}
@@ -33,7 +33,8 @@
     - name: Check that a backup exists
       ansible.builtin.assert:
         that: __redis_restore_file | length > 0
-        fail_msg: "There is no backup in {{ redis_backup_directory }}. Specify a backup with FILE=<path>."
+        fail_msg: "There is no backup in {{ redis_backup_directory }}. Specify a backup with {{ 'FILE=<path>'
+          | celery_platform.stack.commands('restore') }}."
         quiet: true
 
     # Only a Redis server can read the file, so check mode needs the temporary copies too.
@@ -41,14 +42,14 @@
       check_mode: false
       block:
         - name: Create the decrypted backup
-          redis_backup_decrypt:
+          celery_platform.stack.redis_backup_decrypt:
             src: "{{ __redis_restore_file }}"
             identity: "{{ redis_backup_identity }}"
             owner: "{{ inventory_dir }} {{ __redis_restored }}"
           register: __redis_decrypted
 
         - name: Create a directory for the backup on the host
-          config_files:
+          celery_platform.stack.config_files:
             files:
               - {path: "{{ __redis_restored | dirname }}", state: directory, mode: "0700"}
           changed_when: false
@@ -74,7 +75,7 @@
           when: __redis_decrypted.path is defined
 
     - name: Read the backup and compare it with Redis
-      redis_load:
+      celery_platform.stack.redis_load:
         server: "{{ __redis_server }}"
         path: "{{ __redis_restored }}"
         backup: "{{ __redis_staged.checksum | default('') }}"
@@ -92,7 +93,7 @@
 
     - name: Show the backup's age and contents
       ansible.builtin.debug:
-        msg: "{{ __redis_preview | restore_preview(__redis_restore_file, __redis_backup_index, now().timestamp()) }}"
+        msg: "{{ __redis_preview | celery_platform.stack.restore_preview(__redis_restore_file, __redis_backup_index, now().timestamp()) }}"
 
     - name: Check that Redis holds no tasks
       ansible.builtin.assert:
@@ -102,7 +103,7 @@
 
     - name: Show what a restore would add
       ansible.builtin.debug:
-        msg: "{{ __redis_preview | restore_summary(ansible_check_mode) }}"
+        msg: "{{ __redis_preview | celery_platform.stack.restore_summary(ansible_check_mode) }}"
       when: ansible_check_mode or __redis_preview['keys'] == 0
   rescue:
     - name: Read the error

@@ -1,10 +1,10 @@
 ---
 - name: Create the replication state of a new Redis
-  redis_seed:
+  celery_platform.stack.redis_seed:
     path: "{{ __redis_state }}"
     content: "replicaof {address} {port}\n"
     content_of_master: ""
-    itself: "{{ redis_address | endpoint(redis_port) }}"
+    itself: "{{ redis_address | celery_platform.stack.endpoint(redis_port) }}"
     first: "{{ __redis_first }}"
     nodes: "{{ redis_endpoints }}"
     sentinels: "{{ redis_sentinel_endpoints }}"
@@ -13,7 +13,7 @@
   when: __redis_state not in __common_probe.host.paths
 
 - name: Start Redis and apply its configuration
-  redis_live:
+  celery_platform.stack.redis_live:
     transaction: redis
     server: "{{ __redis_server }}"
     settings: ["{{ __redis_config }}", "{{ __redis_secrets }}"]
@@ -24,7 +24,7 @@
 # One at a time: first all replicas, then the master, which hands over to one of them. If one does not come back, the module leaves
 # the others as they are: any_errors_fatal ends a run only after a task was tried on all hosts.
 - name: Restart replicas whose changes require a restart
-  redis_restart: &restart
+  celery_platform.stack.redis_restart: &restart
     transaction: redis
     server: "{{ __redis_server }}"
     sentinels: "{{ redis_sentinel_endpoints }}"
@@ -38,7 +38,7 @@
     - __redis_live.role == 'slave'
 
 - name: Restart the master if its changes require a restart
-  redis_restart: *restart
+  celery_platform.stack.redis_restart: *restart
   throttle: 1
   any_errors_fatal: true
   when:
@@ -46,7 +46,7 @@
     - __redis_live.role == 'master'
 
 - name: Start the disk guard and the cache
-  systemd_units:
+  celery_platform.stack.systemd_units:
     transaction: [redis-cache]
     units:
       - name: "{{ __redis_guard_service }}"

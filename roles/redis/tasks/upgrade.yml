@@ -1,12 +1,12 @@
 ---
 - name: Read the replication roles
-  redis_dump:
+  celery_platform.stack.redis_dump:
     server: "{{ __redis_server }}"
   register: __redis_dump
 
 # As for a restart: first all replicas, then the master, which hands over to one of them.
 - name: Upgrade the Redis replicas one at a time
-  redis_restart: &upgrade
+  celery_platform.stack.redis_restart: &upgrade
     server: "{{ __redis_server }}"
     sentinels: "{{ redis_sentinel_endpoints }}"
     master_name: "{{ redis_sentinel_master }}"
@@ -19,7 +19,7 @@
   when: __redis_dump.rank != 1
 
 - name: Upgrade the master
-  redis_restart: *upgrade
+  celery_platform.stack.redis_restart: *upgrade
   environment: "{{ site_apt_environment }}"
   throttle: 1
   any_errors_fatal: true

@@ -1,6 +1,6 @@
 ---
 # Whether another machine uses it.
-__redis_for_others: "{{ (['redis'] + redis_client_groups) | machines(groups) | length > 1 }}"
+__redis_for_others: "{{ (['redis'] + redis_client_groups) | celery_platform.stack.machines(groups) | length > 1 }}"
 __redis_service: "{{ site_redis_server }}.service"
 __redis_config: "{{ site_redis_etc }}/celery-platform.conf"
 __redis_secrets: "{{ site_redis_etc }}/celery-platform-secrets.conf"
@@ -64,9 +64,12 @@ __redis_is_line: '^([^"''\s]|\s|"([^"\\]|\\.)*"(?=\s|$)|''([^''\\]|\\''|\\(?!'')
 __redis_backup: /var/lib/celery-platform-backup.rdb.age
 # Readable for root alone; a second server reads it from there. Check mode can run during a restore, so it has its own file.
 __redis_restored: "{{ site_redis_data }}-restored{{ '-check' if ansible_check_mode else '' }}/dump.rdb"
+# Two levels above an inventory is the checkout, but may be outside a team's own repository.
+__redis_backup_parent: "{{ '.' | celery_platform.stack.output_path if ('MANIFEST.json' | celery_platform.stack.collection_path) is file
+  else inventory_dir | dirname | dirname }}"
 __redis_backup_folder: "{{ redis_backup_directory | expanduser | realpath }}"
 # The newest first.
-__redis_backups: "{{ __redis_backup_folder | backup_files }}"
+__redis_backups: "{{ __redis_backup_folder | celery_platform.stack.backup_files }}"
 # What each backup holds, which cannot be read from the backup without the private key.
 __redis_backup_index: .contents.json
 # In the directory that the node exporter reads (roles/exporters).
@@ -79,9 +82,9 @@ __redis_restore_file: "{{ redis_restore_file | default(__redis_backups | first |
 # The hosts of this play with the result of redis_dump, by name.
 __redis_roles: "{{ dict(ansible_play_hosts | zip(ansible_play_hosts | map('extract', hostvars)
   | map(attribute='__redis_dump', default={}))) }}"
-__redis_implementations: "{{ (groups['redis'] + groups['redis_sentinel'] | default([])) | map('extract', hostvars)
-  | map(attribute='redis_implementation', default='redis') | unique }}"
-__redis_group_addresses: "{{ 'redis' | addresses_of_group('redis_address', groups, hostvars) }}"
+__redis_implementations: "{{ (groups['redis'] + groups['redis_sentinel'] | default([]))
+  | map('celery_platform.stack.setting_of', 'redis_implementation', hostvars) | map('default', 'redis', true) | unique }}"
+__redis_group_addresses: "{{ 'redis' | celery_platform.stack.addresses_of_group('redis_address', groups, hostvars) }}"
 # Redis that was there before this run, and the master of a new site: the one that has data already, if any. Where several have, or hosts
 # are not in this run, who is the master must be asked.
 __redis_installed: "{{ redis_endpoints | zip(groups['redis'] | map('extract', hostvars)
@@ -157,7 +160,7 @@ __redis_purposes:
     +memory|doctor +client|list +client|kill +script|kill +acl|log +acl|whoami +object
 __redis_in_container: "{{ ansible_facts['virtualization_role'] == 'guest'
   and ansible_facts['virtualization_type'] in ['container', 'docker', 'podman', 'lxc', 'systemd-nspawn'] }}"
-__redis_local_address: "{{ redis_bind | local_address }}"
+__redis_local_address: "{{ redis_bind | celery_platform.stack.local_address }}"
 # How our modules reach it.
 __redis_server:
   address: "{{ __redis_local_address }}"

@@ -1,6 +1,6 @@
 ---
 - name: Configure Sentinel
-  config_files:
+  celery_platform.stack.config_files:
     transaction: "{{ 'redis-sentinel' if __redis_sentinel_prepared.configured else omit }}"
     files:
       - path: "{{ __redis_sentinel_config }}"

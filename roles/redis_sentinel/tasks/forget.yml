@@ -1,6 +1,6 @@
 ---
 - name: Remove retired servers from each Sentinel, one at a time
-  redis_forget:
+  celery_platform.stack.redis_forget:
     server: "{{ __redis_sentinel_server }}"
     master_name: "{{ redis_sentinel_master }}"
     known: "{{ redis_endpoints + redis_sentinel_endpoints }}"

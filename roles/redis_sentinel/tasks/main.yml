@@ -1,7 +1,7 @@
 ---
 - name: Check the settings and install the packages
   ansible.builtin.include_role:
-    name: common
+    name: celery_platform.stack.common
     tasks_from: prepare.yml
     apply:
       tags: [always]
@@ -16,7 +16,7 @@
   tags: [redis_sentinel]
   block:
     - name: Check the new Sentinel configuration and write the ACL file
-      redis_prepare:
+      celery_platform.stack.redis_prepare:
         server: "{{ __redis_sentinel_server }}"
         settings: "{{ query('ansible.builtin.template', 'celery-platform-sentinel.conf.j2', 'celery-platform-sentinel-secrets.conf.j2')
           | join('\n') }}"
@@ -46,7 +46,7 @@
 
     # Outside the block, since the progress callback shows no failure from within it.
     - name: Restore the previous configuration of Sentinel
-      redis_rollback:
+      celery_platform.stack.redis_rollback:
         service: "{{ __redis_sentinel_service }}"
         acl: "{{ __redis_sentinel_acl }}"
         transactions: [redis-sentinel]

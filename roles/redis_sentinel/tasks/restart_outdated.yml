@@ -1,6 +1,6 @@
 ---
 - name: Restart Sentinels that use replaced libraries
-  redis_restart:
+  celery_platform.stack.redis_restart:
     server: "{{ __redis_sentinel_server }}"
     master_name: "{{ redis_sentinel_master }}"
     is_sentinel: true

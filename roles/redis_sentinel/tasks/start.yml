@@ -1,9 +1,9 @@
 ---
 - name: Create the state of a new Sentinel
-  redis_seed:
+  celery_platform.stack.redis_seed:
     path: "{{ __redis_sentinel_state }}"
     content: "sentinel monitor {{ redis_sentinel_master }} {address} {port} {{ redis_sentinel_quorum }}\n"
-    itself: "{{ redis_address | endpoint(redis_port) }}"
+    itself: "{{ redis_address | celery_platform.stack.endpoint(redis_port) }}"
     nodes: "{{ redis_endpoints }}"
     sentinels: "{{ redis_sentinel_endpoints }}"
     master_name: "{{ redis_sentinel_master }}"
@@ -11,7 +11,7 @@
   when: __redis_sentinel_state not in __common_probe.host.paths or __redis_sentinel_prepared.state_removed | default(false)
 
 - name: Start Sentinel and apply its configuration
-  redis_live:
+  celery_platform.stack.redis_live:
     transaction: redis-sentinel
     server: "{{ __redis_sentinel_server }}"
     settings: ["{{ __redis_sentinel_config }}", "{{ __redis_sentinel_secrets }}"]
@@ -25,7 +25,7 @@
   register: __redis_sentinel_live
 
 - name: Restart Sentinels whose changes require a restart
-  redis_restart:
+  celery_platform.stack.redis_restart:
     transaction: redis-sentinel
     server: "{{ __redis_sentinel_server }}"
     master_name: "{{ redis_sentinel_master }}"

@@ -21,7 +21,7 @@ __redis_sentinel_purposes:
     +sentinel|get-master-addr-by-name +sentinel|ckquorum
   operator: "{{ __redis_sentinel_reader }} +sentinel|failover +sentinel|reset +client|list +acl|log +acl|whoami"
 __redis_sentinel_reader: *reader
-__redis_sentinel_local_address: "{{ redis_sentinel_bind | local_address }}"
+__redis_sentinel_local_address: "{{ redis_sentinel_bind | celery_platform.stack.local_address }}"
 # What it must be restarted for.
 __redis_sentinel_fingerprint: "{{ [redis_sentinel_bind, redis_sentinel_port | int, site_redis_tls_files] | to_json | hash('sha1') }}"
 # How our modules reach it.
@@ -32,3 +32,4 @@ __redis_sentinel_server:
   user: "{{ redis_implementation }}"
   passwords: "{{ site_redis_passwords }}"
   tls: "{{ site_redis_tls_files }}"
+__redis_sentinel_ports: "{{ 'redis_sentinel' | celery_platform.stack.ports_of_group('redis_sentinel_port', 26379, groups, hostvars) }}"

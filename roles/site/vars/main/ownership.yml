@@ -52,7 +52,7 @@ __site_claims:
     - {parent: "{{ site_app_state | dirname }}", user: "{{ celery_app_user }}"}
     - {parent: "{{ site_app_logs | dirname }}", user: "{{ celery_app_user }}"}
   celery_worker: "{{ celery_worker_list | map(attribute='name') | map('regex_replace', '^(.*)$', site_app_units ~ '-worker@\\1.service')
-    | entries('unit') }}"
+    | celery_platform.stack.entries('unit') }}"
   celery_beat:
     - {unit: "{{ site_app_units }}-beat.service"}
     - {path: "/var/lib/celery-beat/{{ celery_app_name }}", owner: "{{ celery_app_user }}", proof: *state}
@@ -68,7 +68,7 @@ __site_claims:
     - {unit: flower.service, avoid: flower}
     - {path: /etc/flower/flowerconfig.py, containing: '"flower_users"', avoid: flower}
     - "{{ site_monitored[1:] | map(attribute='name') | map('regex_replace', '^(.*)$', 'flower-\\1.service')
-      | entries('unit', avoid='flower') }}"
+      | celery_platform.stack.entries('unit', avoid='flower') }}"
   monitoring_proxy:
     - service: nginx.service
       takeover: nginx
@@ -96,7 +96,7 @@ __site_claims:
   exporters:
     - "{{ __exporters_here | map(attribute='claims') }}"
     - {path: "{{ __exporters_passwords | dirname }}", proof: ["{{ __exporters_passwords }}", "{{ __alertmanager_webhook_file }}"]}
-    - "{{ query('for_applications', '__exporters_celery_claims') if __exporters_collects else [] }}"
+    - "{{ query('celery_platform.stack.for_applications', '__exporters_celery_claims') if __exporters_collects else [] }}"
   log_forwarder:
     - {service: rsyslog.service}
     - {unit: log-forwarder.service}

@@ -23,6 +23,11 @@ __site_roles:
   - {role: firewall, groups: [all]}
 # Groups of this project that the firewall's settings may name: a site need not have them all.
 site_groups: [redis, redis_sentinel, rabbitmq, celery_worker, celery_beat, celery_producer, celery_flower, monitoring]
+# The hosts that the inventory assigns to the deployment. A host in celery_platform alone gets the firewall and the package settings.
+site_assigned_hosts: "{{ (site_groups + ['pki', 'celery_alias', 'celery_platform']) | select('in', groups) | map('extract', groups)
+  | flatten | unique }}"
+# False in the user's own play (playbooks/lookup_plugins), where a role must do the steps that other plays of site.yml would do.
+site_in_own_playbook: "{{ __site_playbook is defined }}"
 
 # The groups of what a machine has once, in which an alias has no place. Of pki it has the machine's.
 __site_machine_groups: "{{ __site_roles | rejectattr('of', 'defined') | map(attribute='groups') | flatten
@@ -44,15 +49,15 @@ site_settings_record: "/var/lib/celery-platform/settings/{{ inventory_hostname }
 site_app_entries: "{{ (groups['celery_worker'] | default([]) + groups['celery_beat'] | default([])
   + groups['celery_producer'] | default([])) | unique }}"
 # All that the site has, with their queues and their users in the brokers.
-site_applications: "{{ groups | applications(hostvars, inventory_hostname) }}"
+site_applications: "{{ groups | celery_platform.stack.applications(hostvars, inventory_hostname) }}"
 # The hosts of this one, and the first of them that this run reaches, which does what is to be done once.
-site_app_hosts: "{{ (groups['celery_worker'] | default([]) + groups['celery_beat'] | default([])) | unique
-  | hosts_of_application(celery_app_name, hostvars) }}"
+site_app_hosts: "{{ ['celery_worker', 'celery_beat', 'celery_platform_app'] | select('in', groups) | map('extract', groups) | flatten
+  | unique | celery_platform.stack.hosts_of_application(celery_app_name, hostvars) }}"
 site_app_first_host: "{{ site_app_hosts | select('in', ansible_play_hosts) | first | default('') }}"
 # The names of this machine in the inventory: one, and an alias for each further application.
-site_machine_names: "{{ inventory_hostname | names_of_machine(groups, hostvars) }}"
+site_machine_names: "{{ inventory_hostname | celery_platform.stack.names_of_machine(groups, hostvars) }}"
 # The one that is no alias.
-site_machine: "{{ inventory_hostname | machine_of(groups, hostvars) }}"
+site_machine: "{{ inventory_hostname | celery_platform.stack.machine_of(groups, hostvars) }}"
 # How many of them may install something at once: 0 for any number.
 site_machine_throttle: "{{ 1 if site_machine_names | length > 1 else 0 }}"
 
@@ -70,8 +75,10 @@ site_app_deployed: "{{ celery_app_home ~ '/releases' in __common_probe.host.path
 site_app_in_container: "{{ celery_app_runtime == 'container' }}"
 site_app_unit_type: "{{ 'container' if site_app_in_container else 'service' }}"
 # How `podman run` lets a container be what a service of the host is: its user, network, settings, folders and certificates.
-site_app_podman_options: "{{ __site_app_podman_runtime + __site_app_podman_sandbox + __site_app_volumes | volume_options
-  + __site_app_groups | map('regex_replace', '^', '--group-add=') + __site_app_podman_allowances + celery_app_podman_options }}"
+site_app_podman_options: "{{ __site_app_podman_runtime + __site_app_podman_sandbox + __site_app_podman_access
+  + __site_app_podman_allowances + celery_app_podman_options }}"
+__site_app_podman_access: "{{ __site_app_volumes | celery_platform.stack.volume_options
+  + __site_app_groups | map('regex_replace', '^', '--group-add=') }}"
 __site_app_groups: "{{ [pki_client_group if site_runtime_connections.tls_key_file else '', celery_app_shared_group] | select }}"
 # Browsers keep rendered pages in /dev/shm, which Podman limits to 64 MB.
 __site_app_podman_allowances: "{{ ['--shm-size=1g'] if 'browser' in celery_app_sandbox_allow else [] }}"
@@ -81,7 +88,8 @@ site_app_uses_runc: "{{ celery_app_podman_options | join(' ') is not search('(^|
 __site_app_podman_runtime: "{{ ['--runtime=runc'] if site_app_uses_runc else [] }}"
 __site_app_podman_sandbox:
   [--read-only, --cap-drop=all, --security-opt=no-new-privileges, --network=host, --env-host, --env=HOME,
-   "--env=PATH={{ '/opt/app' | release_search_path }}", "--user={{ celery_app_user }}", "--umask={{ celery_app_umask }}"]
+   "--env=PATH={{ '/opt/app'
+   | celery_platform.stack.release_search_path }}", "--user={{ celery_app_user }}", "--umask={{ celery_app_umask }}"]
 __site_app_volumes: "{{ ['/etc/passwd:ro', '/etc/group:ro', site_app_state, site_app_logs] + celery_app_writable_paths
   + __site_app_tls_files | map('dirname') | map('regex_replace', '$', ':ro') }}"
 __site_app_tls_files: "{{ ['tls_ca_file', 'tls_cert_file', 'tls_key_file'] | map('extract', site_runtime_connections) | select }}"
@@ -101,7 +109,7 @@ site_app_storage:
     queues: "{{ celery_app_queues }}"
     encryption: "{{ celery_app_settings.encryption | default('off') }}"
     redis_transport: "{{ celery_app_settings.redis_transport | default('atomic') }}"
-  key_ids: "{{ celery_app_encryption_keys | encryption_key_ids }}"
+  key_ids: "{{ celery_app_encryption_keys | celery_platform.stack.encryption_key_ids }}"
 # What the first host of the application has packed.
 site_app_packed: "{{ site_app_hosts | map('extract', hostvars) | map(attribute='__celery_app_pack', default={})
   | selectattr('id', 'defined') | first }}"
@@ -109,12 +117,12 @@ site_app_packed: "{{ site_app_hosts | map('extract', hostvars) | map(attribute='
 site_app_credentials: "{{ __celery_app_runtime_secrets | dict2items | rejectattr('value', 'none') | items2dict
   | combine(celery_app_credentials) }}"
 # The same in a container, where they are in /run/secrets: with the variables that are secret, which its first command reads.
-site_app_container_credentials: "{{ site_app_credentials | combine({'environment': celery_app_secret_environment | shell_exports}
-  if celery_app_secret_environment else {}) }}"
+site_app_container_credentials: "{{ site_app_credentials | combine({'environment': celery_app_secret_environment
+  | celery_platform.stack.shell_exports} if celery_app_secret_environment else {}) }}"
 site_app_credential_files: "{{ dict(__celery_app_credential_variables
   | zip(celery_app_credentials | map('regex_replace', '^', '/run/secrets/'))) }}"
 # The Pythons of all hosts of this run, whose facts are known: what wheels are gathered for.
-site_python_targets: "{{ ansible_play_hosts | map('extract', hostvars) | python_targets }}"
+site_python_targets: "{{ ansible_play_hosts | map('extract', hostvars) | celery_platform.stack.python_targets }}"
 # What holds where nobody set it: Settings in the runtime package.
 site_soft_time_limit: "{{ celery_app_soft_time_limit | default(600, true) }}"
 site_time_limit: "{{ celery_app_time_limit | default(900, true) }}"
@@ -264,6 +272,6 @@ site_redis_login_commands: "{{ ['+ping', '+hello', '+auth', '+client|setname'] +
 
 # --- Monitoring ---
 # The machines that are measured, each once.
-site_measured_hosts: "{{ exporters_groups | machines(groups) }}"
+site_measured_hosts: "{{ exporters_groups | celery_platform.stack.machines(groups) }}"
 # Tests divide by it the time that alerts, and what they look back at, take.
 site_pace: 1

@@ -1,0 +1,86 @@
+"""Patches of ansible-core's internals. None of them changes the result of a task.
+
+They are applied to the tested versions only. CELERY_PLATFORM_PATCH_ANSIBLE=no turns them off.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+import datetime
+import functools
+import io
+import os
+import zipfile
+from pathlib import Path
+from typing import Any
+
+from ansible.module_utils.parsing.convert_bool import boolean
+from ansible.release import __version__
+
+from .scope import is_own_file, runs_own_playbooks, runs_own_task
+
+TESTED_VERSIONS = ("2.19.", "2.20.", "2.21.", "2.22.")
+
+
+@functools.cache
+def apply() -> bool:
+    """Apply all patches once, and return whether they are active."""
+    if not __version__.startswith(TESTED_VERSIONS) or not boolean(os.environ.get("CELERY_PLATFORM_PATCH_ANSIBLE") or True):
+        return False
+    _share_strings()
+    _cache_compiled_templates()
+    _cache_parsed_modules()
+    _hide_source_of_variables()
+    return True
+
+
+def _share_strings() -> None:
+    """Stop copying immutable strings with their metadata, which Ansible does to a role's variables for every play that uses the role."""
+    from ansible.module_utils._internal._datatag import _AnsibleTaggedStr
+
+    _AnsibleTaggedStr.__deepcopy__ = lambda text, _: text
+
+
+def _cache_compiled_templates() -> None:
+    """Compile each template once per process and syntax, instead of at each reference."""
+    from ansible._internal._templating import _jinja_bits
+
+    original = _jinja_bits.AnsibleEnvironment.compile
+    cache: dict[tuple[Any, ...], Any] = {}
+
+    def compile_once(environment: Any, source: Any, *arguments: Any) -> Any:
+        if not isinstance(source, str):
+            return original(environment, source, *arguments)
+        compiling = _jinja_bits._TemplateCompileContext.current(optional=True)
+        syntax = [getattr(environment, name) for name in _jinja_bits._TEMPLATE_OVERRIDE_FIELD_NAMES]
+        key = (str(source), *arguments, *syntax, compiling and compiling.escape_backslashes)
+        if key not in cache:
+            cache[key] = original(environment, source, *arguments)
+        return cache[key]
+
+    _jinja_bits.AnsibleEnvironment.compile = compile_once
+
+
+def _cache_parsed_modules() -> None:
+    """Parse the 50 files that all modules import once, before Ansible forks a worker for each task."""
+    from ansible._internal._ansiballz._builder import ExtensionManager
+    from ansible.executor import module_common
+
+    module_common._compile_module_ast = functools.cache(module_common._compile_module_ast)
+    now = datetime.datetime.now(datetime.UTC)
+    with zipfile.ZipFile(io.BytesIO(), "w") as payload:
+        module_common.recursive_finder("any", "ansible.modules.any", b"", payload, now, ExtensionManager())
+
+
+def _hide_source_of_variables() -> None:
+    """Keep lines of the user's files, which may hold secrets, out of the errors of the collection's tasks. File and line are shown."""
+    from ansible._internal._errors._error_utils import SourceContext
+
+    original = SourceContext.from_origin
+
+    def from_origin(origin: Any) -> Any:
+        source = original(origin)
+        hidden = (runs_own_playbooks() or runs_own_task()) and not is_own_file(Path(origin.path or "."))
+        return dataclasses.replace(source, annotated_source_lines=[]) if hidden else source
+
+    SourceContext.from_origin = from_origin

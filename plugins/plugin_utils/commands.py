@@ -1,0 +1,76 @@
+"""Rewrites the commands in a message for an installed collection, which has no Makefile and no .venv.
+
+Messages are written for a checkout. In them, a make command may only have the options in `OPTIONS`, with values without spaces.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+import shlex
+from pathlib import Path
+
+from ansible import context
+
+from . import paths
+
+#: The playbook of each make target, with the options that the target adds.
+TARGETS = {
+    "deploy": "site",
+    "environment": "init",
+    "secrets": "operations.generate_secrets",
+    "undrain": "operations.drain -e drain_state=active",
+    "rotate": "operations.rotate_secrets",
+    "destroy": "lab -e lab_state=absent",
+    "lab-snapshot": "lab -e lab_state=saved",
+    "lab-restore": "lab -e lab_state=restored",
+} | {
+    target: "operations." + target.replace("-", "_")
+    for target in "backup compose dead-letters demo discard drain drill releases replace-ca restore rollback status upgrade vendor".split()  # noqa: SIM905
+}
+#: The variable that each option of make sets.
+OPTIONS = {
+    "ABANDON": "site_abandon_data",
+    "AGAIN": "redis_restore_again",
+    "FAULT": "drill_fault",
+    "FILE": "redis_restore_file",
+    "KEEP_RELEASE": "site_keep_release",
+    "MERGE": "redis_restore_merge",
+    "PAUSE": "rotate_pause",
+    "SECRETS": "rotate_names",
+    "TO": "rollback_to",
+}
+#: Options whose variable depends on the target: its name with underscores, and this suffix.
+SUFFIXES = {"APP": "application", "DO": "do", "SURE": "sure"}
+_VALUE = r"""(?:'[^']*'|[^\s`)']*[^\s`).,'])"""
+_NAME = "|".join([*OPTIONS, *SUFFIXES, "ENV", "HOST", "INVENTORY"])
+_COMMAND = re.compile(rf"\bmake ({'|'.join(TARGETS)})(?![\w-])((?: (?:{_NAME})={_VALUE})*)")
+_OPTION = re.compile(rf"(?<![\w$-])({_NAME})(?:=({_VALUE})|\b(?!=))")
+
+
+def adapted(text: str, target: str = "") -> str:
+    """Return a message with commands that fit the installation. `target` is the make target of options that stand alone."""
+    if not paths.INSTALLED:
+        return text
+    text = _COMMAND.sub(_command, text).replace(".venv/bin/", "")
+    return _OPTION.sub(lambda found: _option(target, found[1], found[2]), text) if target else text
+
+
+def _command(found: re.Match[str]) -> str:
+    target = found[1]
+    sources = [] if target == "environment" else context.CLIARGS.get("inventory") or ()
+    words = ["ansible-playbook", *(f"-i {shlex.quote(paths.shown(Path(source)))}" for source in sources if Path(source).exists())]
+    words.append(f"{paths.COLLECTION}.{TARGETS[target]}")
+    words += [_option(target, name, value) for name, value in _OPTION.findall(found[2]) if name not in ("ENV", "INVENTORY")]
+    return " ".join(words)
+
+
+def _option(target: str, name: str, value: str | None) -> str:
+    if name == "HOST":
+        return f"--limit {value}" if value else "--limit"
+    variable = f"{target.replace('-', '_')}_{SUFFIXES[name]}" if name in SUFFIXES else OPTIONS.get(name, name)
+    if not value:
+        return variable
+    value = value.strip("'")
+    typed = value.split(",") if name == "ABANDON" else {"yes": True, "no": False}.get(value, value)
+    return f"-e {shlex.quote(json.dumps({variable: typed}))}"

@@ -1,0 +1,102 @@
+"""Keeps two runs on one controller from changing the same environment.
+
+The lock is an flock on the inventory directory, so a run that is killed leaves nothing behind.
+"""
+
+from __future__ import annotations
+
+import fcntl
+import multiprocessing
+import os
+import pwd
+import re
+from datetime import UTC, datetime
+from pathlib import Path
+
+from ansible import context
+from ansible.errors import AnsibleActionFail
+from ansible.utils.display import Display
+
+from .paths import PLAYBOOKS
+from .scope import requested_playbooks
+
+READ_ONLY = {PLAYBOOKS / "operations" / name for name in ("dead_letters.yml", "demo.yml", "releases.yml", "status.yml")}
+#: Options with which ansible-playbook changes no host.
+DRY_OPTIONS = ("check", "syntax", "listhosts", "listtags", "listtasks")
+#: The descriptor of each directory that this process has locked.
+LOCKS: dict[str, int] = {}
+
+
+def _close_inherited_locks() -> None:
+    # A forked worker can outlive a killed run.
+    while LOCKS:
+        os.close(LOCKS.popitem()[1])
+
+
+os.register_at_fork(after_in_child=_close_inherited_locks)
+
+
+def _directories() -> list[str]:
+    """Return the directories that this run must lock."""
+    if any(map(context.CLIARGS.get, DRY_OPTIONS)) or set(requested_playbooks()) <= READ_ONLY:
+        return []
+    # A host list (`localhost,`) is no environment. A hosts file stands for its directory, which holds the variables.
+    sources = filter(os.path.exists, context.CLIARGS.get("inventory") or ())
+    return [os.path.realpath(source if os.path.isdir(source) else os.path.dirname(source)) for source in sources]
+
+
+def acquire() -> None:
+    """Lock the inventory until the run ends. This has no effect in a worker process, which ends with its task.
+
+    Raises:
+        SystemExit: if another run holds the lock, or the directory cannot be locked.
+    """
+    if multiprocessing.parent_process() is None:
+        for directory in _directories():
+            if directory not in LOCKS:
+                LOCKS[directory] = _lock(directory)
+        os.environ["CELERY_PLATFORM_LOCKED_BY"] = str(os.getpid())
+
+
+def require() -> None:
+    """Check from a worker process that the main process holds the lock.
+
+    Raises:
+        AnsibleActionFail: if this run can change hosts and holds no lock.
+    """
+    if _directories() and os.environ.get("CELERY_PLATFORM_LOCKED_BY") != str(os.getppid()):
+        raise AnsibleActionFail(
+            "This run holds no lock on its inventory, so another run could change the same hosts at the same time. "
+            "Add celery_platform.stack.one_run to callbacks_enabled in your ansible.cfg, or to ANSIBLE_CALLBACKS_ENABLED."
+        )
+
+
+def _lock(path: str) -> int:
+    try:
+        lock = os.open(path, os.O_RDONLY)
+        fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+    except BlockingIOError:
+        problem = f"Another run is changing this environment: {holder(path)}. Nothing was changed. Try again when it has finished."
+    except OSError as error:
+        problem = f"Cannot lock {path} against concurrent runs: {error.strerror}. Nothing was changed."
+    else:
+        return lock
+    Display().error(problem)
+    # Ansible would turn any other exception of a plugin into a warning, and continue without the lock.
+    raise SystemExit(1)
+
+
+def holder(path: str) -> str:
+    """Return the process, user and start time of the run that has locked a directory, if /proc has them."""
+    status = os.stat(path)
+    place = f"{os.major(status.st_dev):02x}:{os.minor(status.st_dev):02x}:{status.st_ino} "
+    try:
+        locks = [line for line in Path("/proc/locks").read_text().splitlines() if place in line and " FLOCK " in line]
+        process = Path("/proc", re.findall(r"WRITE +(\d+)", "\n".join(locks))[0])
+        # Ticks from the boot to the start, the 22nd field (proc_pid_stat(5)), and when the boot was.
+        ticks = int((process / "stat").read_text().rpartition(")")[2].split()[19])
+        boot = int(re.findall(r"^btime (\d+)", Path("/proc/stat").read_text(), re.MULTILINE)[0])
+        since = datetime.fromtimestamp(boot + ticks / os.sysconf("SC_CLK_TCK"), UTC)
+        return f"process {process.name} of user {pwd.getpwuid(process.stat().st_uid).pw_name}, running since {since:%Y-%m-%d %H:%M} UTC"
+    except (OSError, LookupError):
+        return "another process"

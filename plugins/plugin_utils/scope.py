@@ -1,0 +1,40 @@
+"""Tells the collection's playbooks and tasks from the user's, whose results and error messages must not change."""
+
+from __future__ import annotations
+
+import multiprocessing
+from pathlib import Path
+
+from ansible import context
+
+from .paths import COLLECTION, PLAYBOOKS, ROLES, ROOT
+
+
+def requested_playbooks() -> list[Path]:
+    """Return the files of the playbooks on the command line."""
+    names = context.CLIARGS.get("args") if "listtasks" in context.CLIARGS else None
+    return [_playbook_file(name) for name in names or ()]
+
+
+def _playbook_file(name: str) -> Path:
+    if name.startswith(f"{COLLECTION}."):
+        return PLAYBOOKS.joinpath(*name.removeprefix(f"{COLLECTION}.").removesuffix(".yml").split(".")).with_suffix(".yml")
+    return Path(name).resolve()
+
+
+def is_own_file(path: Path) -> bool:
+    """Return whether a file is one of the collection's playbooks or belongs to one of its roles."""
+    path = path.resolve()
+    return path == ROOT / "site.yml" or path.is_relative_to(PLAYBOOKS) or path.is_relative_to(ROLES)
+
+
+def runs_own_playbooks() -> bool:
+    """Return whether the command line names only playbooks of the collection."""
+    playbooks = requested_playbooks()
+    return bool(playbooks) and all(map(is_own_file, playbooks))
+
+
+def runs_own_task() -> bool:
+    """Return whether this process is the worker that Ansible forked for a task of the collection."""
+    task = getattr(multiprocessing.current_process(), "_task", None)
+    return task is not None and is_own_file(Path(task.get_path().rpartition(":")[0]))
