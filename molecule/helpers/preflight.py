@@ -66,6 +66,8 @@ ONE_HOST = {"redis": ["one"], "celery_worker": ["one"], "celery_beat": ["one"]}
 filter_loader.add_directory(str(REPOSITORY / "plugins" / "filter"))
 # As Ansible does before the first playbook.
 ansible_patches.apply()
+# This process stands in for the worker of a preflight task.
+ansible_patches.runs_own_task = lambda: True
 
 
 @functools.cache

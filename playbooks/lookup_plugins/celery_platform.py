@@ -28,9 +28,9 @@ def _start(loader: Any) -> None:
     vars_loader.add_directory(str(ROOT / "plugins" / "vars"))
     get_vars_from_path(loader, str(ROOT), [], "inventory")
 
-    from ansible_collections.celery_platform.stack.plugins.plugin_utils import run_lock
+    from ansible_collections.celery_platform.stack.plugins.plugin_utils import startup
 
-    run_lock.acquire()
+    startup.prepare()
 
 
 @functools.cache

@@ -1,4 +1,4 @@
-"""Patches of ansible-core's internals. None of them changes the result of a task.
+"""Patches of ansible-core's internals. None of them changes the result or the error message of a user's task.
 
 They are applied to the tested versions only. CELERY_PLATFORM_PATCH_ANSIBLE=no turns them off.
 """
@@ -9,8 +9,11 @@ import dataclasses
 import datetime
 import functools
 import io
+import itertools
+import operator
 import os
 import zipfile
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
@@ -29,6 +32,7 @@ def apply() -> bool:
         return False
     _share_strings()
     _cache_compiled_templates()
+    _cache_rendered_variables()
     _cache_parsed_modules()
     _hide_source_of_variables()
     return True
@@ -59,6 +63,33 @@ def _cache_compiled_templates() -> None:
         return cache[key]
 
     _jinja_bits.AnsibleEnvironment.compile = compile_once
+
+
+def _cache_rendered_variables() -> None:
+    """Render each variable once per task, instead of at each reference. Only the collection's own tasks are affected.
+
+    Their variables build on each other, and have no side effects. A setting must have one value anyway, or no run would be idempotent.
+    """
+    from ansible._internal._templating import _jinja_bits
+    from ansible._internal._templating._utils import TemplateContext
+
+    original = _jinja_bits._flatten_and_lazify_vars
+
+    def wrap_once(variables: Any) -> Iterator[Any]:
+        if type(variables) is not dict or not runs_own_task():
+            yield from original(variables)
+            return
+        templar = TemplateContext.current().templar
+        # Copies of a templar share this attribute.
+        cache = templar.__dict__.setdefault("_kept_variables", {})
+        known, parts, wrapped = cache.get((id(templar), id(variables)), (None, [], []))
+        unchanged = map(operator.is_, parts, itertools.chain(variables, variables.values()))
+        if known is not variables or len(parts) != 2 * len(variables) or not all(unchanged):
+            wrapped = list(original(variables))
+            cache[id(templar), id(variables)] = variables, [*variables, *variables.values()], wrapped
+        yield from wrapped
+
+    _jinja_bits._flatten_and_lazify_vars = wrap_once
 
 
 def _cache_parsed_modules() -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 import multiprocessing
 from pathlib import Path
 
@@ -37,4 +38,9 @@ def runs_own_playbooks() -> bool:
 def runs_own_task() -> bool:
     """Return whether this process is the worker that Ansible forked for a task of the collection."""
     task = getattr(multiprocessing.current_process(), "_task", None)
-    return task is not None and is_own_file(Path(task.get_path().rpartition(":")[0]))
+    return task is not None and _is_own_location(task.get_path())
+
+
+@functools.cache
+def _is_own_location(file_and_line: str) -> bool:
+    return is_own_file(Path(file_and_line.rpartition(":")[0]))
