@@ -58,14 +58,14 @@ STARTED := $(shell date +%s)
 part    = printf '%-52s %10s s\n' '$(1)' $$(($$(date +%s) - $(2)))
 
 .DEFAULT_GOAL := help
-.PHONY: help inventory lab-hosts deploy demo status dead-letters discard releases rollback drain undrain backup restore rotate replace-ca upgrade drill compose ssh environment secrets vendor destroy lab-snapshot lab-restore check check-unit check-python test parts test-runtime test-vm redises packages debian-packages lint unit coverage molecule test-all drills bench bench-converge bench-scale docs docs-site clean
+.PHONY: help inventory lab-hosts deploy demo status dead-letters discard releases rollback drain undrain backup restore rotate replace-ca upgrade drill compose ssh environment secrets vendor destroy migrate clean
 
 help: ## List the targets
-	@awk -F ':.*## ' '/^##@ / {print "\n" substr($$0, 5)} /^[a-z-]+:.*## / {printf "  make %-15s%s\n", $$1, $$2}' Makefile
+	@awk -F ':.*## ' '/^##@ / {print "\n" substr($$0, 5)} /^[a-z-]+:.*## / {printf "  make %-15s%s\n", $$1, $$2}' $(MAKEFILE_LIST)
 	@printf '\nENV=<name> selects inventories/<name>. INVENTORY=<path> selects any directory or hosts file (current: %s).\n' $(call quote,$(INVENTORY))
 	@echo 'ARGS=… is passed to ansible-playbook.'
 
-secrets lab-hosts demo compose vendor status dead-letters discard releases rollback drain undrain backup restore rotate replace-ca upgrade drill \
+secrets lab-hosts demo compose vendor status dead-letters discard releases rollback drain undrain backup restore rotate replace-ca upgrade drill migrate \
   lab-snapshot lab-restore ssh destroy: inventory
 # A lab can be destroyed after its inventory was deleted.
 inventory:
@@ -170,121 +170,11 @@ replace-ca: $(VENV)/controller ## Replace the private CA and all certificates wi
 upgrade: $(VENV)/controller ## Upgrade Debian packages host by host
 	@$(SHOW) $(PLAY) playbooks/operations/upgrade.yml $(ARGS)
 
+migrate: $(VENV)/controller ## Report what a plain Celery deployment holds; with SURE=yes, stop its units and move its tasks
+	@$(ASK) playbooks/operations/migrate.yml $(call switch,migrate_sure,SURE) $(ARGS)
+
 drill: $(VENV)/drill ## Inject a fault under load and write a report (FAULT=)
 	@$(ASK) playbooks/operations/drill.yml $(call extra,drill_fault,$(FAULT)) $(call extra,drill_sure,$(SURE)) $(ARGS)
-
-##@ Develop
-lab-snapshot: $(VENV)/controller ## Take a snapshot of the lab hosts
-	@$(DEPLOY) playbooks/lab.yml -e lab_state=saved $(ARGS)
-
-lab-restore: $(VENV)/controller ## Restore that snapshot, in seconds
-	@$(DEPLOY) playbooks/lab.yml -e lab_state=restored $(ARGS)
-
-check: $(VENV)/test ## Run the unit tests and the Python linters (no root, about a minute)
-	@$(TWO_AT_A_TIME) check-unit check-python
-
-# Two at a time, the longest first: each job spends half of its time waiting for a server.
-TWO_AT_A_TIME = $(MAKE) --no-print-directory --jobs=2 --output-sync=target --old-file=packages
-test: ## Run what CI runs
-	@$(MAKE) --no-print-directory --jobs=2 packages
-	@$(TWO_AT_A_TIME) scenario-lab-trixie unit scenario-default-bookworm lint
-
-# Tests start Python thousands of times. Many CI images set this variable, which would recompile the sources each time.
-check test unit coverage molecule drills: export PYTHONDONTWRITEBYTECODE :=
-test-%: export PYTHONDONTWRITEBYTECODE :=
-scenario-%: export PYTHONDONTWRITEBYTECODE :=
-
-check-unit: $(VENV)/test
-	$(BIN)/pytest -q --numprocesses=2 -m 'unit and not slow' tests/unit runtime/tests/unit
-
-check-python: $(VENV)/test
-	$(BIN)/ruff check . && $(BIN)/ruff format --check .
-	$(BIN)/mypy
-	cd runtime && ../$(BIN)/mypy && PYTHONPATH=src ../$(BIN)/lint-imports --no-cache
-
-lint: check-python ## Run linters and type checks
-	$(BIN)/yamllint --strict .
-	$(BIN)/ansible-lint --offline
-	@if command -v actionlint >/dev/null; then actionlint; else echo "The GitHub workflows were not linted: actionlint is not installed."; fi
-
-# Debian's packages that tests need on this machine: servers and tools that they start, among them openssl for certificates and
-# promtool for alert rules, and a browser, which is told the lab's authority (certutil). Installed as if systemd were away, so that
-# the packages' own services do not start.
-PACKAGES := age redis-server rabbitmq-server openssl prometheus prometheus-alertmanager nginx logrotate openssh-client \
-            chromium chromium-driver libnss3-tools
-VM_PACKAGES := qemu-system-x86 qemu-utils e2fsprogs
-install = dpkg-query --show $(1) >/dev/null 2>&1 || { echo "Installing the Debian packages that the tests need …"; apt-get update -qq && \
-  SYSTEMD_OFFLINE=1 DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends $(1) >/dev/null; }
-packages: debian-packages $(VENV)/test
-
-debian-packages:
-	@$(call install,$(PACKAGES))
-
-unit: packages ## Run the unit and integration tests
-# Three on two cores: half of the time they wait, for a server or for time to pass.
-	$(BIN)/pytest -q --numprocesses=3 --dist=loadfile
-
-coverage: packages ## Report the test coverage of the runtime package
-	@mkdir -p .lab/coverage
-	COVERAGE_FILE="$$PWD/.lab/coverage/data" $(BIN)/coverage run -m pytest -q $(or $(ARGS),runtime/tests)
-	COVERAGE_FILE="$$PWD/.lab/coverage/data" $(BIN)/coverage combine --quiet
-	COVERAGE_FILE="$$PWD/.lab/coverage/data" $(BIN)/coverage report --fail-under=90
-
-molecule: scenario-default-bookworm scenario-lab-trixie ## Test the quickstart on Debian 12 and the lab on Debian 13
-
-# scenario-<name>-<release>
-scenario-%: packages
-	@PATH="$(CURDIR)/$(BIN):$$PATH" molecule/run $(subst -,:,$*)
-
-test-all: packages ## Run every part that has not passed with its current inputs (hours)
-	@$(MAKE) --no-print-directory --old-file=packages --keep-going check lint $$($(PYTHON) tests/run_part.py | sed 's/^/test-/')
-
-parts: ## List the parts of test-all; run one with make test-<part>
-	@$(PYTHON) tests/run_part.py
-
-test-%: packages
-	@$(BIN)/python tests/run_part.py $*
-
-test-runtime: packages
-	@$(call install,postgresql)
-	@$(BIN)/python tests/run_part.py runtime
-
-test-vm: packages ## Boot a deployed host under QEMU, and cut its power
-	@$(call install,$(VM_PACKAGES))
-	@$(BIN)/python tests/run_part.py vm
-
-redises: packages
-	@PATH="$(CURDIR)/$(BIN):$$PATH"; first=0; molecule/run redis:bookworm || first=1; \
-	REDIS_IMPLEMENTATION=valkey molecule/run redis:trixie && exit $$first
-
-DRILLS := molecule/lab/inventory
-drills: packages ## Break a lab again and again under load (hours)
-	@rm -f .lab/drills.txt $(DRILLS)/group_vars/all/test_moved.yml
-	$(BIN)/ansible-playbook -i $(DRILLS) playbooks/lab.yml
-	$(BIN)/ansible-playbook -i $(DRILLS) site.yml
-	DRILLS=full $(BIN)/pytest -v --ansible-inventory=$(DRILLS) --connection=ansible molecule/lab/tests; \
-	  passed=$$?; cat .lab/drills.txt; $(BIN)/ansible-playbook -i $(DRILLS) playbooks/lab.yml -e lab_state=absent; exit $$passed
-
-bench: packages $(VENV)/drill ## Compare tasks a second and latency with other libraries
-	$(BIN)/python bench/peers.py
-
-bench-converge: $(VENV)/test ## Time a run that changes nothing on six hosts
-	$(BIN)/ansible-playbook -i $(DRILLS) playbooks/lab.yml
-	$(BIN)/ansible-playbook -i $(DRILLS) site.yml
-	@$(BIN)/python bench/converge.py $(DRILLS); wrong=$$?; $(BIN)/ansible-playbook -i $(DRILLS) playbooks/lab.yml -e lab_state=absent; exit $$wrong
-
-bench-scale: packages ## Time runs on 2, 12 and 40 hosts with workers (half an hour)
-	@$(BIN)/python bench/scale.py
-
-docs: $(VENV)/test ## Generate the tables of variables and settings, and the dashboards
-	@for role in roles/*/; do $(BIN)/aar-doc --output-template docs/role-variables.md.j2 $$role markdown; done
-	@PYTHONPATH=collections $(BIN)/python docs/runtime_settings.py
-	@$(BIN)/python docs/all_settings.py
-	@PYTHONPATH=runtime/src $(BIN)/python docs/generate_reference.py
-	@$(BIN)/python roles/dashboards/dashboards.py
-
-docs-site: $(VENV)/test ## Build the manual as a searchable site in .lab/site
-	@$(BIN)/mkdocs build
 
 # Other checkouts may use an image that was built here: it is kept as long as one of their hosts does.
 clean: $(VENV)/controller ## Remove labs, images, virtual environment and caches of this checkout
@@ -315,7 +205,4 @@ $(VENV)/drill: requirements-drill.txt $(VENV)/controller
 	@$(PIP_INSTALL) -r requirements-drill.txt
 	@touch $@
 
-$(VENV)/test: requirements-test.txt $(VENV)/controller
-	@echo "Installing the test tools into $(VENV) …"
-	@$(PIP_INSTALL) -r requirements-test.txt
-	@touch $@
+include development.mk

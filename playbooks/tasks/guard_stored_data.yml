@@ -9,7 +9,7 @@
 
 - name: Check the stored data
   ansible.builtin.include_tasks:
-    file: judge_stored_data.yml
+    file: "{{ 'playbooks/tasks/judge_stored_data.yml' | celery_platform.stack.collection_path }}"
     apply:
       tags: [always]
   when: __stored_plans | length > 0

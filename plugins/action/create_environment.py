@@ -15,8 +15,9 @@ from typing import Any
 
 from ansible.errors import AnsibleActionFail
 from ansible.plugins.action import ActionBase
+from ansible_collections.celery_platform.stack.plugins.plugin_utils import paths
 
-INVENTORIES = Path(__file__).resolve().parents[2] / "inventories"
+INVENTORIES = paths.ROOT / "inventories"
 
 #: A name of an environment: also part of a certificate authority's name, and typed often.
 NAME = re.compile(r"[a-z][a-z0-9_-]{0,30}")
@@ -78,6 +79,10 @@ class ActionModule(ActionBase):
         """Create inventories/<name>."""
         result: dict[str, Any] = super().run(tmp, task_vars)
         name, source = self._task.args["name"], self._task.args["source"]
+        if paths.INSTALLED:
+            raise AnsibleActionFail(
+                "This playbook needs a checkout. Run: ansible-playbook celery_platform.stack.init -e init_inventory=<path>"
+            )
         if not NAME.fullmatch(name):
             allowed = "up to 31 lower-case letters, digits, _ and -, beginning with a letter"
             raise AnsibleActionFail(f"ENV is {json.dumps(name)}. Use {allowed}.")

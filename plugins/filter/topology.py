@@ -16,6 +16,8 @@ from ansible_collections.celery_platform.stack.plugins.plugin_utils.variable_nam
 #: Groups whose hosts have an application, and the one of further names.
 GROUPS = ("celery_worker", "celery_beat", "celery_producer")
 ALIASES = "celery_alias"
+#: A host that is only in celery_platform gets the firewall and the package settings.
+ALL_GROUPS = (*GROUPS, ALIASES, "redis", "redis_sentinel", "rabbitmq", "celery_flower", "monitoring", "pki", "celery_platform")
 #: What the user of an application's workers is for, in the words of roles/redis and roles/rabbitmq.
 PURPOSES = {"redis": "application", "rabbitmq": "worker"}
 #: As roles/celery_app has them.
@@ -62,6 +64,12 @@ def address(host: str, hostvars: Hostvars) -> tuple[str, str]:
     return str(variable_of(host, "ansible_host", hostvars) or host), str(variable_of(host, "ansible_port", hostvars) or 22)
 
 
+def assigned_hosts(groups: Groups) -> list[str]:
+    """Return the hosts that are in any group of the deployment, in the order of the inventory."""
+    members = {host for group in ALL_GROUPS for host in groups.get(group, [])}
+    return [host for host in groups["all"] if host in members]
+
+
 def names_of_machine(host: str, groups: Groups, hostvars: Hostvars) -> list[str]:
     """Return all names that the machine of a host has in the inventory, its own before its aliases."""
 
@@ -70,7 +78,7 @@ def names_of_machine(host: str, groups: Groups, hostvars: Hostvars) -> list[str]
         return tuple(map(str.lower, address(name, hostvars)))
 
     here = place(host)
-    names = dict.fromkeys([*groups.get("celery_platform", groups["all"]), host])
+    names = dict.fromkeys([*assigned_hosts(groups), host])
     return sorted((name for name in names if place(name) == here), key=groups.get(ALIASES, []).__contains__)
 
 
@@ -235,6 +243,7 @@ class FilterModule:
         return {
             "addresses_of_group": addresses_of_group,
             "applications": applications,
+            "assigned_hosts": assigned_hosts,
             "hosts_of_application": hosts_of_application,
             "longest_beat_interval": longest_beat_interval,
             "machine_of": machine_of,

@@ -26,7 +26,7 @@ TARGETS = {
     "lab-restore": "lab -e lab_state=restored",
 } | {
     target: "operations." + target.replace("-", "_")
-    for target in "backup compose dead-letters demo discard drain drill releases replace-ca restore rollback status upgrade vendor".split()  # noqa: SIM905
+    for target in "backup compose dead-letters demo discard drain drill migrate releases replace-ca restore rollback status upgrade vendor".split()  # noqa: SIM905
 }
 #: The variable that each option of make sets.
 OPTIONS = {

@@ -23,6 +23,7 @@ __celery_app_revision_contents: "{{ ['celery.env', 'platform.conf', 'release', '
 __celery_app_worker_units: "{{ celery_worker_list | celery_platform.stack.worker_units('units/' ~ site_app_units
   ~ '-worker', site_app_unit_type) | map(attribute='path') if 'celery_worker' in group_names else [] }}"
 __celery_app_beat_units: "{{ ['units/' ~ site_app_units ~ '-beat.' ~ site_app_unit_type] if 'celery_beat' in group_names else [] }}"
+__celery_app_service_roles: "{{ ['celery_worker', 'celery_beat'] | select('in', group_names) }}"
 __celery_app_cli: [celery-exec, --application, "{{ celery_app_name }}", celery-platform]
 __celery_app_check_options: "{{ __celery_app_check_strict + (__celery_app_check_limits if celery_app_broker_url is match('amqp') else [])
   + ['--scheduler=' ~ celery_beat_scheduler if 'celery_beat' in group_names else ''] + __celery_app_check_pools }}"

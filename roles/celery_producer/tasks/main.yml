@@ -17,3 +17,13 @@
     transaction: "{{ __celery_producer_transaction if celery_producer_units and celery_producer_restart else omit }}"
     files: "{{ __celery_producer_host_files + __celery_producer_drop_ins + __celery_producer_gone }}"
   tags: [celery_producer]
+
+- name: Restart the services in the user's own play, host by host
+  any_errors_fatal: true
+  when: not site_in_own_playbook
+  tags: [celery_producer]
+  block:
+    # Ansible runs the tasks of an include for each loop item in sequence, so a failure leaves the later hosts untouched.
+    - name: Restart the services of this host
+      ansible.builtin.include_tasks: restart.yml
+      loop: ["{{ inventory_hostname }}"]

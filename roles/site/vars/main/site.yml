@@ -23,9 +23,7 @@ __site_roles:
   - {role: firewall, groups: [all]}
 # Groups of this project that the firewall's settings may name: a site need not have them all.
 site_groups: [redis, redis_sentinel, rabbitmq, celery_worker, celery_beat, celery_producer, celery_flower, monitoring]
-# The hosts that the inventory assigns to the deployment. A host in celery_platform alone gets the firewall and the package settings.
-site_assigned_hosts: "{{ (site_groups + ['pki', 'celery_alias', 'celery_platform']) | select('in', groups) | map('extract', groups)
-  | flatten | unique }}"
+site_assigned_hosts: "{{ groups | celery_platform.stack.assigned_hosts }}"
 # False in the user's own play (playbooks/lookup_plugins), where a role must do the steps that other plays of site.yml would do.
 site_in_own_playbook: "{{ __site_playbook is defined }}"
 

@@ -1,0 +1,83 @@
+---
+# Starts a project in the current directory: ansible.cfg, the controller's Python requirements and an example inventory with its secrets.
+# Nothing that exists is changed.
+#   -e init_inventory=<directory>   where to create the inventory (default: inventory)
+- name: Create the project files
+  hosts: localhost
+  vars_files: "{{ lookup('celery_platform') }}"
+  connection: local
+  gather_facts: false
+  vars:
+    ansible_become: false
+    ansible_python_interpreter: "{{ ansible_playbook_python }}"
+    __directory: "{{ '.' | realpath }}"
+    __inventory: "{{ init_inventory | default('inventory') }}"
+    __inventory_path: "{{ [__directory, __inventory | expanduser] | path_join }}"
+    __pins: "{{ lookup('ansible.builtin.file', 'requirements.txt' | celery_platform.stack.collection_path) }}"
+    __files:
+      ansible.cfg: "{{ lookup('ansible.builtin.template', 'files/project/ansible.cfg.j2') }}"
+      # The user chose a version of Ansible before installing the collection.
+      requirements.txt: "ansible-core>=2.19\n{{ __pins.splitlines() | reject('match', '#|ansible') | join('\n') }}\n"
+  tasks:
+    - name: Read the shared variables
+      ansible.builtin.import_role:
+        name: celery_platform.stack.site
+
+    - name: Create ansible.cfg and requirements.txt
+      ansible.builtin.copy:
+        content: "{{ __files[item] }}"
+        dest: "{{ __directory }}/{{ item }}"
+        mode: "0644"
+        force: false
+      loop: "{{ __files | list }}"
+      when: (__directory ~ '/' ~ item) is not link_exists
+      register: __written
+
+    - name: Check for an existing inventory
+      ansible.builtin.stat:
+        path: "{{ __inventory_path }}"
+      register: __existing
+
+    - name: Create the example inventory
+      when: not __existing.stat.exists
+      block:
+        - name: Create the inventory directory
+          ansible.builtin.file:
+            path: "{{ __inventory_path }}/group_vars/all"
+            state: directory
+            mode: "0755"
+
+        - name: Copy the example inventory
+          ansible.builtin.copy:
+            src: project/{{ item | basename }}
+            dest: "{{ __inventory_path }}/{{ item }}"
+            mode: "0644"
+          loop: [hosts.yml, group_vars/all/main.yml, group_vars/all/vault.yml.example]
+          when: not ansible_check_mode
+
+        - name: Create random secrets
+          celery_platform.stack.generate_secrets:
+            inventory: "{{ __inventory_path }}"
+          when: not ansible_check_mode
+
+    - name: Show the next steps
+      vars:
+        __kept: "{{ __written.results | reject('changed') | map(attribute='item') }}"
+      ansible.builtin.debug:
+        msg: |-
+          {% if 'ansible.cfg' in __kept %}
+          ansible.cfg exists and was not changed. Compare it with the recommended settings in docs/installation.md.
+          {% endif %}
+          {% if 'requirements.txt' in __kept %}
+          requirements.txt exists and was not changed. The controller needs: {{ __files['requirements.txt'].split() | join(' ') }}
+          {% else %}
+          Install the controller's packages: pip install -r requirements.txt
+          {% endif %}
+          {% if __existing.stat.exists %}
+          {{ __inventory }} exists and was not changed. To create the example elsewhere, add -e init_inventory=<directory>
+          {% else %}
+          Put your host in {{ __inventory }}/hosts.yml, and describe your application in {{ __inventory }}/group_vars/all/main.yml. Then run:
+            ansible-vault encrypt {{ (__inventory ~ '/group_vars/all/vault.yml') | quote }}
+            ansible-playbook -i {{ __inventory | quote }} celery_platform.stack.site --ask-vault-pass
+          {% endif %}
+          The manual is in {{ 'docs' | celery_platform.stack.collection_path }}

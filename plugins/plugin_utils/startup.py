@@ -1,0 +1,29 @@
+"""Prepares Ansible's main process for the collection's tasks."""
+
+from __future__ import annotations
+
+import functools
+import multiprocessing
+
+from ansible.plugins.loader import filter_loader
+
+# Imported first, because it ends the run if ansible-core is too old for the other modules.
+from ..vars import ansible_version  # noqa: F401
+
+# isort: split
+from . import ansible_patches, run_lock
+from .paths import COLLECTION
+
+
+@functools.cache
+def prepare() -> None:
+    """Apply the patches and lock the inventory.
+
+    Raises:
+        SystemExit: if another run holds the lock.
+    """
+    if multiprocessing.parent_process() is None:
+        ansible_patches.apply()
+        # Otherwise the worker of each task would import all filters again.
+        filter_loader.get(f"{COLLECTION}.entries")
+        run_lock.acquire()
