@@ -205,4 +205,4 @@ $(VENV)/drill: requirements-drill.txt $(VENV)/controller
 	@$(PIP_INSTALL) -r requirements-drill.txt
 	@touch $@
 
-include development.mk
+-include development.mk

@@ -63,8 +63,7 @@
     - name: Show the next steps
       vars:
         __kept: "{{ __written.results | reject('changed') | map(attribute='item') }}"
-      ansible.builtin.debug:
-        msg: |-
+        __steps: |-
           {% if 'ansible.cfg' in __kept %}
           ansible.cfg exists and was not changed. Compare it with the recommended settings in docs/installation.md.
           {% endif %}
@@ -76,8 +75,12 @@
           {% if __existing.stat.exists %}
           {{ __inventory }} exists and was not changed. To create the example elsewhere, add -e init_inventory=<directory>
           {% else %}
-          Put your host in {{ __inventory }}/hosts.yml, and describe your application in {{ __inventory }}/group_vars/all/main.yml. Then run:
+          Put your host in {{ __inventory }}/hosts.yml.
+          Describe your application in {{ __inventory }}/group_vars/all/main.yml. Then run:
             ansible-vault encrypt {{ (__inventory ~ '/group_vars/all/vault.yml') | quote }}
             ansible-playbook -i {{ __inventory | quote }} celery_platform.stack.site --ask-vault-pass
           {% endif %}
           The manual is in {{ 'docs' | celery_platform.stack.collection_path }}
+      # Without an ansible.cfg, Ansible prints a string with its line breaks escaped.
+      ansible.builtin.debug:
+        msg: "{{ __steps.splitlines() }}"

@@ -30,7 +30,7 @@ from ansible.plugins.action import ActionBase
 from ansible.template import trust_as_template
 from ansible.utils.vars import load_extra_vars
 from ansible_collections.celery_platform.stack.plugins.module_utils.application_variables import of_applications
-from ansible_collections.celery_platform.stack.plugins.plugin_utils import run_lock
+from ansible_collections.celery_platform.stack.plugins.plugin_utils import run_lock, startup
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.commands import adapted
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.paths import ROLES, ROOT, shown
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.variable_names import (
@@ -42,6 +42,9 @@ from ansible_collections.celery_platform.stack.plugins.plugin_utils.variable_nam
     role_options,
     settings_among,
 )
+
+# For a playbook that calls this action without a role.
+startup.prepare()
 
 #: The one module of the runtime package that needs nothing but Python.
 RUNTIME_PACKAGE = ROOT / "runtime" / "src" / "celery_platform"

@@ -24,10 +24,10 @@ TARGETS = {
     "destroy": "lab -e lab_state=absent",
     "lab-snapshot": "lab -e lab_state=saved",
     "lab-restore": "lab -e lab_state=restored",
-} | {
-    target: "operations." + target.replace("-", "_")
-    for target in "backup compose dead-letters demo discard drain drill migrate releases replace-ca restore rollback status upgrade vendor".split()  # noqa: SIM905
 }
+#: The targets that are named like their playbook.
+_OPERATIONS = "backup compose dead-letters demo discard drain drill migrate releases replace-ca restore rollback status upgrade vendor"
+TARGETS |= {target: "operations." + target.replace("-", "_") for target in _OPERATIONS.split()}
 #: The variable that each option of make sets.
 OPTIONS = {
     "ABANDON": "site_abandon_data",

@@ -13,6 +13,7 @@ from ..vars import ansible_version  # noqa: F401
 # isort: split
 from . import ansible_patches, run_lock
 from .paths import COLLECTION
+from .scope import requested_playbooks
 
 
 @functools.cache
@@ -22,7 +23,7 @@ def prepare() -> None:
     Raises:
         SystemExit: if another run holds the lock.
     """
-    if multiprocessing.parent_process() is None:
+    if multiprocessing.parent_process() is None and requested_playbooks():
         ansible_patches.apply()
         # Otherwise the worker of each task would import all filters again.
         filter_loader.get(f"{COLLECTION}.entries")

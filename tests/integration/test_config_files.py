@@ -21,14 +21,9 @@ import pytest
 import yaml
 
 from helpers import REPOSITORY
+from helpers.modules import module_command
 from helpers.waiting import wait_for
 
-MODULE = REPOSITORY / "plugins/modules/config_files.py"
-RUN_MODULE = """
-import runpy, sys, ansible.module_utils
-ansible.module_utils.__path__.append(sys.argv.pop(1))
-runpy.run_path(sys.argv.pop(1), run_name="__main__")
-"""
 #: Who runs the tests, so that they need not be root.
 ME = {"owner": pwd.getpwuid(os.getuid()).pw_name, "group": grp.getgrgid(os.getgid()).gr_name}
 SECRET = "s3cret-that-nobody-sees"
@@ -49,7 +44,7 @@ def start(entries: list[dict[str, Any]], check: bool = False) -> subprocess.Pope
     """Start the module."""
     payload = base64.b64encode(zlib.compress(json.dumps(entries).encode())).decode()
     arguments = json.dumps({"ANSIBLE_MODULE_ARGS": {"payload": payload, "_ansible_check_mode": check}})
-    command = [sys.executable, "-c", RUN_MODULE, REPOSITORY / "plugins/module_utils", MODULE]
+    command = module_command("config_files")
     process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
     assert process.stdin
     process.stdin.write(arguments)

@@ -28,7 +28,7 @@ import redis
 import yaml
 from ansible.errors import AnsibleFilterError
 from ansible.parsing.dataloader import DataLoader
-from ansible.plugins.loader import filter_loader, init_plugin_loader
+from ansible.plugins.loader import filter_loader
 from ansible.template import Templar, trust_as_template
 from ansible_collections.celery_platform.stack.plugins.filter import escape
 from ansible_collections.celery_platform.stack.plugins.module_utils import redis_client
@@ -57,7 +57,6 @@ HOST: dict[str, Any] = {
     },
 }
 
-init_plugin_loader()
 filter_loader.add_directory(str(REPOSITORY / "plugins/filter"))
 
 

@@ -250,7 +250,7 @@ from ansible_collections.celery_platform.stack.plugins.action import generate_se
 os.{call} = lambda *arguments: os.kill(os.getpid(), signal.SIGKILL)
 generate_secrets.replace(Path(sys.argv[1]), b"new")
 """
-    environment = os.environ | {"PYTHONPATH": str(REPOSITORY / "plugins")}
+    environment = os.environ | {"PYTHONPATH": str(REPOSITORY / "collections")}
     assert subprocess.run([sys.executable, "-c", code, path], env=environment).returncode == -signal.SIGKILL
 
     assert path.read_text() == "old"

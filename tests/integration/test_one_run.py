@@ -9,6 +9,9 @@ import sys
 from pathlib import Path
 
 import pytest
+from ansible import context
+from ansible.errors import AnsibleActionFail
+from ansible_collections.celery_platform.stack.plugins.plugin_utils import run_lock
 
 from helpers import REPOSITORY
 from helpers.targets import only_in_test_all
@@ -35,6 +38,7 @@ def start(site: Path, name: str, seconds: int, *options: str) -> subprocess.Pope
     (site / f"{name}.yml").write_text(PLAY % (site / name, seconds))
     command = [Path(sys.executable).with_name("ansible-playbook"), "-i", site / "site", site / f"{name}.yml", *options]
     variables = {"ANSIBLE_CONFIG": str(REPOSITORY / "ansible.cfg"), "ANSIBLE_PYTHON_INTERPRETER": sys.executable, "COLUMNS": "500"}
+    variables["ANSIBLE_CALLBACKS_ENABLED"] = "celery_platform.stack.one_run"
     return subprocess.Popen(command, env=os.environ | variables, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
 
 
@@ -84,18 +88,30 @@ def test_lock_applies_from_any_folder_and_to_the_hosts_file(site, source, playbo
 def test_one_command_runs_several_playbooks_and_sources(site):
     (site / "play.yml").write_text("- {hosts: all, gather_facts: false, tasks: [debug: {msg: done}]}")
 
-    code, output = run(site, "-i", "site", "-i", "site/hosts.yml", "play.yml", "play.yml", ANSIBLE_CONFIG=str(REPOSITORY / "ansible.cfg"))
+    variables = {"ANSIBLE_CONFIG": str(REPOSITORY / "ansible.cfg"), "ANSIBLE_CALLBACKS_ENABLED": "one_run"}
+    code, output = run(site, "-i", "site", "-i", "site/hosts.yml", "play.yml", "play.yml", **variables)
 
     assert code == 0
     assert output.count("msg: done") == 2
 
 
-def test_run_without_the_lock_is_refused(site):
-    (site / "play.yml").write_text("- {hosts: all, gather_facts: false, tasks: [check_settings: {roles: []}]}")
+@pytest.mark.parametrize(("role", "locks"), [("celery_platform.stack.redis", True), ("", False)])
+def test_own_playbook_takes_the_lock_only_if_it_uses_a_role_of_the_collection(site, role, locks):
+    (site / "play.yml").write_text(f"- {{hosts: all, connection: local, gather_facts: false, roles: [{role}], tasks: [debug: ]}}")
+    lock = os.open(site / "site", os.O_RDONLY)
+    try:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        code, output = run(site, "-i", "site", "play.yml", ANSIBLE_CONFIG=str(REPOSITORY / "ansible.cfg"))
+    finally:
+        os.close(lock)
 
-    # The marker of a run that started this one does not count.
-    variables = {"ANSIBLE_ACTION_PLUGINS": str(REPOSITORY / "plugins/action"), "CELERY_PLATFORM_LOCKED_BY": str(os.getpid())}
-    code, output = run(site, "-i", "site", "play.yml", **variables)
+    assert (code, "Another run is changing this environment" in output) == (int(locks), locks)
 
-    assert code == 2
-    assert "This run holds no lock on its inventory" in output
+
+def test_run_without_the_lock_is_refused(site, monkeypatch):
+    monkeypatch.setattr(context, "CLIARGS", {"inventory": [str(site / "site")], "args": ["play.yml"], "listtasks": False})
+    # The marker of another run does not count.
+    monkeypatch.setenv("CELERY_PLATFORM_LOCKED_BY", str(os.getpid()))
+
+    with pytest.raises(AnsibleActionFail, match="This run holds no lock on its inventory"):
+        run_lock.require()

@@ -106,7 +106,7 @@ IN_TURNS = """
 
 def test_no_host_is_changed_after_one_was_lost_in_its_turn(tmp_path: Path) -> None:
     plays = [play for path in REPOSITORY.glob("playbooks/**/*.yml") for play in yaml.safe_load(path.read_text()) if "serial" in play]
-    turn = {"name": "common", "tasks_from": "turn.yml"}
+    turn = {"name": "celery_platform.stack.common", "tasks_from": "turn.yml"}
     assert len(plays) >= 4
     assert [play["tasks"][0]["ansible.builtin.import_role"] for play in plays] == [turn] * len(plays)
 

@@ -93,7 +93,9 @@ def test_every_role_knows_the_variables_of_all_others() -> None:
             role: file for role in ROLES if role not in APART and (file := REPOSITORY / "roles" / role / kind / "main.yml").exists()
         }
     for role in set(ROLES) - {"site", "lab"}:
-        assert yaml.safe_load((REPOSITORY / "roles" / role / "meta/main.yml").read_text())["dependencies"] == ["site"], role
+        assert yaml.safe_load((REPOSITORY / "roles" / role / "meta/main.yml").read_text())["dependencies"] == [
+            "celery_platform.stack.site"
+        ], role
     known = yaml.safe_load((REPOSITORY / "roles/site/vars/main/site.yml").read_text())["__site_roles"]
     # These two are of no host.
     assert {entry["role"] for entry in known} == set(ROLES) - APART - {"compose", "image"}

@@ -14,7 +14,7 @@ NEW_FILES = {
     "plugins/inventory/nested/new.py": WRONG,
     # The name of an excluded filter.
     "plugins/modules/status.py": WRONG,
-    "plugins/modules/caller.py": "from ansible.module_utils.logins import login\n\nlogin(1)\n",
+    "plugins/modules/caller.py": "from ..module_utils.logins import login\n\nlogin(1)\n",
 }
 OLD_FILES = {
     "plugins/filter/status.py": WRONG,
@@ -24,7 +24,6 @@ OLD_FILES = {
 
 def test_only_new_plugins_are_checked(tmp_path):
     shutil.copy(ROOT / "mypy.ini", tmp_path)
-    shutil.copytree(ROOT / ".config/mypy", tmp_path / ".config/mypy", symlinks=True)
     for name, text in (NEW_FILES | OLD_FILES).items():
         (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
         (tmp_path / name).write_text(text)
