@@ -1,2 +1,5 @@
 ---
 # The quickstart inventory itself, with short limits: see inventory/group_vars/all/test.yml.
+ansible:
+  playbooks:
+    converge: converge.yml

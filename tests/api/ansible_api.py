@@ -159,6 +159,10 @@ def has_group(name: str) -> bool:
     inventory.add_group(name)
     inventory.add_host("member", name)
     inventory.add_host("outsider", "ungrouped")
+    # Plays exclude some groups from this one.
+    inventory.add_group("celery_platform")
+    for host in ("member", "outsider"):
+        inventory.add_host(host, "celery_platform")
     inventory.reconcile_inventory()
     return any(len({"member", "outsider"} & {host.name for host in inventory.get_hosts(pattern)}) == 1 for pattern in _host_patterns())
 

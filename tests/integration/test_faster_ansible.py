@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import subprocess
 import sys
 
@@ -42,6 +43,8 @@ TEMPLATES = r"""
     print(templar.copy_with_new_env(variable_start_string="<<").template(text), len(generated))
 """
 VARIABLES = """
+    from ansible_collections.celery_platform.stack.plugins.plugin_utils import ansible_patches
+    ansible_patches.runs_own_task = lambda: True
     dice = trust_as_template("{{ 1000000000 | random }}")
     variables = {"dice": dice, "one": trust_as_template("{{ dice }} {{ item }}"), "item": 1}
     templar = Templar(DataLoader(), variables=variables)
@@ -62,15 +65,27 @@ PLUGINS = """
 """
 
 
-def shown(code: str) -> str:
+def shown(code: str, **variables: str) -> str:
     """Return what this code prints when Ansible reads its first playbook."""
-    run = subprocess.run([sys.executable, "-c", SCRIPT.format(code.strip())], cwd=REPOSITORY, text=True, capture_output=True)
+    run = subprocess.run(
+        [sys.executable, "-c", SCRIPT.format(code.strip())], cwd=REPOSITORY, env=os.environ | variables, text=True, capture_output=True
+    )
     assert run.stdout, run.stderr
     return run.stdout
 
 
 def test_copies_of_variables_share_their_texts_from_the_first_playbook_on() -> None:
     assert shown(COPIES) == "True False True\n"
+
+
+def test_patches_can_be_turned_off() -> None:
+    assert shown(COPIES, CELERY_PLATFORM_PATCH_ANSIBLE="no") == "True False False\n"
+
+
+def test_untested_version_is_not_patched() -> None:
+    code = "from ansible_collections.celery_platform.stack.plugins.plugin_utils import ansible_patches as patches\n"
+    code += "    patches.__version__ = '2.99.0'; print(patches.apply.__wrapped__())"
+    assert shown(code) == "False\n"
 
 
 def test_a_template_is_compiled_once_for_each_way_to_read_it() -> None:

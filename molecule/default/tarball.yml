@@ -1,0 +1,13 @@
+---
+- name: Configure all services from the installed tarball
+  hosts: localhost
+  connection: local
+  gather_facts: false
+  tasks:
+    - name: Install the collection and run its site playbook
+      ansible.builtin.command:
+        argv: ["{{ ansible_playbook_python }}", -m, helpers.collection, "{{ playbook_dir }}/inventory"]
+        chdir: "{{ playbook_dir | dirname }}"
+      vars:
+        ansible_python_interpreter: "{{ ansible_playbook_python }}"
+      changed_when: true
