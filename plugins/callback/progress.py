@@ -7,6 +7,7 @@ from __future__ import annotations
 
 DOCUMENTATION = r"""
 name: progress
+author: Celery Platform
 type: stdout
 short_description: Print one line per play, and failures and warnings in full
 description:
@@ -19,6 +20,12 @@ options:
     type: bool
     default: true
     env: [{name: CELERY_PLATFORM_PARTS}]
+"""
+
+EXAMPLES = r"""
+# In ansible.cfg:
+# [defaults]
+# stdout_callback = celery_platform.stack.progress
 """
 
 import os

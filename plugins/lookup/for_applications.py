@@ -18,11 +18,15 @@ description:
 options:
   _terms:
     description: Names of variables.
+    type: list
+    elements: str
     required: true
 """
 
 EXAMPLES = r"""
-- files: "{{ query('for_applications', '__celery_monitor_files') | flatten }}"
+- name: Show the queues of each application
+  ansible.builtin.debug:
+    msg: "{{ query('celery_platform.stack.for_applications', 'celery_app_queues') }}"
 """
 
 RETURN = r"""

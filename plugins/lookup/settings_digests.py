@@ -4,6 +4,7 @@ from __future__ import annotations
 
 DOCUMENTATION = r"""
 name: settings_digests
+author: Celery Platform
 short_description: Return a digest of each setting that the inventory gives a host
 description:
   - A deploy records the digests on the host. An operation compares them, so that it does not deploy changed settings as a side effect.
@@ -11,13 +12,16 @@ description:
 """
 
 EXAMPLES = r"""
-- content: "{{ lookup('settings_digests') | to_nice_json }}"
+- name: Show the digests of this host's settings
+  ansible.builtin.debug:
+    msg: "{{ lookup('celery_platform.stack.settings_digests') }}"
 """
 
 RETURN = r"""
 _raw:
   description: One mapping from the names of settings to digests.
   type: list
+  elements: dict
 """
 
 import hashlib

@@ -8,9 +8,16 @@ module: broker_status
 short_description: Summarize the state of a host's Redis and RabbitMQ in one line each
 description: Changes nothing. If a server does not respond, its line begins with "not responding".
 options:
-  redis: {description: "The Redis server: address, port, service, user, passwords, tls (ca, certificate, key).", type: dict}
   rabbitmq: {description: Name of the node of RabbitMQ., type: str}
+extends_documentation_fragment: celery_platform.stack.redis_server.optional
 author: Celery Platform
+"""
+
+EXAMPLES = r"""
+- name: Read the state of RabbitMQ
+  celery_platform.stack.broker_status:
+    rabbitmq: rabbit@mq1
+  register: brokers
 """
 
 RETURN = r"""

@@ -19,7 +19,7 @@ author: Celery Platform
 
 EXAMPLES = r"""
 - name: Compare the next revision with the current revision
-  celery_deployed:
+  celery_platform.stack.celery_deployed:
     compare: orders
 """
 

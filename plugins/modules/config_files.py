@@ -76,7 +76,7 @@ author: Celery Platform
 
 EXAMPLES = r"""
 - name: Configure Redis
-  config_files:
+  celery_platform.stack.config_files:
     files:
       - {path: /etc/redis/celery-platform.conf, template: celery-platform.conf.j2, group: redis, mode: "0640"}
       - {path: /etc/redis/users.acl, template: users.acl.j2, group: redis, mode: "0640", secret: true}

@@ -12,7 +12,7 @@ description:
   - Writes an archive that the host's apt can use as a repository, and a list of the files in it.
 options:
   names: {description: "The packages. If the list is empty, the previous download is kept.",
-    what was gathered before is kept., type: list, elements: str, required: true}
+    type: list, elements: str, required: true}
   status: {description: "A copy of the host's list of packages (/var/lib/dpkg/status).", type: path, required: true}
   sources: {description: "The package sources, in sources.list(5) format.", type: list, elements: str, required: true}
   cache: {description: Directory for apt's lists and files., type: path, required: true}
@@ -21,14 +21,21 @@ author: Celery Platform
 """
 
 EXAMPLES = r"""
-- name: Gather what a host lacks
-  gather_packages:
+- name: Download a host's missing packages
+  celery_platform.stack.gather_packages:
     names: [redis-server]
     status: /tmp/status
     sources: [deb https://mirror.example.org/debian trixie main]
     cache: /tmp/apt
     dest: /tmp/one
   delegate_to: localhost
+"""
+
+RETURN = r"""
+changed:
+  description: Whether a new archive was written.
+  returned: success
+  type: bool
 """
 
 import hashlib

@@ -22,6 +22,13 @@ options:
 author: Celery Platform
 """
 
+EXAMPLES = r"""
+- name: Claim the output directory
+  celery_platform.stack.owned_folder:
+    path: /srv/shop/compose
+    setting: compose_directory
+"""
+
 RETURN = r"""
 removed:
   description: The paths that were removed.

@@ -29,7 +29,7 @@ author: Celery Platform
 
 EXAMPLES = r"""
 - name: Check that Prometheus is free
-  probe_ownership:
+  celery_platform.stack.probe_ownership:
     claims:
       - {service: prometheus.service, takeover: prometheus, packages: [prometheus], data: [/var/lib/prometheus/metrics2/*]}
       - {port: 9090, binds: [127.0.0.1], holders: [prometheus.service], variable: prometheus_port}

@@ -18,21 +18,34 @@ options:
 author: Celery Platform
 """
 
+EXAMPLES = r"""
+- name: Check the new configuration
+  celery_platform.stack.rabbitmq_check:
+    node: rabbit@mq1
+    nodes: [rabbit@mq1]
+    settings: |
+      listeners.tcp.1 = 127.0.0.1:5672
+    plugins: [rabbitmq_prometheus]
+  register: checked
+"""
+
 RETURN = r"""
 problems:
   description: The first problem of each topic (data, takeover, settings), with C(variable), C(found) and C(allowed).
+  returned: success
   type: dict
-complete: {description: Whether the package is installed so that everything was checked., type: bool}
-adopted: {description: Whether someone else set up the node., type: bool}
-configured: {description: Whether the role has configured the node before., type: bool}
+complete: {description: Whether the package is installed so that everything was checked., returned: success, type: bool}
+adopted: {description: Whether someone else set up the node., returned: success, type: bool}
+configured: {description: Whether the role has configured the node before., returned: success, type: bool}
 additions:
   description: For an adopted node, C(names) of the role's settings to write, further C(listeners), and all C(plugins).
+  returned: when an adopted node is installed and accepts the settings
   type: dict
-directories: {description: The directories with the node's data., type: list}
-unused: {description: Unused data directories of other node names., type: list}
-cluster: {description: The nodes of the cluster according to the node's data., type: list}
-members: {description: The nodes that earlier runs have configured as members of the cluster., type: list}
-shared_epmd: {description: Whether other programs use or configure Erlang's port mapper., type: bool}
+directories: {description: The directories with the node's data., returned: success, type: list}
+unused: {description: Unused data directories of other node names., returned: when the data has no problem, type: list}
+cluster: {description: The nodes of the cluster according to the node's data., returned: success, type: list}
+members: {description: The nodes that earlier runs have configured as members of the cluster., returned: success, type: list}
+shared_epmd: {description: Whether other programs use or configure Erlang's port mapper., returned: success, type: bool}
 """
 
 import errno

@@ -28,6 +28,50 @@ options:
     required: true
   passwords: {description: A mapping of user names to passwords., type: dict, required: true}
   mark: {description: The tag and policy name that identify managed objects., type: str, default: celery-platform}
+author: Celery Platform
+"""
+
+EXAMPLES = r"""
+- name: Apply the definitions
+  celery_platform.stack.rabbitmq_definitions:
+    node: rabbit@mq1
+    definitions: "{{ lookup('ansible.builtin.template', 'definitions.yml.j2') | from_yaml }}"
+    passwords:
+      shop: "{{ vault_shop_password }}"
+  run_once: true
+"""
+
+RETURN = r"""
+changes:
+  description: A line for each object that was added, changed or removed.
+  returned: success
+  type: list
+  elements: str
+conflicts:
+  description: Existing objects that RabbitMQ cannot modify. Empty except in check mode.
+  returned: success
+  type: list
+  elements: str
+clashes:
+  description: Unmanaged objects that have a required name. Empty except in check mode.
+  returned: success
+  type: list
+  elements: str
+left:
+  description: Obsolete queues that were kept, each with its state.
+  returned: success
+  type: list
+  elements: str
+stranded:
+  description: Queues with messages in managed vhosts that are no longer defined, as C(vhost/queue).
+  returned: success
+  type: list
+  elements: str
+earlier:
+  description: The vhosts that keep the definitions for clients of earlier releases.
+  returned: success
+  type: list
+  elements: str
 """
 
 import base64

@@ -13,6 +13,24 @@ options:
   nodes: {description: The names of all nodes to keep., type: list, elements: str, required: true}
   members: {description: Names of the nodes that earlier runs have configured. No other node is removed., type: list, elements: str,
     required: true}
+author: Celery Platform
+"""
+
+EXAMPLES = r"""
+- name: Remove the fourth node
+  celery_platform.stack.rabbitmq_forget:
+    node: rabbit@mq1
+    nodes: [rabbit@mq1, rabbit@mq2, rabbit@mq3]
+    members: [rabbit@mq1, rabbit@mq2, rabbit@mq3, rabbit@mq4]
+  run_once: true
+"""
+
+RETURN = r"""
+forgotten:
+  description: The nodes that were removed from the cluster.
+  returned: success
+  type: list
+  elements: str
 """
 
 from ansible.module_utils.basic import AnsibleModule

@@ -12,6 +12,52 @@ options:
   package: {description: The package whose installed and candidate versions to report., type: str}
   cookie: {description: The expected Erlang cookie., type: str}
   cookie_file: {description: File with the cookie that the node has., type: path}
+author: Celery Platform
+"""
+
+EXAMPLES = r"""
+- name: Read the version and the cluster members
+  celery_platform.stack.rabbitmq_info:
+    node: rabbit@mq1
+    package: rabbitmq-server
+  register: node_info
+"""
+
+RETURN = r"""
+node:
+  description: The node's name.
+  returned: success
+  type: str
+running:
+  description: Whether the node responds.
+  returned: success
+  type: bool
+nodes:
+  description: The members of its cluster. Empty if the node does not respond.
+  returned: success
+  type: list
+  elements: str
+running_nodes:
+  description: The members that are running. Empty if the node does not respond.
+  returned: success
+  type: list
+  elements: str
+version:
+  description: The version of the running node.
+  returned: when the node responds
+  type: str
+cookie_differs:
+  description: Whether O(cookie_file) exists and differs from O(cookie).
+  returned: success
+  type: bool
+installed:
+  description: The installed version of the package, or an empty string.
+  returned: when O(package) is given
+  type: str
+candidate:
+  description: The version that apt would install, or an empty string.
+  returned: when O(package) is given
+  type: str
 """
 
 import re

@@ -15,6 +15,24 @@ options:
   nodes: {description: Names of all nodes., type: list, elements: str, required: true}
   known: {description: The result of rabbitmq_info for each node that responds., type: list, elements: dict, required: true}
   names_file: {description: "Erlang's file of the nodes' addresses, which a running node must read again.", type: path, required: true}
+author: Celery Platform
+"""
+
+EXAMPLES = r"""
+- name: Join the cluster
+  celery_platform.stack.rabbitmq_join:
+    node: rabbit@{{ inventory_hostname }}
+    nodes: [rabbit@mq1, rabbit@mq2, rabbit@mq3]
+    known: "{{ ansible_play_hosts | map('extract', hostvars, 'node_info') }}"
+    names_file: /etc/rabbitmq/inetrc
+  throttle: 1
+"""
+
+RETURN = r"""
+joined:
+  description: The node whose cluster was joined, or an empty string.
+  returned: success
+  type: str
 """
 
 from typing import Any

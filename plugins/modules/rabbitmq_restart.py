@@ -23,6 +23,28 @@ options:
   patience: {description: Seconds to wait until no quorum queue needs the node., type: int, default: 120}
   transaction: {description: The transaction in which config_files has written the files., type: str, default: rabbitmq}
   port_mapper_files: {description: The files that systemd_units was given for epmd.socket., type: list, elements: path, default: []}
+author: Celery Platform
+"""
+
+EXAMPLES = r"""
+- name: Restart the node if its configuration has changed
+  celery_platform.stack.rabbitmq_restart:
+    service: rabbitmq-server.service
+    node: rabbit@{{ inventory_hostname }}
+    files: [/etc/rabbitmq/rabbitmq.conf]
+  throttle: 1
+"""
+
+RETURN = r"""
+because:
+  description: The O(files) that were newer than the node's process.
+  returned: success
+  type: list
+  elements: str
+upgraded:
+  description: Whether the packages were upgraded.
+  returned: success
+  type: bool
 """
 
 import os

@@ -9,12 +9,26 @@ short_description: Back up Redis to an encrypted file, or rank this host as a ba
 description:
   - Takes a consistent snapshot with C(redis-cli --rdb), and encrypts it with C(age) before it is written to disk.
 options:
-  server: {description: "The server: address, port, service, user, passwords, tls (ca, certificate, key).", type: dict, required: true}
   dest: {description: "The file to write, which is world-readable. If unset, no backup is made.", type: path}
   recipients: {description: "The public keys that can decrypt the backup, in age (C(age1…)) or SSH (C(ssh-ed25519 …)) format.",
     type: list, elements: str,
     default: []}
+extends_documentation_fragment: celery_platform.stack.redis_server
 author: Celery Platform
+"""
+
+EXAMPLES = r"""
+- name: Create an encrypted backup
+  celery_platform.stack.redis_dump:
+    server:
+      address: 127.0.0.1
+      port: 6379
+      service: redis-server.service
+      user: redis
+      passwords: ["{{ vault_redis_requirepass }}"]
+    dest: /var/backups/redis/backup.rdb.age
+    recipients: ["{{ backup_public_key }}"]
+  register: dump
 """
 
 RETURN = r"""
@@ -32,11 +46,11 @@ can_encrypt:
   type: bool
 saved:
   description: The numbers of tasks, dead letters and results by application, counted just before the snapshot.
-  returned: when I(dest) is given
+  returned: when I(dest) is given, except in check mode
   type: dict
 bytes:
   description: Size of the file.
-  returned: when I(dest) is given
+  returned: when I(dest) is given, except in check mode
   type: int
 """
 

@@ -12,7 +12,22 @@ description:
 options:
   known: {description: "All Redis and Sentinels of the site, as address:port.", type: list, elements: str, required: true}
   master_name: {description: Name of the master in Sentinel., type: str, required: true}
-  server: {description: "The Sentinel: address, port, service, user, passwords, tls (ca, certificate, key).", type: dict, required: true}
+extends_documentation_fragment: celery_platform.stack.redis_server
+author: Celery Platform
+"""
+
+EXAMPLES = r"""
+- name: Remove obsolete servers from Sentinel
+  celery_platform.stack.redis_forget:
+    server:
+      address: 127.0.0.1
+      port: 26379
+      service: redis-sentinel.service
+      user: redis
+      passwords: ["{{ sentinel_password }}"]
+    master_name: celery
+    known: "{{ redis_endpoints + redis_sentinel_endpoints }}"
+  throttle: 1
 """
 
 RETURN = r"""

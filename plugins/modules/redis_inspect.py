@@ -8,7 +8,6 @@ module: redis_inspect
 short_description: Find the files of a host's Redis, and obstacles to taking it over
 description: Changes nothing and returns no secret.
 options:
-  server: {description: "The server: address, port, service, user, passwords, tls (ca, certificate, key).", type: dict, required: true}
   base: {description: The host's own redis.conf., type: path, required: true}
   config: {description: The role's configuration file., type: path, required: true}
   state: {description: The role's replication state file., type: path, required: true}
@@ -19,16 +18,36 @@ options:
   maxmemory: {description: "The memory limit, as redis.conf writes sizes.", type: str, default: "0"}
   replicated: {description: Whether the inventory has several Redis hosts., type: bool, default: false}
   cache: {description: "The cache that the inventory asks for: service, config, acl.", type: dict}
+extends_documentation_fragment: celery_platform.stack.redis_server
 author: Celery Platform
 """
 
+EXAMPLES = r"""
+- name: Inspect the existing Redis
+  celery_platform.stack.redis_inspect:
+    server:
+      address: 127.0.0.1
+      port: 6379
+      service: redis-server.service
+      user: redis
+      passwords: ["{{ vault_redis_requirepass }}"]
+    base: /etc/redis/redis.conf
+    config: /etc/redis/celery-platform.conf
+    state: /var/lib/redis/state.conf
+    acl: [/etc/redis/users.acl, /etc/redis/celery-platform.acl]
+  register: existing
+"""
+
 RETURN = r"""
-acl: {description: The path of the role's ACL file., returned: always, type: str}
+acl: {description: The path of the role's ACL file., returned: when the configuration is readable, type: str}
 removable: {description: "That file and its record, if a role wrote it and it holds only managed users.", returned: always, type: list}
-directory: {description: "The data directory, if redis.conf names one.", returned: always, type: str}
-has_user_directives: {description: "Whether redis.conf defines users, and so cannot be included as it is.", returned: always, type: bool}
-takeover: {description: Whether the server does not run with the role's configuration yet., returned: always, type: bool}
-replication_user: {description: "The user that this host replicates as, or an empty string.", returned: always, type: str}
+directory: {description: "The data directory, if redis.conf names one.", returned: when the configuration is readable, type: str}
+has_user_directives: {description: "Whether redis.conf defines users, and so cannot be included as it is.",
+  returned: when the configuration is readable, type: bool}
+takeover: {description: Whether the server does not run with the role's configuration yet.,
+  returned: when the configuration is readable, type: bool}
+replication_user: {description: "The user that this host replicates as, or an empty string.",
+  returned: when the configuration is readable, type: str}
 overcommit: {description: "Values of vm.overcommit_memory in sysctl's files, by path.", returned: always, type: dict}
 obstacles: {description: "Reasons to refuse the run, each with C(found) and C(fix).", returned: always, type: list}
 """

@@ -23,7 +23,44 @@ options:
     description: "For a Sentinel: name of the master, quorum, known (all servers of the site, as address:port) and state, the file
       that it writes itself."
     type: dict
-  server: {description: "The server: address, port, service, user, passwords, tls (ca, certificate, key).", type: dict, required: true}
+extends_documentation_fragment: celery_platform.stack.redis_server
+author: Celery Platform
+"""
+
+EXAMPLES = r"""
+- name: Apply the configuration without a restart
+  celery_platform.stack.redis_live:
+    server:
+      address: 127.0.0.1
+      port: 6379
+      service: redis-server.service
+      user: redis
+      passwords: ["{{ vault_redis_requirepass }}"]
+    settings: [/etc/redis/celery-platform.conf]
+    acl: /etc/redis/users.acl
+  register: applied
+"""
+
+RETURN = r"""
+settings:
+  description: The settings and users that were changed, and the actions taken to start the service.
+  returned: success
+  type: list
+  elements: str
+restart:
+  description: The reasons why the server still needs a restart.
+  returned: success
+  type: list
+  elements: str
+role:
+  description: C(master), C(slave) or C(sentinel). Empty if check mode could not query the server.
+  returned: success
+  type: str
+strangers:
+  description: For a Sentinel, the servers that it knows but that are not in C(sentinel.known).
+  returned: success
+  type: list
+  elements: str
 """
 
 import os

@@ -14,12 +14,26 @@ description:
   - An interrupted restore resumes on the next run. After a complete restore, the same backup adds no tasks unless O(again) is set.
   - In check mode, the module reads the file and returns what it would do, including a refusal.
 options:
-  server: {description: "The server: address, port, service, user, passwords, tls (ca, certificate, key).", type: dict, required: true}
   path: {description: "The file, as C(redis-cli --rdb) writes it, in a directory that only root can enter.", type: path, required: true}
   backup: {description: A name or checksum that identifies the backup in later runs., type: str, required: true}
   merge: {description: Whether to accept a server that already holds tasks or dead letters., type: bool, default: false}
   again: {description: Whether to add tasks that an earlier restore of this backup has added before., type: bool, default: false}
+extends_documentation_fragment: celery_platform.stack.redis_server
 author: Celery Platform
+"""
+
+EXAMPLES = r"""
+- name: Restore a backup
+  celery_platform.stack.redis_load:
+    server:
+      address: 127.0.0.1
+      port: 6379
+      service: redis-server.service
+      user: redis
+      passwords: ["{{ vault_redis_requirepass }}"]
+    path: /var/lib/restore/backup.rdb
+    backup: redis-2023-11-14T221320Z
+  register: restored
 """
 
 RETURN = r"""

@@ -12,7 +12,6 @@ description:
   - Writes the ACL file with the inventory's users and all users that no role created. Deletes managed users that have left the inventory.
   - Before a takeover, writes all data into the append-only file, which is the only file that the new configuration loads.
 options:
-  server: {description: "The server: address, port, service, user, passwords, tls (ca, certificate, key).", type: dict, required: true}
   settings: {description: The text of the new configuration., type: str, required: true}
   users: {description: "The inventory's users, as the text of an ACL file.", type: str, required: true}
   config: {description: The role's configuration file., type: path, required: true}
@@ -22,7 +21,23 @@ options:
   state: {description: The file in which the server stores who the master is., type: path}
   master_name: {description: "For a Sentinel, the name of the master.", type: str}
   keep_default_login: {description: Keep accepting the password that C(default) had before a takeover., type: bool, default: true}
+extends_documentation_fragment: celery_platform.stack.redis_server
 author: Celery Platform
+"""
+
+EXAMPLES = r"""
+- name: Validate the configuration and write the users
+  celery_platform.stack.redis_prepare:
+    server:
+      address: 127.0.0.1
+      port: 6379
+      service: redis-server.service
+      user: redis
+      passwords: ["{{ vault_redis_requirepass }}"]
+    settings: "{{ lookup('ansible.builtin.template', 'redis.conf.j2') }}"
+    users: "{{ lookup('ansible.builtin.template', 'users.acl.j2') }}"
+    config: /etc/redis/celery-platform.conf
+    acl: /etc/redis/users.acl
 """
 
 RETURN = r"""

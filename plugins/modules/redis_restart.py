@@ -22,7 +22,29 @@ options:
   if_outdated: {description: Do nothing unless the server uses replaced libraries or a replaced executable., type: bool, default: false}
   transaction: {description: "The transaction with the server's files, which is committed once the server is ready.", type: str}
   others: {description: "The servers of this kind on all other hosts of the run, as address:port.", type: list, elements: str, default: []}
-  server: {description: "The server: address, port, service, user, passwords, tls (ca, certificate, key).", type: dict, required: true}
+extends_documentation_fragment: celery_platform.stack.redis_server
+author: Celery Platform
+"""
+
+EXAMPLES = r"""
+- name: Restart Redis after a failover
+  celery_platform.stack.redis_restart:
+    server:
+      address: 127.0.0.1
+      port: 6379
+      service: redis-server.service
+      user: redis
+      passwords: ["{{ vault_redis_requirepass }}"]
+    master_name: celery
+    sentinels: "{{ redis_sentinel_endpoints }}"
+  throttle: 1
+"""
+
+RETURN = r"""
+handed_over:
+  description: Whether the server was the master and failed over to a replica.
+  returned: success
+  type: bool
 """
 
 from collections.abc import Iterator

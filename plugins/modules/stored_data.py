@@ -25,16 +25,16 @@ options:
     type: list
     elements: dict
     default: []
-  redis: {description: "This host's Redis: address, port, service, user, passwords, tls (ca, certificate, key).", type: dict}
   rabbitmq: {description: The name of this host's RabbitMQ node., type: str}
   mark: {description: The policy that identifies managed vhosts., type: str, default: celery-platform}
   path: {description: The directory with one subdirectory per application., type: path, default: /etc/celery}
+extends_documentation_fragment: celery_platform.stack.redis_server.optional
 author: Celery Platform
 """
 
 EXAMPLES = r"""
 - name: Count the tasks of an application
-  stored_data:
+  celery_platform.stack.stored_data:
     surveys:
       - {id: orders, broker: rabbitmq, managed: true, data: tasks, application: orders, database: orders, queues: [default]}
     rabbitmq: rabbit@mq1

@@ -83,7 +83,7 @@ author: Celery Platform
 
 EXAMPLES = r"""
 - name: Start Flower
-  systemd_units:
+  celery_platform.stack.systemd_units:
     units:
       - name: flower.service
         files: [/etc/flower/flowerconfig.py]

@@ -17,7 +17,7 @@ author: Celery Platform
 
 EXAMPLES = r"""
 - name: Check the order of the workers
-  unit_order:
+  celery_platform.stack.unit_order:
     after: [postgresql.service]
     services: [celery-shop-worker@*.service, multi-user.target]
 """

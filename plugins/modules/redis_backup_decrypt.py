@@ -1,0 +1,41 @@
+"""Documentation of the action plugin `redis_backup_decrypt`, which ansible-doc looks for among the modules."""
+
+from __future__ import annotations
+
+DOCUMENTATION = r"""
+module: redis_backup_decrypt
+short_description: Decrypt a Redis backup on the controller
+description:
+  - Requires C(age) on the controller. If the key has a passphrase, asks for it on the terminal.
+  - Writes a temporary file, also in check mode. The caller must remove it.
+options:
+  src:
+    description: The encrypted backup.
+    type: path
+    required: true
+  identity:
+    description: The file with the private key, in age or SSH format.
+    type: path
+    required: true
+  owner:
+    description: A string that concurrent runs do not share. Temporary files that earlier runs with the same string left behind are removed.
+    type: str
+    required: true
+author: Celery Platform
+"""
+
+EXAMPLES = r"""
+- name: Decrypt the backup
+  celery_platform.stack.redis_backup_decrypt:
+    src: backups/redis-2023-11-14T221320Z.rdb.age
+    identity: ~/.ssh/id_ed25519
+    owner: "{{ inventory_dir }}"
+  register: decrypted
+"""
+
+RETURN = r"""
+path:
+  description: The temporary file with the decrypted backup.
+  returned: success
+  type: str
+"""
