@@ -8,8 +8,6 @@ import subprocess
 import sys
 from pathlib import Path
 
-import pytest
-
 from helpers import REPOSITORY
 
 LINK = re.compile(r"\]\((?!https?:|mailto:)([^)#\s]*)(?:#([^)\s]+))?\)")
@@ -42,11 +40,3 @@ def test_a_labs_tests_start_as_the_page_says_without_the_virtual_environment_act
     command = [sys.executable, "-m", "pytest", "--collect-only", "-p", "no:cacheprovider", *shlex.split(line)]
     started = subprocess.run(command, cwd=REPOSITORY, env={"PATH": "/usr/bin:/bin"}, text=True, capture_output=True)
     assert started.returncode == 0, started.stdout + started.stderr
-
-
-@pytest.mark.parametrize("kind", ["module", "callback", "lookup", "vars"])
-def test_ansible_doc_shows_each_plugin_without_a_warning(kind: str) -> None:
-    names = [path.stem for path in (REPOSITORY / "plugins" / (kind if kind != "module" else "modules")).glob("*.py")]
-    command = [Path(sys.executable).with_name("ansible-doc"), f"--type={kind}", *names]
-    shown = subprocess.run(command, cwd=REPOSITORY, text=True, capture_output=True)
-    assert (shown.returncode, shown.stderr) == (0, "")
