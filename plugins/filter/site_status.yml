@@ -21,7 +21,8 @@ DOCUMENTATION:
       elements: str
       required: true
     readings:
-      description: The results of C(celery-platform queues --json), each with its C(item) from P(celery_platform.stack.queue_readers#filter).
+      description: The results of C(celery-platform queues --json), each with its C(item) from
+        P(celery_platform.stack.queue_readers#filter).
       type: list
       elements: dict
       default: []
