@@ -152,7 +152,8 @@ def test_missing_python_package_gets_one_message(project, tmp_path):
 def test_old_ansible_gets_one_error(project, tmp_path, play):
     subprocess.run([sys.executable, "-m", "venv", tmp_path / "venv"], check=True)
     subprocess.run([tmp_path / "venv/bin/pip", "install", "--quiet", "ansible-core==2.18.*"], check=True)
-    project.write({"own.yml": "- {hosts: all, connection: local, gather_facts: false, roles: [celery_platform.stack.redis]}"})
+    role = "{name: celery_platform.stack.celery_worker, rolespec_validate: false}"
+    project.write({"own.yml": f"- {{hosts: all, connection: local, gather_facts: false, tasks: [import_role: {role}]}}"})
 
     status, output = project.attempt(tmp_path / "venv/bin/ansible-playbook", "-i", "one,", play)
 

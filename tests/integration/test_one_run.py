@@ -95,9 +95,9 @@ def test_one_command_runs_several_playbooks_and_sources(site):
     assert output.count("msg: done") == 2
 
 
-@pytest.mark.parametrize(("role", "locks"), [("celery_platform.stack.redis", True), ("", False)])
-def test_own_playbook_takes_the_lock_only_if_it_uses_a_role_of_the_collection(site, role, locks):
-    (site / "play.yml").write_text(f"- {{hosts: all, connection: local, gather_facts: false, roles: [{role}], tasks: [debug: ]}}")
+@pytest.mark.parametrize(("task", "locks"), [("import_role: {name: redis, rolespec_validate: false}", True), ("debug: ", False)])
+def test_own_playbook_takes_the_lock_only_if_it_uses_a_role_of_the_collection(site, task, locks):
+    (site / "play.yml").write_text(f"- {{hosts: all, gather_facts: false, tasks: [{task}]}}")
     lock = os.open(site / "site", os.O_RDONLY)
     try:
         fcntl.flock(lock, fcntl.LOCK_EX)
