@@ -22,7 +22,7 @@ from ansible import constants
 from ansible.errors import AnsibleActionFail, AnsibleError
 from ansible.parsing.vault import VaultLib, is_encrypted, parse_vaulttext_envelope
 from ansible.plugins.action import ActionBase
-from ansible_collections.celery_platform.stack.plugins.plugin_utils import paths
+from ansible_collections.celery_platform.stack.plugins.plugin_utils import paths, text_files
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.commands import adapted
 
 #: Length of a secret in characters. 40 letters and digits carry 238 bits.
@@ -217,24 +217,23 @@ class ActionModule(ActionBase):
             return result | {"changed": False, "missing": [], "encrypted": False, "vault": str(vault), "no_example": True}
 
         library = VaultLib(self._loader._vault.secrets)
-        text = example.read_text()
-        wanted = self._read(example, text)
+        content = example.read_bytes()
+        wanted = self._read(example, content)
         encrypt: dict[str, Any] | None = None
         if vault.exists():
             content = vault.read_bytes()
             if is_encrypted(content):
                 content, encrypt = self._decrypt(library, vault, content)
-            text = content.decode()
         elif library.secrets:
             encrypt = self._secret_for_new_file(library.secrets)
 
-        present = self._read(vault, text)
+        present = self._read(vault, content)
         elsewhere = self._names_elsewhere(library, folder, vault)
         missing = [name for name in wanted if present.get(name) is None and name not in elsewhere]
         if missing and not self._task.check_mode:
             values = {name: random_value(name) if wanted[name] is None else wanted[name] for name in missing}
             try:
-                content = filled(text, values).encode()
+                content = text_files.encode_like(content, filled(text_files.decode(content), values))
             except ValueError as error:
                 raise AnsibleActionFail(f"{vault} {error}") from None
             replace(vault, library.encrypt(content, **encrypt) if encrypt else content)
@@ -247,7 +246,7 @@ class ActionModule(ActionBase):
         content, encrypt = vault.read_bytes(), None
         if is_encrypted(content):
             content, encrypt = self._decrypt(library, vault, content)
-        present = self._read(vault, content.decode())
+        present = self._read(vault, content)
         under_way = bool(present.get(PREVIOUS))
         values: dict[str, Any] = {}
         gone: list[str] = []
@@ -257,7 +256,7 @@ class ActionModule(ActionBase):
             values, gone = ended(present), [PREVIOUS]
         if (values or gone) and not self._task.check_mode:
             try:
-                content = rewritten(content.decode(), values, gone).encode()
+                content = text_files.encode_like(content, rewritten(text_files.decode(content), values, gone))
             except ValueError as error:
                 raise AnsibleActionFail(f"{vault} {error}. Nothing was changed.") from None
             replace(vault, library.encrypt(content, **encrypt) if encrypt else content)
@@ -266,9 +265,9 @@ class ActionModule(ActionBase):
         return told | {"variables": values | {name: {} for name in gone}, "_ansible_no_log": True}
 
     @staticmethod
-    def _read(path: Path, text: str) -> dict[str, Any]:
+    def _read(path: Path, content: bytes) -> dict[str, Any]:
         try:
-            return read(text)
+            return read(text_files.decode(content))
         except ValueError as error:
             raise AnsibleActionFail(f"{path} {error}") from None
 
@@ -310,6 +309,6 @@ class ActionModule(ActionBase):
             content = path.read_bytes()
             if is_encrypted(content):
                 content, _ = self._decrypt(library, path, content)
-            found: Mapping[str, Any] = self._read(path, content.decode())
+            found: Mapping[str, Any] = self._read(path, content)
             names |= set(found)
         return names

@@ -2,20 +2,23 @@
 
 from __future__ import annotations
 
+import os
 import re
 from pathlib import Path
 from typing import Any
 
 import jinja2
-from ansible import context
+from ansible import constants, context
 
 # What errors and warnings show of a file: internal to ansible-core 2.19.
 from ansible._internal._datatag._tags import Origin
 from ansible.errors import AnsibleError
 from ansible.plugins.vars import host_group_vars
 from ansible.template import is_trusted_as_template
+from ansible.utils.display import Display
 from ansible_collections.celery_platform.stack.plugins.action.check_inventory import texts_in, used_variables
-from ansible_collections.celery_platform.stack.plugins.plugin_utils import paths, scope
+from ansible_collections.celery_platform.stack.plugins.plugin_utils import paths, scope, text_files
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.variable_names import settings_among
 
 DOCUMENTATION = r"""
 name: inventory_files
@@ -31,14 +34,30 @@ EXAMPLES = r"""
 """
 
 
-def unusual_space(source: Any) -> str:
-    """Return a hint at the first space that YAML does not recognize in the file that an error names; '' if there is none."""
+def hint(source: Any) -> str:
+    """Return a sentence about an invisible cause of an error in the file that the error names; '' if there is none."""
     origin = source if isinstance(source, Origin) else Origin.get_tag(source)
-    if origin and origin.path and Path(origin.path).is_file():
-        for number, line in enumerate(Path(origin.path).read_text(errors="replace").split("\n"), 1):
-            if found := re.search(r"(?:^|:|-) *([^\S\x00-\x7f])", line):
-                return f" Line {number} has the character U+{ord(found[1]):04X}, which looks like a space: replace it with a plain one."
-    return ""
+    return text_files.parsing_hint(Path(origin.path)) if origin and origin.path else ""
+
+
+def check_hosts_files() -> None:
+    """Report a hosts file that Ansible has skipped with only a warning, which it does without the collection's ansible.cfg.
+
+    Raises:
+        AnsibleError: if the file's encoding is the cause.
+    """
+    reads_bom = f"{paths.COLLECTION}.ini_with_bom" in constants.INVENTORY_ENABLED
+    for source in map(Path, context.CLIARGS.get("inventory") or ()):
+        for file in filter(os.path.isfile, sorted(source.glob("hosts*")) if os.path.isdir(source) else [source]):
+            if file != source and file.suffix not in ("", ".ini", *constants.YAML_FILENAME_EXTENSIONS):
+                continue
+            content = file.read_bytes()
+            problem = text_files.encoding_problem(content)
+            # Before a comment or an empty line, the BOM only becomes a host in no group.
+            if not reads_bom and text_files.is_ini_with_bom(file) and content[3:4] == b"[":
+                problem = f"starts with a byte order mark (BOM), which Ansible cannot read in an INI file. {text_files.RESAVE}"
+            if problem:
+                raise AnsibleError(f"{paths.shown(file)} {problem}.")
 
 
 class VarsModule(host_group_vars.VarsModule):
@@ -55,6 +74,8 @@ class VarsModule(host_group_vars.VarsModule):
                 "--start-at-task is not supported, because later tasks depend on earlier ones. Select a role with a tag instead, such as "
                 "--tags redis."
             )
+        if self._active:
+            check_hosts_files()
         self._read: set[tuple[str, Any]] = set()
 
     def get_vars(self, loader: Any, path: str, entities: Any, cache: bool = True) -> dict[str, Any]:
@@ -79,12 +100,31 @@ class VarsModule(host_group_vars.VarsModule):
             if "vault secrets" in text:
                 text += " Pass the vault password with --ask-vault-pass or --vault-id NAME@FILE."
                 text += "" if paths.INSTALLED else " With make, use ARGS=--ask-vault-pass."
-            raise AnsibleError(text + unusual_space(cause.obj), obj=cause.obj) from None
+            raise AnsibleError(f"{text} {hint(cause.obj)}".strip(), obj=cause.obj) from None
+
+    def load_found_files(self, loader: Any, data: dict[str, Any], found_files: list[str]) -> dict[str, Any]:
+        """Return the variables with those of the files.
+
+        Raises:
+            AnsibleError: if a file is not a mapping. Ansible's own message would quote the whole file.
+        """
+        for file in map(Path, found_files):
+            if problem := text_files.encoding_problem(file.read_bytes()):
+                raise AnsibleError(f"{paths.shown(file)} {problem}.")
+            if not isinstance(loader.load_from_file(str(file), cache="all", unsafe=True, trusted_as_template=True) or {}, dict):
+                raise AnsibleError(f"{paths.shown(file)} is not a mapping of variables. {text_files.parsing_hint(file)}".strip())
+        return super().load_found_files(loader, data, found_files)
 
     @staticmethod
     def _judge(variables: dict[str, Any]) -> None:
         used = used_variables(variables)
         for name, value in variables.items():
+            # Indented with no-break spaces, a nested key becomes a variable.
+            if found := re.search(text_files.UNUSUAL_SPACE, str(name)):
+                what = f"A variable name has the character U+{ord(found[0]):04X}, which looks like a space: replace it with a plain one."
+                if settings_among([name.strip()]):
+                    raise AnsibleError(what, obj=name)
+                Display().warning(what, obj=name)
             if not name.startswith("vault_") and name not in used:
                 continue
             for text in texts_in(value):
