@@ -33,6 +33,7 @@ from ansible_collections.celery_platform.stack.plugins.module_utils.application_
 from ansible_collections.celery_platform.stack.plugins.plugin_utils import run_lock, startup
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.commands import adapted
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.paths import ROLES, ROOT, shown
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.queues import is_single_queue
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.variable_names import (
     PREFIX,
     aliased,
@@ -252,13 +253,13 @@ def switch_for_number(name: str, option: Mapping[str, Any], value: Any) -> str:
 def text_for_collection(option: Mapping[str, Any], value: Any) -> str:
     """Say which entry of a list of mappings is text, or has a scalar in place of a list or mapping; '' if none does.
 
-    Argument specs convert these, but roles use them as they are: `queues: mail` would be the queues m, a, i and l.
+    Argument specs convert these, but roles use them as they are: `arguments: --include=a` would be one argument per character.
     """
     for entry in value if isinstance(value, list) and "options" in option else ():
         if isinstance(entry, str):
             return "has an entry that is a string, not a mapping"
         for key, known in option["options"].items() if isinstance(entry, Mapping) else ():
-            if not entry.get(key):
+            if not entry.get(key) or is_single_queue(key, entry[key]):
                 continue
             if known.get("type") in ("list", "dict") and isinstance(entry[key], str | int | float):
                 kind, example = NEVER_TEXT[known["type"]]
@@ -362,7 +363,7 @@ class ActionModule(ActionBase):
     def _misfit(self, name: str, value: Any) -> Iterator[str]:
         """Yield what is wrong with the type of a value, or with its characters."""
         option = all_options()[name]
-        if isinstance(value, str) and option["type"] in NEVER_TEXT and name not in SWITCHES:
+        if isinstance(value, str) and option["type"] in NEVER_TEXT and name not in SWITCHES and not is_single_queue(name, value):
             kind, example = NEVER_TEXT[option["type"]]
             allowed = f"{self._allowed(name).rstrip('.')}. In an INI inventory, use Python syntax ({example}). With -e, use JSON"
             problems = [(f"is a string, not {kind}", allowed)]

@@ -9,6 +9,7 @@ from collections.abc import Iterable, Mapping
 from typing import Any
 
 import yaml
+from ansible_collections.celery_platform.stack.plugins.filter.sizes import native_size
 
 
 def build_command(engine: str, context: str, tag: str, arguments: Mapping[str, str], secrets: Iterable[str]) -> list[str]:
@@ -56,7 +57,7 @@ def compose_limits(worker: dict[str, Any]) -> dict[str, str]:
     """Return the limits of a worker's container: a `memory_max` that is no share of the host's, and `cpu_quota` in processors."""
     limits = {}
     if not str(worker.get("memory_max") or "infinity").endswith(("%", "infinity")):
-        limits["memory"] = worker["memory_max"]
+        limits["memory"] = native_size(worker["memory_max"], "systemd")
     if worker.get("cpu_quota"):
         limits["cpus"] = str(float(worker["cpu_quota"].rstrip("%")) / 100)
     return limits

@@ -11,6 +11,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
 from ansible.errors import AnsibleError
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.queues import queue_list
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.variable_names import PREFIX, has_alias
 
 #: Groups whose hosts have an application, and the one of further names.
@@ -160,7 +161,7 @@ def longest_beat_interval(beats: Iterable[Mapping[str, Any]], scheduler: str, in
 
 def queue_names(queues: Iterable[Any]) -> list[str]:
     """Return the names in `celery_app_queues`, each of which is a name or a mapping with one."""
-    return [str(queue.get("name", "") if isinstance(queue, Mapping) else queue) for queue in queues]
+    return [str(queue.get("name", "") if isinstance(queue, Mapping) else queue) for queue in queue_list(queues)]
 
 
 def users(application: str, broker: str, hosts: Sequence[str], hostvars: Hostvars) -> list[dict[str, str]]:

@@ -6,6 +6,9 @@ import re
 from collections.abc import Iterable
 from typing import Any
 
+from ansible_collections.celery_platform.stack.plugins.filter.sizes import native_size
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.queues import queue_list
+
 INTEGER_KEYS = ("concurrency", "concurrency_max", "cpu_weight", "max_memory_per_child", "soft_time_limit", "time_limit")
 #: The runtime package's default. Here it is only the lower bound of an autoscaling worker.
 DEFAULT_CONCURRENCY = 2
@@ -18,7 +21,9 @@ UNIT_NAME = re.compile(
 
 
 def _normalized(worker: dict[str, Any]) -> dict[str, Any]:
-    """Return a worker as validation saw it: without empty keys, and with integers in place of "2" and 2.0."""
+    """Return a worker as validation saw it: without empty keys, with a list of queues, and with integers in place of "2" and 2.0."""
+    if worker.get("queues"):
+        worker = {**worker, "queues": queue_list(worker["queues"])}
     return {key: int(float(value)) if key in INTEGER_KEYS else value for key, value in worker.items() if value is not None}
 
 
@@ -142,7 +147,7 @@ def invalid_memory_limits(limits: Iterable[str], host_mb: int | None = None) -> 
             return bool(MIN_MEMORY <= float(size[1]) * 1024 ** ["", "K", "M", "G", "T"].index(size[2]) < 2**63)
         return limit == "infinity"
 
-    return [limit for limit in limits if not is_valid(str(limit))]
+    return [limit for limit in limits if not is_valid(native_size(limit, "systemd"))]
 
 
 def invalid_unit_names(names: Iterable[str]) -> list[str]:
@@ -165,6 +170,7 @@ class FilterModule:
             "invalid_memory_limits": invalid_memory_limits,
             "invalid_unit_names": invalid_unit_names,
             "pool_options": pool_options,
+            "queue_list": queue_list,
             "queues_by_time_limit": queues_by_time_limit,
             "release_search_path": release_search_path,
             "worker_options": worker_options,

@@ -441,7 +441,7 @@ WRONG = {
             "values without NUL characters or unpaired Unicode surrogates",
         ),
         Mistake({"redis_port": 99999}, "redis_port", "is 99999", "a number from 1 to 65535"),
-        Mistake({"redis_cache_maxmemory": "0"}, "redis_cache_maxmemory", 'is "0"', "a size in redis.conf format (512mb)"),
+        Mistake({"redis_cache_maxmemory": "0"}, "redis_cache_maxmemory", 'is "0"', "a size such as 512mb"),
         Mistake(
             {"celery_worker_list": [CRITICAL | {"concurrency": 0}, DEFAULT]}, "celery_worker_list", "has [0]", "a concurrency of 1 or more"
         ),

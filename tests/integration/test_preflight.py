@@ -263,7 +263,7 @@ def test_rules_are_judged_beside_a_missing_variable(tmp_path: Path) -> None:
 
 
 def test_nothing_is_laid_on_what_depends_on_a_wrong_value(tmp_path: Path) -> None:
-    problems = site(tmp_path, celery_app_queues="default", celery_app_time_limit="soon", celery_app_default_queue="x").judge()
+    problems = site(tmp_path, celery_app_queues="default,x", celery_app_time_limit="soon", celery_app_default_queue="x").judge()
 
     assert sorted(told(problems)) == ["celery_app_queues is a string, not a list", "celery_app_time_limit is not an integer"]
 

@@ -279,7 +279,7 @@ def test_sentinel_is_validated_and_its_damaged_state_is_moved_away(host, monkeyp
 
 
 @pytest.mark.parametrize(
-    ("size", "valid"), [("512Mi", False), ("2 G", False), ("1.5gb", False), ("1", False), ("4GB", True), (2**30, True), (0, True)]
+    ("size", "valid"), [("512Mi", True), ("2 G", True), ("1,5gb", False), ("1", False), ("4GB", True), (2**30, True), (0, True)]
 )
 def test_preflight_checks_maxmemory(tmp_path, size, valid):
     assert ("redis_maxmemory" not in str(site(tmp_path, redis_maxmemory=size).judge("redis"))) == valid

@@ -9,7 +9,7 @@ __celery_monitor_runtime_settings:
   broker_url: "{{ celery_monitor_broker_url }}"
   # The rest is the application's.
   key_prefix: "{{ celery_app_name }}:"
-  queues: "{{ celery_app_queues }}"
+  queues: "{{ celery_app_queues | celery_platform.stack.queue_list }}"
   default_queue: "{{ celery_app_default_queue }}"
   soft_time_limit: "{{ celery_app_soft_time_limit }}"
   time_limit: "{{ celery_app_time_limit }}"

@@ -16,7 +16,7 @@ argument_specs:
             type: str
             required: true
           queues:
-            description: Queues that the worker consumes.
+            description: Queues that the worker consumes. A single name needs no list.
             type: list
             elements: str
             required: true
@@ -40,7 +40,7 @@ argument_specs:
             description: Memory limit for a pool process in MiB. A process that exceeds it is replaced after its current task.
             type: int
           memory_max:
-            description: Memory limit for the whole worker, as a systemd size (1G) or a percentage of the host's memory (80%).
+            description: Memory limit for the whole worker, as a size (1G, 512Mi) or a percentage of the host's memory (80%).
             type: str
           cpu_quota:
             description: CPU time limit for the whole worker, as a percentage of one CPU, such as 150%.

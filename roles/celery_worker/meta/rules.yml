@@ -53,8 +53,7 @@ rules:
     that: __celery_worker_invalid_memory_limits | length == 0
     found: __celery_worker_invalid_memory_limits
     allowed: >-
-      a memory_max of at least 32M. Use bytes, a number with the suffix K, M, G or T, a percentage of the host's memory up to 100%, or
-      infinity
+      a memory_max of at least 32M. Use a size such as 512M, 512Mi or 2GB, a percentage of the host's memory up to 100%, or infinity
   - variable: celery_worker_list
     that: __celery_worker_limits | map('string') | reject('match', '^[0-9]{1,9}$') | length == 0
     found: __celery_worker_limits | map('string') | reject('match', '^[0-9]{1,9}$')

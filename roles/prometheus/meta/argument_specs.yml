@@ -29,7 +29,7 @@ argument_specs:
         type: int
         default: 30
       prometheus_retention_size:
-        description: Maximum disk space for metrics, in Prometheus size syntax such as 10GB. The oldest data is deleted first.
+        description: Maximum disk space for metrics, as a size such as 10GB or 512Mi. The oldest data is deleted first.
         type: str
         default: 10GB
       prometheus_assets:

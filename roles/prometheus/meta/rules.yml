@@ -29,8 +29,8 @@ rules:
     that: prometheus_retention_days >= 1
     allowed: 1 or more
   - variable: prometheus_retention_size
-    that: prometheus_retention_size is match('^[1-9][0-9]*(MB|GB|TB)$')
-    allowed: a whole number followed by MB, GB or TB
+    that: prometheus_retention_size | celery_platform.stack.native_size('prometheus') is match('^[1-9]([0-9]*[MGT]|[0-9]{6,})B$')
+    allowed: a size of at least 1MB with a unit such as MB, GB or Gi
   - variable: prometheus_site
     that: prometheus_site is match('^[A-Za-z0-9_.-]+$')
     allowed: letters, digits, dots, _ and -

@@ -144,7 +144,7 @@ argument_specs:
         type: float
         default: 0.4
       rabbitmq_disk_free_limit:
-        description: Free disk space below which RabbitMQ blocks publishers, in rabbitmq.conf size syntax such as 1GB.
+        description: Free disk space below which RabbitMQ blocks publishers, as a size such as 1GB or 512Mi.
         type: str
         default: 1GB
       rabbitmq_consumer_timeout:

@@ -144,8 +144,8 @@ rules:
     that: rabbitmq_tls_name is match('^[A-Za-z0-9.-]*$')
     allowed: a host name, or ""
   - variable: rabbitmq_disk_free_limit
-    that: rabbitmq_disk_free_limit is match('^[0-9]+([kKMGT]i?B)?$')
-    allowed: a whole number followed by kB, MB, GB or TB
+    that: rabbitmq_disk_free_limit | celery_platform.stack.native_size('rabbitmq') is match('^[0-9]+([kKMG]i?B)?$')
+    allowed: a size such as 500MB, 512Mi or 2GB
   - variable: rabbitmq_users
     that: "'guest' not in rabbitmq_users | map(attribute='name')"
     found: rabbitmq_users | map(attribute='name')

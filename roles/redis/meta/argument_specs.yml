@@ -105,7 +105,7 @@ argument_specs:
             type: list
             elements: str
       redis_maxmemory:
-        description: Memory limit for data, in redis.conf size syntax such as 4gb. Defaults to half of the host's memory.
+        description: Memory limit for data, as a size such as 4gb or 512Mi. Defaults to half of the host's memory.
         type: str
       redis_cache_maxmemory:
         description: >-

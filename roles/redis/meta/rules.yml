@@ -28,7 +28,7 @@ probes:
       acl: "{{ __redis_acl_choices }}"
       users: "{{ site_redis_users | map(attribute='name') }}"
       bind: "{{ redis_bind }}"
-      maxmemory: "{{ redis_maxmemory | string }}"
+      maxmemory: "{{ redis_maxmemory | celery_platform.stack.native_size('redis') }}"
       replicated: "{{ __redis_replicated }}"
       cache: "{{ {'service': __redis_cache_service, 'config': __redis_cache_config, 'acl': __redis_cache_acl}
         if __redis_has_cache else {} }}"
@@ -76,8 +76,9 @@ rules:
     that: redis_cache_port not in [redis_port, redis_sentinel_port] and 1 <= redis_cache_port <= 65535
     allowed: a number from 1 to 65535 that is neither redis_port nor redis_sentinel_port
   - variable: redis_maxmemory
-    that: redis_maxmemory | string is match('(?i)^(0+([kmg]?b?)|[1-9][0-9]{6,}b?|[1-9][0-9]{3,}kb?|[1-9][0-9]*[mg]b?)$')
-    allowed: a size of at least 1m in redis.conf format (512mb, 4gb), or 0 for no limit
+    that: redis_maxmemory | celery_platform.stack.native_size('redis')
+      is match('(?i)^(0+([kmg]?b?)|[1-9][0-9]{6,}b?|[1-9][0-9]{3,}kb?|[1-9][0-9]*[mg]b?)$')
+    allowed: a size of at least 1m, such as 512mb, 512Mi or 4GB, or 0 for no limit
   - variable: redis_disk_reserve_mb
     that: redis_disk_reserve_mb == 0 or redis_disk_reserve_mb >= 8
     allowed: at least 8, or 0 to disable the disk guard
@@ -89,8 +90,8 @@ rules:
     that: redis_min_replicas_max_lag | int >= 0
     allowed: a number of seconds, 0 or more
   - variable: redis_cache_maxmemory
-    that: redis_cache_maxmemory is match('^([1-9][0-9]*([kKmMgG][bB]?)?)?$')
-    allowed: a size in redis.conf format (512mb), or "" to disable the cache
+    that: redis_cache_maxmemory | celery_platform.stack.native_size('redis') is match('^([1-9][0-9]*([kKmMgG][bB]?)?)?$')
+    allowed: a size such as 512mb, 512Mi or 4GB, or "" to disable the cache
   - variable: redis_bind
     that: redis_bind | length > 0
     allowed: at least one address of the host

@@ -33,7 +33,7 @@ __redis_guard:
 __redis_state: "{{ site_redis_data }}/state.conf"
 __redis_state_of_other: /var/lib/{{ site_redis_other }}/state.conf
 # A second Redis, which may drop what it holds: Debian's unit for further ones.
-__redis_has_cache: "{{ redis_cache_maxmemory | length > 0 }}"
+__redis_has_cache: "{{ redis_cache_maxmemory | string | length > 0 }}"
 __redis_cache_service: "{{ site_redis_server }}@cache.service"
 __redis_cache_config: "{{ site_redis_etc }}/celery-platform-cache.conf"
 __redis_cache_acl: "{{ site_redis_etc }}/cache-users.acl"

@@ -104,7 +104,7 @@ site_app_storage:
   settings:
     broker_url: "{{ celery_app_broker_url }}"
     result_backend: "{{ celery_app_result_backend }}"
-    queues: "{{ celery_app_queues }}"
+    queues: "{{ celery_app_queues | celery_platform.stack.queue_list }}"
     encryption: "{{ celery_app_settings.encryption | default('off') }}"
     redis_transport: "{{ celery_app_settings.redis_transport | default('atomic') }}"
   key_ids: "{{ celery_app_encryption_keys | celery_platform.stack.encryption_key_ids }}"
@@ -136,7 +136,8 @@ site_app_uses_own: "{{ [celery_app_broker_url, celery_app_result_backend] | sele
 # Sentinels of others have a login of their own.
 site_app_uses_own_sentinel: "{{ [celery_app_broker_url, celery_app_result_backend] | select('in', site_app_own_urls)
   | select('match', 'sentinel://') | length > 0 }}"
-site_queue_names: "{{ celery_app_queues | select('string') + celery_app_queues | select('mapping') | map(attribute='name') }}"
+site_queue_names: "{{ celery_app_queues | celery_platform.stack.queue_list | select('string')
+  + celery_app_queues | celery_platform.stack.queue_list | select('mapping') | map(attribute='name') }}"
 # Seconds that beat sleeps at most, and with a scheduler that has its own time.
 site_beat_interval: "{{ 5 if __celery_beat_shares_lock else 60 }}"
 site_beat_intervals: {redbeat.RedBeatScheduler: 5}
@@ -159,7 +160,7 @@ site_runtime_settings:
   result_backend_is_default: "{{ (celery_app_result_backend | length > 0
     and celery_app_result_backend == __celery_app_default_result_backend) or none }}"
   key_prefix: "{{ celery_app_name }}:"
-  queues: "{{ celery_app_queues }}"
+  queues: "{{ celery_app_queues | celery_platform.stack.queue_list }}"
   default_queue: "{{ celery_app_default_queue }}"
   routes: "{{ celery_app_routes or none }}"
   soft_time_limit: "{{ celery_app_soft_time_limit }}"
