@@ -23,6 +23,10 @@ options:
     description: Branch, tag or commit of I(repository).
     type: str
     default: HEAD
+  subdirectory:
+    description: The application's directory in I(repository), if it is not the root. Only this directory is packaged.
+    type: str
+    default: ""
   requirements:
     description:
       - Requirements file. Files that it includes (C(-r), C(-c)) are packed with it.
@@ -96,6 +100,28 @@ options:
 author: Celery Platform
 """
 
+EXAMPLES = r"""
+- name: Create the archive of a local project
+  celery_platform.stack.celery_release:
+    source: /srv/shop
+    requirements: /srv/shop/uv.lock
+    runtime: "{{ 'runtime' | celery_platform.stack.collection_path }}"
+    dest: ~/.cache/celery-platform
+  delegate_to: localhost
+  register: release
+
+- name: Create the archive of a directory in a Git repository
+  celery_platform.stack.celery_release:
+    repository: git@git.example.org:team/shop.git
+    version: v1.4
+    subdirectory: backend
+    source: ~/.cache/celery-platform/shop.git
+    requirements: ~/.cache/celery-platform/shop.git/backend/requirements.txt
+    runtime: "{{ 'runtime' | celery_platform.stack.collection_path }}"
+    dest: ~/.cache/celery-platform
+  delegate_to: localhost
+"""
+
 RETURN = r"""
 id:
   description: The first 12 hexadecimal digits of the SHA-256 of the packaged content.
@@ -119,6 +145,24 @@ left_out:
   description: Files that were excluded because they usually contain secrets, although the application may read them.
   returned: always
   type: list
+required_python:
+  description: The Python versions that the application supports, for M(celery_platform.stack.check_python).
+  returned: always
+  type: dict
+  contains:
+    constraints:
+      description: >-
+        One entry for each constraint in pyproject.toml, uv.lock or the wheel's metadata. It has the C(file), the constraint's C(text), the
+        equivalent PEP 440 C(specifiers), and whether it is C(enforced) by pip.
+      type: list
+      elements: dict
+    markers:
+      description: The distinct environment markers of the requirements. An empty string stands for requirements without a marker.
+      type: list
+      elements: str
+    wheels:
+      description: For each compiled package in uv.lock that is always required, specifiers for the Python versions that have a wheel.
+      type: dict
 """
 
 import contextlib
@@ -145,6 +189,7 @@ from packaging.version import Version
 from ..module_utils import lock_file, wheels
 from ..module_utils.logins import variables_of_git, without_repository_logins
 from ..module_utils.private_environment import take_environment
+from ..module_utils.required_python import read_toml, required_python
 from ..module_utils.requirements_file import (
     INDEX_OPTIONS,
     RUNTIME_EXTRAS,
@@ -227,6 +272,18 @@ def fetch(repository: str, version: str, folder: Path) -> None:
     git(folder, "submodule", "--quiet", "update", "--init", "--recursive", "--force", variables=variables)
     # Submodules that it no longer has.
     git(folder, "clean", "--quiet", "-ffd")
+
+
+def subdirectory_of(checkout: Path, name: str) -> Path:
+    """Return a directory in a checkout; the checkout itself if the name is empty.
+
+    Raises:
+        OSError: if it does not exist, or is a link that leaves the checkout.
+    """
+    directory = checkout / name
+    if not directory.is_dir() or not directory.resolve().is_relative_to(checkout.resolve()):
+        raise OSError(f"this version of the repository has no directory {name}. Correct #subdirectory= in celery_app_source")
+    return directory
 
 
 def names_of(folder: Path) -> set[str]:
@@ -387,8 +444,7 @@ def constraints_for(lines: list[Line], runtime: Path) -> str:
 
 def pyproject(source: Path) -> dict[str, Any]:
     """Return what stands in a folder's pyproject.toml; nothing if it has none."""
-    file = source / "pyproject.toml"
-    return tomllib.loads(file.read_text()) if file.is_file() else {}
+    return read_toml(source / "pyproject.toml")
 
 
 def is_no_package(source: Path) -> bool:
@@ -484,6 +540,7 @@ def main() -> None:
     lists = {name: {"type": "list", "elements": "str", "default": []} for name in LISTS}
     paths = {name: {"type": "path", "required": True} for name in ("source", "requirements", "runtime", "dest")}
     more = {"install": {"type": "bool", "default": True}} | {name: {"type": "str", "default": ""} for name in ("state", "group")}
+    more |= {"subdirectory": {"type": "str", "default": ""}}
     more |= {"environment": {"type": "dict", "default": {}, "no_log": True}}
     more |= {"repository": {"type": "str", "default": "", "no_log": True}, "version": {"type": "str", "default": "HEAD"}}
     module = AnsibleModule(argument_spec=paths | lists | more, supports_check_mode=True)
@@ -506,6 +563,7 @@ def work(module: AnsibleModule, dest: Path) -> None:
     try:
         if repository:
             fetch(repository, module.params["version"], source)
+            source = subdirectory_of(source, module.params["subdirectory"])
         lines = required(requirements, source, extras, groups, module.warn)
         files = chosen_files(source, exclude, include) if source.is_dir() else []
         places = [(folder, "python_path") for folder in python_path]
@@ -532,6 +590,8 @@ def work(module: AnsibleModule, dest: Path) -> None:
         plain = [replace(line, text=without_logins(line.text)) for line in lines]
         release = hashlib.sha256(pack(contents(source, plain, runtime, files, **options))).hexdigest()[:12]
         commit = commit_of(source, files) if files else ""
+        installed = any(line.address == SOURCE for line in lines) or (module.params["install"] and builders(source) is not None)
+        python = required_python(source, requirements, lines, installed=installed)
     except (BadRequirements, OSError, tomllib.TOMLDecodeError) as error:
         module.fail_json(msg=f"Cannot package the application: {error}")
 
@@ -557,7 +617,9 @@ def work(module: AnsibleModule, dest: Path) -> None:
             f"These files in {source} were not deployed, because they usually contain secrets: {', '.join(left_out)}. Move their values "
             "to celery_app_environment or celery_app_credentials, or list the files in celery_app_include to deploy them."
         )
-    module.exit_json(changed=False, id=release, commit=commit, archive=str(archive), unpinned=unpinned(lines), left_out=left_out)
+    module.exit_json(
+        changed=False, id=release, commit=commit, archive=str(archive), unpinned=unpinned(lines), left_out=left_out, required_python=python
+    )
 
 
 if __name__ == "__main__":

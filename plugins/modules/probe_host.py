@@ -6,7 +6,7 @@ from __future__ import annotations
 DOCUMENTATION = r"""
 module: probe_host
 short_description: Inspect disks, packages, paths, ports and name resolution on a host
-description: Changes nothing.
+description: Collects the facts that the preflight rules need. It changes nothing.
 options:
   disks:
     description: Directories, which need not exist yet, and how much free space each needs.
@@ -22,20 +22,25 @@ options:
     elements: str, default: []}
   packages: {description: Debian packages that are needed., type: list, elements: str, default: []}
   paths: {description: "Paths that may exist, with globs (C(*)).", type: list, elements: path, default: []}
-  ports: {description: "Redis configuration files, which need not exist.", which may exist., type: list, elements: path, default: []}
+  ports: {description: "Redis configuration files, which need not exist.", type: list, elements: path, default: []}
   units: {description: systemd services that may exist., type: list, elements: str, default: []}
   python_modules: {description: Python modules that the services need. The first one identifies their interpreter.,
     type: list, elements: str, default: []}
   python_path: {description: "Directories to search for the modules, in addition to those in the units.", type: list,
     elements: path, default: []}
+  pythons: {description: "Python interpreters to report the version of: C(python3) or absolute paths.", type: list, elements: str,
+    default: []}
 author: Celery Platform
 """
 
 EXAMPLES = r"""
 - name: Check the host
-  probe_host:
+  celery_platform.stack.probe_host:
     disks: [{path: /var/lib/redis, needed_mb: 256}]
     packages: [redis-server]
+    pythons: [python3, /opt/python3.14/bin/python3.14]
+  become: true
+  register: host
 """
 
 RETURN = r"""
@@ -71,6 +76,10 @@ paths:
   type: list
 ports:
   description: The port that each of these files sets, by path.
+  returned: always
+  type: dict
+pythons:
+  description: The version of each of I(pythons) that an unprivileged user can run, such as C(3.13.5).
   returned: always
   type: dict
 units:
@@ -220,6 +229,17 @@ def lacking(module: AnsibleModule, found: dict[str, Any], needed: list[str], fol
     return [] if needed[0] in lost else lost
 
 
+def python_version(module: AnsibleModule, python: str) -> str:
+    """Return an interpreter's version, such as 3.13.5; '' if it does not run."""
+    if python != "python3" and not (os.path.isabs(python) and os.path.isfile(python)):
+        return ""
+    # Builds do not run it as root either: another user may own it.
+    unprivileged = ["runuser", "-u", "nobody", "--"] if os.geteuid() == 0 else []
+    command = [*unprivileged, "timeout", "10", python, "-c", "import sys; print('%d.%d.%d' % sys.version_info[:3])"]
+    version = module.run_command(command, cwd="/", expand_user_and_vars=False)[1].strip()
+    return version if re.fullmatch(r"[0-9]{1,2}([.][0-9]{1,2}){2}", version) else ""
+
+
 def installed(status: str) -> set[str]:
     """Return the names of the packages that are installed, of dpkg's list."""
     names = set(re.findall(r"^Package: (\S+)\nStatus: \S+ \S+ installed$", status, re.MULTILINE))
@@ -241,6 +261,7 @@ def main() -> None:
             "ports": {"type": "list", "elements": "path", "default": []},
             "units": {"type": "list", "elements": "str", "default": []},
             "python_modules": {"type": "list", "elements": "str", "default": []},
+            "pythons": {"type": "list", "elements": "str", "default": []},
             "python_path": {"type": "list", "elements": "path", "default": []},
         },
         supports_check_mode=True,
@@ -261,6 +282,7 @@ def main() -> None:
         missing_packages=[name for name in dict.fromkeys(asked["packages"]) if name not in there],
         paths=sorted({found for path in asked["paths"] for found in (glob.glob(path) or [path]) if os.path.lexists(found)}),
         ports={path: port for path in asked["ports"] if (port := port_of(path))},
+        pythons={python: version for python in dict.fromkeys(asked["pythons"]) if (version := python_version(module, python))},
         units=[found | {"lacks": lacking(module, found, asked["python_modules"], asked["python_path"])} for found in services],
     )
 

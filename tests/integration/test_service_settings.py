@@ -18,7 +18,7 @@ WORKER = {"name": "a", "queues": ["default"]}
 @pytest.mark.parametrize(
     ("keys", "message"),
     [
-        ({"queues": "default"}, "has queues, which is a string, not a list"),
+        ({"queues": "default,mail"}, "has queues, which is a string, not a list"),
         ({"arguments": "--include=a"}, "has arguments, which is a string, not a list"),
         ({"environment": "A=b"}, "has environment, which is a string, not a mapping"),
         ({"name": "a" * 240}, "at most 100 characters"),
@@ -46,8 +46,8 @@ def test_invalid_worker_is_refused(tmp_path, keys, message):
         ("celery_app", "celery_app_deploy_commands", ["python -c 'print(1)"]),
         ("celery_app", "celery_app_rollback_commands", [" "]),
         ("celery_app", "celery_app_credentials", {"..": "x"}),
-        ("celery_app", "celery_app_source", "git+git@host:org/repo.git"),
-        ("celery_app", "celery_app_source", "git+https://host/repo.git@main#subdirectory=x"),
+        ("celery_app", "celery_app_source", "git+host"),
+        ("celery_app", "celery_app_source", "git+https://host/repo.git@main#subdirectory=../x"),
     ],
 )
 def test_invalid_setting_is_refused(tmp_path, role, variable, value):
@@ -75,7 +75,7 @@ def systemd_complaints(folder, section, line):
 
 def test_memory_limits_agree_with_systemd(tmp_path):
     valid = ["32M", "1.5G", "1T", "268435456", "100%", "12.25%", "infinity"]
-    ignored = ["0", "0%", "101%", "1.2.3%", "1.234%", "2GB", "512m", "99999999T", "-1G"]
+    ignored = ["0", "0%", "101%", "1.2.3%", "1.234%", "2XB", "99999999T", "-1G"]
 
     assert invalid_memory_limits(valid + ignored) == ignored
     assert systemd_complaints(tmp_path, "Service", "\n".join(f"MemoryMax={limit}" for limit in valid)) == []

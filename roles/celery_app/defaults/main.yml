@@ -1,7 +1,7 @@
 ---
 # Name of the application, which its units, its folders, its user in the broker and its keys in Redis have.
 # celery_app_name:
-# Where the application is: a folder or a wheel on the controller, or a git repository (git+https://host/path@version).
+# Where the application is: a folder or a wheel on the controller, or a git repository (https://host/path.git@version, git@host:path.git).
 # celery_app_source:
 # Its requirements, all pinned, or its lock file (uv.lock, poetry.lock): a path in the source; for a wheel, a path on the controller.
 celery_app_requirements: requirements.txt

@@ -12,8 +12,8 @@ argument_specs:
         required: true
       celery_app_source:
         description: >-
-          Location of the application's code. Either a directory or wheel on the controller, or a URL of the form
-          git+https://host/path@version.
+          Location of the application's code. Either a directory or wheel on the controller, or a Git repository such as
+          https://host/path.git or git@host:path.git, optionally followed by @version and #subdirectory=path.
         type: str
         required: true
       celery_app_runtime:
@@ -177,7 +177,7 @@ argument_specs:
       celery_app_queues:
         description: >-
           All queues of the application. Each entry is a name, or {name, priority} to give the queue's tasks a default priority. Sending a
-          task to an unlisted queue raises an error.
+          task to an unlisted queue raises an error. A single name needs no list.
         type: list
         elements: raw
         default: [default]

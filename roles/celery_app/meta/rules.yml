@@ -11,6 +11,8 @@ probes:
         - "{{ celery_app_uv }}"
         - /sys/fs/cgroup/cgroup.controllers
         - /sys/fs/cgroup/unified
+        - /usr/bin/cc
+      pythons: "{{ [] if site_app_in_container else [celery_app_python] }}"
   - name: order
     module: unit_order
     when: celery_app_after | length > 0 and celery_app_after | celery_platform.stack.invalid_unit_names | length == 0
@@ -56,22 +58,23 @@ rules:
       own directories and users: {{ __celery_app_taken_names | join(', ') }}
   - variable: celery_app_source
     that: site_keep_release or __celery_app_is_git or __celery_app_source is exists
+    problem: is {{ __celery_app_source_shown | to_json }}
     allowed: >-
-      an existing directory or wheel on the controller (relative paths start at {{ __celery_app_top }}), or a repository
-      URL such as git+https://host/path@version or git+ssh://git@host/path@version
+      an existing directory or wheel on the controller (relative paths start at {{ '.' | celery_platform.stack.project_path }}), or a
+      repository such as https://host/path.git@version or git@host:path.git@version
   - variable: celery_app_source
-    that: >-
-      site_keep_release or not __celery_app_is_git
-      or (__celery_app_git_parts | length > 0 and celery_app_source is not search('#(egg|subdirectory)='))
+    that: site_keep_release or not __celery_app_is_git or __celery_app_git.repository != ''
     problem: >-
       is not a supported repository URL: {{ __celery_app_source_shown | to_json }}
     allowed: >-
-      git+https://host/path@version or git+ssh://git@host/path@version, with a slash after the host and without #egg= or #subdirectory=
+      https://host/path.git, ssh://git@host/path.git or git@host:path.git, optionally followed by @version and by #subdirectory= with a
+      path inside the repository. Only HTTP and HTTPS URLs can contain a password; write a / in it as %2F. To deploy a wheel, download it
+      to the controller
   - variable: celery_app_source
-    that: site_app_hosts | map('extract', hostvars) | map(attribute='celery_app_source', default='') | unique | length == 1
+    that: __celery_app_sources | length == 1
     problem: >-
-      differs between hosts: {{ site_app_hosts | map('extract', hostvars) | map(attribute='celery_app_source', default='') | unique
-      | to_json }}
+      differs between hosts: {{ __celery_app_sources | map('string') | map('celery_platform.stack.application_source')
+      | map(attribute='shown') | to_json }}
     allowed: >-
       the same source on all hosts of the application {{ celery_app_name }}. To deploy a second application, give it a different
       celery_app_name
@@ -153,6 +156,9 @@ rules:
   - variable: celery_app_python
     that: celery_app_python != 'python3' or ansible_facts['python_version'] is version('3.11', '>=')
     allowed: the path of Python 3.11 or later. The host's python3 is version {{ ansible_facts['python_version'] }}
+  - variable: celery_app_python
+    that: celery_app_python == 'python3' or __celery_app_python_version | default('3.11', true) is version('3.11', '>=')
+    allowed: the path of Python 3.11 or later. This interpreter is version {{ __celery_app_python_version }}
   - variable: celery_app_uv
     that: celery_app_uv == '' or celery_app_uv is match('^/') and celery_app_uv in __common_probe.host.paths
     allowed: the absolute path of a uv executable that exists on the host, or "" to use pip

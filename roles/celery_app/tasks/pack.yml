@@ -2,8 +2,9 @@
 - name: Create the application archive
   celery_platform.stack.celery_release:
     source: "{{ __celery_app_source }}"
-    repository: "{{ __celery_app_git_parts[0] | default('') }}"
-    version: "{{ __celery_app_git_parts[1] | default('HEAD', true) }}"
+    repository: "{{ __celery_app_git.repository }}"
+    version: "{{ __celery_app_git.version }}"
+    subdirectory: "{{ __celery_app_subdirectory }}"
     requirements: "{{ __celery_app_requirements }}"
     runtime: "{{ __celery_app_runtime_source }}"
     dest: "{{ celery_app_build_directory }}"
@@ -41,3 +42,20 @@
   when:
     - inventory_hostname == site_app_first_host
     - not celery_app_image
+
+- name: Check the Python version that the application requires
+  celery_platform.stack.check_python:
+    required: "{{ site_app_packed.required_python }}"
+    source: "{{ __celery_app_source_shown }}"
+    python: "{{ celery_app_python }}"
+    version: "{{ __celery_app_python_version }}"
+    image: "{{ image_python_base if __celery_app_in_image else '' }}"
+    uses_uv: "{{ celery_app_uv != '' and not __celery_app_in_image }}"
+    ignores_requires_python: "{{ celery_app_build_environment.PIP_IGNORE_REQUIRES_PYTHON | default('') | string | lower
+      in ['1', 'on', 't', 'true', 'y', 'yes'] }}"
+    can_compile: "{{ (celery_app_build_packages + celery_app_packages | select('in', ['build-essential', 'g++', 'gcc'])) | length > 0
+      or (not __celery_app_in_image and '/usr/bin/cc' in __common_probe.host.paths | default([])) }}"
+    deployed: "{{ celery_app_home ~ '/releases' in __common_probe.host.paths | default([]) }}"
+  when:
+    - not celery_app_image
+    - __celery_app_in_image or not check_settings_without_hosts | default(false)

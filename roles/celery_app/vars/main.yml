@@ -107,16 +107,21 @@ __celery_app_urls: "{{ celery_app_broker_url }} {{ celery_app_result_backend }}"
 __celery_app_tls: "{{ __celery_app_urls is search('(rediss|amqps)://')
   or (__celery_app_uses_sentinel and (redis_tls or not site_app_uses_own_sentinel)) }}"
 __celery_app_uses_sentinel: "{{ __celery_app_urls is search('sentinel://') }}"
-__celery_app_is_git: "{{ celery_app_source.startswith('git+') }}"
+__celery_app_git: "{{ celery_app_source | string | celery_platform.stack.application_source }}"
+__celery_app_is_git: "{{ __celery_app_git.is_url }}"
 __celery_app_source: "{{ __celery_app_checkout if __celery_app_is_git else celery_app_source | celery_platform.stack.project_path }}"
 # Without the login of a private repository.
-__celery_app_source_shown: "{{ celery_app_source | regex_replace('://[^/@]*@', '://') }}"
-__celery_app_is_wheel: "{{ celery_app_source.endswith('.whl') }}"
+__celery_app_source_shown: "{{ __celery_app_git.shown }}"
+__celery_app_sources: "{{ site_app_hosts | map('extract', hostvars) | map(attribute='celery_app_source', default='') | unique }}"
+__celery_app_is_wheel: "{{ not __celery_app_is_git and celery_app_source.endswith('.whl') }}"
+__celery_app_subdirectory: "{{ __celery_app_git.subdirectory if __celery_app_is_git else '' }}"
 __celery_app_requirements: "{{ celery_app_requirements | celery_platform.stack.project_path if __celery_app_is_wheel
-  else [__celery_app_source, celery_app_requirements] | path_join }}"
-__celery_app_git_parts: "{{ celery_app_source
-  | regex_search('^git\\+([^/]+://[^/]*/.+?)(?:@([^@:]+))?$', '\\1', '\\2') | default([], true) }}"
-__celery_app_checkout: "{{ celery_app_build_directory }}/{{ celery_app_name }}-{{ (__celery_app_git_parts[0] | hash('sha1'))[:8] }}.git"
+  else [__celery_app_source, __celery_app_subdirectory, celery_app_requirements] | path_join }}"
+__celery_app_checkout: "{{ celery_app_build_directory }}/{{ celery_app_name }}-{{ (__celery_app_git.repository | hash('sha1'))[:8] }}.git"
+# A Compose project builds an image whatever celery_app_runtime is.
+__celery_app_in_image: "{{ site_app_in_container or __celery_app_for_compose | default(false) }}"
+# Empty if the host was not probed, or the interpreter did not run.
+__celery_app_python_version: "{{ __common_probe.host.pythons[celery_app_python] | default('') }}"
 # The other names of this machine.
 __celery_app_others_here: "{{ site_machine_names | reject('in', [inventory_hostname]) | map('extract', hostvars) }}"
 # A release holds a virtual environment, which belongs to one Python, or the name of an image.
