@@ -45,8 +45,12 @@ PLAY    = $(BIN)/ansible-playbook $(SOURCES)
 LAB    := $(call quote,.lab/$(subst /,-,$(FOLDER)))
 LOG    := $(LAB)/deploy.log
 SSH    := ssh -F $(LAB)/ssh_config
-WORKER  = $(shell $(BIN)/ansible $(SOURCES) --list-hosts 'celery_worker[0]' | awk 'END {print $$1}')
+# Listing hosts reads no variables, so it must not ask for the vault password.
+WORKER  = $(shell ANSIBLE_ASK_VAULT_PASS=false $(BIN)/ansible $(SOURCES) --list-hosts 'celery_worker[0]' | awk 'END {print $$1}')
 export ANSIBLE_CONFIG := $(CURDIR)/ansible.cfg
+ifdef ANSIBLE_COLLECTIONS_PATH
+export ANSIBLE_COLLECTIONS_PATH := $(CURDIR)/collections:$(ANSIBLE_COLLECTIONS_PATH)
+endif
 # macOS ends processes that fork, as Ansible does, without it.
 export OBJC_DISABLE_INITIALIZE_FORK_SAFETY := YES
 # A line for each part of a run, or, without parts, only what it shows; all else is in the log. No inventory has all groups.
@@ -90,11 +94,13 @@ lab-hosts: $(VENV)/controller
 	@$(DEPLOY) playbooks/lab.yml $(call switch,site_keep_release,KEEP_RELEASE) $(ARGS)
 
 # A deploy runs several playbooks, and each would ask for the passwords again. The script asks once, then repeats this target.
-PROMPTS := $(filter --ask-% %@prompt --vault-id=prompt prompt,$(subst ',,$(subst ",,$(ARGS)))) \
+# Ansible's configuration can request the prompt too.
+ASK_VAULT := $(if $(filter 1 on On true True TRUE yes Yes,$(or $(ANSIBLE_ASK_VAULT_PASS),$(shell sed -n 's/^ask_vault_pass *[=:]//p' ansible.cfg 2>/dev/null))),-J)
+PROMPTS := $(ASK_VAULT) $(filter --ask-% %@prompt --vault-id=prompt prompt,$(subst ',,$(subst ",,$(ARGS)))) \
   $(foreach flag,J K k,$(findstring $(flag),$(filter-out --%,$(filter -%,$(ARGS)))))
 ifneq ($(strip $(PROMPTS)),)
 deploy: $(VENV)/controller inventory
-	@$(BIN)/python scripts/ask_once.py $(MAKE) deploy $(ARGS)
+	@ANSIBLE_ASK_VAULT_PASS=false $(BIN)/python scripts/ask_once.py $(MAKE) deploy $(ARGS) $(ASK_VAULT)
 else
 # What was deployed is shown also if it does not work.
 deploy: lab-hosts ## Deploy all services to ENV, starting its lab hosts if it has any (KEEP_RELEASE=yes, ABANDON=<application>,…)
@@ -103,7 +109,7 @@ deploy: lab-hosts ## Deploy all services to ENV, starting its lab hosts if it ha
 	  if [ -f $(LAB)/ssh_config ]; then $(ASK) playbooks/operations/demo.yml $(ARGS) || wrong=1; echo; fi; \
 	  $(ASK) playbooks/operations/web_pages.yml playbooks/operations/status.yml -e status_strict=false $(ARGS) || wrong=1; \
 	  echo; echo "Next steps:"; \
-	  if [ -f $(LAB)/ssh_config ]; then echo "  make ssh $$site          open a shell on $(WORKER), then try: celery-exec celery inspect active"; fi; \
+	  if [ -f $(LAB)/ssh_config ]; then echo "  make ssh $$site          open a shell on $(if $(shell [ -f $(LAB)/ssh_config ] && echo lab),$(WORKER)), then try: celery-exec celery inspect active"; fi; \
 	  echo "  make deploy $$site       redeploy after you edit "$(call quote,$(INVENTORY)); \
 	  if [ -f $(LAB)/ssh_config ]; then echo "  make destroy $$site      remove the lab hosts"; fi; \
 	  seconds=$$(($$(date +%s) - $(STARTED))); echo; \

@@ -24,6 +24,7 @@
   import_playbook: ../preflight.yml
   vars:
     check_settings_without_hosts: true
+    __celery_app_for_compose: true
 
 - name: Configure the Compose project
   hosts: celery_worker[0]

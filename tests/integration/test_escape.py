@@ -666,7 +666,7 @@ TEMPLATES = {
 @pytest.mark.parametrize("template", sorted(TEMPLATES))
 def test_every_value_of_a_template_is_escaped_for_its_syntax(template: str) -> None:
     filters = next((filters for pattern, filters in SYNTAXES.items() if fnmatch.fnmatch(template, pattern)), set())
-    text = TEMPLATES[template].read_text()
+    text = TEMPLATES[template].read_text().replace("celery_platform.stack.", "")
     parsed = jinja2.Environment(**(OTHER_DELIMITERS if "<< " in text else {})).parse(text)
     macros = {macro.name for macro in parsed.find_all(nodes.Macro)}
     macros |= {str(name) for line in parsed.find_all(nodes.FromImport) for name in line.names}
