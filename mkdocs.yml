@@ -24,7 +24,9 @@ nav:
   - Tutorial:
       - docs/tutorial.md
   - How-to guides:
+      - docs/installation.md
       - docs/application.md
+      - docs/migration.md
       - docs/existing-hosts.md
       - docs/managed-brokers.md
       - docs/operations.md
