@@ -9,5 +9,6 @@
         argv: ["{{ ansible_playbook_python }}", -m, helpers.collection, "{{ playbook_dir }}/inventory"]
         chdir: "{{ playbook_dir | dirname }}"
       vars:
+        ansible_become: false
         ansible_python_interpreter: "{{ ansible_playbook_python }}"
       changed_when: true

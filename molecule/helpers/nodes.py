@@ -88,7 +88,8 @@ class Node:
         result = json.loads(run.stdout)
         tasks = {(t["task"]["name"], name): outcome for p in result["plays"] for t in p["tasks"] for name, outcome in t["hosts"].items()}
         assert run.returncode == 0, [(task, outcome.get("msg")) for task, outcome in tasks.items() if outcome.get("failed")]
-        return {"changed": [task for (task, _), outcome in tasks.items() if outcome.get("changed")], **result["stats"]}
+        changed = [task.removeprefix("celery_platform.stack.") for (task, _), outcome in tasks.items() if outcome.get("changed")]
+        return {"changed": changed, **result["stats"]}
 
     def stranded_results(self, change: str, *arguments: str) -> int:
         """Run site.yml, which must refuse the change that the pattern `change` describes, and return the number of affected results."""

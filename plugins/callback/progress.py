@@ -77,6 +77,11 @@ def failure_text(result: dict[str, Any]) -> str:
     return "\n".join(texts) or "no message"
 
 
+def task_name(task: Any) -> str:
+    """Return the name of a task, with its role's short name."""
+    return task.get_name().strip().removeprefix("celery_platform.stack.")
+
+
 def indented(text: str) -> str:
     """Return a text with each line indented."""
     return "\n".join(f"    {line}".rstrip() for line in text.splitlines())
@@ -180,12 +185,12 @@ class CallbackModule(Default):
     def v2_playbook_on_task_start(self, task: Any, is_conditional: bool) -> None:
         """Show which task runs."""
         super().v2_playbook_on_task_start(task, is_conditional)
-        self._show_running(task.get_name().strip())
+        self._show_running(task_name(task))
 
     def v2_playbook_on_handler_task_start(self, task: Any) -> None:
         """Show which handler runs."""
         super().v2_playbook_on_handler_task_start(task)
-        self._show_running(task.get_name().strip())
+        self._show_running(task_name(task))
 
     def v2_runner_on_ok(self, result: Any) -> None:
         """Count changes, and show what a `debug` task says."""
@@ -220,7 +225,7 @@ class CallbackModule(Default):
     def _report(self, result: Any, what: str, text: str) -> None:
         self._failed = self._part_failed = self._did_something = True
         if not self._plain:
-            name = result.task.get_name().strip()
+            name = task_name(result.task)
             self._say(f"\n{result.host.get_name()}: {what}: {name}\n{indented(text)}\n", C.COLOR_ERROR, stderr=True)
 
 

@@ -4,6 +4,7 @@ DOCUMENTATION:
   author: Celery Platform
   short_description: List the hosts that belong to the deployment
   description: Returns the hosts that are in any of the collection's groups, such as C(redis), C(celery_worker) or C(celery_platform).
+  positional: _input
   options:
     _input:
       description: The inventory's groups.

@@ -50,7 +50,7 @@ def rendered(folder: Path, **site: Any) -> list[Path]:
         comment_start_string="<#",
         comment_end_string="#>",
     )
-    environment.filters |= escape.FilterModule().filters()
+    environment.filters |= {f"celery_platform.stack.{name}": function for name, function in escape.FilterModule().filters().items()}
     files = [folder / f"{name}.yml" for name in FILES]
     for file in files:
         file.write_text(environment.get_template(f"rules/{file.name}.j2").render(SITE | site))

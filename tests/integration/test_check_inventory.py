@@ -129,7 +129,8 @@ def test_examples_are_found_however_deep_and_no_secret_is_shown(inventory: Path)
     shutil.move(inventory / "hosts.yml", inventory / "hosts.ini")
     (inventory / "hosts.ini").write_text("[redis]\ntwo.example.org\nthree ansible_host=203.0.113.3\n")
     (inventory / "group_vars/all/main.yml").write_text(
-        "a:\n  - b: {c: 'x 192.0.2.1'}\nnote: me@example.org\nhook: '{{ vault_hook }}'\ncheck_settings_ignore: [not*]\n"
+        "redis_users:\n  - b: {c: 'x 192.0.2.1'}\nsmtp_from: me@example.org\nalertmanager_webhook: '{{ vault_hook }}'\n"
+        "packages_proxy: http://example.org\ncheck_settings_ignore: [pack*]\n"
     )
     (inventory / "group_vars/all/vault.yml").write_text(
         "vault_hook: https://hooks.example.org/Zq8vT3nB6yH1kW5r\nvault_unused: https://hooks.example.org\n"
@@ -140,7 +141,7 @@ def test_examples_are_found_however_deep_and_no_secret_is_shown(inventory: Path)
     assert "Zq8vT3nB6yH1kW5r" not in output
     assert message(output)[1:] == [
         "inventories/shop/group_vars/all/main.yml",
-        "line 2: a is a placeholder (192.0.2.1). Replace it with your own value.",
+        "line 2: redis_users is a placeholder (192.0.2.1). Replace it with your own value.",
         "inventories/shop/group_vars/all/vault.yml",
         "line 1: vault_hook is a placeholder (hooks.example.org). Replace it with your own value.",
         "inventories/shop/hosts.ini",
@@ -153,6 +154,7 @@ def test_a_vault_in_plain_text_that_git_knows_stops_the_run(inventory: Path) -> 
     vault = inventory / "group_vars/all/vault.yml"
     (inventory.parent / "password").write_text("x")
     vault.write_text("vault_a: x\n")
+    (inventory / "group_vars/all/main.yml").write_text("redis_requirepass: '{{ vault_a }}'\n")
     assert "UNREACHABLE" in preflight(inventory)[1]
 
     subprocess.run(["git", "add", "--all"], cwd=inventory, check=True)

@@ -18,7 +18,7 @@ import yaml
 from ansible_collections.celery_platform.stack.plugins.action import check_settings
 
 from helpers import REPOSITORY
-from helpers.preflight import Site
+from helpers.preflight import Site, site
 from helpers.targets import only_in_test_all
 
 GOOD_SECRET = "nX7cY2pK9mQ4wL8vD3fG6hJ1"
@@ -37,11 +37,7 @@ GOOD_SECRET = "nX7cY2pK9mQ4wL8vD3fG6hJ1"
     ],
 )
 def test_a_misspelt_name_is_found_with_the_one_that_was_meant(name: str, meant: str) -> None:
-    assert list(check_settings.unknown_names({name, "redis_port"})) == [(name, meant)]
-
-
-def test_a_name_with_the_prefix_of_a_role_must_be_known() -> None:
-    assert [name for name, _ in check_settings.unknown_names({"lab_zzz", "redis_qqq"})] == ["lab_zzz", "redis_qqq"]
+    assert check_settings.intended_name(name) == meant
 
 
 @pytest.mark.parametrize(
@@ -50,21 +46,19 @@ def test_a_name_with_the_prefix_of_a_role_must_be_known() -> None:
         "nginx_port",
         "timezone",
         "ansible_host",
-        "vault_redis_requirepass",
         "vault_redis_bindd",
         "__redis_bindd",
         "_redis_bindd",
     ],
 )
-def test_names_that_are_not_ours_are_left_alone(name: str) -> None:
-    assert list(check_settings.unknown_names({name})) == []
+def test_names_that_are_not_ours_are_left_alone(tmp_path: Path, name: str) -> None:
+    assert site(tmp_path, **{name: "127.0.0.1"}).judge_roles(["redis"], "one") == []
 
 
 def test_every_documented_variable_is_known() -> None:
     known = check_settings.all_options().keys()
 
     assert {"redis_port", "celery_app_name", "celery_worker_list", "celery_beat_scheduler", "lab_state"} <= known
-    assert list(check_settings.unknown_names(set(known))) == []
 
 
 def test_a_role_without_argument_specs_has_no_options() -> None:

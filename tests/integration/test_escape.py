@@ -489,7 +489,8 @@ def render_with_other_delimiters(template: str, **variables: Any) -> str:
     environment.filters |= escape.FilterModule().filters() | {"to_json": json.dumps}
     values = {"ansible_managed": "x", "alertmanager_repeat_page": 2, "alertmanager_repeat_ticket": 24}
     values |= {"alertmanager_global": {}, "alertmanager_receivers": {}, "site_pace": 1, "__alertmanager_broker_alert": "RedisWithoutMaster"}
-    return environment.from_string((REPOSITORY / "roles" / role / "templates" / file).read_text()).render(values | variables)
+    text = (REPOSITORY / "roles" / role / "templates" / file).read_text().replace("celery_platform.stack.", "")
+    return environment.from_string(text).render(values | variables)
 
 
 OTHER_DELIMITERS = {

@@ -27,7 +27,7 @@ def said(folder: Path, vault: str, playbook: str, **environment: str) -> str:
     """Return all that a run prints and logs of an inventory with this vault."""
     variables = folder / "inventory/group_vars/all"
     variables.mkdir(parents=True)
-    (folder / "inventory/hosts.yml").write_text("all:\n  hosts:\n    one:\n")
+    (folder / "inventory/hosts.yml").write_text("celery_platform:\n  hosts:\n    one:\n")
     (variables / "main.yml").write_text("ansible_become_password: '{{ vault_a }}'\nprovider_password: !unsafe 'a{% b'\n")
     (variables / "vault.yml").write_text(vault)
     command = [Path(sys.executable).with_name("ansible-playbook"), "-i", "inventory", REPOSITORY / playbook]

@@ -19,6 +19,7 @@ from helpers import REPOSITORY
 from helpers.targets import only_in_test_all
 
 OPERATIONS = sorted(path for path in REPOSITORY.glob("playbooks/operations/*.yml") if path.name != "move_broker.yml")
+PLAYBOOKS = [path for path in REPOSITORY.glob("playbooks/**/*.yml") if not path.is_relative_to(REPOSITORY / "playbooks/files")]
 ANSIBLE_PLAYBOOK = Path(sys.executable).with_name("ansible-playbook")
 
 
@@ -48,7 +49,7 @@ def test_playbooks_are_found_whole_from_another_folder(tmp_path: Path, playbooks
 
 
 def test_names_of_plays_fit_their_column() -> None:
-    plays = [play for path in REPOSITORY.glob("playbooks/**/*.yml") for play in yaml.safe_load(path.read_text()) if "hosts" in play]
+    plays = [play for path in PLAYBOOKS for play in yaml.safe_load(path.read_text()) if "hosts" in play]
     assert len(plays) > 20
     assert [play["name"] for play in plays if len(play["name"]) > NAME_WIDTH] == []
 
@@ -67,7 +68,7 @@ def test_names_of_plays_and_tasks_begin_with_a_verb_of_the_list() -> None:
     verbs = set(re.findall(r"\b[A-Z][a-z]+\b", style[1]))
     files = [
         REPOSITORY / "site.yml",
-        *REPOSITORY.glob("playbooks/**/*.yml"),
+        *PLAYBOOKS,
         *REPOSITORY.glob("roles/*/tasks/**/*.yml"),
         *REPOSITORY.glob("roles/*/handlers/*.yml"),
     ]
@@ -78,7 +79,7 @@ def test_names_of_plays_and_tasks_begin_with_a_verb_of_the_list() -> None:
 
 def test_tasks_that_are_included_in_a_loop_are_included_for_all_hosts_at_once() -> None:
     """Ansible does it for one host after the other if what they loop over may differ."""
-    files = [*REPOSITORY.glob("playbooks/**/*.yml"), *REPOSITORY.glob("roles/*/tasks/**/*.yml")]
+    files = [*PLAYBOOKS, *REPOSITORY.glob("roles/*/tasks/**/*.yml")]
     includes = [
         step
         for file in files
@@ -105,7 +106,7 @@ IN_TURNS = """
 
 
 def test_no_host_is_changed_after_one_was_lost_in_its_turn(tmp_path: Path) -> None:
-    plays = [play for path in REPOSITORY.glob("playbooks/**/*.yml") for play in yaml.safe_load(path.read_text()) if "serial" in play]
+    plays = [play for path in PLAYBOOKS for play in yaml.safe_load(path.read_text()) if "serial" in play]
     turn = {"name": "celery_platform.stack.common", "tasks_from": "turn.yml"}
     assert len(plays) >= 4
     assert [play["tasks"][0]["ansible.builtin.import_role"] for play in plays] == [turn] * len(plays)
@@ -122,7 +123,8 @@ def test_an_operation_that_needs_all_hosts_stops_if_a_limit_leaves_one_out(tmp_p
     ]
     play = {"hosts": "all", "connection": "local", "gather_facts": False, "tasks": tasks}
     (tmp_path / "play.yml").write_text(yaml.safe_dump([play]))
-    command: list[str | Path] = [ANSIBLE_PLAYBOOK, "-i", "one,two,", "play.yml"]
+    (tmp_path / "hosts.ini").write_text("outsider\n[celery_platform]\none\ntwo\n")
+    command: list[str | Path] = [ANSIBLE_PLAYBOOK, "-i", "hosts.ini", "play.yml"]
 
     assert run(command, tmp_path).returncode == 0
     assert "two did not receive the new secrets." in run([*command, "--limit=one"], tmp_path).stdout

@@ -281,7 +281,8 @@ def readme_examples() -> Iterator[Any]:
     for page in [*sorted((REPOSITORY / "roles").glob("*/README.md")), REPOSITORY / "docs/application.md"]:
         for number, text in enumerate(re.findall(r"^```yaml\n(.*?)^```", page.read_text(), re.DOTALL | re.MULTILINE)):
             # Tasks, and hosts whose addresses matter, are tested elsewhere.
-            if not text.startswith("- name:") and not (page.parent.name == "docs" and "# hosts.yml" in text):
+            about_hosts = page.parent.name == "docs" and ("# hosts.yml" in text or "celery_app_python:" in text)
+            if not text.startswith(("- name:", "# playbook.yml")) and not about_hosts:
                 yield pytest.param(page.parent.name, text, id=f"{page.parent.name}-{number}")
 
 
@@ -727,10 +728,10 @@ def test_a_worker_may_have_a_weight(tmp_path: Path, weight: Any) -> None:
 
 @pytest.mark.parametrize("group", ["redis", "redis_sentinel", "rabbitmq", "celery_worker", "celery_beat", "prometheus", "lab"])
 def test_the_names_of_groups_are_fixed(tmp_path: Path, group: str) -> None:
-    (problem,) = site(tmp_path, **{f"{group}_group": "cache"}).judge()
+    here = site(tmp_path, **{f"{group}_group": "cache"})
 
-    assert told([problem]) == [f"{group}_group is not a Celery Platform variable"]
-    assert "group names cannot be changed" in problem
+    assert here.judge() == []
+    assert f"{group}_group has no effect on Celery Platform, whose group names cannot be changed." in " ".join(here.warnings)
 
 
 def test_redbeat_needs_a_redis_not_a_name_like_it(tmp_path: Path) -> None:
@@ -761,7 +762,7 @@ def test_alerts_know_how_often_each_scheduler_ticks(tmp_path: Path) -> None:
 def test_the_scheduler_is_checked_where_beat_runs(tmp_path: Path) -> None:
     here = site(tmp_path, {"celery_worker": ["one", "two"], "celery_beat": ["one"]}, celery_beat_scheduler="shop.beat:Own")
     (task,) = yaml.safe_load((REPOSITORY / "roles/celery_app/tasks/check.yml").read_text())
-    command = task["celery_revision"]["check_command"].removeprefix("{{").removesuffix("}}")
+    command = task["celery_platform.stack.celery_revision"]["check_command"].removeprefix("{{").removesuffix("}}")
 
     assert here.value(command, "one")[-1] == "--scheduler=shop.beat:Own"
     assert here.value(command, "two")[-1] == "check"

@@ -39,7 +39,7 @@ def test_private_key_as_backup_recipient_is_refused_and_not_shown(tmp_path):
 def test_no_file_with_the_sentinel_password_is_rolled_back(tmp_path):
     here = replicated(tmp_path, redis_users=[OLD])
     (task,) = yaml.safe_load((REPOSITORY / "roles/redis_sentinel/tasks/configure.yml").read_text())
-    files = task["config_files"]["files"]
+    files = task["celery_platform.stack.config_files"]["files"]
 
     with_password = [file for file in files if f"{SECRET}-sentinel" in here.render(f"redis_sentinel/templates/{file['template']}")]
 
