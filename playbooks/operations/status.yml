@@ -17,7 +17,8 @@
       | celery_platform.stack.commands] if site_previous_secrets else []) }}"
     # Problems that fail `make status`, but do not stop `make upgrade`.
     __nonblocking_problems: "{{ __status.nonblocking_problems + __redis_backup_status.problems
-      + __stored_unread | map(attribute='text') }}"
+      + __stored_unread | map(attribute='text') + __unmigrated_problems }}"
+    __unmigrated_problems: "{{ ansible_play_hosts | map('extract', hostvars) | map(attribute='__unmigrated', default=[]) | flatten }}"
     __strict: "{{ status_strict | default(true) | bool }}"
     __problems: "{{ __blocking_problems + (__nonblocking_problems if __strict else []) }}"
     __backups: "{{ __redis_backups | map('basename') if redis_backup_recipients else [] }}"
@@ -68,6 +69,9 @@
 
     - name: Read which tasks no worker will read
       ansible.builtin.import_tasks: ../tasks/find_unread_data.yml
+
+    - name: Read which tasks were sent with plain Celery's settings
+      ansible.builtin.import_tasks: ../tasks/find_unmigrated_tasks.yml
 
     - name: Read the queues and the drain state of each application host
       ansible.builtin.set_fact:

@@ -16,6 +16,8 @@ GROUPS = {"redis": (("redis", "redis_sentinel"), "redis_address"), "rabbitmq": (
 NOUNS = {"queued": "queued task", "scheduled": "scheduled task", "unacknowledged": "unacknowledged task"}
 #: Tasks of each queue whose content is read when the counts alone decide, and by `make status`.
 SAMPLE = 200
+#: The Redis database of the broker, unless celery_app_broker_url names another.
+DEFAULT_DATABASE = "0"
 
 
 def encryption_key_ids(keys: Sequence[str]) -> list[str]:
@@ -207,6 +209,11 @@ def unread_surveys(hostvars: Facts, groups: Facts, hosts: Sequence[str], redis_u
 
 def _obstacle(row: Facts, survey: Facts, profile: Any) -> tuple[str, bool] | None:
     """Return why a revision's workers will not read a row and whether `make discard` deletes it; None if they will read it."""
+    databases = {DEFAULT_DATABASE, *([profile.broker.database] if profile and profile.broker.broker == "redis" else [])}
+    if survey["broker"] == "redis" and row["database"] not in databases:
+        # Plain Celery writes the same keys if its `global_keyprefix` is the application's name.
+        place = f"in Redis database {row['database']}, which no deployed worker reads"
+        return adapted(f"{place}. If plain Celery wrote them with this key prefix, run `make migrate`"), False
     if profile is None:
         return "in the broker, but is not deployed. Deploy it again", True
     if (survey["broker"], row["database"], survey["managed"]) != (profile.broker.broker, profile.broker.database, profile.broker.managed):

@@ -9,6 +9,25 @@ from ansible.module_utils.basic import AnsibleModule
 
 #: Seconds that the code may take, including the import of the application.
 TIMEOUT = 300
+#: Prints the registered tasks, the compression codecs and the result backend.
+#: The application cannot choose its own Redis, so only other backends are named, without their login and options.
+DESCRIBE = """
+import json, re
+from kombu import compression
+try:
+    from celery_platform._bootstrap.preload import load_tasks
+except ImportError:  # A rollback to an earlier release.
+    from celery_platform.application import load_tasks
+from celery_platform.worker import app
+load_tasks(app)
+codecs = {app.conf.task_compression, *(getattr(task, "compression", None) for task in app.tasks.values())}
+backend = str(app.conf.result_backend or "")
+print("\\n" + json.dumps({"celery-platform": {
+    "tasks": sorted(app.tasks),
+    "codecs": sorted({compression._aliases.get(name, name) for name in codecs if name}),
+    "backend": "" if backend.startswith(("redis", "sentinel")) else re.sub("//.*@", "//", backend).partition("?")[0],
+}}))
+"""
 
 
 class ScriptError(Exception):

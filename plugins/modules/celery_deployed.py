@@ -40,27 +40,8 @@ from typing import Any
 
 from ansible.module_utils.basic import AnsibleModule
 
-from ..module_utils.application_script import ScriptError, run_script
+from ..module_utils.application_script import DESCRIBE, ScriptError, run_script
 from ..module_utils.deployed_revision import APPLICATIONS, Revision, current_revisions
-
-#: The application cannot choose its own Redis, so only other backends are named, without their login and options.
-DESCRIBE = """
-import json, re
-from kombu import compression
-try:
-    from celery_platform._bootstrap.preload import load_tasks
-except ImportError:  # A rollback to an earlier release.
-    from celery_platform.application import load_tasks
-from celery_platform.worker import app
-load_tasks(app)
-codecs = {app.conf.task_compression, *(getattr(task, "compression", None) for task in app.tasks.values())}
-backend = str(app.conf.result_backend or "")
-print("\\n" + json.dumps({"celery-platform": {
-    "tasks": sorted(app.tasks),
-    "codecs": sorted({compression._aliases.get(name, name) for name in codecs if name}),
-    "backend": "" if backend.startswith(("redis", "sentinel")) else re.sub("//.*@", "//", backend).partition("?")[0],
-}}))
-"""
 
 
 def compare(module: AnsibleModule, name: str, current: Revision) -> tuple[dict[str, Any], dict[str, Any]]:

@@ -47,6 +47,12 @@ def with_password(url: str, password: SecretStr | None) -> str:
     return ";".join(_with_password(part, password.get_secret_value()) for part in url.split(";"))
 
 
+def with_user(url: str, user: str) -> str:
+    """Return a URL, or a `;`-separated list of URLs, with another user and without a password."""
+    nodes = [urlsplit(node) for node in url.split(";")]
+    return ";".join(urlunsplit(node._replace(netloc=f"{quote(user, safe='')}@{node.netloc.rpartition('@')[2]}")) for node in nodes)
+
+
 def _with_password(url: str, password: str) -> str:
     parts = urlsplit(url)
     if not parts.netloc:

@@ -52,39 +52,29 @@ def transfer(url: str, password: str, app: Celery, store: Store, settings: Setti
         LookupError: if a delayed task's queue is no longer declared, or the source stopped delivering before a queue was empty.
         The errors of kombu and its drivers: if a broker is unavailable.
     """
-    invalid_url = "--from must be the URL of a Redis, Sentinel or RabbitMQ broker other than the current broker."
+    invalid_url = (
+        "--from must be the URL of a Redis, Sentinel or RabbitMQ broker other than the current broker. "
+        "To move the tasks of plain Celery, which may use the same Redis database, add --plain."
+    )
     try:
-        source, source_settings = _source_app(settings, url, password)
+        source, source_settings = source_app(settings, url, password)
     except BadSettings as error:
         raise BadSettings(invalid_url) from error
     source_store = store_for(source, source_settings)
-    if source_store is None or _endpoints(url) & _endpoints(settings.broker_url):
+    if source_store is None or endpoints(url) & endpoints(settings.broker_url):
         raise BadSettings(invalid_url)
     if settings.uses_rabbitmq and settings.declare_queues:
         publishing.declare_delays(app)
     moved: Counter[str] = Counter()
     undeclared: set[str] = set()
     unfinished: list[str] = []
-    with source.connection_for_read() as connection:
-        connection.ensure_connection(max_retries=3)
-        delayed = []
-        if source_settings.uses_redis_broker:
-            with connection.channel() as channel:
-                _requeue_unacknowledged(channel)
-                for name in source.amqp.queues:
-                    scheduling.release(channel, name)
+    for name, message in waiting_messages(source, source_settings, unfinished):
+        if name in app.amqp.queues:
+            counted_as = name if deliver(Original.of(message, name), store) else "dead-letters"
+            message.ack()
+            moved[counted_as] += 1
         else:
-            delayed = [Queue(level_name(level)) for level in reversed(range(MAX_NUMBER_OF_BITS_TO_USE))]
-        # Follow the direction in which delayed tasks travel, so that none moves into a queue that is already drained.
-        for queue in (*delayed, *source.amqp.queues.values()):
-            for message in _messages(connection, queue.name, source_settings, unfinished):
-                name = DELAY_PREFIX.sub("", message.delivery_info["routing_key"]) if queue in delayed else queue.name
-                if name in app.amqp.queues:
-                    name = name if deliver(Original.of(message, name), store) else "dead-letters"
-                    message.ack()
-                    moved[name] += 1
-                else:
-                    undeclared.add(name)
+            undeclared.add(name)
     letters = source_store.list()
     for letter in letters:
         store.add(letter)
@@ -100,13 +90,31 @@ def transfer(url: str, password: str, app: Celery, store: Store, settings: Setti
     return moved
 
 
-def _endpoints(url: str) -> set[tuple[str | None, int, str]]:
+def waiting_messages(source: Celery, settings: Settings, unfinished: list[str]) -> Iterator[tuple[str, Message]]:
+    """Yield every delayed, unacknowledged and queued message of a broker, with its queue. For `unfinished`, see `_messages`."""
+    with source.connection_for_read() as connection:
+        connection.ensure_connection(max_retries=3)
+        delayed = []
+        if settings.uses_redis_broker:
+            with connection.channel() as channel:
+                _requeue_unacknowledged(channel)
+                for name in source.amqp.queues:
+                    scheduling.release(channel, name)
+        else:
+            delayed = [Queue(level_name(level)) for level in reversed(range(MAX_NUMBER_OF_BITS_TO_USE))]
+        # Follow the direction in which delayed tasks travel, so that none moves into a queue that is already drained.
+        for queue in (*delayed, *source.amqp.queues.values()):
+            for message in _messages(connection, queue.name, settings, unfinished):
+                yield DELAY_PREFIX.sub("", message.delivery_info["routing_key"]) if queue in delayed else queue.name, message
+
+
+def endpoints(url: str) -> set[tuple[str | None, int, str]]:
     """Return the host, port and database or vhost of each server in a broker URL. The user is ignored."""
-    ports = {"redis": 6379, "rediss": 6379, "sentinel": 26379, "amqp": 5672, "amqps": 5671}
+    ports = {"redis": 6379, "rediss": 6379, "sentinel": 26379, "amqp": 5672, "pyamqp": 5672, "amqps": 5671}
     return {(part.hostname, part.port or ports.get(part.scheme, 0), part.path.strip("/") or "0") for part in map(urlsplit, url.split(";"))}
 
 
-def _source_app(settings: Settings, url: str, password: str) -> tuple[Celery, Settings]:
+def source_app(settings: Settings, url: str, password: str) -> tuple[Celery, Settings]:
     """Return an application and its settings for the source broker, with the deployment's queues."""
     source_settings = replace(settings, broker_url=url, broker_password=SecretStr(password), declare_queues=False)
     app = Celery("other", set_as_current=False)

@@ -8,12 +8,13 @@ from __future__ import annotations
 
 import click
 
-from celery_platform import _moved
+from celery_platform import __version__, _moved
 from celery_platform.cli import commands
 
 _moved.forward(__name__)
 
 
 @click.group(commands=commands.ALL)
+@click.version_option(__version__, prog_name="celery-platform", message="%(prog)s %(version)s")
 def main() -> None:
     """Inspect and manage the Celery services of a deployment."""

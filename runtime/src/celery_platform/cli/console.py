@@ -79,6 +79,13 @@ def open_deployment() -> Iterator[tuple[Celery, Store]]:
         raise click.ClickException(f"{type(error).__name__}: {masker(settings)(str(error))}") from error
 
 
+def read_password(prompt: str) -> str:
+    """Return the next line of standard input. On a terminal, show a prompt and hide the input."""
+    if sys.stdin.isatty():
+        return str(click.prompt(prompt, default="", show_default=False, hide_input=True, err=True))
+    return sys.stdin.readline().rstrip("\n")
+
+
 def printable(text: str) -> str:
     """Replace the characters that a terminal would interpret. The string may come from anyone who can send a task."""
     return "".join(character if character.isprintable() or character == "\n" else "\N{REPLACEMENT CHARACTER}" for character in text)

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import sys
 from functools import partial
-from urllib.parse import quote, urlsplit, urlunsplit
 
 import click
 
@@ -16,9 +15,7 @@ from celery_platform.settings import SecretStr
 
 
 def _as_user(url: str, user: str, password: str) -> str:
-    nodes = [urlsplit(node) for node in url.split(";")]
-    renamed = [node._replace(netloc=f"{quote(user, safe='')}@{node.netloc.rpartition('@')[2]}") for node in nodes]
-    return options.with_password(";".join(map(urlunsplit, renamed)), SecretStr(password))
+    return options.with_password(options.with_user(url, user), SecretStr(password))
 
 
 @click.command("repair-delays")

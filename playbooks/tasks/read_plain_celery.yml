@@ -1,0 +1,38 @@
+---
+# Inspects the deployment that the migrate_ variables name, for the `__plain_stage` of plain_celery_info. Leaves the result in `__plain`.
+# Without their addresses, the inventory's Redis could not be recognised in a URL.
+- name: Read the addresses of the Redis hosts
+  ansible.builtin.setup:
+    gather_subset: ["!all", "!min", network]
+  when:
+    - "'redis' in group_names"
+    - ansible_facts['all_ipv4_addresses'] is not defined
+    - __plain_stage != 'migrated' or migrate_broker_url is defined
+
+- name: Read the old broker and result backend
+  celery_platform.stack.plain_celery_info:
+    broker: "{{ __plain_broker }}"
+    results: "{{ __plain_results }}"
+    stage: "{{ __plain_stage }}"
+    queues: "{{ __plain_application.queues }}"
+    old_queues: "{{ migrate_queues | default([]) }}"
+    ignore_queues: "{{ migrate_ignore_queues | default([]) }}"
+    other_workers: "{{ migrate_other_workers | default(0) }}"
+    units: "{{ ansible_play_hosts | map('extract', hostvars) | map(attribute='__migrate_units.units', default=[]) | flatten }}"
+    target:
+      application: "{{ celery_app_name }}"
+      broker_url: "{{ site_app_storage.settings.broker_url if __plain_stage != 'migrated' else '' }}"
+      result_backend: "{{ site_app_storage.settings.result_backend if __plain_stage != 'migrated' else '' }}"
+      encryption: "{{ celery_app_settings.encryption | default('off') | string }}"
+      redis_addresses: "{{ (__redis_facts | map(attribute='all_ipv4_addresses', default=[])
+        + __redis_facts | map(attribute='all_ipv6_addresses', default=[])) | flatten }}"
+      redis_is_local: "{{ site_machine in groups['redis'] | default([]) }}"
+      redis_port: "{{ redis_port }}"
+      redis_tls: "{{ redis_tls }}"
+  vars:
+    __redis_facts: "{{ groups['redis'] | default([]) | map('extract', hostvars) | map(attribute='ansible_facts', default={}) }}"
+  become: true
+  when:
+    - migrate_broker_url is defined
+    - __plain_is_host
+  register: __plain

@@ -1,0 +1,37 @@
+"""Filter `unmigrated_tasks`: report the tasks that producers have sent with plain Celery's settings."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+from ansible_collections.celery_platform.stack.plugins.module_utils.plain_celery import counted
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.commands import adapted
+
+Facts = Mapping[str, Any]
+
+
+def unmigrated_tasks(unprefixed: Sequence[Facts], application: Facts, tasks: Sequence[str] | None, old_broker: Facts) -> list[str]:
+    """Return the problems of one application for `make status`."""
+    name = application["name"]
+    problems = [f"The old broker of {name} cannot be checked for unread tasks. {problem}" for problem in old_broker.get("problems", [])]
+    if old_broker.get("unread"):
+        fix = adapted("Run `make migrate SURE=yes`, and switch the producers that still use the old settings.")
+        problems.append(f"The old broker of {name} has {old_broker['unread']}, which no worker reads. {fix}")
+    for found in unprefixed:
+        is_own = found["queue"] in application["queues"] and (tasks is None or not set(tasks).isdisjoint(found["tasks"]))
+        if is_own and found["database"] != old_broker.get("database"):
+            problems.append(
+                f"{name} has {counted(found['count'], 'task')} for the queue {found['queue']} in Redis database {found['database']} "
+                f"without the key prefix {name}:, which no worker reads. A producer uses plain Celery's settings. See docs/migration.md, "
+                + adapted("and run `make migrate`.")
+            )
+    return problems
+
+
+class FilterModule:
+    """The filters of this file."""
+
+    def filters(self) -> dict[str, Any]:
+        """Return the filters by name."""
+        return {"unmigrated_tasks": unmigrated_tasks}

@@ -1,0 +1,114 @@
+"""The addresses of a plain Celery deployment's servers, and the record of what its broker holds."""
+
+from __future__ import annotations
+
+import re
+import socket
+from collections import Counter
+from collections.abc import Iterable, Mapping
+from contextlib import suppress
+from dataclasses import dataclass, field
+from typing import Any
+from urllib.parse import unquote, urlsplit
+
+#: The argument spec of a broker or a result backend.
+SOURCE = {
+    "type": "dict",
+    "required": True,
+    "options": {
+        "url": {"type": "str", "required": True},
+        "password": {"type": "str", "default": "", "no_log": True},
+        "key_prefix": {"type": "str", "default": "", "no_log": False},
+    },
+}
+PORTS = {"redis": 6379, "rediss": 6379, "amqp": 5672, "pyamqp": 5672, "amqps": 5671}
+PICKLE = "application/x-python-serialize"
+#: Queues that hold events, remote control messages and the results of the backend rpc://.
+CONTROL_QUEUE = re.compile(r"celeryev\..*|.*\.pidbox|amq\..*|[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
+#: Clients choose names freely, so their length and their number in one message are limited.
+LONGEST_NAME, MOST_NAMES = 100, 20
+
+
+def shown(name: object) -> str:
+    """Return a name from a broker in a form that is safe to print."""
+    return "".join(character if character.isprintable() else "?" for character in str(name)[:LONGEST_NAME])
+
+
+def listed(names: Iterable[object]) -> str:
+    """Return some names for a message."""
+    ordered = sorted(map(shown, names))
+    return ", ".join(ordered[:MOST_NAMES]) + (f" and {len(ordered) - MOST_NAMES} more" if len(ordered) > MOST_NAMES else "")
+
+
+def counted(number: int, noun: str) -> str:
+    """Return a number with its noun, such as `1 task` or `2 tasks`."""
+    return f"{number} {noun}{'' if number == 1 else 's'}"
+
+
+class Source:
+    """A Redis database or a RabbitMQ vhost.
+
+    Args:
+        options: a value in the form of SOURCE.
+        variable: the inventory variable with the URL, for error messages.
+
+    Raises:
+        ValueError: if the URL is unsupported. The text does not repeat the URL, which may contain a password.
+    """
+
+    def __init__(self, options: Mapping[str, Any], variable: str) -> None:
+        self.url, self.password, self.prefix = options["url"], options["password"] or "", options["key_prefix"] or ""
+        invalid = ValueError(
+            f"{variable} must be the URL of one server, without options, such as redis://user@host:6379/0 or amqp://user@host:5672/vhost. "
+            "For Sentinel, use the address of the master. Correct it in the inventory."
+        )
+        try:
+            parts = urlsplit(self.url)
+            self.port = parts.port or PORTS[parts.scheme]
+        except (KeyError, ValueError):
+            raise invalid from None
+        if parts.password:
+            raise ValueError(f"{variable} contains a password. Move it to {variable.removesuffix('_url')}_password, in the vault.")
+        self.is_redis, self.tls = parts.scheme.startswith("redis"), parts.scheme.endswith(("ss", "ps"))
+        self.host, self.user = parts.hostname or "", unquote(parts.username or "")
+        self.database = unquote(parts.path[1:]) or ("0" if self.is_redis else "/")
+        malformed = parts.scheme not in PORTS or not self.host or parts.query or ";" in self.url
+        if malformed or (self.is_redis and not self.database.isdigit()):
+            raise invalid
+
+    def addresses(self) -> set[str]:
+        """Return the server's IP addresses. Raises OSError if its name is unknown."""
+        return {str(found[4][0]) for found in socket.getaddrinfo(self.host, self.port)}
+
+    def is_local(self) -> bool:
+        """Return whether the server has an address of this host. Raises OSError if its name is unknown."""
+        for address in self.addresses():
+            with suppress(OSError), socket.socket(socket.AF_INET6 if ":" in address else socket.AF_INET) as probe:
+                probe.bind((address, 0))
+                return True
+        return False
+
+
+@dataclass
+class Contents:
+    """The tasks in a broker. Each counter is by queue."""
+
+    queued: Counter[str] = field(default_factory=Counter)
+    #: Tasks that a worker runs, has prefetched, or holds until their ETA.
+    unacknowledged: Counter[str] = field(default_factory=Counter)
+    pickled: Counter[str] = field(default_factory=Counter)
+    #: Tasks whose serializer is unknown, because they were not read.
+    uninspected: Counter[str] = field(default_factory=Counter)
+    #: Tasks in RabbitMQ's delay queues.
+    delayed: int = 0
+    #: The names of the tasks that were read.
+    names: dict[str, set[str]] = field(default_factory=dict)
+    #: The task queues that exist, including empty ones.
+    queues: set[str] = field(default_factory=set)
+    workers: int = 0
+    #: The key prefixes of other Celery applications in the same Redis database.
+    other_prefixes: set[str] = field(default_factory=set)
+
+    def waiting(self) -> Counter[str]:
+        """Return the number of queued and unacknowledged tasks."""
+        return self.queued + self.unacknowledged

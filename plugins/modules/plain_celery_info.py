@@ -1,0 +1,305 @@
+#!/usr/bin/python
+"""Ansible module `plain_celery_info`: report what a plain Celery deployment holds, and what prevents its migration."""
+
+from __future__ import annotations
+
+DOCUMENTATION = r"""
+module: plain_celery_info
+short_description: Report the tasks, workers and results of a plain Celery deployment
+description:
+  - Needs only Python on the host, so it works before the first deploy.
+  - Removes no message and writes no key. Messages that it reads from a classic RabbitMQ queue are marked as redelivered. To count the
+    workers on Redis, it publishes a ping that is addressed to none of them.
+  - A server that cannot be read is returned as a problem, never as empty.
+options:
+  broker:
+    description: The old broker.
+    type: dict
+    required: true
+    suboptions: &source
+      url: {description: "The URL of one Redis or RabbitMQ server, without its password.", type: str, required: true}
+      password: {description: The password for the URL., type: str, default: ""}
+      key_prefix: {description: The text that precedes Celery's key names in Redis., type: str, default: ""}
+  results:
+    description: The old Redis result backend. With an empty URL, results are not migrated.
+    type: dict
+    required: true
+    suboptions: *source
+  stage:
+    description:
+      - C(running) is the check before the old units stop, and C(stopped) is the check after that.
+      - C(migrated) only counts the tasks that are still waiting.
+    type: str
+    choices: [running, stopped, migrated]
+    default: running
+  queues: {description: The queues that the new deployment declares., type: list, elements: str, required: true}
+  old_queues:
+    description: The task queues of a RabbitMQ broker. Required if the node does not run on this host.
+    type: list
+    elements: str
+    default: []
+  ignore_queues: {description: The queues of other applications., type: list, elements: str, default: []}
+  other_workers: {description: The number of workers that may stay connected., type: int, default: 0}
+  units:
+    description: The old units of all hosts, as M(celery_platform.stack.plain_celery_units) returns them.
+    type: list
+    elements: dict
+    default: []
+  target:
+    description: The new deployment.
+    type: dict
+    default: {}
+    suboptions:
+      application: {description: The application's name., type: str, default: ""}
+      broker_url: {description: Its broker URL., type: str, default: ""}
+      result_backend: {description: Its result backend URL., type: str, default: ""}
+      encryption: {description: Its setting C(encryption)., type: str, default: "off"}
+      redis_addresses: {description: The IP addresses of the inventory's Redis hosts., type: list, elements: str, default: []}
+      redis_is_local: {description: Whether this host is one of them., type: bool, default: false}
+      redis_port: {description: The port of the inventory's Redis., type: int, default: 6379}
+      redis_tls: {description: Whether it requires TLS., type: bool, default: false}
+author: Celery Platform
+"""
+
+EXAMPLES = r"""
+- name: Read the old deployment
+  celery_platform.stack.plain_celery_info:
+    broker: {url: "redis://legacy@127.0.0.1:6379/0", password: "{{ vault_legacy_password }}"}
+    results: {url: "redis://legacy@127.0.0.1:6379/1", password: "{{ vault_legacy_password }}"}
+    queues: [celery, mail]
+    target: {application: shop, result_backend: "redis://shop@127.0.0.1:6379/1"}
+  register: old
+"""
+
+RETURN = r"""
+report:
+  description: The units, workers, queues and results that were found, as lines of text.
+  returned: always
+  type: list
+  elements: str
+problems:
+  description: The reasons not to migrate, each with its fix. In the stage C(migrated), only a broker that cannot be read.
+  returned: always
+  type: list
+  elements: str
+unread:
+  description: The waiting tasks by queue, such as C(3 tasks in mail). Empty if there are none, or if an old worker is connected.
+  returned: always
+  type: str
+database:
+  description: The number of the broker's database if it is on the inventory's Redis and has no key prefix, otherwise empty.
+  returned: always
+  type: str
+"""
+
+from collections.abc import Iterator
+from contextlib import suppress
+from typing import Any
+
+from ansible.module_utils.basic import AnsibleModule
+
+from ..module_utils import plain_rabbitmq
+from ..module_utils.amqp_client import AmqpError
+from ..module_utils.plain_celery import MOST_NAMES, SOURCE, Contents, Source, counted, listed, shown
+from ..module_utils.plain_redis import PlainRedis, log_in
+from ..module_utils.rabbitmq_cli import RabbitError
+from ..module_utils.redis_acl import live_users
+from ..module_utils.redis_client import RedisError
+from ..module_utils.redis_survey import PAGE
+from ..module_utils.redis_takeover import administrator_passwords
+from ..module_utils.storage_rules import BROKERS, ENCRYPTION
+
+FAILURES = (OSError, RedisError, AmqpError, RabbitError)
+GUIDE = "See docs/migration.md"
+
+
+class Inspection:
+    """One inspection. `run` fills `report`, `problems`, `unread` and `database`, which RETURN describes."""
+
+    def __init__(self, module: AnsibleModule) -> None:
+        self.module, self.options, self.target = module, module.params, module.params["target"]
+        self.report: list[str] = []
+        self.problems: list[str] = []
+        self.unread = self.database = ""
+
+    def run(self) -> dict[str, Any]:
+        """Return the module's result."""
+        migrated = self.options["stage"] == "migrated"
+        if not migrated:
+            self._check_units()
+        steps = [("broker", "migrate_broker_url", self._inspect_broker)]
+        if self.options["results"]["url"] and not migrated:
+            steps.append(("results", "migrate_result_backend", self._inspect_results))
+        for option, variable, inspect in steps:
+            try:
+                source = Source(self.options[option], variable)
+            except ValueError as error:
+                self.problems.append(str(error))
+                continue
+            try:
+                inspect(source)
+                if source.is_redis and not migrated:
+                    self.problems += self._lockouts(source, variable)
+            except FAILURES as error:
+                reason = "".join(filter(str.isprintable, " ".join(str(error).split())[:400])) or type(error).__name__
+                self.problems.append(f"The server in {variable} ({source.url}) cannot be read: {reason.rstrip('.')}.")
+        return {"report": self.report, "problems": list(dict.fromkeys(self.problems)), "unread": self.unread, "database": self.database}
+
+    def _check_units(self) -> None:
+        units = self.options["units"]
+        for unit in units:
+            if unit["state"] != "missing":
+                note = "" if unit["named"] else " (not in migrate_units, so it keeps running)"
+                enabled = "enabled" if unit["enabled"] else "not enabled"
+                self.report.append(f"Unit {shown(unit['name'])} on {unit['host']}: {unit['state']}, {enabled}{note}")
+        if missing := {unit["name"] for unit in units} - {unit["name"] for unit in units if unit["state"] != "missing"}:
+            self.problems.append(
+                f"migrate_units names {listed(missing)}, which no host has. Correct the name, or add the unit's host to the group migrate."
+            )
+
+    def _is_inventory_redis(self, source: Source) -> bool:
+        if not source.is_redis or source.port != self.target["redis_port"]:
+            return False
+        return (self.target["redis_is_local"] and source.is_local()) or not source.addresses().isdisjoint(self.target["redis_addresses"])
+
+    def _inspect_broker(self, source: Source) -> None:
+        migrated, ignored = self.options["stage"] == "migrated", self.options["ignore_queues"]
+        moved = [queue for queue in self.options["queues"] if queue not in ignored]
+        if self._is_inventory_redis(source):
+            self.database = "" if source.prefix else source.database
+            same_keys = source.prefix == f"{self.target['application']}:" and self.target["broker_url"].startswith(("redis", "sentinel"))
+            if same_keys and self.target["broker_url"].endswith(f"/{source.database}"):
+                self.problems.append(
+                    f"The new workers would use the same keys as the old workers ({source.prefix}). Choose another celery_app_name."
+                )
+                return
+        if source.is_redis:
+            contents = PlainRedis(log_in(source), source.database, source.prefix).survey(PAGE if migrated else None)
+        else:
+            contents = plain_rabbitmq.survey(self.module, source, self.options["old_queues"], moved, not migrated)
+        waiting = {queue: count for queue, count in sorted(contents.waiting().items()) if queue not in ignored}
+        if contents.workers <= self.options["other_workers"]:
+            places = [f"{counted(count, 'task')} in {shown(queue)}" for queue, count in waiting.items()][:MOST_NAMES]
+            self.unread = ", ".join(places + ([f"{counted(contents.delayed, 'task')} in delay queues"] if contents.delayed else []))
+        if not migrated:
+            self.report += self._describe(source, contents)
+            self.problems += [*self._unmovable(contents, waiting), *self._connected_workers(contents)]
+
+    def _describe(self, source: Source, contents: Contents) -> Iterator[str]:
+        yield f"Broker {source.url}: {counted(contents.workers, 'worker')} connected"
+        waiting = contents.waiting()
+        for queue in sorted(contents.queues, key=lambda name: (not waiting[name], name))[: 5 * MOST_NAMES]:
+            counts = [f"{contents.queued[queue]} queued"]
+            if source.is_redis or not self.options["old_queues"]:
+                counts.append(f"{contents.unacknowledged[queue]} unacknowledged")
+            if contents.uninspected[queue]:
+                counts.append(f"{contents.uninspected[queue]} not checked for pickle")
+            note = " (ignored)" if queue in self.options["ignore_queues"] else "" if queue in self.options["queues"] else " (not declared)"
+            yield f"  Queue {shown(queue)}: {', '.join(counts)}{note}"
+        if contents.delayed:
+            yield f"  Delay queues: {counted(contents.delayed, 'task')}"
+        if prefixes := contents.other_prefixes - {f"{self.target['application']}:"}:
+            yield f"  Other key prefixes, which are left alone: {listed(map(repr, prefixes))}"
+
+    def _unmovable(self, contents: Contents, waiting: dict[str, int]) -> Iterator[str]:
+        if not contents.queues:
+            yield "The broker has no Celery queue. Check the database or vhost in migrate_broker_url, and migrate_key_prefix."
+        if undeclared := waiting.keys() - set(self.options["queues"]):
+            yield (
+                f"Tasks wait in queues that are not in celery_app_queues: {listed(undeclared)}. Add each queue there and to a worker. "
+                "List the queues of other applications in migrate_ignore_queues."
+            )
+        if pickled := {queue: count for queue, count in contents.pickled.items() if count and queue in waiting}:
+            yield (
+                f"Found {counted(sum(pickled.values()), 'task')} serialized with pickle in {listed(pickled)}. The new workers never accept "
+                "pickle. Switch the producers to JSON, and let the old workers run these tasks."
+            )
+        if ENCRYPTION.get(self.target["encryption"].lower()) == "on":
+            yield "With `encryption: on`, workers reject the old tasks. Set `encryption: migrate` in celery_app_settings."
+
+    def _connected_workers(self, contents: Contents) -> Iterator[str]:
+        can_stop = self.options["stage"] == "running" and any(
+            unit["named"] and unit["state"] == "running" for unit in self.options["units"]
+        )
+        if contents.workers > self.options["other_workers"] and not can_stop:
+            yield (
+                f"The old broker has {counted(contents.workers, 'connected worker')} outside migrate_units, whose tasks could run twice. "
+                "Add each worker's unit to migrate_units, or stop the worker. If it serves another application, set migrate_other_workers."
+            )
+
+    def _inspect_results(self, source: Source) -> None:
+        if not source.is_redis or BROKERS.get(self.target["result_backend"].partition(":")[0]) != "redis":
+            self.problems.append(
+                'Results can only be copied from Redis to Redis. Set migrate_result_backend to "", or check celery_app_result_backend.'
+            )
+            return
+        counts, prefixes = PlainRedis(log_in(source), source.database, source.prefix).results()
+        self.report.append(f"Results {source.url}: {counted(counts['results'], 'result')}, {counted(counts['chords'], 'unfinished chord')}")
+        if prefixes := {prefix for prefix in prefixes if not prefix.startswith(f"{self.target['application']}:")}:
+            self.report.append(f"  Other key prefixes, which are left alone: {listed(map(repr, prefixes))}")
+        if counts["pickled"]:
+            self.problems.append(
+                f"Found {counted(counts['pickled'], 'result')} serialized with pickle, which the new deployment cannot read. Switch to "
+                'JSON and wait until they expire, or set migrate_result_backend to "" to leave all results behind.'
+            )
+
+    def _lockouts(self, source: Source, variable: str) -> Iterator[str]:
+        """Yield the reasons why a takeover of this Redis would disconnect the old producers."""
+        if not self._is_inventory_redis(source):
+            return
+        if self.target["redis_tls"] and not source.tls:
+            yield (
+                "The deploy would enable TLS on the old Redis, which disconnects the old producers. Set redis_tls to false until the "
+                "migration is complete, or put the group redis on another host."
+            )
+        client = log_in(source)
+        as_default = source.user in ("", "default")
+        # The user `default` may not list users if it is restricted, and a takeover then replaces its password too.
+        loses_login, addresses = as_default, set()
+        with suppress(RedisError):
+            loses_login = not administrator_passwords(live_users(client)["default"])
+            client("CLIENT", "SETNAME", "celery-platform")
+            clients = [dict(word.partition("=")[::2] for word in line.split()) for line in client("CLIENT", "LIST").splitlines()]
+            addresses = {
+                found["addr"].rpartition(":")[0]
+                for found in clients
+                if (found["user"], found["db"]) == ("default", source.database) and found["name"] != "celery-platform"
+            }
+        fix = f"Create a Redis user for the old deployment, and use it in the producers and in {variable}. {GUIDE}."
+        if loses_login and as_default:
+            yield f"The deploy sets a new password for Redis' user default, so the old producers could no longer log in. {fix}"
+        elif loses_login and addresses and self.options["stage"] == "stopped":
+            yield f"Clients at {listed(addresses)} still use database {source.database} as the user default, and would be locked out. {fix}"
+
+
+def argument_spec() -> dict[str, Any]:
+    """Return the module's argument spec."""
+    names = {"type": "list", "elements": "str", "default": []}
+    target = {name: {"type": "str", "default": ""} for name in ("application", "broker_url", "result_backend")} | {
+        "encryption": {"type": "str", "default": "off"},
+        "redis_addresses": names,
+        "redis_is_local": {"type": "bool", "default": False},
+        "redis_port": {"type": "int", "default": 6379},
+        "redis_tls": {"type": "bool", "default": False},
+    }
+    return {
+        "broker": SOURCE,
+        "results": SOURCE,
+        "stage": {"type": "str", "choices": ["running", "stopped", "migrated"], "default": "running"},
+        "queues": {"type": "list", "elements": "str", "required": True},
+        "old_queues": names,
+        "ignore_queues": names,
+        "other_workers": {"type": "int", "default": 0},
+        "units": {"type": "list", "elements": "dict", "default": []},
+        "target": {"type": "dict", "default": {}, "options": target},
+    }
+
+
+def main() -> None:
+    """Run the module."""
+    module = AnsibleModule(argument_spec(), supports_check_mode=True)
+    module.exit_json(changed=False, **Inspection(module).run())
+
+
+if __name__ == "__main__":
+    main()

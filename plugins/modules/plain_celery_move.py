@@ -1,0 +1,89 @@
+#!/usr/bin/python
+"""Ansible module `plain_celery_move`: move the tasks and results of plain Celery to a deployed application."""
+
+from __future__ import annotations
+
+DOCUMENTATION = r"""
+module: plain_celery_move
+short_description: Move the tasks and results of plain Celery to a deployed application
+description:
+  - Runs C(celery-platform move-tasks --plain) in the application's active release, and passes the passwords on standard input.
+  - Stop the old workers first. The module is skipped in check mode.
+options:
+  application: {description: The name of the deployed application., type: str, required: true}
+  broker:
+    description: The old broker.
+    type: dict
+    required: true
+    suboptions: &source
+      url: {description: "The URL of one Redis or RabbitMQ server, without its password.", type: str, required: true}
+      password: {description: The password for the URL., type: str, default: ""}
+      key_prefix: {description: The text that precedes Celery's key names in Redis., type: str, default: ""}
+  results:
+    description: The old Redis result backend. With an empty URL, results are not migrated.
+    type: dict
+    required: true
+    suboptions: *source
+  ignore_queues: {description: The queues of other applications., type: list, elements: str, default: []}
+  follow:
+    description: Seconds to keep moving new tasks, and to store the results of moved tasks in the old result backend.
+    type: int
+    default: 0
+author: Celery Platform
+"""
+
+EXAMPLES = r"""
+- name: Move the old tasks
+  celery_platform.stack.plain_celery_move:
+    application: shop
+    broker: {url: "amqp://shop@127.0.0.1:5672/legacy", password: "{{ vault_legacy_password }}"}
+    results: {url: ""}
+"""
+
+RETURN = r"""
+moved:
+  description: One line for each queue and for the results, each with its count. Empty if there was nothing to move.
+  returned: always
+  type: list
+  elements: str
+  sample: ["mail: 20", "results copied: 3"]
+"""
+
+import re
+
+from ansible.module_utils.basic import AnsibleModule
+
+from ..module_utils.plain_celery import SOURCE
+
+#: Lines of the command's error output that a failure shows.
+ERROR_LINES = 25
+
+
+def main() -> None:
+    """Run the module."""
+    module = AnsibleModule(
+        {
+            "application": {"type": "str", "required": True},
+            "broker": SOURCE,
+            "results": SOURCE,
+            "ignore_queues": {"type": "list", "elements": "str", "default": []},
+            "follow": {"type": "int", "default": 0},
+        }
+    )
+    broker, results = module.params["broker"], module.params["results"]
+    command = ["celery-exec", "--application", module.params["application"], "celery-platform", "move-tasks", "--plain"]
+    command += [f"--from={broker['url']}", f"--key-prefix={broker['key_prefix']}", f"--follow={module.params['follow']}"]
+    command += [f"--results={results['url']}", f"--results-key-prefix={results['key_prefix']}"]
+    command += [f"--ignore-queue={queue}" for queue in module.params["ignore_queues"]]
+    code, out, errors = module.run_command(command, data=f"{broker['password']}\n{results['password']}", expand_user_and_vars=False)
+    # The application may print while it is imported.
+    moved = re.findall(r"(?m)^(?:[\w.-]+|results \w+): \d+$", out)
+    if code:
+        reason = "\n".join("".join(filter(str.isprintable, line[:300])) for line in errors.strip().splitlines()[-ERROR_LINES:])
+        fix = "Deploy this version of Celery Platform" if "No such option" in reason else "Correct the cause"
+        module.fail_json(msg=f"{reason}\nNo task was lost. {fix}, then run the migration again.", changed=bool(moved), moved=moved)
+    module.exit_json(changed=bool(moved), moved=moved)
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,241 @@
+"""Reads and writes the queues of a plain Celery deployment, in Redis or RabbitMQ.
+
+Every method raises the errors of redis-py, kombu or py-amqp if the broker is unavailable.
+"""
+
+from __future__ import annotations
+
+import re
+import ssl
+from base64 import b64decode, b64encode
+from collections.abc import Callable, Collection, Iterator
+from contextlib import closing, contextmanager, suppress
+from typing import Any
+from urllib.parse import unquote, urlsplit
+from uuid import uuid4
+
+import redis
+from amqp.exceptions import NotFound
+from kombu.connection import Connection
+from kombu.message import Message
+from kombu.messaging import Producer
+from kombu.transport import pyamqp
+from kombu.utils import json
+
+from celery_platform._brokers.options import CONFIRM_TIMEOUT, CONNECT_TIMEOUT, RABBITMQ_TIMEOUT, SOCKET_TIMEOUT
+from celery_platform._brokers.redis.priorities import PRIORITIES, list_key
+from celery_platform._compat.delayed_delivery import DELAY_PREFIX, MAX_NUMBER_OF_BITS_TO_USE, level_name
+from celery_platform._core.messages import MALFORMED_ERRORS
+from celery_platform._dead_letters.model import Original
+from celery_platform.exceptions import BadSettings
+
+#: Receives a message, and returns whether it has been stored elsewhere and can be removed.
+Handler = Callable[[Original], bool]
+
+#: kombu's separator between a queue and its priority, and the alternative that Celery's routing guide recommends.
+SEPARATORS = ("\x06\x16", ":")
+BINDINGS = "_kombu.binding."
+#: Queues that hold events and remote control messages.
+CONTROL_QUEUE = re.compile(r"celeryev\..*|.*\.pidbox")
+#: Messages per Redis command.
+PAGE = 100
+
+
+def connect_redis(url: str, password: str) -> Any:
+    """Return a client for a Redis URL. TLS uses the system's CA certificates.
+
+    Raises:
+        BadSettings: if the URL is not that of a single Redis server, or contains a password or options.
+    """
+    parts = _split(url, "redis", "rediss")
+    if not re.fullmatch(r"/?\d*", parts.path):
+        raise BadSettings("The path of a Redis URL must be a database number.")
+    tls: dict[str, Any] = {"ssl": True, "ssl_check_hostname": True} if parts.scheme == "rediss" else {}
+    login: dict[str, Any] = {"username": unquote(parts.username or "") or None, "password": password or None}
+    timeouts: dict[str, Any] = {"socket_timeout": SOCKET_TIMEOUT, "socket_connect_timeout": CONNECT_TIMEOUT}
+    return redis.Redis(parts.hostname, parts.port or 6379, int(parts.path[1:] or 0), **login, **timeouts, **tls)
+
+
+def _split(url: str, *schemes: str) -> Any:
+    with suppress(ValueError):
+        parts = urlsplit(url)
+        if parts.scheme in schemes and parts.hostname and parts.port != 0 and not (parts.password or parts.query or ";" in url):
+            return parts
+    raise BadSettings("Expected the URL of one Redis or RabbitMQ server, without a password or options: redis://user@host:6379/0")
+
+
+def key_pattern(prefix: str) -> str:
+    """Return the SCAN pattern for all keys with a prefix."""
+    return re.sub(r"([][*?\\])", r"\\\1", prefix) + "*"
+
+
+def is_same_database(first: Any, second: Any) -> bool:
+    """Return whether two Redis clients use the same database. One server can have several addresses, so URLs cannot decide this."""
+    places = [(client.info("server").get("run_id"), int(client.get_connection_kwargs().get("db") or 0)) for client in (first, second)]
+    return places[0] == places[1]
+
+
+def _original(payload: Any, queue: str) -> Original | None:
+    """Return the message in a kombu payload, or None if the data is not a kombu payload."""
+    try:
+        properties = payload["properties"]
+        body = b64decode(payload["body"]) if properties.get("body_encoding") == "base64" else payload["body"]
+        content = {"content_type": payload["content-type"], "content_encoding": payload.get("content-encoding")}
+        message = Message(body, properties=properties, headers=payload.get("headers"), delivery_info={}, **content)  # type: ignore[no-untyped-call]
+        return Original.of(message, queue)
+    except MALFORMED_ERRORS:
+        return None
+
+
+def _parsed(text: bytes) -> Any:
+    try:
+        return json.loads(text)
+    except MALFORMED_ERRORS:
+        return None
+
+
+class PlainRedis:
+    """The keys of kombu's Redis transport in one database. Data that is not a kombu message is never changed."""
+
+    def __init__(self, client: Any, prefix: str) -> None:
+        self.client, self.prefix = client, prefix
+
+    def _lists(self, queue: str) -> list[str]:
+        return list(dict.fromkeys(self.prefix + list_key(queue, priority, sep) for priority in PRIORITIES for sep in SEPARATORS))
+
+    def _bindings(self, key: str | bytes) -> list[list[str]]:
+        """Return the routing key, the pattern and the queue of each binding of an exchange."""
+        entries = (member.decode(errors="replace").split(SEPARATORS[0]) for member in sorted(self.client.smembers(key)))
+        return [entry for entry in entries if len(entry) == 3]
+
+    def _queue_of(self, exchange: str, routing_key: str) -> str:
+        bindings = self._bindings(self.prefix + BINDINGS + exchange) if exchange else []
+        bound = [queue for key, pattern, queue in bindings if key == routing_key or (pattern and re.match(pattern, routing_key))]
+        return routing_key if routing_key in bound or not bound else bound[0]
+
+    def drain(self, queues: Collection[str], handle: Handler) -> None:
+        """Offer all unacknowledged messages, then the messages that these queues hold now, oldest first."""
+        unacked = f"{self.prefix}unacked"
+        tags = [*self.client.zrange(f"{unacked}_index", 0, -1), *self.client.hkeys(unacked)]
+        for tag in dict.fromkeys(tags):
+            record = _parsed(self.client.hget(unacked, tag) or b"")
+            if isinstance(record, list) and len(record) == 3:
+                original = _original(record[0], self._queue_of(str(record[1] or ""), str(record[2])))
+                if original and handle(original):
+                    self.client.pipeline().hdel(unacked, tag).zrem(f"{unacked}_index", tag).execute()
+        for queue in queues:
+            for key, length in self._lengths(queue).items():
+                self._drain_list(key, length, queue, handle)
+
+    def _lengths(self, queue: str) -> dict[str, int]:
+        """Return the length of each list of a queue that is not empty. Another application may use the name for another type."""
+        keys, pipe = self._lists(queue), self.client.pipeline(transaction=False)
+        for key in keys:
+            pipe.llen(key)
+        lengths = dict(zip(keys, pipe.execute(raise_on_error=False), strict=True))
+        for length in lengths.values():
+            if isinstance(length, Exception) and "WRONGTYPE" not in str(length):
+                raise length
+        return {key: length for key, length in lengths.items() if isinstance(length, int) and length}
+
+    def _drain_list(self, key: str, remaining: int, queue: str, handle: Handler) -> None:
+        # Producers push at the head, so positions that count from the tail stay valid.
+        kept = 0
+        while remaining and (page := self.client.lrange(key, -kept - min(PAGE, remaining), -kept - 1)):
+            remaining -= len(page)
+            for text in reversed(page):
+                if (original := _original(_parsed(text), queue)) and handle(original):
+                    self.client.lrem(key, -1, text)
+                else:
+                    kept += 1
+
+    def other_queues(self, known: Collection[str]) -> dict[str, int]:
+        """Return the length of each other queue that has tasks."""
+        keys = self.client.scan_iter(key_pattern(self.prefix + BINDINGS), count=5000, _type="set")
+        names = {queue for key in keys for _, _, queue in self._bindings(key) if queue not in known and not CONTROL_QUEUE.fullmatch(queue)}
+        return {queue: length for queue in names if (length := self._task_count(queue))}
+
+    def _task_count(self, queue: str) -> int:
+        # The backend rpc:// keeps results in queues too.
+        oldest = {key: _original(_parsed(self.client.lindex(key, -1) or b""), queue) for key in self._lengths(queue)}
+        return sum(self.client.llen(key) for key, original in oldest.items() if original and "task" in original.headers)
+
+    def publish(self, original: Original) -> bool:
+        """Append a message to its queue, and return True. It goes to the first list, which workers read with any `priority_steps`."""
+        address = {"exchange": "", "routing_key": original.queue}
+        properties = original.properties | {"delivery_info": address, "body_encoding": "base64", "delivery_tag": str(uuid4())}
+        payload = {"body": b64encode(original.body).decode(), "headers": original.headers, "properties": properties}
+        payload |= {"content-type": original.content_type or "", "content-encoding": original.content_encoding or ""}
+        self.client.lpush(self.prefix + original.queue, json.dumps(payload))
+        return True
+
+
+class PlainRabbitMQ:
+    """The queues of one vhost. Nothing is declared or deleted."""
+
+    def __init__(self, connection: Connection) -> None:
+        self.connection = connection
+        # Celery creates all delay levels together, and only for quorum queues.
+        levels = [level_name(level) for level in reversed(range(MAX_NUMBER_OF_BITS_TO_USE))]
+        self._delay_queues = levels if self._length(levels[0]) is not None else []
+
+    def _length(self, queue: str) -> int | None:
+        """Return the number of ready messages, or None if the queue does not exist."""
+        with closing(self.connection.channel()) as channel:
+            try:
+                return int(channel.queue_declare(queue, passive=True).message_count)
+            except NotFound:
+                return None
+
+    def drain(self, queues: Collection[str], handle: Handler) -> None:
+        """Offer the messages that the delay queues and these queues hold now. A message that is not removed keeps its position."""
+        for queue in (*self._delay_queues, *queues):
+            if not (length := self._length(queue)):
+                continue
+            with closing(self.connection.channel()) as channel:
+                for _ in range(length):
+                    if (received := channel.basic_get(queue)) is None:
+                        break
+                    message = channel.message_to_python(received)
+                    name = DELAY_PREFIX.sub("", message.delivery_info["routing_key"]) if queue in self._delay_queues else queue
+                    if handle(Original.of(message, name)):
+                        message.ack()
+
+    def other_queues(self, known: Collection[str]) -> dict[str, int]:
+        """Return nothing, because AMQP cannot list queues."""
+        return {}
+
+    def publish(self, original: Original) -> bool:
+        """Append a message to its queue, and wait for the confirmation. Return False if the queue does not exist."""
+        if self._length(original.queue) is None:
+            return False
+        properties = {name: value for name, value in original.properties.items() if name not in ("expiration", "delivery_mode")}
+        properties |= {"content_type": original.content_type, "content_encoding": original.content_encoding, "headers": original.headers}
+        producer = Producer(self.connection.default_channel)
+        producer.publish(original.body, routing_key=original.queue, delivery_mode=2, confirm_timeout=CONFIRM_TIMEOUT, **properties)
+        return True
+
+
+PlainBroker = PlainRedis | PlainRabbitMQ
+
+
+@contextmanager
+def open_broker(url: str, password: str, prefix: str) -> Iterator[PlainBroker]:
+    """Connect to a broker. `prefix` is Redis' `global_keyprefix`.
+
+    Raises:
+        BadSettings: if the URL is not that of a single Redis or RabbitMQ server, or contains a password or options.
+    """
+    if url.startswith("redis"):
+        with connect_redis(url, password) as client:
+            yield PlainRedis(client, prefix)
+        return
+    parts = _split(url, "amqp", "amqps", "pyamqp")
+    tls = parts.scheme == "amqps" and {"cert_reqs": ssl.CERT_REQUIRED, "server_hostname": parts.hostname}
+    options = {"confirm_publish": True, "read_timeout": RABBITMQ_TIMEOUT, "write_timeout": RABBITMQ_TIMEOUT}
+    login = unquote(parts.username or "guest"), password or "guest", unquote(parts.path[1:]) or "/"
+    port = parts.port or (5671 if tls else 5672)
+    # kombu's own transport, because this process may have registered a transport for the deployment's exchanges.
+    with Connection(parts.hostname, *login, port, ssl=tls, transport=pyamqp.Transport, transport_options=options) as connection:
+        connection.ensure_connection(max_retries=3)  # type: ignore[no-untyped-call]
+        yield PlainRabbitMQ(connection)

@@ -1,0 +1,238 @@
+"""Follows docs/migration.md on one host, while a producer keeps sending with the old settings. Run with -s to see the counts."""
+
+from __future__ import annotations
+
+import json
+import re
+import shlex
+import shutil
+from collections import Counter
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from helpers.operated_site import OperatedSite
+from helpers.released_site import HELPERS
+from helpers.waiting import wait_for
+
+MIGRATE = "playbooks/operations/migrate.yml"
+PASSWORD = "Old-Pa55word-of-the-shop"
+OLD = "OLD=/srv/shop/old.json RECORDS=/srv/shop"
+#: The warm shutdown has begun once this exists.
+DROP_IN = "/run/systemd/system/celery.service.d"
+INSTALL = f"""set -e
+DEBIAN_FRONTEND=noninteractive apt-get install -qy --no-install-recommends redis-server python3-celery python3-redis $1 >/dev/null 2>&1
+systemctl start redis-server
+useradd --system deploy
+install -d -o deploy /srv/shop
+install -o deploy /dev/null /srv/shop/ran
+unit() {{
+    printf '[Service]\\nUser=deploy\\nWorkingDirectory=/srv/shop\\nEnvironment={OLD}\\nRestart=always\\nTimeoutStopSec=2\\n'
+    printf 'ExecStart=/usr/bin/python3 -m celery -A shop %s\\n[Install]\\nWantedBy=multi-user.target\\n' "$1"
+}}
+unit 'worker --concurrency=2 --queues=celery' > /etc/systemd/system/celery.service
+unit beat > /srv/shop/celerybeat.service
+seq 1000 | sed 's/.*/SET session:& &/' | redis-cli -n 2 >/dev/null
+redis-cli RPUSH newsletter first second
+"""
+INSTALL_RABBITMQ = f"""set -e
+systemctl start rabbitmq-server
+for name in legacy billing; do
+    rabbitmqctl add_vhost $name
+    rabbitmqctl add_user $name {PASSWORD}
+    rabbitmqctl set_permissions --vhost $name $name '.*' '.*' '.*'
+done
+"""
+BILLING = f"""python3 - <<'PYTHON'
+import amqp
+with amqp.Connection(userid="billing", password="{PASSWORD}", virtual_host="billing", confirm_publish=True) as connection:
+    channel = connection.channel()
+    print(channel.queue_declare("celery", durable=True, auto_delete=False).message_count)
+    channel.basic_publish(amqp.Message("invoice", delivery_mode=2), "", "celery")
+PYTHON
+"""
+UNITS = "systemctl show --value --property=ActiveState,UnitFileState celery celerybeat"
+
+
+class Migration(OperatedSite):
+    """A host with a plain Celery deployment, and an inventory that is to replace it."""
+
+    def __init__(self, folder: Path, start: str) -> None:
+        self.start = start
+        self.on_rabbitmq = start == "rabbitmq"
+        super().__init__(folder, "rabbitmq" if self.on_rabbitmq else "redis")
+        shutil.copy(HELPERS / "migration_application.py", self.source / "shop.py")
+        self.settings |= {
+            "celery_app_queues": ["celery", "mail"],
+            "celery_app_default_queue": "celery",
+            "celery_worker_list": [{"name": "all", "queues": ["celery", "mail"], "concurrency": 2}],
+            "celery_app_encryption_keys": [],
+            "celery_app_deploy_commands": [],
+            "celery_app_rollback_commands": [],
+            "site_takeover": ["redis", *(["rabbitmq"] if self.on_rabbitmq else [])],
+            "migrate_units": ["celery", "celerybeat"],
+        }
+
+    def use_login(self, user: str, password: str) -> None:
+        """Give the old deployment and the inventory a Redis login, and restart the old services."""
+        redis = f"redis://{user}@127.0.0.1:6379" if user else "redis://127.0.0.1:6379"
+        self.broker = "amqp://legacy@127.0.0.1:5672/legacy" if self.on_rabbitmq else f"{redis}/0"
+        self.backend = f"{redis}/1"
+        urls = {"broker_url": self.broker, "result_backend": self.backend}
+        old: dict[str, Any] = {name: url.replace("@", f":{password}@") for name, url in urls.items()}
+        old["broker_transport_options"] = {"confirm_publish": True} if self.on_rabbitmq else {"priority_steps": list(range(10))}
+        old["beat_schedule"] = {"tick": {"task": "shop.tick", "schedule": 10}}
+        self.ssh("cat > /srv/shop/old.json; systemctl try-restart celery celerybeat || true", stdin=json.dumps(old))
+        self.settings |= {"migrate_broker_url": self.broker, "migrate_result_backend": self.backend}
+        self.settings |= {"migrate_broker_password": password, "migrate_result_backend_password": password}
+        self.edit()
+
+    def install(self) -> None:
+        """Set up the old deployment. Its worker does not read the queue `mail`."""
+        self.ssh(f"sh -s {'rabbitmq-server' if self.on_rabbitmq else ''}", stdin=INSTALL)
+        self.ssh("cat > /srv/shop/shop.py", stdin=(self.source / "shop.py").read_text())
+        if self.on_rabbitmq:
+            self.ssh(INSTALL_RABBITMQ)
+            self.ssh(BILLING)
+        if self.start == "redis-without-password":
+            self.use_login("", "")
+        else:
+            self.ssh(f"echo 'requirepass {PASSWORD}' >> /etc/redis/redis.conf && systemctl restart redis-server")
+            self.use_login("default", PASSWORD)
+        self.ssh("systemctl enable --now celery /srv/shop/celerybeat.service")
+
+    def old(self, function: str, *arguments: Any) -> Any:
+        """Call a function of the application with the old settings."""
+        return json.loads(self.ssh(f"cd /srv/shop && {OLD} python3 shop.py", stdin=json.dumps([function, arguments])))
+
+    def lines(self, *paths: str) -> list[str]:
+        return self.ssh(f"cat {' '.join(paths)} 2>/dev/null || true").splitlines()
+
+    def ran(self) -> Counter[str]:
+        return Counter(self.lines("/srv/shop/ran", "/var/lib/celery/shop/ran"))
+
+    def wait_for_all_tasks(self) -> list[str]:
+        """Wait until every accepted task has run, and return their IDs."""
+        accepted = self.lines("/srv/shop/accepted")
+        wait_for("all tasks", lambda: self.ran().keys() >= set(accepted), seconds=40, every=2, why=self.counts)
+        return accepted
+
+    def counts(self) -> dict[str, int]:
+        accepted, ran = set(self.lines("/srv/shop/accepted")), self.ran()
+        return {
+            "accepted": len(accepted),
+            "run": len(accepted & ran.keys()),
+            "lost": len(accepted - ran.keys()),
+            "run twice": sum(count > 1 for count in ran.values()),
+        }
+
+
+@pytest.fixture(params=["redis-without-password", "redis-with-password", "rabbitmq"])
+def site(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Migration]:
+    migration = Migration(tmp_path, request.param)
+    try:
+        migration.set_lab("started")
+        migration.install()
+        yield migration
+    finally:
+        migration.set_lab("absent")
+
+
+def changes(output: str) -> int:
+    return sum(map(int, re.findall(r"ok=\d+ +changed=(\d+)", output) or [-1]))
+
+
+def prepare(site: Migration) -> None:
+    if site.start == "redis-without-password":
+        site.type(f"{MIGRATE} -e migrate_sure=yes", refused="nothing was changed.* old producers could no longer log in")
+        site.ssh("redis-cli", stdin=f"ACL SETUSER legacy on >{PASSWORD} ~* &* +@all\n")
+        site.use_login("legacy", PASSWORD)
+    finished = site.old("send")
+    site.early = {"result": finished, "chord": site.old("send_chord")}
+    site.old("send_backlog")
+    site.old("send_hold", DROP_IN)
+    wait_for("the old worker", lambda: len(site.ran()) == 2, every=1)
+    call = shlex.quote(json.dumps(["keep_sending", ["/srv/shop/stop", 30]]))
+    site.ssh(f"systemd-run --unit=producer --working-directory=/srv/shop sh -c {shlex.quote(f'echo {call} | {OLD} python3 shop.py')}")
+
+
+def dry_run(site: Migration) -> None:
+    output = site.type(f"{MIGRATE} --check -e migrate_sure=yes" if site.start == "redis-with-password" else MIGRATE)
+    print(*re.findall(r"(?m)(?:Unit|Broker|Queue|Results) \S+(?: on one)?: .*", output), sep="\n")
+    for expected in (
+        "Unit celery.service on one: running, enabled",
+        "1 worker connected",
+        r"Queue celery: \d+ queued, [1-9]\d* unacknowledged",
+        "Queue mail: 22 queued, 0 unacknowledged",
+        "1 unfinished chord",
+        "This was a dry run",
+    ):
+        assert re.search(expected, output), output
+    assert changes(output) == 0
+    assert site.ssh(UNITS).split() == ["active", "enabled"] * 2
+
+
+def migrate(site: Migration) -> None:
+    if site.start == "redis-with-password":
+        site.type(f"{MIGRATE} -e migrate_sure=yes -e migrate_stop_timeout=1", refused="celery.service.* did not stop within 1 seconds")
+    output = site.type(f"{MIGRATE} -e migrate_sure=yes")
+    print(*re.findall("Moved: .*", output))
+    assert "mail: 22" in output
+    assert site.ssh(UNITS).replace("failed", "inactive").split() == ["inactive", "disabled", "inactive", "linked"]
+    site.ssh(f"test ! -e {DROP_IN} && systemctl is-active celery-shop-beat")
+
+
+def collect_late_tasks(site: Migration) -> None:
+    site.type("status", refused=r"The old broker of shop has \d+ tasks in celery, which no worker reads")
+    site.ssh("touch /srv/shop/stop; while systemctl is-active producer; do sleep 1; done")
+    late_chord = site.old("send_chord")
+    if not site.on_rabbitmq:
+        settings = site.settings
+        site.settings = {name: value for name, value in settings.items() if not name.startswith("migrate_")}
+        site.edit()
+        site.type("status", refused="shop has 2 tasks for the queue mail in Redis database 0 without the key prefix")
+        assert "Deleted nothing" in site.type("playbooks/operations/discard.yml -e discard_sure=yes")
+        site.settings = settings
+        site.edit()
+    site.type(f"{MIGRATE} -e migrate_sure=yes")
+    accepted = site.wait_for_all_tasks()
+    assert changes(site.type(f"{MIGRATE} -e migrate_sure=yes")) == 0
+    site.type(f"{MIGRATE} -e migrate_sure=yes -e migrate_follow=1")
+    assert None not in site.old("results", accepted)
+    assert site.old("results", [site.early["chord"], late_chord]) == [3, 3]
+    assert site.ssh(f"celery-exec celery result {site.early['result']}").splitlines()[-1] == "1"
+    site.type("status")
+
+
+def go_back(site: Migration) -> None:
+    site.type("drain HOST=one")
+    site.old("send_backlog")
+    site.old("send", 60)
+    passwords = f"{PASSWORD}\n{PASSWORD}\n"
+    site.ssh(f"celery-exec celery-platform move-tasks --from {site.broker} --results {site.backend}", stdin=passwords)
+    user = "--user administrator" if site.on_rabbitmq else ""
+    passwords += site.secret("rabbitmq_administrator_password") if site.on_rabbitmq else ""
+    returned = site.ssh(f"celery-exec celery-platform return-tasks --to {site.broker} --results {site.backend} {user}", stdin=passwords)
+    assert returned.splitlines() == ["celery: 1", "mail: 20"]
+    site.ssh("sed -i s/queues=celery/queues=celery,mail/ /etc/systemd/system/celery.service; systemctl enable --now celery celerybeat")
+    site.wait_for_all_tasks()
+
+
+def check_other_data(site: Migration) -> None:
+    user = "legacy" if site.start == "redis-without-password" else "default"
+    replies = site.ssh("redis-cli", stdin=f"AUTH {user} {PASSWORD}\nLLEN newsletter\nSELECT 2\nDBSIZE\n")
+    assert replies.split() == ["OK", "2", "OK", "1000"]
+    assert not site.on_rabbitmq or site.ssh(BILLING) == "1"
+
+
+def test_migration_and_rollback_lose_no_task(site: Migration) -> None:
+    for step in (prepare, dry_run, migrate, collect_late_tasks):
+        step(site)
+    print(f"{site.start}, migrated: {site.counts()}, refused while a server restarted: {len(site.lines('/srv/shop/refused'))}")
+    go_back(site)
+    check_other_data(site)
+    counts = site.counts()
+    print(f"{site.start}, rolled back: {counts}")
+    assert (counts["lost"], counts["run twice"]) == (0, 0)
