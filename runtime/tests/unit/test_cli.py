@@ -9,6 +9,7 @@ import pytest
 from click import BadParameter
 from click.testing import CliRunner
 
+from celery_platform import __version__
 from celery_platform._core.masking import masker, without_secrets
 from celery_platform.cli import main
 from celery_platform.cli.commands.dead_letters import _since
@@ -38,3 +39,8 @@ def test_generate_key_prints_a_new_valid_key():
     first, second = (parse_keys(CliRunner().invoke(main, ["generate-key"]).output) for _ in range(2))
     assert len(first) == 1
     assert first != second
+
+
+def test_version_is_printed_without_settings() -> None:
+    result = CliRunner().invoke(main, ["--version"])
+    assert (result.exit_code, result.output) == (0, f"celery-platform {__version__}\n")
