@@ -7,7 +7,7 @@
   import_playbook: ../hosts.yml
 
 - name: Check the old deployment
-  hosts: ~^(celery_platform|migrate)$
+  hosts: ~^(celery_platform|plain_celery)$
   vars_files: "{{ lookup('celery_platform') }}"
   gather_facts: false
   any_errors_fatal: true
@@ -19,7 +19,7 @@
     # An old worker on an absent host would keep running.
     - name: Check that the run includes all hosts
       ansible.builtin.assert:
-        that: (groups['celery_platform'] + groups['migrate'] | default([])) | reject('in', ansible_play_hosts) | length == 0
+        that: (groups['celery_platform'] + groups['plain_celery'] | default([])) | reject('in', ansible_play_hosts) | length == 0
         fail_msg: This operation needs all hosts of the inventory. Run it without --limit.
         quiet: true
       run_once: true
@@ -118,7 +118,7 @@
   when: __migrate_deploys
 
 - name: Stop the old deployment
-  hosts: ~^(celery_platform|migrate)$
+  hosts: ~^(celery_platform|plain_celery)$
   vars_files: "{{ lookup('celery_platform') }}"
   gather_facts: false
   any_errors_fatal: true

@@ -154,7 +154,7 @@ class Inspection:
                 self.report.append(f"Unit {shown(unit['name'])} on {unit['host']}: {unit['state']}, {enabled}{note}")
         if missing := {unit["name"] for unit in units} - {unit["name"] for unit in units if unit["state"] != "missing"}:
             self.problems.append(
-                f"migrate_units names {listed(missing)}, which no host has. Correct the name, or add the unit's host to the group migrate."
+                f"migrate_units names {listed(missing)}, which no host has. Correct the name, or add its host to the group plain_celery."
             )
 
     def _is_inventory_redis(self, source: Source) -> bool:

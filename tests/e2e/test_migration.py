@@ -22,18 +22,25 @@ PASSWORD = "Old-Pa55word-of-the-shop"
 OLD = "OLD=/srv/shop/old.json RECORDS=/srv/shop"
 #: The warm shutdown has begun once this exists.
 DROP_IN = "/run/systemd/system/celery.service.d"
-INSTALL = f"""set -e
+CELERY, OPTIONS = "/usr/bin/python3 -m celery -A shop", "--concurrency=2 --queues=celery"
+#: Stopped by systemctl alone, each of these units would abort its running task.
+UNIT = (
+    f"[Service]\nUser=deploy\nWorkingDirectory=/srv/shop\nEnvironment={OLD}\nRestart=always\nTimeoutStopSec=2\n{{}}\n"
+    "[Install]\nWantedBy=multi-user.target\n"
+)
+#: Three common ways to start a worker, one for each starting point.
+WORKERS = {
+    "redis-without-password": f"ExecStart={CELERY} worker {OPTIONS}",
+    "redis-with-password": f"ExecStart=/bin/sh -c '{CELERY} worker {OPTIONS}; echo stopped'",
+    "rabbitmq": f"Type=forking\nExecStart={CELERY} multi start old --pidfile=/srv/shop/old.pid --logfile=/srv/shop/old.log {OPTIONS}\n"
+    f"ExecStop={CELERY} multi stop old --pidfile=/srv/shop/old.pid",
+}
+INSTALL = """set -e
 DEBIAN_FRONTEND=noninteractive apt-get install -qy --no-install-recommends redis-server python3-celery python3-redis $1 >/dev/null 2>&1
 systemctl start redis-server
 useradd --system deploy
 install -d -o deploy /srv/shop
 install -o deploy /dev/null /srv/shop/ran
-unit() {{
-    printf '[Service]\\nUser=deploy\\nWorkingDirectory=/srv/shop\\nEnvironment={OLD}\\nRestart=always\\nTimeoutStopSec=2\\n'
-    printf 'ExecStart=/usr/bin/python3 -m celery -A shop %s\\n[Install]\\nWantedBy=multi-user.target\\n' "$1"
-}}
-unit 'worker --concurrency=2 --queues=celery' > /etc/systemd/system/celery.service
-unit beat > /srv/shop/celerybeat.service
 seq 1000 | sed 's/.*/SET session:& &/' | redis-cli -n 2 >/dev/null
 redis-cli RPUSH newsletter first second
 """
@@ -93,6 +100,8 @@ class Migration(OperatedSite):
         """Set up the old deployment. Its worker does not read the queue `mail`."""
         self.ssh(f"sh -s {'rabbitmq-server' if self.on_rabbitmq else ''}", stdin=INSTALL)
         self.ssh("cat > /srv/shop/shop.py", stdin=(self.source / "shop.py").read_text())
+        self.ssh("cat > /etc/systemd/system/celery.service", stdin=UNIT.format(WORKERS[self.start]))
+        self.ssh("cat > /srv/shop/celerybeat.service", stdin=UNIT.format(f"ExecStart={CELERY} beat"))
         if self.on_rabbitmq:
             self.ssh(INSTALL_RABBITMQ)
             self.ssh(BILLING)
@@ -129,7 +138,7 @@ class Migration(OperatedSite):
         }
 
 
-@pytest.fixture(params=["redis-without-password", "redis-with-password", "rabbitmq"])
+@pytest.fixture(params=WORKERS)
 def site(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Migration]:
     migration = Migration(tmp_path, request.param)
     try:

@@ -75,7 +75,7 @@ def test_queued_and_held_tasks_and_an_unfinished_chord_run_once(shop: Site, redi
 
     user = ["--user=guest"] if source == "rabbitmq" else []
     back = cli(shop, "return-tasks", "--to", broker, *options, *user, input="guest\n\nguest\n" if user else passwords)
-    assert back.stdout.splitlines() == ["celery: 2", "results returned: 22"]
+    assert back.stdout.splitlines() == ["celery: 2", "results returned: 23"]
     held = old.records("accepted") - old.records("ran")
     with old.worker():
         wait_for("the returned tasks", lambda: all(id in old.log() for id in held), why=old.log)
@@ -126,6 +126,18 @@ def test_results_keep_their_lifetime_and_never_replace_existing_results(shop: Si
     assert target.ttl("shop:celery-task-meta-permanent") == -1
     assert target.lrange("shop:celery-taskset-meta-unordered.j", 0, -1) == [b"first", b"second"]
     assert (source.dbsize(), target.keys("*session")) == (5, [])
+
+
+@only_in_test_all
+def test_result_of_a_returned_task_is_copied_by_the_next_migration(shop: Site, redis_url: str) -> None:
+    id = PlainCelery(shop.folder, broker_url=f"{redis_url}/0").run("value = send()")
+    source, options = redis.Redis.from_url(f"{redis_url}/2"), ["--results", f"{redis_url}/2"]
+    source.set(f"celery-task-meta-{id}", '{"status": "RETRY"}')
+    move(shop, f"{redis_url}/0", *options)
+    cli(shop, "return-tasks", "--to", f"{redis_url}/0", *options, input="")
+    source.set(f"celery-task-meta-{id}", '{"status": "SUCCESS"}')
+    move(shop, f"{redis_url}/0", *options)
+    assert redis.Redis.from_url(f"{redis_url}/1").get(f"shop:celery-task-meta-{id}") == b'{"status": "SUCCESS"}'
 
 
 def test_unmovable_tasks_and_other_data_stay_in_the_source(shop: Site, redis_url: str) -> None:

@@ -81,7 +81,7 @@ def _original(payload: Any, queue: str) -> Original | None:
         properties = payload["properties"]
         body = b64decode(payload["body"]) if properties.get("body_encoding") == "base64" else payload["body"]
         content = {"content_type": payload["content-type"], "content_encoding": payload.get("content-encoding")}
-        message = Message(body, properties=properties, headers=payload.get("headers"), delivery_info={}, **content)  # type: ignore[no-untyped-call]
+        message = Message(body, properties=properties, headers=payload.get("headers"), delivery_info={}, **content)
         return Original.of(message, queue)
     except MALFORMED_ERRORS:
         return None
@@ -237,5 +237,5 @@ def open_broker(url: str, password: str, prefix: str) -> Iterator[PlainBroker]:
     port = parts.port or (5671 if tls else 5672)
     # kombu's own transport, because this process may have registered a transport for the deployment's exchanges.
     with Connection(parts.hostname, *login, port, ssl=tls, transport=pyamqp.Transport, transport_options=options) as connection:
-        connection.ensure_connection(max_retries=3)  # type: ignore[no-untyped-call]
+        connection.ensure_connection(max_retries=3)
         yield PlainRabbitMQ(connection)

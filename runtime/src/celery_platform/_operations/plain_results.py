@@ -154,6 +154,10 @@ class Results:
 
     def prepare_export(self, original: Original) -> None:
         """Prepare for a task that is about to move back, by moving the counters of its chords."""
+        id = original.id.encode(errors="replace")
+        # A state such as RETRY would hide the task's final result from a later migration.
+        if not self._final_result(id, self._own.get(self._own_prefix + TASK + id)):
+            self._own.delete(self._own_prefix + TASK + id)
         for group in _canvas_ids(original, self._accept)[1]:
             names = [GROUP + group + suffix for suffix in COUNTERS]
             pipe = self._plain.pipeline()
