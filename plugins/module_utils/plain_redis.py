@@ -89,7 +89,7 @@ class PlainRedis:
 
         Redis only reveals the subscribers of a pattern by delivering a message, so this publishes a ping that is addressed to no worker.
         """
-        ping = {"method": "ping", "arguments": {}, "destination": ["celery-platform"], "pattern": None, "matcher": None}
+        ping: dict[str, Any] = {"method": "ping", "arguments": {}, "destination": ["celery-platform"], "pattern": None, "matcher": None}
         properties = {"delivery_info": {"exchange": "celery.pidbox", "routing_key": ""}, "delivery_tag": "celery-platform"}
         message = {"body": json.dumps(ping), "content-type": "application/json", "content-encoding": "utf-8", "headers": {}}
         channel = f"{self._prefix}/{self._database}.celery.pidbox"
