@@ -7,7 +7,7 @@
 
 - name: Read the tasks without a key prefix
   celery_platform.stack.unprefixed_tasks:
-    redis: "{{ __redis_server }}"
+    server: "{{ __redis_server }}"
     queues: "{{ site_applications | map(attribute='queues') | flatten }}"
   become: true
   when: "'redis' in group_names"

@@ -6,6 +6,7 @@ DOCUMENTATION:
   description:
     - Tasks without a key prefix count only if the application declares their queue and registers one of their names. If its task names
       are unknown, the queue alone decides.
+  positional: _input, application, tasks, old_broker
   options:
     _input:
       description: The entries that M(celery_platform.stack.unprefixed_tasks) found on all Redis hosts.

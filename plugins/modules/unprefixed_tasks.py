@@ -9,20 +9,18 @@ short_description: Find Celery tasks in Redis that lack the key prefix and have 
 description:
   - A producer with plain Celery's settings sends to the list C(mail), while the workers read C(shop:mail).
   - Searches every database of this host's Redis, if it is a running master. Changes no key.
-  - Lists that hold no Celery tasks are ignored, as are databases to which a plain Celery worker is connected.
+  - Lists that hold no Celery tasks are ignored, as are databases to which a plain Celery worker is connected. To find such a worker, the
+    module publishes a ping that is addressed to no worker.
 options:
-  redis:
-    description: "This host's Redis: address, port, service, user, passwords, tls (ca, certificate, key)."
-    type: dict
-    required: true
   queues: {description: The declared queues of all applications., type: list, elements: str, required: true}
+extends_documentation_fragment: celery_platform.stack.redis_server
 author: Celery Platform
 """
 
 EXAMPLES = r"""
 - name: Read the tasks without a key prefix
   celery_platform.stack.unprefixed_tasks:
-    redis: {address: 127.0.0.1, port: 6379, service: redis-server.service, user: redis, passwords: ["{{ redis_requirepass }}"]}
+    server: {address: 127.0.0.1, port: 6379, service: redis-server.service, user: redis, passwords: ["{{ redis_requirepass }}"]}
     queues: [celery, mail]
 """
 
@@ -66,9 +64,9 @@ def find(client: Client, queues: list[str]) -> list[dict[str, Any]]:
 
 def main() -> None:
     """Run the module."""
-    module = AnsibleModule({"redis": SERVER, "queues": {"type": "list", "elements": "str", "required": True}}, supports_check_mode=True)
+    module = AnsibleModule({"server": SERVER, "queues": {"type": "list", "elements": "str", "required": True}}, supports_check_mode=True)
     try:
-        client = connect(module.params["redis"], timeout=TIMEOUT)
+        client = connect(module.params["server"], timeout=TIMEOUT)
         is_master = client.role() == "master"
     except (OSError, RedisError):
         # The module broker_status reports a server that is down.
