@@ -17,7 +17,7 @@ METHOD_FRAME, HEARTBEAT_FRAME, FRAME_END = 1, 8, b"\xce"
 START, TUNE, OPEN, CLOSE = (10, 10), (10, 30), (10, 40), (10, 50)
 CHANNEL_OPEN, CHANNEL_CLOSE, QUEUE_DECLARE, GET, GET_EMPTY = (20, 10), (20, 40), (50, 10), (60, 70), (60, 72)
 PASSIVE, DURABLE, HAS_CONTENT_TYPE = b"\x01", b"\x02", 0x8000
-NOT_FOUND = 404
+NOT_FOUND, RESOURCE_LOCKED = 404, 405
 #: Seconds for one reply.
 TIMEOUT = 30
 
@@ -108,11 +108,11 @@ class AmqpClient:
             return self._call(1, QUEUE_DECLARE, b"\0\0" + _short(queue) + flags + _long(arguments))[1]
 
     def counts(self, queue: str) -> tuple[int, int] | None:
-        """Return a queue's numbers of ready messages and of consumers, or None if it does not exist."""
+        """Return a queue's numbers of ready messages and of consumers, or None if it does not exist or is exclusive."""
         try:
             ready, consumers = struct.unpack(">II", self._declare(queue, PASSIVE)[-8:])
         except AmqpError as error:
-            if error.code != NOT_FOUND:
+            if error.code not in (NOT_FOUND, RESOURCE_LOCKED):
                 raise
             return None
         return ready, consumers

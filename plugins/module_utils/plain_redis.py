@@ -101,10 +101,12 @@ class PlainRedis:
         contents = Contents(workers=self.workers(), other_prefixes={prefix for prefix, _, _ in exchanges} - {self._prefix})
         bound = {queue for prefix, _, name in exchanges if prefix == self._prefix for _, _, queue in self._bindings(name)}
         foreign = tuple(prefix for prefix in contents.other_prefixes if prefix.startswith(self._prefix))
-        lists = {key.removeprefix(self._prefix) for key in self._keys(f"{_escaped(self._prefix)}*", "list") if not key.startswith(foreign)}
-        names = {re.sub(f"({SEPARATOR}|:)[1-9]$", "", name) for name in lists}
+        lists = [key for key in self._keys(f"{_escaped(self._prefix)}*", "list") if not key.startswith(foreign)]
         # A list without a binding counts as a queue only if its oldest entry is a task. Other lists can be long.
-        queues = {name for name in names | bound if not CONTROL_QUEUE.fullmatch(name) and (name in bound or self._starts_with_task(name))}
+        oldest = self._in_pages([("LINDEX", key, -1) for key in lists])
+        with_tasks = [key.removeprefix(self._prefix) for key, text in zip(lists, oldest, strict=True) if _task_name(_parsed(text))]
+        names = bound | {re.sub(f"({SEPARATOR}|:)[1-9]$", "", name) for name in with_tasks}
+        queues = {name for name in names if not CONTROL_QUEUE.fullmatch(name)}
         self.count(contents, queues, most)
         contents.queues = (queues & bound) | set(contents.waiting())
         return contents
@@ -113,8 +115,9 @@ class PlainRedis:
         keys = [self._prefix + queue + suffix for suffix in SUFFIXES]
         return [key for key, kind in zip(keys, self._client.pipeline(("TYPE", key) for key in keys), strict=True) if kind == "list"]
 
-    def _starts_with_task(self, queue: str) -> bool:
-        return any(_task_name(_parsed(self._client("LINDEX", key, -1))) for key in self._lists(queue))
+    def _in_pages(self, commands: list[tuple[str, str, Any]]) -> Iterator[Any]:
+        for offset in range(0, len(commands), PAGE):
+            yield from self._client.pipeline(commands[offset : offset + PAGE])
 
     def count(self, contents: Contents, queues: Iterable[str], most: int | None) -> None:
         """Add the tasks in these queues, and all unacknowledged tasks. At most `most` messages of each list are read."""
@@ -129,17 +132,17 @@ class PlainRedis:
         for queue in queues:
             for key in self._lists(queue):
                 length, before = self._client("LLEN", key), contents.queued[queue]
-                # From the head, where workers do not remove entries. A new entry can make this count a task twice, but miss none.
+                # Producers push at the head, so positions that count from the tail are exact once the workers have stopped.
                 offsets = range(0, min(length, most or length), PAGE)
                 for offset in offsets:
-                    for text in self._client("LRANGE", key, offset, offset + PAGE - 1):
+                    for text in self._client("LRANGE", key, -offset - PAGE, -offset - 1):
                         add(contents.queued, queue, _parsed(text))
                 if (unread := length - len(offsets) * PAGE) > 0 and contents.queued[queue] > before:
                     contents.queued[queue] += unread
                     contents.uninspected[queue] += unread
         key = f"{self._prefix}unacked"
-        for tag in self._client("HKEYS", key) if self._client("TYPE", key) == "hash" else ():
-            record = _parsed(self._client("HGET", key, tag))
+        tags = self._client("HKEYS", key) if self._client("TYPE", key) == "hash" else ()
+        for record in map(_parsed, self._in_pages([("HGET", key, tag) for tag in tags])):
             if isinstance(record, list) and len(record) == 3:
                 add(contents.unacknowledged, self._queue_of(str(record[1] or ""), str(record[2])), record[0])
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import subprocess
 from types import SimpleNamespace
 
+import amqp
 import pytest
 import redis
 import yaml
@@ -125,7 +126,7 @@ def test_unsupported_url_is_refused_without_being_repeated(url):
 
 
 @only_in_test_all
-def test_dry_run_reads_classic_queues_and_leaves_their_messages_in_order(tmp_path, rabbitmq):
+def test_dry_run_reads_classic_queues_and_leaves_their_messages_in_order(tmp_path, rabbitmq, request):
     url, control = rabbitmq
     old = PlainCelery(tmp_path, broker_url=url.replace("@", ":guest@"), broker_transport_options={"confirm_publish": True})
     code = """
@@ -134,6 +135,10 @@ send(queue=Queue("celery", routing_key="celery", queue_arguments={"x-queue-type"
 value = [*send_backlog(), note.apply_async(("x" * 300000,), queue="mail", serializer="pickle").id]
 """
     sent = old.run(code)
+    other = amqp.Connection(url.split("@")[1].split("/")[0], virtual_host=url.rpartition("/")[2])
+    other.connect()
+    request.addfinalizer(other.close)
+    other.channel().queue_declare("replies", exclusive=True)
 
     def rabbitmqctl(command, **_):
         try:
