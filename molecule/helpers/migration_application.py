@@ -75,7 +75,8 @@ def send_backlog():
 
 
 def send_hold(path):
-    record("accepted", hold.delay(path).id)
+    record("accepted", id := hold.delay(path).id)
+    return id
 
 
 def keep_sending(stop_file, countdown):

@@ -56,7 +56,7 @@ from ansible.module_utils.basic import AnsibleModule
 
 Unit = dict[str, str]
 
-PROPERTIES = "Id,LoadState,ActiveState,UnitFileState,FragmentPath,DropInPaths,ControlGroup,ExecStart"
+PROPERTIES = "Id,LoadState,ActiveState,UnitFileState,FragmentPath,DropInPaths,ControlGroup,MainPID,ExecStart"
 NAME = re.compile(r"\w[\w:.@\\-]*")
 #: Every unit that the roles write or configure has one of these drop-ins.
 OWN_DROP_IN = re.compile(r"/(celery-)?platform\.conf\b")
@@ -95,17 +95,25 @@ def is_protected(unit: Unit) -> bool:
     return bool(OWN_DROP_IN.search(unit["DropInPaths"]) or BROKER.match(unit["Id"]))
 
 
+def members(unit: Unit) -> list[int]:
+    """Return the processes in a unit's control group. Its directory in /sys depends on the cgroup version, so /proc is searched."""
+    group, found = re.compile(rf"(?m):{re.escape(unit['ControlGroup'])}(/|$)"), []
+    for path in Path("/proc").glob("[0-9]*") if unit["ControlGroup"] else ():
+        with suppress(OSError):
+            found += [int(path.name)] if group.search((path / "cgroup").read_text(errors="replace")) else []
+    return found
+
+
 def main_processes(unit: Unit) -> list[int]:
     """Return the unit's Python processes that no other Python process of the unit has started. A wrapper script is skipped."""
     parents, python = {}, set()
-    for listing in Path(f"/sys/fs/cgroup{unit['ControlGroup']}").rglob("cgroup.procs") if unit["ControlGroup"] else ():
-        for pid in map(int, listing.read_text().split()):
-            with suppress(OSError):
-                parents[pid] = int(Path(f"/proc/{pid}/stat").read_text(errors="replace").rpartition(")")[2].split()[1])
-                # The link `exe` needs CAP_SYS_PTRACE, and setproctitle rewrites the command line.
-                program = Path(f"/proc/{pid}/cmdline").read_bytes().partition(b"\0")[0]
-                if re.match(rb"(\S*/)?(python|pypy)[\d.]*( |$)|\[celery", program):
-                    python.add(pid)
+    for pid in members(unit):
+        with suppress(OSError):
+            parents[pid] = int(Path(f"/proc/{pid}/stat").read_text(errors="replace").rpartition(")")[2].split()[1])
+            # The link `exe` needs CAP_SYS_PTRACE, and setproctitle rewrites the command line.
+            program = Path(f"/proc/{pid}/cmdline").read_bytes().partition(b"\0")[0]
+            if re.match(rb"(\S*/)?(python|pypy)[\d.]*( |$)|\[celery", program):
+                python.add(pid)
 
     def has_python_ancestor(pid: int) -> bool:
         return pid in parents and (parents[pid] in python or has_python_ancestor(parents[pid]))
@@ -151,6 +159,12 @@ def retire(module: AnsibleModule, units: list[Unit]) -> bool:
     enabled, running = list(filter(is_enabled, units)), list(filter(is_running, units))
     if module.check_mode:
         return bool(enabled or running)
+    # The fallback for containers would abort the running tasks of these units.
+    direct = [unit for unit in running if re.search(r"path=\S*/(celery|python[\d.]*) ", unit.get("ExecStart", ""))]
+    if hidden := [unit["Id"] for unit in direct if unit["MainPID"] != "0" and not main_processes(unit)]:
+        module.fail_json(
+            msg=f"Cannot find the processes of {hidden[0]} for a warm shutdown. Stop it yourself, and run the migration again."
+        )
     for unit in enabled:
         disable(module, unit)
     if running:

@@ -68,6 +68,8 @@ class Migration(OperatedSite):
 
     def __init__(self, folder: Path, start: str) -> None:
         self.start = start
+        #: The IDs of some tasks that were sent before the migration.
+        self.early: dict[str, str] = {}
         self.on_rabbitmq = start == "rabbitmq"
         super().__init__(folder, "rabbitmq" if self.on_rabbitmq else "redis")
         shutil.copy(HELPERS / "migration_application.py", self.source / "shop.py")
@@ -161,7 +163,7 @@ def prepare(site: Migration) -> None:
     finished = site.old("send")
     site.early = {"result": finished, "chord": site.old("send_chord")}
     site.old("send_backlog")
-    site.old("send_hold", DROP_IN)
+    site.early["running"] = site.old("send_hold", DROP_IN)
     wait_for("the old worker", lambda: len(site.ran()) == 2, every=1)
     call = shlex.quote(json.dumps(["keep_sending", ["/srv/shop/stop", 30]]))
     site.ssh(f"systemd-run --unit=producer --working-directory=/srv/shop sh -c {shlex.quote(f'echo {call} | {OLD} python3 shop.py')}")
@@ -188,6 +190,7 @@ def migrate(site: Migration) -> None:
         site.type(f"{MIGRATE} -e migrate_sure=yes -e migrate_stop_timeout=1", refused="celery.service.* did not stop within 1 seconds")
     output = site.type(f"{MIGRATE} -e migrate_sure=yes")
     print(*re.findall("Moved: .*", output))
+    assert site.early["running"] in site.ran()
     assert "mail: 22" in output
     assert site.ssh(UNITS).replace("failed", "inactive").split() == ["inactive", "disabled", "inactive", "linked"]
     site.ssh(f"test ! -e {DROP_IN} && systemctl is-active celery-shop-beat")
@@ -197,7 +200,7 @@ def collect_late_tasks(site: Migration) -> None:
     site.type("status", refused=r"The old broker of shop has \d+ tasks in celery, which no worker reads")
     site.ssh("touch /srv/shop/stop; while systemctl is-active producer; do sleep 1; done")
     late_chord = site.old("send_chord")
-    if not site.on_rabbitmq:
+    if site.start == "redis-without-password":
         settings = site.settings
         site.settings = {name: value for name, value in settings.items() if not name.startswith("migrate_")}
         site.edit()
@@ -206,6 +209,10 @@ def collect_late_tasks(site: Migration) -> None:
         site.settings = settings
         site.edit()
     site.type(f"{MIGRATE} -e migrate_sure=yes")
+    check_results(site, late_chord)
+
+
+def check_results(site: Migration, late_chord: str) -> None:
     accepted = site.wait_for_all_tasks()
     assert changes(site.type(f"{MIGRATE} -e migrate_sure=yes")) == 0
     site.type(f"{MIGRATE} -e migrate_sure=yes -e migrate_follow=1")
@@ -218,7 +225,7 @@ def collect_late_tasks(site: Migration) -> None:
 def go_back(site: Migration) -> None:
     site.type("drain HOST=one")
     site.old("send_backlog")
-    site.old("send", 60)
+    site.old("send", 20)
     passwords = f"{PASSWORD}\n{PASSWORD}\n"
     site.ssh(f"celery-exec celery-platform move-tasks --from {site.broker} --results {site.backend}", stdin=passwords)
     user = "--user administrator" if site.on_rabbitmq else ""
