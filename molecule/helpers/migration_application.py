@@ -13,8 +13,6 @@ from celery import Celery, chord
 from kombu.exceptions import OperationalError
 
 RECORDS = Path(os.environ.get("RECORDS", "/var/lib/celery/shop"))
-#: A result unsubscribes when it is garbage collected. With redis-py 6.1, that can deadlock a producer that is reconnecting.
-SENT = []
 
 app = Celery("shop")
 if "OLD" in os.environ:
@@ -57,7 +55,6 @@ def send(countdown=0, **options):
     """Send a task, and return its ID."""
     result = note.apply_async((time.time() + countdown,), **options | ({"countdown": countdown} if countdown else {}))
     record("accepted", result.id)
-    SENT.append(result)
     return result.id
 
 

@@ -38,6 +38,8 @@ WORKERS = {
 INSTALL = """set -e
 DEBIAN_FRONTEND=noninteractive apt-get install -qy --no-install-recommends redis-server python3-celery python3-redis $1 >/dev/null 2>&1
 systemctl start redis-server
+# Stands in for the upgrade of redis-py 6.1.0 that the guide asks for.
+sed -i 's/self._lock = threading.Lock()/self._lock = threading.RLock()/' /usr/lib/python3/dist-packages/redis/client.py
 useradd --system deploy
 install -d -o deploy /srv/shop
 install -o deploy /dev/null /srv/shop/ran
