@@ -26,7 +26,7 @@
 
     - name: Check that the application is known
       ansible.builtin.assert:
-        that: __plain_host | length > 0
+        that: __site_plain_host | length > 0
         fail_msg: >-
           Set migrate_application in group_vars/all to an application that has a host in celery_worker. The inventory has:
           {{ site_applications | map(attribute='name') | join(', ') or 'none' }}.
@@ -43,7 +43,7 @@
           Set migrate_broker_url and migrate_result_backend in group_vars/all. Use "" for the latter if there are no results in Redis.
           migrate_follow and migrate_stop_timeout are optional, and must be whole seconds. See docs/migration.md.
         quiet: true
-      when: __plain_is_host
+      when: __site_plain_is_host
 
     - name: Read the old units
       celery_platform.stack.plain_celery_units:
@@ -61,7 +61,7 @@
     - name: Show the old deployment
       ansible.builtin.debug:
         msg: "{{ __plain.report | join('\n') }}"
-      when: __plain_is_host and __plain.report | length > 0
+      when: __site_plain_is_host and __plain.report | length > 0
 
     - name: Check that the old deployment can be migrated
       ansible.builtin.fail:
@@ -70,7 +70,7 @@
           {% for problem in __plain.problems %}
           - {{ problem }}
           {% endfor %}
-      when: __plain_is_host and __plain.problems | length > 0
+      when: __site_plain_is_host and __plain.problems | length > 0
 
     # Only a complete deploy writes the record, so an interrupted deploy is repeated.
     - name: Read whether the host has been deployed
@@ -84,7 +84,7 @@
     - name: Read whether the application has been deployed
       celery_platform.stack.celery_deployed:
       become: true
-      when: __plain_is_host
+      when: __site_plain_is_host
       register: __migrate_deployed
 
     # A later run only collects late tasks, and must not deploy new code or settings as a side effect.
@@ -95,7 +95,7 @@
         __migrate_deploys: "{{ __confirmed and __is_new }}"
       vars:
         __confirmed: "{{ migrate_sure | default(false) | bool and not ansible_check_mode }}"
-        __is_new: "{{ __plain_name not in hostvars[__plain_host].__migrate_deployed.applications
+        __is_new: "{{ __site_plain_name not in hostvars[__site_plain_host].__migrate_deployed.applications
           or site_assigned_hosts | map('extract', hostvars) | rejectattr('__migrate_record.stat.exists') | length > 0 }}"
       run_once: true
 
@@ -138,7 +138,7 @@
     - name: Stop the old units, and check the broker again
       when: __migrate_confirmed
       vars:
-        __problems: "{{ hostvars[__plain_host].__plain.problems }}"
+        __problems: "{{ hostvars[__site_plain_host].__plain.problems }}"
       block:
         - name: Stop and disable the old units
           celery_platform.stack.plain_celery_units:
@@ -228,12 +228,12 @@
     - name: Move the old tasks and results
       celery_platform.stack.plain_celery_move:
         application: "{{ celery_app_name }}"
-        broker: "{{ __plain_broker }}"
-        results: "{{ __plain_results }}"
+        broker: "{{ __site_plain_broker }}"
+        results: "{{ __site_plain_results }}"
         ignore_queues: "{{ migrate_ignore_queues | default([]) }}"
         follow: "{{ migrate_follow | default(0) }}"
       become: true
-      when: __migrate_confirmed and __plain_is_host
+      when: __migrate_confirmed and __site_plain_is_host
       register: __migrate_moved
 
     - name: Show the moved tasks

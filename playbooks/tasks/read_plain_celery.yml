@@ -11,10 +11,10 @@
 
 - name: Read the old broker and result backend
   celery_platform.stack.plain_celery_info:
-    broker: "{{ __plain_broker }}"
-    results: "{{ __plain_results }}"
+    broker: "{{ __site_plain_broker }}"
+    results: "{{ __site_plain_results }}"
     stage: "{{ __plain_stage }}"
-    queues: "{{ __plain_application.queues }}"
+    queues: "{{ __site_plain_application.queues }}"
     old_queues: "{{ migrate_queues | default([]) }}"
     ignore_queues: "{{ migrate_ignore_queues | default([]) }}"
     other_workers: "{{ migrate_other_workers | default(0) }}"
@@ -34,5 +34,5 @@
   become: true
   when:
     - migrate_broker_url is defined
-    - __plain_is_host
+    - __site_plain_is_host
   register: __plain
