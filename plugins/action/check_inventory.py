@@ -127,7 +127,9 @@ class ActionModule(ActionBase):
             problems.add((Place(shown(inventory / "group_vars/all/vault.yml"), 0), text))
         if not problems:
             return result
-        message = [f"{shown(inventory)} is not ready. Nothing was changed, and no host was contacted."]
+        # playbooks/hosts.yml has looked at the inventory's other hosts.
+        contact = ", and no host was contacted" if len(members) == len(variables["groups"]["all"]) else ""
+        message = [f"{shown(inventory)} is not ready. Nothing was changed{contact}."]
         file = ""
         for place, text in sorted(problems):
             if place.file != file:

@@ -6,6 +6,7 @@ DOCUMENTATION:
   description:
     - Accepts a path, a Git URL with or without the prefix C(git+), or Git's short form for SSH, C(git@host:org/repo.git).
     - A repository may be followed by C(@version) and C(#subdirectory=path), as in pip. C(#egg=name) is ignored.
+  positional: _input
   options:
     _input:
       description: The value of C(celery_app_source).

@@ -4,6 +4,7 @@ DOCUMENTATION:
   author: Celery Platform
   short_description: Return queues as a list
   description: Wraps a single queue name in a list. A string is never split.
+  positional: _input
   options:
     _input:
       description: A queue name, or a list of queues.

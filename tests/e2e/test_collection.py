@@ -62,7 +62,7 @@ def newest_ansible(tmp_path):
     """The commands of the newest ansible-core, which needs a newer Python than the pinned version."""
     uv, venv = Path(sys.executable).with_name("uv"), tmp_path / "venv"
     subprocess.run([uv, "venv", "--quiet", "--python", ">=3.13", venv], check=True)
-    subprocess.run([uv, "pip", "install", "--quiet", "--python", venv, "pip", "ansible", "--upgrade-package", "ansible-core"], check=True)
+    subprocess.run([uv, "pip", "install", "--quiet", "--python", venv, "pip", "ansible"], check=True)
     subprocess.run([uv, "pip", "install", "--quiet", "--python", venv, "--upgrade", "ansible-core"], check=True)
     return venv / "bin"
 
@@ -70,7 +70,7 @@ def newest_ansible(tmp_path):
 def test_git_url_deploys_with_the_newest_ansible_and_finds_a_host_that_left(tmp_path, newest_ansible):
     project = Project(tmp_path, newest_ansible)
     project.install(f"git+file://{REPOSITORY}")
-    print(project.run("ansible", "--version").splitlines()[0])
+    print(re.findall(r"core [\d.]+", project.run("ansible", "--version")))
     groups = {"redis": ["one"], "celery_worker": ["one"], "celery_beat": ["one"], "web": ["other"]}
     with lab(project, ["one", "other"], groups, firewall_state="started", celery_platform_firewall_state="present"):
         project.play(PREFIX + "site", "--check")

@@ -81,7 +81,7 @@ def inventory(tmp_path: Path) -> Path:
     folder = tmp_path / "inventories/shop"
     (folder / "group_vars/all").mkdir(parents=True)
     subprocess.run(["git", "init", "--quiet", tmp_path], check=True)
-    (folder / "hosts.yml").write_text("all:\n  hosts:\n    one:\n      ansible_host: 127.0.0.9\n      ansible_port: 9\n")
+    (folder / "hosts.yml").write_text("redis:\n  hosts:\n    one:\n      ansible_host: 127.0.0.9\n      ansible_port: 9\n")
     return folder
 
 

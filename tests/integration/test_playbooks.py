@@ -164,3 +164,14 @@ def test_a_lab_is_removed_without_the_password_of_its_vault(inventory: Path) -> 
     removed = run(["make", "destroy", f"INVENTORY={inventory}"], REPOSITORY)
     assert removed.returncode == 0, removed.stdout + removed.stderr
     assert not (inventory / "lab.yml").exists()
+
+
+def test_migration_runs_every_step_of_a_deploy():
+    site, migration = (
+        sorted(
+            Path(entry["import_playbook"]).name for entry in yaml.safe_load((REPOSITORY / name).read_text()) if "import_playbook" in entry
+        )
+        for name in ("playbooks/site.yml", "playbooks/operations/migrate.yml")
+    )
+
+    assert migration == sorted([*site, "hosts.yml"])
