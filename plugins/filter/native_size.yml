@@ -7,7 +7,7 @@ DOCUMENTATION:
     - A size that the program already accepts is not changed. Neither is a value that is not a size, such as C(80%).
     - Units are powers of 1024, except where the program defines them as powers of 1000. These are C(k), C(m), C(g) and C(t) for Redis, and
       C(kB), C(MB), C(GB) and C(TB) for RabbitMQ.
-  positional: program
+  positional: _input, program
   options:
     _input:
       description: A number of bytes, or a number with a unit such as C(512Mi), C(512m), C(2GB) or C(1.5 GiB).
