@@ -65,7 +65,9 @@
     - name: Check that the fault does not affect the controller
       ansible.builtin.assert:
         that: not __drill_in_lab or __drill_fault != 'broker_disk_full'
-        fail_msg: The fault broker_disk_full cannot run in a lab, because it would fill this machine's disk. Choose another fault.
+        fail_msg: >-
+          {{ 'FAULT=broker_disk_full' | celery_platform.stack.commands('drill') }} cannot run in a lab, because it would fill this
+          machine's disk. Choose another fault.
         quiet: true
       run_once: true
 

@@ -21,11 +21,13 @@
       - {{ finding.text }}
       {% endfor %}
 
-      To continue anyway and abandon this data, run the command again with {{ ('ABANDON=' ~ __applications | join(','))
-        | celery_platform.stack.commands('deploy') }}.
-      With ansible-playbook, the variable is site_abandon_data.
+      To continue anyway and abandon this data, run the command again with {{ __option | celery_platform.stack.commands('deploy') }}
+      {%- if __option == __option | celery_platform.stack.commands('deploy') %},
+      or pass -e '{{ {"site_abandon_data": __applications} | to_json }}' to ansible-playbook
+      {%- endif %}.
   vars:
     __applications: "{{ __stored_refused | map(attribute='application') | unique }}"
+    __option: ABANDON={{ __applications | join(',') }}
   when: __stored_refused | length > 0
   run_once: true
 
