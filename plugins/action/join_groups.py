@@ -24,6 +24,8 @@ GROUPS = {name: name for name in ("celery_beat", "celery_producer", "celery_work
 GROUPS["celery_app"] = "celery_platform_app"
 #: The host variable that lists the groups and variables that this plugin added.
 ADDED = "__common_added"
+#: The variable in which the step `plan` is registered.
+PLAN = "__common_play"
 
 
 @functools.cache
@@ -38,21 +40,36 @@ class ActionModule(add_host.ActionModule):
     BYPASS_HOST_LOOP = False
 
     def run(self, tmp: str | None = None, task_vars: dict[str, Any] | None = None) -> dict[str, Any]:
-        """Return the hosts that must be added, or add one of them.
+        """Return the groups that this host must join, or carry out the step `join` or `publish`.
 
         Raises:
             AnsibleActionFail: if the play contradicts the inventory.
         """
         self._vars = task_vars or {}
         self._host = self._vars["inventory_hostname"]
-        groups = list(self._missing_groups())
-        if host := self._task.args.get("host"):
-            settings = dict(self._play_settings(host))
-            added = [*self._inventory_values(host).get(ADDED, []), *groups, *settings]
-            self._task.args = {"name": host, "groups": groups, ADDED: added} | settings
-            return dict(super().run(tmp, task_vars))
-        self._check_aliases()
-        return {"changed": False, "hosts": [self._host, *(self._absent_hosts() if groups else ())]}
+        if (step := self._task.args.get("step", "plan")) == "plan":
+            self._check_aliases()
+            return {"changed": False, "groups": list(self._missing_groups()), "hosts": self._play_hosts(), "task": self._task._uuid}
+        if step == "publish":
+            host, groups, settings = self._host, [], dict(self._play_settings(self._host))
+        else:
+            host = self._task.args["host"]
+            groups, settings = self._membership(host)
+        added = [*self._inventory_values(host).get(ADDED, []), *groups, *settings]
+        self._task.args = {"name": host, "groups": groups, ADDED: added} | settings
+        return dict(super().run(tmp, task_vars))
+
+    def _membership(self, host: str) -> tuple[list[str], dict[str, Any]]:
+        """Return the groups of one of the play's hosts, and the settings that it cannot publish itself."""
+        own = self._vars[PLAN]
+        if host in self._vars["ansible_play_batch"]:
+            # A host that skips the role has no plan from this task.
+            plan = self._inventory_values(host).get(PLAN, {})
+            return list(plan["groups"] if plan.get("task") == own["task"] else ()), {}
+        if self._task.args.get("optional"):
+            return [], {}
+        # The host is unreachable, excluded by --limit or in another batch. Without it, a replica would be configured as the only server.
+        return list(own["groups"]), dict(self._play_settings(host))
 
     def _inventory_values(self, host: str) -> Mapping[str, Any]:
         return dict(self._vars["hostvars"].raw_get(host))
@@ -71,19 +88,15 @@ class ActionModule(add_host.ActionModule):
                     f"Add {self._host} to that group, or rename the group if it has another purpose. Nothing was changed."
                 )
 
-    def _absent_hosts(self) -> list[str]:
-        """Return the play's hosts that do not run this task: unreachable, excluded by --limit, or in another batch.
-
-        They are members too. Without them, a replica would be configured as the only server.
-        """
+    def _play_hosts(self) -> list[str]:
+        """Return the hosts of the play's pattern, regardless of --limit."""
         inventory = InventoryManager(self._loader, parse=False)
         for group, members in self._vars["groups"].items():
             inventory.add_group(group)
             for member in members:
                 inventory.add_host(member, group)
         pattern = self._templar.template(self._task.get_play().hosts)
-        hosts = [host.name for host in inventory.get_hosts(pattern)]
-        return [host for host in hosts if host not in self._vars["ansible_play_batch"]]
+        return [host.name for host in inventory.get_hosts(pattern)]
 
     def _play_settings(self, host: str) -> Iterator[tuple[str, Any]]:
         """Yield the settings that the play or a role parameter sets. The roles read other hosts' settings from hostvars, which lacks these.

@@ -124,5 +124,6 @@ def test_readme_play_deploys_sentinel_and_a_limit_keeps_the_replicas(project):
         project.write({"playbook.yml": readme_plays("redis_sentinel")})
 
         assert project.play("playbook.yml")
-        assert project.play("playbook.yml", "--limit=two") == []
+        output = project.run("ansible-playbook", "playbook.yml", "--limit=two", "--diff")
+        assert "changed=0" in output, output
         assert shell(project, "two", "grep -c known-replica /var/lib/redis/sentinel-state.conf").strip() == "2"

@@ -117,3 +117,20 @@ def test_every_play_prepares_ansible_before_it_names_a_module():
             if "ansible.builtin.import_role" in task:
                 break
             assert not any(key.startswith("celery_platform.") for key in task), file
+
+
+@pytest.mark.parametrize("limit", ["all", "b,d"])
+def test_groups_of_a_users_play_have_the_inventorys_order(project, limit):
+    tasks = """
+- hosts: cache
+  gather_facts: false
+  vars: {redis_port: 7000}
+  tasks:
+    - include_role: {name: celery_platform.stack.common, tasks_from: join.yml, rolespec_validate: false}
+      vars: {common_roles: [redis]}
+      when: inventory_hostname != 'd'
+    - debug: {msg: "{{ groups.redis | join }} {{ groups.redis | map('celery_platform.stack.setting_of', 'redis_port', hostvars) | sum }}"}
+"""
+    project.write({"inventory/hosts.ini": "[cache]\nc\nb\nd\na\n", "site.yml": tasks})
+
+    assert "cba 21000" in project.run("ansible-playbook", "site.yml", "-l", limit, ANSIBLE_COLLECTIONS_PATH=str(REPOSITORY / "collections"))
