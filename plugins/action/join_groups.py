@@ -50,6 +50,7 @@ class ActionModule(add_host.ActionModule):
         if (step := self._task.args.get("step", "plan")) == "plan":
             self._check_aliases()
             return {"changed": False, "groups": list(self._missing_groups()), "hosts": self._play_hosts(), "task": self._task._uuid}
+        groups: list[str]
         if step == "publish":
             host, groups, settings = self._host, [], dict(self._play_settings(self._host))
         else:
