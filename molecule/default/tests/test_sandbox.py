@@ -72,7 +72,8 @@ def sandbox(allowed: list[str]) -> str:
     """Return the sandbox as the role writes it, for a service without settings and credentials."""
     folders = [REPOSITORY / "roles" / role / "templates" for role in ("celery_app", "common")]
     environment = jinja2.Environment(loader=jinja2.FileSystemLoader(folders), trim_blocks=True, undefined=jinja2.ChainableUndefined)
-    environment.filters |= {**escape.FilterModule().filters(), "comment": str, "regex_replace": str, "combine": combine, "flatten": flatten}
+    environment.filters |= {f"celery_platform.stack.{name}": function for name, function in escape.FilterModule().filters().items()}
+    environment.filters |= {"comment": str, "regex_replace": str, "combine": combine, "flatten": flatten}
     environment.filters["bool"] = bool
     settings = {"celery_app_name": "orders", "celery_app_user": "celery-orders", "celery_app_sandbox_allow": allowed}
     settings |= {"celery_app_umask": "0077", "__celery_app_directory_mode": "0750"}
