@@ -12,6 +12,7 @@ import pytest
 from ansible_collections.celery_platform.stack.plugins.action import check_inventory
 
 from helpers import REPOSITORY
+from helpers.targets import only_in_test_all
 
 BIN = Path(sys.executable).parent
 
@@ -150,6 +151,7 @@ def test_examples_are_found_however_deep_and_no_secret_is_shown(inventory: Path)
     ]
 
 
+@only_in_test_all
 def test_a_vault_in_plain_text_that_git_knows_stops_the_run(inventory: Path) -> None:
     vault = inventory / "group_vars/all/vault.yml"
     (inventory.parent / "password").write_text("x")
