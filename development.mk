@@ -36,7 +36,7 @@ lint: check-python ## Run linters and type checks
 	@if command -v actionlint >/dev/null; then actionlint; else echo "The GitHub workflows were not linted: actionlint is not installed."; fi
 
 # Debian's packages that tests need on this machine: servers and tools that they start, among them openssl for certificates and
-# promtool for alert rules, and a browser, which is told the lab's authority (certutil). Installed as if systemd were away, so that
+# promtool for alert rules, and a browser that trusts the lab's CA (certutil). Installed with SYSTEMD_OFFLINE, so that
 # the packages' own services do not start.
 PACKAGES := age redis-server rabbitmq-server openssl prometheus prometheus-alertmanager nginx logrotate openssh-client \
             chromium chromium-driver libnss3-tools

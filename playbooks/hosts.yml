@@ -32,6 +32,7 @@
       timeout: 60
       check_mode: false
       changed_when: false
+      # A missing connection plugin or password for one of these hosts must not stop the run.
       ignore_errors: true
       ignore_unreachable: true
       register: __earlier_run

@@ -3,7 +3,7 @@ DOCUMENTATION:
   name: ports_of_group
   author: Celery Platform
   short_description: List a service's port on each host of a group
-  description: The order is that of P(celery_platform.stack.addresses_of_group#filter).
+  description: The order matches P(celery_platform.stack.addresses_of_group#filter).
   positional: _input, variable, default, groups, hostvars
   options:
     _input:

@@ -45,7 +45,7 @@ def connect_redis(url: str, password: str) -> Any:
     """Return a client for a Redis URL. TLS uses the system's CA certificates.
 
     Raises:
-        BadSettings: if the URL is not that of a single Redis server, or contains a password or options.
+        BadSettings: if the URL does not name a single Redis server, or contains a password or options.
     """
     parts = _split(url, "redis", "rediss")
     if not re.fullmatch(r"/?\d*", parts.path):
@@ -224,7 +224,7 @@ def open_broker(url: str, password: str, prefix: str) -> Iterator[PlainBroker]:
     """Connect to a broker. `prefix` is Redis' `global_keyprefix`.
 
     Raises:
-        BadSettings: if the URL is not that of a single Redis or RabbitMQ server, or contains a password or options.
+        BadSettings: if the URL does not name a single Redis or RabbitMQ server, or contains a password or options.
     """
     if url.startswith("redis"):
         with connect_redis(url, password) as client:
