@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+
 import pytest
 from ansible.plugins.loader import init_plugin_loader
+from celery import _state
 
 from helpers import REPOSITORY
 from helpers.targets import default_selection
@@ -13,6 +16,14 @@ init_plugin_loader([str(REPOSITORY / "collections")])
 
 #: Directory name: the markers of the tests below it.
 TIERS = {"unit": ["unit"], "integration": ["integration"], "e2e": ["e2e", "slow"], "vm": ["vm", "slow"], "molecule": ["e2e"]}
+
+
+@pytest.fixture(autouse=True)
+def _restore_current_app() -> Iterator[None]:
+    """Keep a test's Celery application from being the current one in later tests, where unpickling and shared tasks would use it."""
+    current, default = _state._tls.current_app, _state.default_app
+    yield
+    _state._tls.current_app, _state.default_app = current, default
 
 
 def pytest_configure(config: pytest.Config) -> None:

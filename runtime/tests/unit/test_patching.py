@@ -82,5 +82,7 @@ def test_backend_mixin_applies_to_its_own_kind_and_stays_out_of_pickles(url, pla
     assert isinstance(app.backend, Marked) == (plain is RedisBackend)
     assert (type(app.backend).__module__, type(app.backend).__name__) == (plain.__module__, plain.__name__)
     assert b"celery_platform" not in (pickled := pickle.dumps(app.AsyncResult("id")))
+    # Unpickling configures the backend from the current application.
+    Celery().set_current()
     assert type(pickle.loads(pickled).backend) is plain
     assert not isinstance(Celery(backend=url, set_as_current=False).backend, Marked)
