@@ -12,3 +12,6 @@ RETRY_ONCE = {"max_retries": 1, "interval_start": 0.1}
 
 #: The name of the dead letter queue in RabbitMQ, and the base of the dead letter keys in Redis.
 DEAD_LETTERS = "dead-letters"
+
+#: Celery's exchange for events, and the routing key of the event that follows each published task.
+EVENT_EXCHANGE, TASK_SENT_KEY = "celeryev", "task.sent"

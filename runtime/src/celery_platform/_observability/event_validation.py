@@ -20,7 +20,7 @@ logger = logging.getLogger("celery_platform.events")
 
 #: Maximum characters of a repr (Celery itself truncates it at 1024) and of a traceback.
 MAX_REPR_LENGTH, MAX_TRACEBACK_LENGTH = 2000, 10_000
-#: Maximum events in one message. Workers send batches of 24 (celery/events/dispatcher.py).
+#: Maximum events in one message. Workers send smaller batches (task_events.py).
 MAX_EVENTS = 1000
 #: Maximum combinations of worker, event type and task name that a monitor tracks. Flower creates a metric for each.
 MAX_KINDS = 100_000

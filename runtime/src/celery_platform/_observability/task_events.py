@@ -18,6 +18,10 @@ if TYPE_CHECKING:
 
 #: Seconds that an event is buffered so that others can join its batch.
 BATCH_DELAY = 0.1
+#: The most events in a batch. Celery's own limit of 24 makes the event loop wait for the broker after every eighth task.
+BATCH_SIZE = 250
+#: Characters of an exception and its traceback above which an event ends its batch, so that a batch stays below about 1 MiB.
+LARGE_EVENT = 4000
 
 
 def install(app: Celery, settings: Settings) -> None:
@@ -38,17 +42,21 @@ def add_name_and_queue() -> None:
 class _DescribedRequest(Request):
     _failure_sent = False
 
-    def send_event(self, type: str, **fields: Any) -> Any:
+    def send_event(self, type: str, **fields: Any) -> None:
         if type == "task-failed":
             # At the hard time limit, Celery sends this event twice.
             if self._failure_sent:
-                return None
+                return
             self._failure_sent = True
+        size = 0
         for name, limit in (("exception", MAX_ERROR_LENGTH), ("traceback", MAX_TRACEBACK_LENGTH)):
             if isinstance(fields.get(name), str):
                 fields[name] = shortened(fields[name], limit)
+                size += len(fields[name])
         queue = DELAY_PREFIX.sub("", self.delivery_info.get("routing_key") or "")
-        return super().send_event(type, **{"name": self.name, "queue": queue} | fields)
+        super().send_event(type, **{"name": self.name, "queue": queue} | fields)
+        if size > LARGE_EVENT and self.eventer and self.eventer.enabled:
+            self.eventer.flush()
 
 
 class EventBatches(bootsteps.StartStopStep):
@@ -69,8 +77,9 @@ class EventBatches(bootsteps.StartStopStep):
         """Take over the dispatcher's callback for a buffered event. Timers of an earlier connection may be gone."""
         self.scheduled = False
         if consumer.hub and consumer.event_dispatcher:
+            consumer.event_dispatcher.buffer_limit = BATCH_SIZE
             # Other threads may call it, and must not touch the timer.
-            consumer.event_dispatcher.on_send_buffered = lambda: consumer.hub.call_soon(self._schedule, consumer)
+            consumer.event_dispatcher.on_send_buffered = lambda: self.scheduled or consumer.hub.call_soon(self._schedule, consumer)
 
     def shutdown(self, consumer: Consumer) -> None:
         """Send the buffered events before the connection closes."""

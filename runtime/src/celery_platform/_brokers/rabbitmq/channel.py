@@ -16,7 +16,9 @@ from kombu.transport import pyamqp
 
 from celery_platform._brokers.errors import TooLarge
 from celery_platform._brokers.rabbitmq.decoding import with_valid_routing_key
+from celery_platform._brokers.rabbitmq.unconfirmed import UnconfirmedChannel
 from celery_platform._compat import extensions
+from celery_platform._core.constants import EVENT_EXCHANGE, TASK_SENT_KEY
 from celery_platform._core.messages import BROKER_HISTORY
 from celery_platform.settings import Settings
 
@@ -57,6 +59,10 @@ class ReplyTimeout(extensions.Wrapper):
             if connection is not None:
                 connection.collect()
             raise
+
+
+class EventChannel(ReplyTimeout, UnconfirmedChannel):
+    """A connection's channel for `task-sent` events."""
 
 
 class Message(pyamqp.Message):
@@ -115,6 +121,8 @@ class Channel(ReplyTimeout, pyamqp.Channel):
         second pass through a delay queue as a cycle. It holds such a message permanently, and 32 of them block the whole queue.
         Can be removed together with support for RabbitMQ 3.
 
+        A `task-sent` event is not confirmed once RabbitMQ has accepted one on this connection, so sending a task takes one round trip.
+
         Raises:
             TimeoutError: if no confirmation arrived in time. kombu treats this as a lost connection, and retries.
             amqp.exceptions.MessageNacked: if the queue refuses the message, for example without a quorum. kombu retries.
@@ -128,12 +136,25 @@ class Channel(ReplyTimeout, pyamqp.Channel):
             message.properties["application_headers"] = {name: value for name, value in headers.items() if name not in BROKER_HISTORY}
         if "task" in headers:
             message.properties.pop("expiration", None)
+        is_sent_event = (options.get("exchange"), options.get("routing_key")) == (EVENT_EXCHANGE, TASK_SENT_KEY)
         if self.connection is not None and "exchange" in options:
             options["exchange"] = self.connection.entrances.get(options["exchange"], options["exchange"])
         if self.connection is not None and (size := CONTENT_HEADER + len(message._serialize_properties())) > self.connection.frame_max:
             raise TooLarge(f"The message headers ({size} bytes) exceed RabbitMQ's frame_max of {self.connection.frame_max} bytes")
         # Without a connection, py-amqp raises the error that makes kombu reconnect.
         timeout = confirm_timeout or options.get("timeout") or getattr(self.connection, "confirm_timeout", None)
+        if not is_sent_event or self.connection is None:
+            return self._publish_and_wait(message, timeout, options)
+        connection = self.connection
+        if connection.event_channel and connection.event_channel.is_open:
+            connection.event_channel.send(message, options["exchange"], TASK_SENT_KEY)
+            return None
+        result = self._publish_and_wait(message, timeout, options)
+        connection.event_channel = EventChannel(connection)
+        connection.event_channel.open()
+        return result
+
+    def _publish_and_wait(self, message: Any, timeout: float | None, options: dict[str, Any]) -> Any:
         returned: list[Exception] = []
 
         def on_return(error: Exception, *_: object) -> None:

@@ -14,13 +14,14 @@ from celery import Celery
 from kombu import transport
 from kombu.transport import pyamqp
 
-from celery_platform._brokers.rabbitmq.channel import Channel, ReplyTimeout, installed
+from celery_platform._brokers.rabbitmq.channel import Channel, EventChannel, ReplyTimeout, installed
 from celery_platform._brokers.rabbitmq.decoding import decode_any_properties
 from celery_platform._core import patches, patching
 from celery_platform.settings import Settings
 
 #: The library methods that this transport overrides. If a library dropped one, the override would silently never run.
 OVERRIDDEN = (
+    (pyamqp.Channel, "_on_close"),
     (pyamqp.Channel, "basic_consume"),
     (pyamqp.Channel, "basic_publish_confirm"),
     (pyamqp.Channel, "dispatch_method"),
@@ -40,6 +41,7 @@ class Connection(ReplyTimeout, pyamqp.Connection):
     """A connection whose timeouts apply to the whole wait, and not to each frame."""
 
     Channel = Channel
+    event_channel: EventChannel | None = None
 
     def __init__(
         self,

@@ -4,6 +4,9 @@ kombu pops a message from its list first and records it as unacknowledged afterw
 Here a server-side script does both in one step. The record is stored under a new tag for each claim, and not under the sender's tag,
 so that only Python parses the sender's data. The worker owns the message for as long as it renews the lease (leases.py).
 
+In a worker (batching.py), one script acknowledges the finished tasks and claims a message for each free slot. The event loop does not
+wait for the reply, so the round trip to Redis does not limit the worker's rate.
+
 A script cannot block. If it finds no message, the worker waits for the wake-up that producers on this transport send with each message.
 Producers on kombu's transport send none, so after a message without a wake-up the worker polls every POLL_INTERVAL for a while.
 """
@@ -13,6 +16,8 @@ from __future__ import annotations
 import logging
 import math
 import time
+from collections import deque
+from collections.abc import Callable
 from contextlib import suppress
 from queue import Empty
 from typing import TYPE_CHECKING, Any
@@ -20,6 +25,7 @@ from uuid import uuid4
 
 from kombu.utils.encoding import bytes_to_str
 from kombu.utils.json import dumps
+from kombu.utils.scheduling import priority_cycle, round_robin_cycle, sorted_cycle
 from redis import exceptions
 
 from celery_platform._brokers.errors import REFUSED_WAIT, is_transient_write_error
@@ -44,6 +50,10 @@ POLL_INTERVAL = 0.1
 POLL_AT_START, POLL_FOR = 60, 3600
 #: The shortest wait, in seconds. Redis treats 0 as no timeout.
 MIN_WAIT = 0.001
+#: The most messages that one script claims, and the most that it acknowledges. The script blocks Redis while it runs.
+MAX_CLAIMS, MAX_ACKNOWLEDGEMENTS = 100, 1000
+#: kombu's queue order strategies, and whether each moves a queue to the end after a message. The script cannot apply any other strategy.
+ROTATES: dict[type, bool] = {round_robin_cycle: True, priority_cycle: False, sorted_cycle: False}
 
 
 class ConsumingChannel(extensions.Wrapper):
@@ -53,6 +63,10 @@ class ConsumingChannel(extensions.Wrapper):
     QoS = QoS
     #: Seconds for which a worker owns a claimed message without renewing the lease.
     lease = 15
+    #: Returns the number of tasks that the worker could start now. If it is None, messages are claimed and acknowledged singly.
+    free_slots: Callable[[], int] | None = None
+    #: The tags that the pending claim acknowledges.
+    _acknowledging: tuple[str, ...] = ()
     #: The next or pending command, if it is not a claim.
     _wait: list[Any] | None = None
     #: The tag of the latest claim, and the time (time.monotonic) at which it was sent.
@@ -108,10 +122,31 @@ class ConsumingChannel(extensions.Wrapper):
             command = self._wait
         else:
             keys, arguments = self._claim(queues)
-            command = CLAIM.command(keys, *arguments)
+            self._acknowledging = tuple(self.leases.settled)[:MAX_ACKNOWLEDGEMENTS] if self.free_slots else ()
+            rotates = int(ROTATES.get(type(self._queue_cycle), False))
+            command = CLAIM.command(keys, *arguments, self._batch_size(), rotates, *self._acknowledging)
         # redis-py's health check may reconnect without the event loop noticing. kombu's check for an overdue reply detects a
         # half-open connection instead.
         connection.send_command(*command, check_health=False)
+
+    def _batch_size(self) -> int:
+        """Return the number of messages to claim. Tasks beyond the free slots are prefetched singly, so other workers get their share."""
+        if not self.free_slots or type(self._queue_cycle) not in ROTATES:
+            return 1
+        allowed = self.qos.can_consume_max_estimate()
+        return max(1, min(MAX_CLAIMS, self.free_slots(), MAX_CLAIMS if allowed is None else allowed))
+
+    def acknowledge(self, tag: str) -> None:
+        """Delete the record of a settled message: with the next claim in a worker, and otherwise at once."""
+        if self.free_slots:
+            self.leases.settled.add(tag)
+            self._acknowledge_unless_claiming()
+        else:
+            self.leases.settle(tag)
+
+    def _acknowledge_unless_claiming(self) -> None:
+        if self.free_slots and self.leases.settled and (self._wait or not self.active_queues or not self.qos.can_consume()):
+            self.leases.settle_in_background()
 
     def _claim(self, queues: list[str], no_ack: bool = False) -> tuple[list[str], list[Any]]:
         """Return the keys and the arguments of the next claim."""
@@ -124,31 +159,65 @@ class ConsumingChannel(extensions.Wrapper):
         return keys, [len(queues), self._tag, self.lease - self.visibility_timeout, *routes]
 
     def _brpop_read(self, **_: object) -> bool:
-        """Read the reply to a claim or a wait instead of the reply to kombu's BRPOP."""
+        """Read the reply to a claim or a wait instead of the reply to kombu's BRPOP, and deliver its messages."""
+        claimed = self._read_claimed()
+        try:
+            if not claimed:
+                raise Empty
+            while claimed:
+                tag, queue, text = claimed.popleft()
+                self._queue_cycle.rotate(queue)
+                payload = self._claimed = parse_payload(text, tag, queue)
+                self.connection._deliver(payload, queue)
+            return True
+        finally:
+            self._claimed = None
+            # Messages remain only if a delivery raised an exception.
+            self._requeue_unstarted(claimed)
+            self._acknowledge_unless_claiming()
+
+    def _read_claimed(self) -> deque[tuple[str, str, bytes]]:
+        """Read the pending reply, and choose the next command. Return the tag, the queue and the text of each claimed message."""
         waited, self._wait = self._wait, None
         try:
             reply = self._reply(self.client.connection)
-            if waited or not isinstance(reply, list):
-                if waited:
-                    self._unwoken = reply is None and waited[-1] in (IDLE_WAIT, POLL_INTERVAL)
-                elif reply is not False:
-                    polls = time.monotonic() < self._poll_until or not self._no_ack.isdisjoint(self.active_queues)
-                    wait = POLL_INTERVAL if polls else IDLE_WAIT
-                    wait = wait if reply is None else min(wait, max(MIN_WAIT, float(reply)))
-                    self._wait = ["BZPOPMIN", *(self.global_keyprefix + wake_key(queue) for queue in self.active_queues), wait]
-                raise Empty
-            if self._unwoken:
-                self._unwoken, self._poll_until = False, time.monotonic() + POLL_FOR
-            key, item = reply
-            queue = bytes_to_str(key)[len(self.global_keyprefix) :]
-            self._queue_cycle.rotate(queue)
-            payload = self._claimed = parse_payload(item, self._tag, queue)
-            self.connection._deliver(payload, queue)
-            return True
         finally:
-            self._in_poll = self._claimed = None
+            self._in_poll = None
             # As in kombu: new credentials can be sent only while no command is pending.
             self._flush_brpop_reauth()
+        if waited:
+            self._unwoken = reply is None and waited[-1] in (IDLE_WAIT, POLL_INTERVAL)
+        if waited or reply is False:
+            return deque()
+        self.leases.forget(self._acknowledging)
+        if not isinstance(reply, list):
+            polls = time.monotonic() < self._poll_until or not self._no_ack.isdisjoint(self.active_queues)
+            wait = POLL_INTERVAL if polls else IDLE_WAIT
+            wait = wait if reply is None else min(wait, max(MIN_WAIT, float(reply)))
+            self._wait = ["BZPOPMIN", *(self.global_keyprefix + wake_key(queue) for queue in self.active_queues), wait]
+            return deque()
+        if self._unwoken:
+            self._unwoken, self._poll_until = False, time.monotonic() + POLL_FOR
+        return deque(
+            (f"{self._tag}.{number}" if number else self._tag, bytes_to_str(key)[len(self.global_keyprefix) :], text)
+            for number, (key, text) in enumerate(zip(reply[::2], reply[1::2], strict=True))
+        )
+
+    def _requeue_unstarted(self, claimed: deque[tuple[str, str, bytes]]) -> None:
+        """Return undelivered messages to the front of their queues, in their order, without counting an attempt."""
+        if claimed:
+            self.leases.requeue({tag: False for tag, _, _ in reversed(claimed)})
+
+    def stop_batching(self) -> None:
+        """Requeue the messages of a pending claim, and send the pending acknowledgements. The event loop must have stopped.
+
+        Otherwise these messages would wait for their leases to expire while a stopping worker finishes its tasks.
+        """
+        self.free_slots = None
+        if self._in_poll and not self._wait and not self.closed:
+            with suppress(*self.connection_errors):
+                self._requeue_unstarted(self._read_claimed())
+        self.leases.settle()
 
     def _reply(self, connection: Any) -> Any:
         """Return Redis' reply: None if there is no message, or False if the command must be repeated."""

@@ -48,7 +48,7 @@ class Leases:
         self.channel = channel
         #: Tags of the messages that the channel holds.
         self.held: set[str] = set()
-        #: Tags of settled messages whose records could not be deleted yet.
+        #: Tags of settled messages whose records have not been deleted yet.
         self.settled: set[str] = set()
         #: Tags of messages that could not be requeued yet, and whether their tasks had started.
         self.returned: dict[str, bool] = {}
@@ -58,6 +58,7 @@ class Leases:
         self._logged_at = -math.inf
         self._lock = threading.Lock()
         self._thread: threading.Thread | None = None
+        self._wake_up = threading.Event()
 
     @cached_property
     def client(self) -> Any:
@@ -123,6 +124,15 @@ class Leases:
                     raise reply
                 self.start()
                 return
+        self.forget(tags)
+
+    def settle_in_background(self) -> None:
+        """Make the thread delete the records of the settled messages now."""
+        self._wake_up.set()
+        self.start()
+
+    def forget(self, tags: tuple[str, ...]) -> None:
+        """Stop tracking messages whose records have been deleted."""
         self.settled.difference_update(tags)
         self.held.difference_update(tags)
 
@@ -140,14 +150,17 @@ class Leases:
             self.returned.pop(tag, None)
 
     def _run(self) -> None:
+        next_check = -math.inf
         while True:
             with self._lock:
                 if not (self.held or self.settled or self.returned or (self.channel.active_queues and not self.channel.closed)):
                     self._thread = None
                     self.client.connection_pool.disconnect()
                     return
+            self._wake_up.clear()
+            due = time.monotonic() >= next_check
             try:
-                self.renew()
+                (self.renew if due else self.settle)()
             except UNAVAILABLE_ERRORS as error:
                 # The consumer reports the outage.
                 logger.debug("Cannot renew leases: %s", error)
@@ -155,7 +168,9 @@ class Leases:
                 if time.monotonic() - self._logged_at > LOG_INTERVAL:
                     self._logged_at = time.monotonic()
                     logger.error("Cannot renew leases or requeue the tasks of lost workers: %s: %s", type(error).__name__, error)
-            time.sleep(min(CHECK_INTERVAL, self.channel.lease / RENEWALS))
+            if due:
+                next_check = time.monotonic() + min(CHECK_INTERVAL, self.channel.lease / RENEWALS)
+            self._wake_up.wait(max(0, next_check - time.monotonic()))
 
     def renew(self) -> None:
         """Renew the leases that are due, and requeue other workers' messages whose leases have expired.

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+import os
 import threading
 import time
 from collections.abc import Iterator
@@ -24,7 +25,9 @@ from celery_platform._brokers.redis import failover
 from celery_platform._brokers.redis.keys import tasks_key, times_key, wake_key
 from celery_platform._brokers.redis.lua import SCHEDULE
 from celery_platform._brokers.redis.priorities import default_step_index
+from celery_platform._brokers.redis.unawaited import UnawaitedPublisher
 from celery_platform._compat import extensions
+from celery_platform._core.constants import EVENT_EXCHANGE, TASK_SENT_KEY
 
 if TYPE_CHECKING:
     from redis import Redis
@@ -46,6 +49,23 @@ class PublishingChannel(extensions.Wrapper):
     schedules = False
 
     _role_checked_at = -math.inf
+    _pooled_client: Redis | None = None
+    _unawaited: UnawaitedPublisher | None = None
+
+    def _create_client(self, asynchronous: bool = False) -> Any:
+        """Reuse the client of the connection pool. kombu builds one for each command, which is a quarter of the cost of a publish."""
+        if asynchronous:
+            return super()._create_client(asynchronous)
+        client = self._pooled_client
+        if client is None or client.connection_pool is not self._pool:
+            client = self._pooled_client = super()._create_client()
+        return client
+
+    def _disconnect_pools(self) -> None:
+        publisher, self._unawaited = self._unawaited, None
+        if publisher:
+            publisher.close()
+        super()._disconnect_pools()
 
     def get_table(self, exchange: str) -> Any:
         """Return an exchange's bindings. For remote control replies, return only reply queues, because the requester writes the table."""
@@ -140,17 +160,26 @@ class PublishingChannel(extensions.Wrapper):
             super()._queue_bind(*arguments)
 
     def _put_fanout(self, exchange: str, message: dict[str, Any], routing_key: str, **options: Any) -> None:
-        """Publish to all subscribers, and store their number in `listeners.count`."""
+        """Publish to all subscribers, and store their number in `listeners.count`.
+
+        Only the first `task-sent` event waits for the reply, so a process that sends a single task opens no second connection.
+        """
         if options.get("_publish_batch") is not None:
             super()._put_fanout(exchange, message, routing_key, **options)
             return
         payload, topics = dumps(message), self._get_publish_topics(exchange, routing_key)
+        is_sent_event = (exchange, routing_key) == (EVENT_EXCHANGE, TASK_SENT_KEY)
+        publisher = self._unawaited if self._unawaited and self._unawaited.pid == os.getpid() else None
+        if is_sent_event and publisher and publisher.publish([self.global_keyprefix + topic for topic in topics], payload):
+            return
         with self.conn_or_acquire() as client:
             # A demoted primary accepts PUBLISH, but the new primary's subscribers never get it. Events are too frequent to check each one.
-            if exchange != "celeryev" or time.monotonic() - self._role_checked_at > failover.CHECK_INTERVAL:
+            if exchange != EVENT_EXCHANGE or time.monotonic() - self._role_checked_at > failover.CHECK_INTERVAL:
                 failover.require_primary(client)
                 self._role_checked_at = time.monotonic()
             listeners.count = sum(within_redis_limits(client, len(payload), partial(client.publish, topic, payload)) for topic in topics)
+        if is_sent_event and not publisher:
+            self._unawaited = UnawaitedPublisher(self.pool)
 
     def _size(self, queue: str) -> int:
         """Return the length of a queue. A producer requests it before its first message."""

@@ -36,16 +36,16 @@ class QoS(redis.QoS):
 
     def ack(self, delivery_tag: str) -> None:
         """Acknowledge a message."""
-        self.channel.leases.settle(delivery_tag)
         virtual.QoS.ack(self, delivery_tag)
+        self.channel.acknowledge(delivery_tag)
 
     def reject(self, delivery_tag: str, requeue: bool = False) -> None:
         """Discard or requeue a message."""
         if requeue:
             self.restore_by_tag(delivery_tag, leftmost=True)
+            virtual.QoS.ack(self, delivery_tag)
         else:
-            self.channel.leases.settle(delivery_tag)
-        virtual.QoS.ack(self, delivery_tag)
+            self.ack(delivery_tag)
 
     def restore_unacked(self, client: Redis | None = None) -> None:
         """Requeue the channel's messages when it closes.

@@ -1,23 +1,38 @@
--- Takes the next message of some queues and records it as unacknowledged, at once. Scheduled tasks that are due come first, the earliest
--- first and whatever their priority, as in a Celery worker that holds them in memory.
+-- Acknowledges finished messages, then takes the next messages of some queues and records them as unacknowledged. Scheduled tasks that
+-- are due come first, the earliest first and regardless of priority, as in a Celery worker that holds them in memory.
 --
 -- KEYS: kombu's index and its hash of unacknowledged messages; then for each queue the times of its scheduled tasks, these tasks, its
 -- wake-up, and its lists for the priorities 0 to 9.
--- ARGV: the number of queues; the tag of this claim; seconds between the server's time and what the index is to say; for each queue
--- what follows the message in its record, or nothing if its messages need no acknowledgement.
--- Returns a queue's first list and its message; or else the seconds until the next scheduled task is due, if there is one.
+-- ARGV: the number of queues; the tag of this claim; seconds between the server's time and the score in the index; for each queue the
+-- text that follows the message in its record, or '' if its messages need no acknowledgement. Optionally: the maximum number of
+-- messages; '1' to move a queue behind the others after each of its messages; the tags to acknowledge.
+-- Returns a flat array with the queue's first list and the message, for each message. The first message has the claim's tag, and the
+-- next ones have the tag followed by '.1', '.2' and so on. Without a message, returns the seconds until the next scheduled task is due,
+-- if there is one. Unless the reply is an error, the acknowledgements have been applied.
 --
--- The record is one of kombu's, as its QoS.append writes it; but it names the queue that the message was in. A message is not parsed:
--- there is text that Python's json writes and reads, and Redis' refuses. A key that somebody has made something else than a list does
--- not keep the worker from the other queues.
--- What takes away comes first because Redis, when its memory is full, lets a script go on that began so.
-local index, unacked, queues, tag = KEYS[1], KEYS[2], tonumber(ARGV[1]), ARGV[2]
+-- The record has the format of kombu's QoS.append, but names the queue that the message was in. Messages are not parsed, because Redis'
+-- JSON parser rejects some text that Python writes. A queue's key of the wrong type does not block the other queues.
+-- Deletions come first: when its memory is full, Redis lets a script continue only if it began with one.
+local index, unacked, queues = KEYS[1], KEYS[2], tonumber(ARGV[1])
 local TIMES, TASKS, WAKE_UP, LISTS, KEYS_PER_QUEUE = 3, 4, 5, 6, 13
+-- A batch ends with the message that takes it past this size, so that large messages do not block Redis or the worker for long.
+local MAX_BYTES = 2 ^ 20
+local wanted, rotates, acknowledged = tonumber(ARGV[4 + queues] or 1), ARGV[5 + queues] == '1', 6 + queues
 local time = redis.call('TIME')
 local now = time[1] + time[2] / 1000000
 
 local function key(queue, kind)
   return KEYS[(queue - 1) * KEYS_PER_QUEUE + kind]
+end
+
+local function is_error(reply)
+  return type(reply) == 'table' and reply.err ~= nil
+end
+
+if #ARGV >= acknowledged then
+  local reply = redis.pcall('HDEL', unacked, unpack(ARGV, acknowledged))
+  if not is_error(reply) then reply = redis.pcall('ZREM', index, unpack(ARGV, acknowledged)) end
+  if is_error(reply) then return reply end
 end
 
 -- Returns the time, the queue and the tag of the next scheduled task.
@@ -30,43 +45,47 @@ local function next_scheduled()
   return due, its_queue, its_tag
 end
 
--- Returns an error if the message cannot be recorded.
-local function record(queue, message)
-  local where = ARGV[3 + queue]
-  if where == '' then return end
-  local replies = {redis.pcall('ZADD', index, now + ARGV[3], tag), redis.pcall('HSET', unacked, tag, '[' .. message .. where)}
-  for _, reply in ipairs(replies) do
-    if type(reply) == 'table' and reply.err then return reply end
-  end
-end
-
 local due, due_queue, due_tag = next_scheduled()
+local batch, bytes, order, taken_from, exhausted = {}, 0, {}, {}, {}
+for queue = 1, queues do order[queue] = queue end
 
-local function claimed(queue, message)
-  -- There may be more than this worker takes. It may also be busy when a scheduled task is due, before others look by themselves.
-  if due and due < now + 5 then redis.pcall('ZADD', key(due_queue, WAKE_UP), 0, '') end
-  local first = (queue - 1) * KEYS_PER_QUEUE + LISTS
-  if redis.pcall('EXISTS', unpack(KEYS, first, first + 9)) ~= 0 then redis.pcall('ZADD', key(queue, WAKE_UP), 0, '') end
-  return {KEYS[first], message}
+-- Adds a message to the batch. Returns an error if the message cannot be recorded.
+local function add(queue, message)
+  local route, tag = ARGV[3 + queue], #batch == 0 and ARGV[2] or ARGV[2] .. '.' .. #batch / 2
+  if route ~= '' then
+    local reply = redis.pcall('ZADD', index, now + ARGV[3], tag)
+    if not is_error(reply) then reply = redis.pcall('HSET', unacked, tag, '[' .. message .. route) end
+    if is_error(reply) then return reply end
+  end
+  batch[#batch + 1] = key(queue, LISTS)
+  batch[#batch + 1] = message
+  bytes, taken_from[queue] = bytes + #message, true
+  for position = 1, rotates and queues - 1 or 0 do
+    if order[position] == queue then order[position], order[position + 1] = order[position + 1], queue end
+  end
 end
 
--- More than one round only skips times that have no task.
-for _ = 1, 100 do
-  if not due or due > now then break end
-  local queue = due_queue
-  local removed = redis.pcall('ZREM', key(queue, TIMES), due_tag)
-  if type(removed) == 'table' then return removed end
-  local message = redis.pcall('HGET', key(queue, TASKS), due_tag)
-  if type(message) == 'string' then
-    local failure = record(queue, message)
-    if failure then
-      redis.call('ZADD', key(queue, TIMES), due, due_tag)
-      return failure
+-- Both functions return true if they added a message, false if there is none, or an error.
+local function take_scheduled()
+  -- Further rounds only skip times that have no task.
+  for _ = 1, 100 do
+    if not due or due > now then break end
+    local queue = due_queue
+    local removed = redis.pcall('ZREM', key(queue, TIMES), due_tag)
+    if is_error(removed) then return removed end
+    local message = redis.pcall('HGET', key(queue, TASKS), due_tag)
+    if type(message) == 'string' then
+      local failure = add(queue, message)
+      if failure then
+        redis.call('ZADD', key(queue, TIMES), due, due_tag)
+        return failure
+      end
+      redis.call('HDEL', key(queue, TASKS), due_tag)
     end
-    redis.call('HDEL', key(queue, TASKS), due_tag)
+    due, due_queue, due_tag = next_scheduled()
+    if type(message) == 'string' then return true end
   end
-  due, due_queue, due_tag = next_scheduled()
-  if type(message) == 'string' then return claimed(queue, message) end
+  return false
 end
 
 -- With kombu's default steps, only the lists 0, 3, 6 and 9 are in use. One command shows that the others are empty.
@@ -79,20 +98,39 @@ for queue = 1, queues do
   end
 end
 
-local wrong
-for priority = 0, 9, stride do
-  for queue = 1, queues do
-    local list = key(queue, LISTS + priority)
-    local message = redis.pcall('RPOP', list)
-    if type(message) == 'table' then
-      if string.sub(message.err, 1, 9) ~= 'WRONGTYPE' then return message end
-      wrong = message
-    elseif message then
-      local failure = record(queue, message)
-      if not failure then return claimed(queue, message) end
-      redis.call('RPUSH', list, message)
-      return failure
+local function take_waiting()
+  local wrong_type = false
+  for priority = 0, 9, stride do
+    for _, queue in ipairs(order) do
+      local list = key(queue, LISTS + priority)
+      local message = not exhausted[list] and redis.pcall('RPOP', list)
+      if type(message) == 'string' then
+        local failure = add(queue, message)
+        if failure then redis.call('RPUSH', list, message) end
+        return failure or true
+      elseif message then
+        if string.sub(message.err, 1, 9) ~= 'WRONGTYPE' then return message end
+        wrong_type = message
+      end
+      exhausted[list] = true
     end
   end
+  return wrong_type
 end
-return wrong or due and tostring(due - now)
+
+local outcome
+repeat
+  outcome = take_scheduled() or take_waiting()
+until outcome ~= true or #batch / 2 >= wanted or bytes >= MAX_BYTES
+-- An error that ended a batch is reported by the next claim.
+if #batch == 0 then return outcome or due and tostring(due - now) end
+
+-- Wake other workers for the remaining messages, and for a scheduled task that is due before they poll.
+if due and due < now + 5 then redis.pcall('ZADD', key(due_queue, WAKE_UP), 0, '') end
+for queue = 1, queues do
+  local first = (queue - 1) * KEYS_PER_QUEUE + LISTS
+  if taken_from[queue] and redis.pcall('EXISTS', unpack(KEYS, first, first + 9)) ~= 0 then
+    redis.pcall('ZADD', key(queue, WAKE_UP), 0, '')
+  end
+end
+return batch
