@@ -23,6 +23,10 @@ app = Celery("shop")
 def works():
     pass
 
+@app.task(name="fails")
+def fails():
+    raise ValueError("x" * 5000)
+
 @app.task(name="holds")
 def holds():
     open("begun", "w").close()
@@ -58,6 +62,8 @@ def test_a_worker_sends_the_events_of_tasks_in_batches_and_the_last_ones_when_it
     app = site.producer()
     for _ in range(200):
         app.send_task("works")
+    for _ in range(5):
+        app.send_task("fails")
     app.send_task("holds")
     with batches(app) as received:
         with site.worker("--queues=default", "--task-events") as worker:
@@ -68,5 +74,6 @@ def test_a_worker_sends_the_events_of_tasks_in_batches_and_the_last_ones_when_it
             (site.folder / "gate").touch()
             worker.wait(30)
         kinds = Counter(event["type"] for events in received() for event in events)
-    assert kinds["task-started"] == kinds["task-succeeded"] == 201
+    assert (kinds["task-started"], kinds["task-succeeded"], kinds["task-failed"]) == (206, 201, 5)
+    assert max(sum(event["type"] == "task-failed" for event in events) for events in busy) == 1
     assert sum(map(len, busy)) / len(busy) > 6
