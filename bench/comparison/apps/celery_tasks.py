@@ -1,0 +1,33 @@
+"""The application for plain Celery and for Celery Platform."""
+
+from __future__ import annotations
+
+import probe
+from celery import Celery
+
+app = Celery("bench")
+if "celery" in probe.OPTIONS:
+    # Before the task exists, because Celery copies `task_acks_late` into a task when it binds it.
+    app.conf.update(probe.OPTIONS["celery"], broker_url=probe.OPTIONS["broker"], result_backend=probe.OPTIONS["backend"])
+
+
+def _record(sent: float, payload: str) -> None:
+    probe.run(sent, _read_settings)
+
+
+record = app.task(name="record")(_record)
+
+
+def send(sent: float, payload: str) -> None:
+    """Publish one task."""
+    record.delay(sent, payload)
+
+
+def _read_settings() -> dict[str, object]:
+    return {
+        "acks_late": record.acks_late,
+        "log_level": probe.log_level("celery.app.trace"),
+        "stores_results": bool(app.conf.result_backend) and not record.ignore_result,
+        "events": app.conf.worker_send_task_events,
+        "max_tasks_per_child": app.conf.worker_max_tasks_per_child,
+    }
