@@ -97,19 +97,22 @@ def _fill(deployment: Deployment, count: int) -> None:
 
 
 @contextmanager
-def _checked_worker(deployment: Deployment, port: int, backlog: int) -> Iterator[int]:
-    contender = deployment.contender
+def _checked_worker(deployment: Deployment, port: int, backlog: int) -> Iterator[tuple[int, int]]:
+    """Run a worker on a filled queue. Return its process id, and the number of messages that it prefetched."""
+    contender, held = deployment.contender, 0
 
     def inspect(settings: list[dict[str, object]]) -> None:
+        nonlocal held
         for observed in settings:
             fairness.check_process(contender, observed)
         # Time for a worker that prefetches or acknowledges too much to do so.
         time.sleep(0.3)
-        fairness.check_delivery(contender, deployment.scenario.processes, backlog, *deployment.broker.counts(contender.library))
+        waiting, held = deployment.broker.counts(contender.library)
+        fairness.check_delivery(contender, deployment.scenario.processes, backlog, waiting, held)
 
     _fill(deployment, backlog)
     with deployment.worker(port, inspect) as pid:
-        yield pid
+        yield pid, held
 
 
 @contextmanager
@@ -142,7 +145,10 @@ def _throughput(deployment: Deployment, port: int, proxies: list[int], options: 
 
     def is_warm() -> bool:
         started = deployment.started()
-        return started >= margin if by_count else started >= backlog / 4 or time.monotonic() >= released + WARM_UP
+        if by_count:
+            return started >= margin
+        # Taskiq as shipped opens a connection for each prefetched message when it first acknowledges them, which takes seconds.
+        return started >= 2 * prefetched and (started >= backlog / 4 or time.monotonic() >= released + WARM_UP)
 
     def is_finished() -> bool:
         nonlocal peak
@@ -153,9 +159,9 @@ def _throughput(deployment: Deployment, port: int, proxies: list[int], options: 
         # At the end of the window, recycled processes are new and share more memory than usual.
         if by_count and not memory and started >= lifetimes * 0.8:
             memory.append(processes.pss_mib(processes.session(pid)))
-        return started >= backlog - margin or (not by_count and time.monotonic() >= first[0] + seconds)
+        return started >= backlog - margin or (not by_count and time.monotonic() >= first[0] + seconds and started > first[1])
 
-    with _checked_worker(deployment, port, backlog) as pid:
+    with _checked_worker(deployment, port, backlog) as (pid, prefetched):
         released = time.monotonic()
         deployment.wait("the warm-up", is_warm)
         with _attached(options.attach, pid):
@@ -166,7 +172,6 @@ def _throughput(deployment: Deployment, port: int, proxies: list[int], options: 
     starts = deployment.starts()
     recycled = len({start.pid for start in starts}) - scenario.processes
     fairness.check_peak(contender, scenario.processes, peak)
-    fairness.require(contender, {"progress": tasks > 0}, {"progress": True})
     if by_count:
         fairness.require(contender, {"recycling": recycled > 0}, {"recycling": True})
     if isinstance(broker, Redis):

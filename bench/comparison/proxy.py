@@ -18,7 +18,7 @@ from contextlib import contextmanager, suppress
 from typing import NamedTuple
 
 _LOOPBACK = "127.0.0.1"
-_CHUNK = 256 * 1024
+_CHUNK = 64 * 1024
 
 
 class Proxy(NamedTuple):
