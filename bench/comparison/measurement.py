@@ -137,7 +137,8 @@ def _throughput(deployment: Deployment, port: int, proxies: list[int], options: 
     margin = 100 * scenario.processes
     timed_backlog = min(int(BACKLOG_RATE[scenario.broker] * (WARM_UP + seconds)), BACKLOG_BYTES // scenario.payload)
     backlog = lifetimes + 2 * margin if by_count else timed_backlog + margin
-    peak, memory = 0, []
+    peak = 0
+    memory: list[float] = []
 
     def snapshot() -> tuple[float, ...]:
         worker = processes.cpu_seconds(processes.session(pid), exited_children=True)

@@ -17,7 +17,7 @@ _PLATFORM, _EQUAL, _SHIPPED = "#2b6cb0", "#718096", "#cbd5e0"
 
 def draw(results: Results, file: Path) -> None:
     """Draw throughput and memory of all contenders, and throughput by round trip. The file's suffix selects the format."""
-    figure = Figure(figsize=(10, 7), layout="constrained")
+    figure = Figure(figsize=(12, 7), layout="constrained")
     (rates, memory), (redis, rabbitmq) = figure.subplots(2, 2, height_ratios=(3, 2))
     _bars(rates, results, "redis-1ms-16", "rate", "Throughput: Redis, 1 ms, 16 processes", "tasks/s")
     _bars(memory, results, "redis-1ms-16", "pss_mib", "Memory: Redis, 1 ms, 16 processes", "PSS of the worker, MiB")
