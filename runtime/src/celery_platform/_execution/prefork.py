@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import signal
+import time
 from collections.abc import Callable
 from typing import Any
 
@@ -18,6 +19,8 @@ from celery_platform.settings import Settings
 
 #: Seconds between checks for the exit of a process, and their number. Together they cover Celery's own check, every 5 seconds.
 EXIT_CHECK_INTERVAL, EXIT_CHECKS = 0.1, 50
+#: Seconds between an exiting process's first checks that its results have been read, and their number.
+READ_CHECK_INTERVAL, READ_CHECKS = 0.002, 50
 
 
 def install(app: Celery, settings: Settings) -> None:
@@ -38,7 +41,7 @@ def detect_exits_first() -> None:
 
 def interrupt_only_tasks() -> None:
     """Make the prefork pools of this process use `Worker`."""
-    patching.require(asynpool.Worker, "_make_child_methods")
+    patching.require(asynpool.Worker, "_make_child_methods", "_ensure_messages_consumed")
     extensions.add("process_pool", _WithWorker)
 
 
@@ -94,6 +97,14 @@ class Worker(asynpool.Worker):
             return kind, (job, number, _run_interruptibly, task, {})
 
         self.wait_for_job: Callable[[], Any] = wait_for_interruptible_job
+
+    def _ensure_messages_consumed(self, completed: int) -> Any:
+        # billiard checks only every 0.1 seconds, which delays the replacement of the process and the task that waits for it.
+        for _ in range(READ_CHECKS):
+            if not self.on_ready_counter or self.on_ready_counter.value >= completed:
+                break
+            time.sleep(READ_CHECK_INTERVAL)
+        return super()._ensure_messages_consumed(completed)
 
 
 class _WithWorker(asynpool.AsynPool):
