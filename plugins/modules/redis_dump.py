@@ -11,8 +11,7 @@ description:
 options:
   dest: {description: "The file to write, which is world-readable. If unset, no backup is made.", type: path}
   recipients: {description: "The public keys that can decrypt the backup, in age (C(age1…)) or SSH (C(ssh-ed25519 …)) format.",
-    type: list, elements: str,
-    default: []}
+    type: list, elements: str}
 extends_documentation_fragment: celery_platform.stack.redis_server
 author: Celery Platform
 """
@@ -108,7 +107,7 @@ def dump(server: dict[str, Any], client: Client, dest: str, recipients: list[str
 def main() -> None:
     """Run the module."""
     module = AnsibleModule(
-        {"server": SERVER, "dest": {"type": "path"}, "recipients": {"type": "list", "elements": "str", "default": []}},
+        {"server": SERVER, "dest": {"type": "path"}, "recipients": {"type": "list", "elements": "str"}},
         required_by={"dest": ["recipients"]},
         supports_check_mode=True,
     )

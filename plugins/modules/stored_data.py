@@ -72,6 +72,8 @@ FAILURES = (OSError, RedisError, RabbitError, ScriptError)
 
 def local_master(module: AnsibleModule) -> Client | None:
     """Return a connection to this host's Redis; None if it is a replica."""
+    if not module.params["redis"]:
+        raise OSError("the option redis is required to read this host's Redis")
     client = connect(module.params["redis"], timeout=TIMEOUT)
     return client if client.role() == "master" else None
 

@@ -95,7 +95,8 @@ class Migration(OperatedSite):
         old: dict[str, Any] = {name: url.replace("@", f":{password}@") for name, url in urls.items()}
         old["broker_transport_options"] = {"confirm_publish": True} if self.on_rabbitmq else {"priority_steps": list(range(10))}
         old["beat_schedule"] = {"tick": {"task": "shop.tick", "schedule": 10}}
-        self.ssh("cat > /srv/shop/old.json; systemctl try-restart celery celerybeat || true", stdin=json.dumps(old))
+        self.ssh("cat > /srv/shop/old.json", stdin=json.dumps(old))
+        self.ssh('for unit in celery celerybeat; do ! systemctl is-active --quiet "$unit" || systemctl restart "$unit" || exit; done')
         self.settings |= {"migrate_broker_url": self.broker, "migrate_result_backend": self.backend}
         self.settings |= {"migrate_broker_password": password, "migrate_result_backend_password": password}
         self.edit()
