@@ -188,6 +188,18 @@
         name: celery_platform.stack.rabbitmq
         tasks_from: restart_outdated.yml
 
+- name: Configure RabbitMQ's queue leaders after the restarts
+  hosts: ~^rabbitmq$
+  vars_files: "{{ lookup('celery_platform') }}"
+  become: true
+  gather_facts: false
+  tasks:
+    - name: Configure the queue leaders
+      ansible.builtin.import_role:
+        name: celery_platform.stack.rabbitmq
+        tasks_from: rebalance.yml
+      when: __rabbitmq_restarted
+
 - name: Show the results of the upgrade
   hosts: ~^celery_platform$:!~^celery_alias$
   vars_files: "{{ lookup('celery_platform') }}"

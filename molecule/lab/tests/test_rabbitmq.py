@@ -7,6 +7,7 @@ import re
 import socket
 import ssl
 import urllib.request
+from collections import Counter
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
@@ -27,10 +28,21 @@ ONLY = "--tags=rabbitmq"
 QUEUE = "critical"
 NODES = ["rabbit@data1", "rabbit@data2", "rabbit@data3"]
 RESTARTED = "rabbitmq : Restart nodes whose changes require a restart"
+REBALANCE_MODULE = "celery_platform.stack.rabbitmq_rebalance"
+REBALANCED = "rabbitmq : Configure the distribution of queue leaders"
 
 
 def pids(cluster: RabbitCluster) -> dict[str, str]:
     return {name: node.show(SERVICE, "MainPID")["MainPID"] for name, node in cluster.nodes.items()}
+
+
+def assert_even(leaders: dict[str, int]) -> None:
+    assert sorted(leaders) == NODES
+    assert max(leaders.values()) - min(leaders.values()) <= 1, leaders
+
+
+def current_leaders(cluster: RabbitCluster) -> Counter[str]:
+    return Counter(queue["leader"] for queue in cluster.queues("data1"))
 
 
 @pytest.fixture
@@ -76,6 +88,14 @@ def test_all_nodes_are_one_cluster(cluster: RabbitCluster) -> None:
         status = cluster.ask(name, "cluster_status")
         assert sorted(status["disk_nodes"]) == sorted(status["running_nodes"]) == NODES
         assert (status["partitions"], status["alarms"]) == ({}, [])
+
+
+def test_first_deploy_spreads_queue_leaders(cluster: RabbitCluster) -> None:
+    # Fault tests move the leaders, so read the distribution that the deploy found when it had finished.
+    journal = cluster.nodes["data1"].host.check_output("journalctl --output=cat --identifier=ansible-%s", REBALANCE_MODULE)
+    leaders = json.loads(re.findall("Queue leaders per node: (.*)", journal)[0])
+    assert_even(leaders)
+    assert sum(leaders.values()) >= 32
 
 
 def test_there_are_only_the_users_and_vhosts_of_the_inventory(cluster: RabbitCluster) -> None:
@@ -213,6 +233,14 @@ def test_a_run_after_a_node_was_killed_changes_nothing(cluster: RabbitCluster) -
     assert cluster.application.converge(ONLY)["changed"] == []
 
 
+@only_in_test_all
+def test_rebalance_tag_spreads_queue_leaders(cluster: RabbitCluster) -> None:
+    cluster.nodes["data2"].host.check_output(f"systemctl restart {SERVICE}")
+    cluster.whole()
+    assert cluster.application.converge("--tags=rabbitmq_rebalance")["changed"] == [REBALANCED]
+    assert_even(current_leaders(cluster))
+
+
 @only_in_drills
 def test_a_new_certificate_is_shown_without_a_restart(cluster: RabbitCluster) -> None:
     def serial(name: str) -> str:
@@ -285,6 +313,7 @@ def test_a_rolling_restart_waits_for_a_majority_and_goes_on_where_it_stopped(clu
     assert [pids(cluster)[name] for name in ("data1", "data2")] == [before[name] for name in ("data1", "data2")]
     changed = cluster.application.converge(ONLY, "-e", settings)["changed"]
     assert changed.count(RESTARTED) == 3
+    assert_even(current_leaders(cluster))
     assert set(pids(cluster).values()) & set(before.values()) == set()
     cluster.whole()
     assert cluster.ask("data2", "environment")["rabbit"]["channel_max"] == 2046
@@ -311,7 +340,7 @@ def test_an_upgrade_takes_one_node_after_the_other(cluster: RabbitCluster) -> No
     erlang = cluster.nodes["data1"].host.check_output("dpkg-query --show --showformat '${Package} ' 'erlang-*'").split()
     with newer_packages([*cluster.nodes.values()], "rabbitmq-server", *erlang):
         changed = cluster.application.converge(ONLY, "-e", "rabbitmq_upgrade=true")["changed"]
-        assert changed == [RESTARTED] * 3
+        assert changed == [RESTARTED] * 3 + [REBALANCED]
         assert set(pids(cluster).values()) & set(before.values()) == set()
         for node in cluster.nodes.values():
             assert all(node.host.package(name).version.endswith("+newer") for name in ("rabbitmq-server", "erlang-base"))

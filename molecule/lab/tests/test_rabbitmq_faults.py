@@ -80,7 +80,8 @@ def nodes_restarted(cluster: RabbitCluster) -> None:
     for node in cluster.nodes.values():
         node.host.check_output("touch /etc/rabbitmq/rabbitmq.conf")
     changed = cluster.application.converge("--tags=rabbitmq")["changed"]
-    assert len(changed) == len(cluster.nodes), changed
+    # One restart for each node, and the rebalancing of the leaders.
+    assert len(changed) == len(cluster.nodes) + 1, changed
 
 
 def hosts_rebooted_at_once(cluster: RabbitCluster) -> None:

@@ -76,3 +76,9 @@
     - name: Configure vhosts, users and queues
       ansible.builtin.import_tasks: definitions.yml
       tags: [rabbitmq_definitions]
+
+    # A new queue is led by the node that imported it, and a node that has restarted or joined leads no queue.
+    - name: Configure the queue leaders
+      ansible.builtin.import_tasks: rebalance.yml
+      when: __rabbitmq_leaders_affected or 'rabbitmq_rebalance' in ansible_run_tags
+      tags: [rabbitmq_start, rabbitmq_cluster, rabbitmq_definitions, rabbitmq_rebalance]

@@ -8,3 +8,4 @@
     if_outdated: true
     patience: "{{ __rabbitmq_patience }}"
     port_mapper_files: ["{{ __rabbitmq_epmd_sandbox }}"]
+  register: __rabbitmq_restart

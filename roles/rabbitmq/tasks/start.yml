@@ -26,4 +26,5 @@
     patience: "{{ __rabbitmq_patience }}"
     transaction: rabbitmq
     port_mapper_files: ["{{ __rabbitmq_epmd_sandbox }}"]
+  register: __rabbitmq_restart
   environment: "{{ site_apt_environment }}"

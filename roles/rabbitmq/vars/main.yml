@@ -78,6 +78,11 @@ __rabbitmq_info: "{{ __common_probe.rabbitmq }}"
 __rabbitmq_infos: "{{ __rabbitmq_present | map('extract', hostvars, ['__common_probe', 'rabbitmq']) }}"
 # Whether all nodes are in one cluster, and no others.
 __rabbitmq_complete: "{{ __rabbitmq_infos | map(attribute='nodes') | unique == [__rabbitmq_nodes | sort] }}"
+# Whether this run has started or restarted a node.
+__rabbitmq_restarted: "{{ __rabbitmq_present | map('extract', hostvars) | map(attribute='__rabbitmq_restart.changed', default=false)
+  is any }}"
+__rabbitmq_leaders_affected: "{{ __rabbitmq_restarted or not __rabbitmq_complete
+  or __rabbitmq_defined.changes | default([]) | select('match', '(add|remove) queue ') | length > 0 }}"
 # The series of the nodes that run, and the one that this host would run.
 __rabbitmq_running_series: "{{ __rabbitmq_infos | selectattr('running') | map(attribute='version')
   | map('regex_search', '^[0-9]+[.][0-9]+') | unique }}"
