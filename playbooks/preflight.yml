@@ -85,6 +85,13 @@
       when: __problems | length > 0
       run_once: true
 
+    - name: Read the hosts of each application and machine
+      ansible.builtin.set_fact:
+        __site_topology: "{{ __site_app_candidates | celery_platform.stack.topology_index(groups, hostvars) }}"
+      run_once: true
+      # A lab's hosts have placeholder addresses until they start.
+      when: not check_settings_without_hosts | default(false)
+
 - name: Check that the application can be packaged
   hosts: celery_worker:celery_beat
   vars_files: "{{ lookup('celery_platform') }}"

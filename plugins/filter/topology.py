@@ -71,16 +71,19 @@ def assigned_hosts(groups: Groups) -> list[str]:
     return [host for host in groups["all"] if host in members]
 
 
+def machine_names(hosts: Iterable[str], groups: Groups, hostvars: Hostvars) -> dict[str, list[str]]:
+    """Return for each host the hosts among these that are on its machine, with aliases last."""
+    # DNS names are case-insensitive.
+    places = {host: tuple(map(str.lower, address(host, hostvars))) for host in hosts}
+    names: dict[tuple[str, ...], list[str]] = {}
+    for host in sorted(places, key=set(groups.get(ALIASES, [])).__contains__):
+        names.setdefault(places[host], []).append(host)
+    return {host: names[place] for host, place in places.items()}
+
+
 def names_of_machine(host: str, groups: Groups, hostvars: Hostvars) -> list[str]:
     """Return all names that the machine of a host has in the inventory, its own before its aliases."""
-
-    def place(name: str) -> tuple[str, ...]:
-        # DNS knows no capitals.
-        return tuple(map(str.lower, address(name, hostvars)))
-
-    here = place(host)
-    names = dict.fromkeys([*assigned_hosts(groups), host])
-    return sorted((name for name in names if place(name) == here), key=groups.get(ALIASES, []).__contains__)
+    return machine_names([*assigned_hosts(groups), host], groups, hostvars)[host]
 
 
 def machine_of(host: str, groups: Groups, hostvars: Hostvars) -> str:
@@ -119,6 +122,15 @@ def ports_of_group(group: str, variable: str, default: int, groups: Groups, host
 def hosts_of_application(hosts: Iterable[str], application: str, hostvars: Hostvars) -> list[str]:
     """Return those of the hosts that have an application (`celery_app_name`)."""
     return [host for host in hosts if variable_of(host, "celery_app_name", hostvars) == application]
+
+
+def topology_index(application_hosts: Iterable[str], groups: Groups, hostvars: Hostvars) -> dict[str, dict[str, list[str]]]:
+    """Return `hosts_of_application` for each application of these hosts, and `names_of_machine` for each host of the deployment."""
+    by_application: dict[str, list[str]] = {}
+    for host in application_hosts:
+        if isinstance(application := variable_of(host, "celery_app_name", hostvars), str):
+            by_application.setdefault(application, []).append(host)
+    return {"applications": by_application, "machines": machine_names(assigned_hosts(groups), groups, hostvars)}
 
 
 def applications(groups: Groups, hostvars: Hostvars, host: str) -> list[dict[str, Any]]:
@@ -255,5 +267,6 @@ class FilterModule:
             "redis_scopes": redis_scopes,
             "setting_of": variable_of,
             "shared_passwords": shared_passwords,
+            "topology_index": topology_index,
             "worker_names": worker_names,
         }

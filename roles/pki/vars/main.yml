@@ -6,7 +6,7 @@ __pki_wanted: "{{ ([inventory_hostname, ansible_host | default(inventory_hostnam
 __pki_names: "{{ __pki_wanted | reject('match', __pki_is_address) | unique }}"
 __pki_addresses: "{{ __pki_wanted | select('match', __pki_is_address) | map('celery_platform.stack.compressed') | unique }}"
 __pki_other_hosts: "{{ site_assigned_hosts | reject('in', [inventory_hostname]) }}"
-__pki_of_others: "{{ (__pki_other_hosts | map('extract', hostvars) | map(attribute='ansible_host', default='') | select
+__pki_of_others: "{{ (__pki_other_hosts | map('celery_platform.stack.setting_of', 'ansible_host', hostvars) | select
   + __pki_other_hosts + ([] if 'rabbitmq' in group_names else [rabbitmq_tls_name])) | map('lower') }}"
 __pki_subject_alt_name: "{{ __pki_names | map('regex_replace', '^', 'DNS:') + __pki_addresses | map('regex_replace', '^', 'IP:') }}"
 

@@ -48,12 +48,18 @@ site_app_entries: "{{ (groups['celery_worker'] | default([]) + groups['celery_be
   + groups['celery_producer'] | default([])) | unique }}"
 # All that the site has, with their queues and their users in the brokers.
 site_applications: "{{ groups | celery_platform.stack.applications(hostvars, inventory_hostname) }}"
+# Each lookup in hostvars collects all variables of a host. If every task of every host searched them, a run would take quadratic time.
+# So playbooks/preflight.yml builds this index once. The user's own play can change groups and settings, and does not use it.
+__site_index: "{{ __site_topology if site_in_own_playbook and __site_topology is defined else {'applications': {}, 'machines': {}} }}"
+__site_app_candidates: "{{ ['celery_worker', 'celery_beat', 'celery_platform_app'] | select('in', groups) | map('extract', groups)
+  | flatten | unique }}"
 # The hosts of this one, and the first of them that this run reaches, which does what is to be done once.
-site_app_hosts: "{{ ['celery_worker', 'celery_beat', 'celery_platform_app'] | select('in', groups) | map('extract', groups) | flatten
-  | unique | celery_platform.stack.hosts_of_application(celery_app_name, hostvars) }}"
+site_app_hosts: "{{ __site_index.applications[celery_app_name] if celery_app_name in __site_index.applications
+  else __site_app_candidates | celery_platform.stack.hosts_of_application(celery_app_name, hostvars) }}"
 site_app_first_host: "{{ site_app_hosts | select('in', ansible_play_hosts) | first | default('') }}"
 # The names of this machine in the inventory: one, and an alias for each further application.
-site_machine_names: "{{ inventory_hostname | celery_platform.stack.names_of_machine(groups, hostvars) }}"
+site_machine_names: "{{ __site_index.machines[inventory_hostname] if inventory_hostname in __site_index.machines
+  else inventory_hostname | celery_platform.stack.names_of_machine(groups, hostvars) }}"
 # The one that is no alias.
 site_machine: "{{ inventory_hostname | celery_platform.stack.machine_of(groups, hostvars) }}"
 # How many of them may install something at once: 0 for any number.
@@ -109,8 +115,10 @@ site_app_storage:
     redis_transport: "{{ celery_app_settings.redis_transport | default('atomic') }}"
   key_ids: "{{ celery_app_encryption_keys | celery_platform.stack.encryption_key_ids }}"
 # What the first host of the application has packed.
-site_app_packed: "{{ site_app_hosts | map('extract', hostvars) | map(attribute='__celery_app_pack', default={})
-  | selectattr('id', 'defined') | first }}"
+site_app_packed: "{{ __site_first_pack if __site_first_pack.id is defined else site_app_hosts | map('extract', hostvars)
+  | map(attribute='__celery_app_pack', default={}) | selectattr('id', 'defined') | first }}"
+# Other hosts are only searched if this one was not reached.
+__site_first_pack: "{{ hostvars[site_app_hosts[0]].__celery_app_pack | default({}) if site_app_hosts else {} }}"
 # Its secrets by name: those of the runtime package, and its own.
 site_app_credentials: "{{ __celery_app_runtime_secrets | dict2items | rejectattr('value', 'none') | items2dict
   | combine(celery_app_credentials) }}"
