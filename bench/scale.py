@@ -1,9 +1,10 @@
-"""Time site.yml on 2, 12 and 40 hosts with workers, first on bare ones and then again, and measure the controller's memory.
+"""Time site.yml on 2, 12 and 40 hosts with workers, first on bare ones and then again, and measure the controller's CPU time and memory.
 
     make bench-scale
 
 The hosts are containers of this machine, each with one worker of one process, beside one host with Redis. Those of a smaller site are
 removed before the next one starts. What the hosts themselves do is in the seconds, too, as they share this machine's processors.
+The last column divides the unchanged run's wall time and CPU time per worker host by those of the previous row.
 """
 
 from __future__ import annotations
@@ -34,7 +35,7 @@ class Memory(threading.Thread):
 
     def run(self) -> None:
         """Look once a second until the process has ended."""
-        while self.process.poll() is None:
+        while self.process.returncode is None:
             self.most = max(self.most, sum(map(self._share, self._family(str(self.process.pid)))) / 1024)
             time.sleep(1)
 
@@ -72,8 +73,8 @@ def write_inventory(folder: Path, workers: int) -> None:
     secrets.write_text(secrets.read_text() + "vault_pki_ca_passphrase:\n")
 
 
-def play(inventory: Path, playbook: str, *arguments: str) -> tuple[float, float]:
-    """Run a playbook; return its seconds, and the controller's memory in MiB.
+def play(inventory: Path, playbook: str, *arguments: str) -> tuple[float, float, float]:
+    """Run a playbook; return its wall time and the controller's CPU time in seconds, and the controller's memory in MiB.
 
     Raises:
         SystemExit: if it fails.
@@ -85,9 +86,12 @@ def play(inventory: Path, playbook: str, *arguments: str) -> tuple[float, float]
         process = subprocess.Popen([*command, *arguments], cwd=REPOSITORY, stdin=subprocess.DEVNULL, stdout=told, stderr=told)
         memory = Memory(process)
         memory.start()
-        if process.wait():
+        # Unlike getrusage, this leaves out the processes that measure the memory.
+        _, status, usage = os.wait4(process.pid, 0)
+        process.returncode = os.waitstatus_to_exitcode(status)
+        if process.returncode:
             sys.exit(log.read_text()[-5000:])
-    return time.monotonic() - begun, memory.most
+    return time.monotonic() - begun, usage.ru_utime + usage.ru_stime, memory.most
 
 
 def main() -> None:
@@ -96,15 +100,19 @@ def main() -> None:
     parser.add_argument("--workers", type=int, nargs="+", default=[2, 12, 40], metavar="N", help="hosts with workers (2 12 40)")
     arguments = parser.parse_args()
     os.environ["ANSIBLE_CONFIG"] = str(REPOSITORY / "ansible.cfg")
-    print("| hosts with workers | first run | nothing to change | controller's memory |\n|---|---|---|---|", flush=True)
+    print("| Worker hosts | First run | Run without changes | Controller CPU | Controller memory | Ratio per host |")
+    print("|---|---|---|---|---|---|", flush=True)
+    previous: tuple[float, float] | None = None
     for workers in arguments.workers:
         inventory = REPOSITORY / f".lab/scale-{workers}"
         write_inventory(inventory, workers)
         try:
             play(inventory, "playbooks/lab.yml")
-            first, _ = play(inventory, "site.yml")
-            again, memory = play(inventory, "site.yml")
-            print(f"| {workers} | {first:.0f} s | {again:.0f} s | {memory:.0f} MiB |", flush=True)
+            first, _, _ = play(inventory, "site.yml")
+            again, cpu, memory = play(inventory, "site.yml")
+            ratio = f"{again / workers / previous[0]:.2f} wall, {cpu / workers / previous[1]:.2f} CPU" if previous else ""
+            previous = again / workers, cpu / workers
+            print(f"| {workers} | {first:.0f} s | {again:.0f} s | {cpu:.0f} s | {memory:.0f} MiB | {ratio} |", flush=True)
         finally:
             play(inventory, "playbooks/lab.yml", "-e", "lab_state=absent")
 
