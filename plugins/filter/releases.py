@@ -75,7 +75,9 @@ def rollback_target(kept: Sequence[Sequence[Release]]) -> str:
     if len({release["id"] for release in running}) > 1:
         return str(min(running, key=_deployed)["id"])
     everywhere = [release for releases in kept for release in releases]
-    rejected = {one["name"] for one in everywhere if one.get("outcome") not in (None, "", "unknown") and not one["steps_back"]}
+    # A build can fail for reasons of one host, which say nothing about the release.
+    harmless = (None, "", "unknown", "failed to build")
+    rejected = {one["name"] for one in everywhere if one.get("outcome") not in harmless and not one["steps_back"]}
     stacks = [[release for release in releases if release.get("steps_back") and release["name"] not in rejected] for releases in kept]
     tops = [min(stack, key=lambda release: release["steps_back"]) for stack in stacks if stack]
     return str(max(tops, key=_deployed)["id"]) if tops else PREVIOUS

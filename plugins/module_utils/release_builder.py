@@ -12,6 +12,7 @@ import subprocess
 import sys
 import tarfile
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import AbstractContextManager
 from pathlib import Path
 from typing import Any
 
@@ -77,12 +78,15 @@ def links_elsewhere(folder: str, names: list[str]) -> list[str]:
 class Release:
     """A release that is being built in its folder."""
 
+    #: The directories that the sandbox may write to. The first is its home.
+    writable: tuple[str, ...] = ("home", "tmp", "venv", SOURCE, "runtime")
+
     def __init__(
         self, path: Path, python: str, environment: Mapping[str, str], uv: str = "", group: str = "root", extras: Sequence[str] = ()
     ) -> None:
         self.path = path
         self.runtime = f"./runtime[{','.join((*RUNTIME_EXTRAS, *extras))}]"
-        written = [path / name for name in ("home", "tmp", "venv", SOURCE, "runtime")]
+        written = [path / name for name in self.writable]
         self.sandbox = build_sandbox.Sandbox(path, written, group) if build_sandbox.is_possible() else None
         self.python = python
         self.uv = uv
@@ -112,9 +116,7 @@ class Release:
             BuildError: if it cannot be built, or is not what the application wants.
             OSError: if it cannot be unpacked.
         """
-        with tarfile.open(archive) as packed:
-            # Its links may lead anywhere, as those of the application do.
-            packed.extractall(self.path, **({"filter": "tar"} if hasattr(tarfile, "tar_filter") else {}))  # noqa: S202
+        self.unpack(archive)
         self.hide_logins()
         if self.vendor.exists():
             # What was gathered where there is an index. There is none here, whatever this host's pip is told.
@@ -138,20 +140,7 @@ class Release:
         if self.uv:
             self.environment |= host_configuration.uv_variables(self.environment, (self.path / "indexes.txt").read_text())
             self.environment |= SETTINGS_OF_UV | {"UV_PYTHON": str(self.path / "venv/bin/python")}
-        self.run([self.python, "-m", "venv", *(["--without-pip"] if self.uv else []), "venv"])
-        self.check_extra_indexes()
-        self.install()
-        if manifest["install"]:
-            try:
-                self.pip("install", "--no-deps", "-r", "indexes.txt", SOURCE)
-            except HostError:
-                raise
-            except BuildError as error:
-                told = (
-                    "the application declares a build system, but installing it failed (set celery_app_install: false to deploy it "
-                    "without installing)"
-                )
-                raise BuildError(f"{told}: {error}") from error
+        self.install_packages(manifest["install"])
         shutil.rmtree(self.path / SOURCE)
         shutil.rmtree(self.vendor, ignore_errors=True)
         (self.path / "netrc").unlink(missing_ok=True)
@@ -159,6 +148,33 @@ class Release:
         folders = "".join(f"{self.path / 'app' / folder}\n" for folder in manifest["python_path"])
         self.run(["venv/bin/python", "-I", "-c", ADD_PATHS, folders])
         shutil.rmtree(self.path / "tmp")
+
+    def unpack(self, archive: Path) -> None:
+        """Unpack the archive into the release's directory."""
+        with tarfile.open(archive) as packed:
+            # Its links may lead anywhere, as those of the application do.
+            packed.extractall(self.path, **({"filter": "tar"} if hasattr(tarfile, "tar_filter") else {}))  # noqa: S202
+
+    def install_packages(self, install_source: bool) -> None:
+        """Create the virtual environment with all packages. Raises BuildError on failure."""
+        self.run([self.python, "-m", "venv", *(["--without-pip"] if self.uv else []), "venv"])
+        self.check_extra_indexes()
+        self.install()
+        if install_source:
+            self.install_source()
+
+    def install_source(self) -> None:
+        """Install the application's source directory as a package. Raises BuildError on failure."""
+        try:
+            self.pip("install", "--no-deps", "-r", "indexes.txt", SOURCE)
+        except HostError:
+            raise
+        except BuildError as error:
+            told = (
+                "the application declares a build system, but installing it failed (set celery_app_install: false to deploy it "
+                "without installing)"
+            )
+            raise BuildError(f"{told}: {error}") from error
 
     def check_uv_indexes(self, replaces_uv: bool) -> None:
         """Warn if only uv is configured with a private index.
@@ -427,6 +443,19 @@ def build(path: Path, archive: Path, *, packages: Sequence[str] = (), warn: Call
         BuildError: if it cannot be built, or is not what the application wants. Its folder is gone then.
         OSError: if it cannot be written.
     """
+
+    def steps(build_packages: Callable[[Sequence[str]], AbstractContextManager[None]]) -> list[str]:
+        with build_packages(packages):
+            return build_by_uv_or_pip(path, archive, **options)
+
+    return exclusively(path, archive, steps, warn)
+
+
+def exclusively(path: Path, archive: Path, steps: Callable[..., list[str]], warn: Callable[[str], None]) -> list[str]:
+    """Run a build's steps under the lock of the releases directory, unless the release is complete; then remove the archive.
+
+    `steps` returns the warnings. Its argument takes names of Debian packages, and returns a context in which they are installed.
+    """
     os.umask(0o022)
     path.parent.mkdir(parents=True, exist_ok=True)
     # A run whose controller was killed may go on here.
@@ -435,30 +464,29 @@ def build(path: Path, archive: Path, *, packages: Sequence[str] = (), warn: Call
         try:
             if (path / ".complete").exists():
                 return []
-            with installed_packages(packages, path.parent / ".build-packages", warn):
-                return _build_by_uv_or_pip(path, archive, **options)
+            return steps(lambda packages: installed_packages(packages, path.parent / ".build-packages", warn))
         finally:
             archive.unlink(missing_ok=True)
 
 
-def _build_by_uv_or_pip(path: Path, archive: Path, *, uv: str = "", **options: Any) -> list[str]:
+def build_by_uv_or_pip(path: Path, archive: Path, *, uv: str = "", **options: Any) -> list[str]:
     """Build it with uv, if there is one; or else with pip, which can do all, and whose errors are explained."""
     if not uv:
-        return _build(path, archive, **options)
+        return build_once(path, archive, **options)
     if unread := host_configuration.unread_by_uv({**os.environ, **options["environment"]}):
         problem = f"does not read {', '.join(unread)}"
     else:
         try:
-            return _build(path, archive, uv=uv, **options)
+            return build_once(path, archive, uv=uv, **options)
         except (BuildError, OSError) as error:
             problem = f"failed: {error}"
     try:
-        return [*_build(path, archive, replaces_uv=True, **options), f"The release was built with pip, because uv {problem}"]
+        return [*build_once(path, archive, replaces_uv=True, **options), f"The release was built with pip, because uv {problem}"]
     except IndexOnlyOfUv as error:
         raise HostError(f"uv {problem}\nCannot fall back to pip: {error}") from error
 
 
-def _build(
+def build_once(
     path: Path,
     archive: Path,
     *,
@@ -470,8 +498,10 @@ def _build(
     uv: str = "",
     extras: Sequence[str] = (),
     replaces_uv: bool = False,
+    kind: Callable[..., Release] = Release,
 ) -> list[str]:
-    release = Release(path, python, environment, uv, group, extras)
+    """Build a release of the class `kind` in an empty directory, which is removed on failure; return the warnings."""
+    release = kind(path, python, environment, uv, group, extras)
     # What an earlier run left that was killed.
     shutil.rmtree(path, ignore_errors=True)
     path.mkdir(mode=0o700)

@@ -12,8 +12,10 @@ import glob
 import json
 import os
 import time
+from contextlib import suppress
 from dataclasses import asdict, dataclass
 
+from .failed_builds import failures
 from .revisions import PREVIOUS, RELEASE, has_started
 from .systemd_units import Systemd, UnitError, remove_files, replace_file, replace_link
 
@@ -22,6 +24,7 @@ HISTORY_FILE = ".history.json"
 #: The number of removed releases whose records are kept.
 REMOVED_RECORDS = 30
 
+FAILED_BUILD = "failed to build"
 FAILED_CHECK = "failed its check"
 FAILED_START = "failed to start"
 ROLLED_BACK = "rolled back"
@@ -95,6 +98,8 @@ class History:
         self._add_builds()
         if not known:
             self._derive()
+        self._failures = failures(self.folder)
+        self._add_failures()
         self.stack = [name for name in self.stack if self.is_kept(name)]
         self._catch_up(systemd)
 
@@ -168,6 +173,7 @@ class History:
             "releases": {name: asdict(record) for name, record in self.records.items()},
         }
         replace_file(self._file, json.dumps(data, indent=2, sort_keys=True) + "\n")
+        remove_files(*map(str, self._failures.values()))
         link = os.path.join(self.top, PREVIOUS)
         if earlier := self.earlier():
             replace_link(link, os.path.join(self.folder, earlier[0]))
@@ -192,6 +198,18 @@ class History:
             record = self.records.setdefault(os.path.basename(os.path.dirname(mark)), Record())
             with open(mark, encoding="utf-8", errors="replace") as file:
                 record.built, record.source = utc(os.path.getmtime(mark)), file.read().strip()
+            if record.outcome == FAILED_BUILD:
+                record.outcome = record.outcome_time = ""
+
+    def _add_failures(self) -> None:
+        for name, marker in self._failures.items():
+            record = self.records.setdefault(name, Record())
+            # An earlier outcome, such as a rollback, says more about the release than a failure to build it again.
+            if not self.is_kept(name) and record.outcome in ("", FAILED_BUILD):
+                # A listing takes no lock, so a deploy may have removed the marker.
+                with suppress(FileNotFoundError):
+                    record.built, record.source = utc(marker.stat().st_mtime), marker.read_text(errors="replace").strip()
+                record.outcome, record.outcome_time = FAILED_BUILD, record.built
 
     def _derive(self) -> None:
         """Derive the history of a host that version 0.2.0 deployed. Only its current and previous releases are known to have run."""

@@ -9,6 +9,8 @@ short_description: Build the virtual environment of a release that celery_releas
 description:
   - Unpacks the archive, and installs the application's requirements and the runtime package in one pip resolution. The application's pins
     take precedence. Requirements with hashes are installed first, and are never replaced.
+  - If a release alongside I(path) has the same dependencies, the module hard-links their files instead of installing them, and installs
+    only the application's own packages. That needs neither a package index nor I(packages), unless the application's build does.
   - Building a package runs its code. On a host with systemd and the user C(celery-build), the build runs as that user, in a sandbox that
     can write only to the release.
   - Root's pip, uv and Git configuration applies to the build, even if the build user cannot read it or the files that it refers to.
@@ -17,7 +19,7 @@ description:
     A finished release contains the file C(.complete).
 options:
   path:
-    description: The release directory. A virtual environment cannot be moved, so it is built in place.
+    description: The release directory. The virtual environment is built in place, and cannot be moved.
     type: path
     required: true
   archive:
@@ -90,10 +92,13 @@ from pathlib import Path
 
 from ansible.module_utils.basic import AnsibleModule, missing_required_lib
 
+from ..module_utils.failed_builds import record_failure
 from ..module_utils.private_environment import take_environment
 
 try:
-    from ..module_utils.release_builder import BuildError, build
+    from ..module_utils.build_errors import BuildError
+    from ..module_utils.release_reuse import build
+    from ..module_utils.requirements_file import without_logins
 
     MISSING = None
 except ImportError:
@@ -167,6 +172,9 @@ def main() -> None:
         if link:
             changed |= choose(path, Path(link), module.check_mode, module.warn)
     except (BuildError, OSError, tarfile.TarError) as error:
+        # Releases that a link selects have no history.
+        if not link:
+            record_failure(path, without_logins(module.params["note"]))
         module.fail_json(msg=f"Cannot build the release. The running services were not changed. Cause: {error}")
     module.exit_json(changed=changed, path=str(path))
 

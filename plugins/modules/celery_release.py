@@ -82,6 +82,10 @@ options:
       The group that may read the release on the host. Changing it creates a new release, so that old and new services can both run.
     type: str
     default: ""
+  build_id:
+    description: Any text. Changing it creates a new release, whose dependencies are installed again instead of being reused.
+    type: str
+    default: ""
   vendor:
     description:
       - The Python versions and architectures of hosts without access to a package index (C(3.11.2-x86_64)). All required wheels are
@@ -187,9 +191,10 @@ from packaging.requirements import Requirement
 from packaging.version import Version
 
 from ..module_utils import lock_file, wheels
+from ..module_utils.build_system import builders, is_no_package, pyproject
 from ..module_utils.logins import variables_of_git, without_repository_logins
 from ..module_utils.private_environment import take_environment
-from ..module_utils.required_python import read_toml, required_python
+from ..module_utils.required_python import required_python
 from ..module_utils.requirements_file import (
     INDEX_OPTIONS,
     RUNTIME_EXTRAS,
@@ -442,28 +447,6 @@ def constraints_for(lines: list[Line], runtime: Path) -> str:
     return "".join(f"{text}\n" for text in tested if project_name(Requirement(text).name) not in own)
 
 
-def pyproject(source: Path) -> dict[str, Any]:
-    """Return what stands in a folder's pyproject.toml; nothing if it has none."""
-    return read_toml(source / "pyproject.toml")
-
-
-def is_no_package(source: Path) -> bool:
-    """Tell whether a folder's pyproject.toml says that it cannot be built, as Poetry's `package-mode` and uv's `package` do."""
-    tools = pyproject(source).get("tool", {})
-    return tools.get("poetry", {}).get("package-mode") is False or tools.get("uv", {}).get("package") is False
-
-
-def builders(source: Path) -> list[str] | None:
-    """Return what a folder is built by, or None if it does not say so: then its pyproject.toml is of use to tools alone (PEP 518)."""
-    if is_no_package(source):
-        return None
-    build = pyproject(source).get("build-system")
-    if build is None and (source / "setup.py").is_file():
-        # As pip does.
-        return ["setuptools>=40.8.0", "wheel"]
-    return None if build is None else list(build.get("requires", ["setuptools"]))
-
-
 class Link(str):
     """Where a link leads, in place of a file's content."""
 
@@ -484,6 +467,7 @@ def contents(
     state_paths: Iterable[str] = (),
     state: str = "",
     group: str = "",
+    build_id: str = "",
 ) -> Iterator[tuple[str, Content]]:
     """Yield the name and content of everything in a release."""
     if source.is_dir():
@@ -510,7 +494,7 @@ def contents(
     required = any(line.address == SOURCE for line in lines)
     project = source.is_dir() and builders(source) is not None
     manifest = {"python_path": list(python_path), "install": install and not required and project, "group": group}
-    yield "release.json", json.dumps(manifest).encode()
+    yield "release.json", json.dumps(manifest | ({"build_id": build_id} if build_id else {})).encode()
 
 
 def pack(entries: Iterable[tuple[str, Content]]) -> bytes:
@@ -540,7 +524,7 @@ def main() -> None:
     lists = {name: {"type": "list", "elements": "str", "default": []} for name in LISTS}
     paths = {name: {"type": "path", "required": True} for name in ("source", "requirements", "runtime", "dest")}
     more = {"install": {"type": "bool", "default": True}} | {name: {"type": "str", "default": ""} for name in ("state", "group")}
-    more |= {"subdirectory": {"type": "str", "default": ""}}
+    more |= {name: {"type": "str", "default": ""} for name in ("subdirectory", "build_id")}
     more |= {"environment": {"type": "dict", "default": {}, "no_log": True}}
     more |= {"repository": {"type": "str", "default": "", "no_log": True}, "version": {"type": "str", "default": "HEAD"}}
     module = AnsibleModule(argument_spec=paths | lists | more, supports_check_mode=True)
@@ -585,7 +569,7 @@ def work(module: AnsibleModule, dest: Path) -> None:
             # Where packages are is no question any more.
             lines = [line for line in lines if not set(line.options) & set(INDEX_OPTIONS)]
         options: dict[str, Any] = {"python_path": python_path, "state_paths": state_paths}
-        options |= {name: module.params[name] for name in ("install", "state", "group")}
+        options |= {name: module.params[name] for name in ("install", "state", "group", "build_id")}
         # A login is no part of the name: that of a job in CI is another one each time.
         plain = [replace(line, text=without_logins(line.text)) for line in lines]
         release = hashlib.sha256(pack(contents(source, plain, runtime, files, **options))).hexdigest()[:12]

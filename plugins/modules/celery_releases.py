@@ -38,7 +38,7 @@ releases:
   returned: always
   type: list
 removed:
-  description: The most recent releases that are no longer on the host, in the same form, with the state C(removed).
+  description: The most recent releases that were removed from the host or failed to build, in the same form, with the state C(removed).
   returned: always
   type: list
 rollback:

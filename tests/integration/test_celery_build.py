@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import base64
 import fcntl
 import hashlib
 import json
@@ -12,145 +11,27 @@ import socket
 import subprocess
 import sys
 import threading
-import zipfile
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
-from ansible_collections.celery_platform.stack.plugins.module_utils import release_builder, requirements_file
-from ansible_collections.celery_platform.stack.plugins.modules import celery_build, celery_release
+from ansible_collections.celery_platform.stack.plugins.module_utils import failed_builds, release_builder, release_reuse
+from ansible_collections.celery_platform.stack.plugins.modules import celery_build
 
 from helpers import REPOSITORY
+from helpers.build_site import BACKEND, UV, Site, borrow_pip, offline_site, project, write
 from helpers.private_server import commit, serve
 from helpers.targets import only_in_test_all
-
-#: Builds a wheel of what stands in its pyproject.toml, without help of any other package.
-BACKEND = """
-import tomllib, zipfile
-def build_wheel(folder, settings=None, metadata=None):
-    project = tomllib.load(open("pyproject.toml", "rb"))["project"]
-    name, version = project["name"], project["version"]
-    info = f"{name}-{version}.dist-info"
-    needs = "".join(f"Requires-Dist: {one}\\n" for one in project.get("dependencies", []))
-    with zipfile.ZipFile(f"{folder}/{name}-{version}-py3-none-any.whl", "w") as wheel:
-        wheel.writestr(f"{name}_code.py", f"version = {version!r}\\n")
-        wheel.writestr(f"{info}/METADATA", f"Metadata-Version: 2.1\\nName: {name}\\nVersion: {version}\\n{needs}")
-        wheel.writestr(f"{info}/WHEEL", "Wheel-Version: 1.0\\nGenerator: x\\nRoot-Is-Purelib: true\\nTag: py3-none-any\\n")
-        scripts = "".join(f"{key} = {value}\\n" for key, value in project.get("scripts", {}).items())
-        wheel.writestr(f"{info}/entry_points.txt", f"[console_scripts]\\n{scripts}")
-        wheel.writestr(f"{info}/RECORD", "")
-    return f"{name}-{version}-py3-none-any.whl"
-"""
-
-
-def project(name: str, version: str, *needs: str, scripts: str = "") -> dict[str, str]:
-    """Return the files of a project that can be built."""
-    build = '[build-system]\nrequires = []\nbuild-backend = "backend"\nbackend-path = ["."]\n'
-    own = f'[project]\nname = "{name}"\nversion = "{version}"\ndependencies = {json.dumps(needs)}\n{scripts}'
-    return {"pyproject.toml": build + own, "backend.py": BACKEND}
-
-
-def write(folder: Path, files: dict[str, str]) -> Path:
-    for name, text in files.items():
-        (folder / name).parent.mkdir(parents=True, exist_ok=True)
-        (folder / name).write_text(text)
-    return folder
-
-
-#: The one that this project uses on the controller.
-UV = str(Path(sys.executable).with_name("uv"))
-
-
-class Site:
-    """An application, the runtime package, and an index with what both need."""
-
-    def __init__(self, folder: Path) -> None:
-        self.folder = folder
-        self.index = folder / "index"
-        self.index.mkdir()
-        self.source = write(folder / "shop", {"shop.py": "x = 1\n"})
-        self.runtime = write(
-            folder / "runtime", project("runtime", "1.0", "queue>=5.4,<5.8", "client") | {"constraints.txt": "client==8.0\n"}
-        )
-        for version in ("5.3", "5.5", "5.7"):
-            self.wheel("queue", version)
-        for version in ("6.0", "8.0", "9.0"):
-            self.wheel("client", version)
-
-    def wheel(self, name: str, version: str, *needs: str, tag: str = "py3-none-any") -> str:
-        """Put a wheel into the index; return its hash."""
-        info, path = f"{name}-{version}.dist-info", self.index / f"{name}-{version}-{tag}.whl"
-        with zipfile.ZipFile(path, "w") as wheel:
-            required = "".join(f"Requires-Dist: {one}\n" for one in needs)
-            wheel.writestr(f"{info}/METADATA", f"Metadata-Version: 2.1\nName: {name}\nVersion: {version}\n{required}")
-            wheel.writestr(f"{info}/WHEEL", f"Wheel-Version: 1.0\nGenerator: x\nRoot-Is-Purelib: true\nTag: {tag}\n")
-            digest = base64.urlsafe_b64encode(hashlib.sha256(b"").digest()).rstrip(b"=").decode()
-            wheel.writestr(f"{name}.py", "")
-            wheel.writestr(f"{info}/RECORD", f"{name}.py,sha256={digest},0\n")
-        return hashlib.sha256(path.read_bytes()).hexdigest()
-
-    def build(
-        self, requirements: str, *, python: str = "python3", uv: str = "", environment: dict[str, str] | None = None, **options: object
-    ) -> list[str]:
-        """Build a release of it as the role does; return the warnings."""
-        write(self.source, {"requirements.txt": requirements})
-        lines = requirements_file.read(self.source / "requirements.txt", self.source)
-        files = celery_release.chosen_files(self.source)
-        packed = celery_release.pack(celery_release.contents(self.source, lines, self.runtime, files, **options))  # type: ignore[arg-type]
-        archive = self.folder / "release.tar.gz"
-        archive.write_bytes(packed)
-        self.release = self.folder / "releases" / hashlib.sha256(packed).hexdigest()[:12]
-        try:
-            return release_builder.build(
-                self.release,
-                archive,
-                python=python,
-                uv=uv,
-                environment=environment or {},
-                group="root",
-                mode="0750",
-                note="git+https://robot:tok3n@example.org/shop@v1",
-            )
-        finally:
-            assert not archive.exists()
-
-    def python(self, code: str) -> str:
-        """Run Python in the environment, from elsewhere."""
-        command = [self.release / "venv/bin/python", "-I", "-c", code]
-        return subprocess.run(command, check=True, capture_output=True, text=True, cwd="/").stdout.strip()
-
-    def version(self, name: str) -> str:
-        return self.python(f"from importlib.metadata import version; print(version({name!r}))")
 
 
 @pytest.fixture
 def site(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Site:
-    monkeypatch.setenv("PIP_CONFIG_FILE", os.devnull)
-    monkeypatch.setenv("PIP_NO_INDEX", "1")
-    monkeypatch.setenv("PIP_FIND_LINKS", str(tmp_path / "index"))
-    monkeypatch.setenv("UV_NO_CACHE", "1")
-    monkeypatch.delenv("PIP_EXTRA_INDEX_URL", raising=False)
-    monkeypatch.setenv("XDG_CONFIG_DIRS", str(tmp_path / "xdg"))
-    monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path / "config"))
-    monkeypatch.setenv("PATH", f"{Path(sys.executable).parent}:{os.environ['PATH']}")
-    return Site(tmp_path)
+    return offline_site(tmp_path, monkeypatch)
 
 
 @pytest.fixture
 def quick(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Let environments use the pip of the tests; to install one takes longer than all the rest of a build."""
-    run = release_builder.Release.run
-
-    def run_quickly(release: release_builder.Release, command: list[str]) -> str:
-        if command != ["python3", "-m", "venv", "venv"]:
-            return run(release, command)
-        told = run(release, [*command, "--without-pip"])
-        pip = release.path / "venv/bin/pip"
-        pip.write_text(f'#!/bin/sh\nexec {sys.executable} -m pip --python {release.path}/venv/bin/python "$@"\n')
-        pip.chmod(0o755)
-        return told
-
-    monkeypatch.setattr(release_builder.Release, "run", run_quickly)
+    borrow_pip(monkeypatch)
 
 
 def test_the_pins_of_the_application_are_installed_and_its_folder_too(site: Site) -> None:
@@ -344,8 +225,9 @@ def test_pip_has_the_environment_that_is_given(site: Site, monkeypatch: pytest.M
 
 def test_what_pip_is_given_is_in_no_result(tmp_path: Path) -> None:
     (tmp_path / "archive").write_text("not one")
+    name = "0123456789ab-py3.13"
     login = "https://robot:tok3n@example.org/simple"
-    arguments = {"path": str(tmp_path / "releases/one"), "archive": str(tmp_path / "archive"), "python": "tok"}
+    arguments = {"path": str(tmp_path / "releases" / name), "archive": str(tmp_path / "archive"), "python": "tok"}
     given = {"PIP_INDEX_URL": login, "PIP_RETRIES": "1", "TMP": str(tmp_path), "TOKEN": "tok3n-of-robot"}
     # A token that is not set, and one that no name tells of.
     arguments |= {"environment": {**given, "OTHER_TOKEN": "", "ROBOT": "tok3n-2"}}  # type: ignore[dict-item]
@@ -357,8 +239,9 @@ def test_what_pip_is_given_is_in_no_result(tmp_path: Path) -> None:
     assert "Cannot build the release. The running services were not changed" in told.stdout
     assert "tok3n" not in told.stdout + told.stderr
     assert "python: tok\n" in told.stdout
-    assert f"path: {tmp_path}/releases/one\n" in told.stdout
+    assert f"path: {tmp_path}/releases/{name}\n" in told.stdout
     assert not list((tmp_path / "releases").glob("[!.]*"))
+    assert list(failed_builds.failures(f"{tmp_path}/releases")) == [name]
 
 
 @only_in_test_all
@@ -420,7 +303,7 @@ def test_a_build_of_a_killed_run_that_goes_on_is_waited_for(tmp_path: Path) -> N
     release.mkdir(parents=True)
     with (release.parent / ".building").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
-        waits = threading.Thread(target=release_builder.build, args=(release, tmp_path / "no.tar.gz"))
+        waits = threading.Thread(target=release_reuse.build, args=(release, tmp_path / "no.tar.gz"))
         waits.start()
         waits.join(0.5)
         assert waits.is_alive()

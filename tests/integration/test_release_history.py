@@ -11,7 +11,7 @@ from types import SimpleNamespace
 
 import pytest
 from ansible_collections.celery_platform.stack.plugins.filter.releases import release_table, rollback_plan
-from ansible_collections.celery_platform.stack.plugins.module_utils import ownership, release_history, revisions
+from ansible_collections.celery_platform.stack.plugins.module_utils import failed_builds, ownership, release_history, revisions
 from ansible_collections.celery_platform.stack.plugins.module_utils.systemd_units import DROP_IN, Systemd, UnitError, replace_link
 from ansible_collections.celery_platform.stack.plugins.modules import celery_releases, celery_revision
 
@@ -165,6 +165,29 @@ def roll_back(*hosts, to="", stop_after=None):
 def test_each_rollback_goes_further_back(host):
     deploy("abc", host)
     assert [roll_back(host) for _ in range(3)] == ["b!", "a!", "refused"]
+
+
+def test_failed_build_is_listed_until_it_succeeds(host):
+    deploy("a", host)
+    failed_builds.record_failure(host.releases / name_of("b"), "examples/broken")
+    assert re.search("removed +examples/broken +never ran; failed to build 20", host.row("b"))
+
+    deploy("c", host)
+    assert "failed to build" in host.row("b")
+    assert failed_builds.failures(str(host.releases)) == {}
+
+    host.build("b")
+    assert host.row("b").endswith("never ran")
+
+
+def test_failed_build_on_another_host_does_not_change_the_rollback_target(hosts):
+    one, two = hosts
+    deploy("a", one, two)
+    deploy("b", one)
+    failed_builds.record_failure(two.releases / name_of("b"), "examples/shop")
+    deploy("c", one, two)
+    with pytest.raises(UnitError, match="There is no release b"):
+        roll_back(one, two)
 
 
 def test_rolled_back_release_is_not_a_default_target(host):

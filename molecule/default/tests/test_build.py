@@ -72,6 +72,39 @@ def test_a_package_that_is_built_sees_no_secret_and_writes_nowhere_else(node: No
         node.host.check_output("rm -rf /opt/celery-test /tmp/outside")
 
 
+#: Appended to the backend: its wheel also reports whether the build could modify a dependency.
+WRITES_DEPENDENCY = """
+import sysconfig
+def build_wheel(folder, settings=None, metadata=None):
+    written = tried(open, sysconfig.get_path("purelib") + "/spy.py", "a")
+    with zipfile.ZipFile(folder + "/shop-1.0-py3-none-any.whl", "w") as wheel:
+        wheel.writestr("report.py", f"written = {written}")
+        wheel.writestr("shop-1.0.dist-info/METADATA", "Metadata-Version: 2.1\\nName: shop\\nVersion: 1.0\\n")
+        wheel.writestr("shop-1.0.dist-info/WHEEL", "Wheel-Version: 1.0\\nRoot-Is-Purelib: true\\nTag: py3-none-any\\n")
+        wheel.writestr("shop-1.0.dist-info/RECORD", "")
+    return "shop-1.0-py3-none-any.whl"
+"""
+
+
+@only_in_test_all
+def test_build_cannot_modify_the_dependencies_that_it_shares(node: Node) -> None:
+    files = FILES | {"app/backend.py": BACKEND + WRITES_DEPENDENCY, "app/pyproject.toml": FILES["runtime/pyproject.toml"]}
+    files["release.json"] = json.dumps({"python_path": [""], "install": True})
+    found = []
+    try:
+        for release in ("/opt/celery-shared/one", "/opt/celery-shared/two"):
+            upload(node, "/root/shared.tar", files)
+            built = node.host.ansible("celery_build", f"path={release} archive=/root/shared.tar", check=False, become=True)
+            assert built["changed"], built
+            code = "import os, report, spy; print(report.written, os.stat(spy.__file__).st_nlink)"
+            found.append(node.host.check_output(f"{release}/venv/bin/python -I -c %s", code))
+        # The first build owns its files.
+        assert found == ["True 1", "False 2"]
+        assert node.host.check_output("find /opt/celery-shared ! -user root") == ""
+    finally:
+        node.host.check_output("rm -rf /opt/celery-shared")
+
+
 #: Writes a wheel without modules: directory, name, version.
 MAKE_WHEEL = """
 import sys, zipfile

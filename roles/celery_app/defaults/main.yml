@@ -41,6 +41,8 @@ celery_app_uv: ""
 celery_app_build_packages: []
 # Environment variables of pip while a release is built: a package index of your own with its login (PIP_INDEX_URL), a proxy.
 celery_app_build_environment: {}
+# Any text. Change it to create a new release whose dependencies are installed again instead of being reused.
+celery_app_build_id: ""
 # Whether wheels of all that it and the runtime package need are gathered on the controller and brought with the release: for hosts
 # that reach no package index.
 celery_app_vendor: false

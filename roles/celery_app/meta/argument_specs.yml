@@ -82,6 +82,12 @@ argument_specs:
           (C(PIP_INDEX_URL), C(PIP_EXTRA_INDEX_URL)), a proxy (C(HTTPS_PROXY)) or compiler options. Values can contain secrets.
         type: dict
         default: {}
+      celery_app_build_id:
+        description: >-
+          Any text, such as a date in quotes. Change it to create a new release whose dependencies are installed again instead of being
+          reused from an earlier release.
+        type: str
+        default: ""
       celery_app_application:
         description: >-
           The Celery application as module:attribute, the form that C(celery -A) accepts. It can also name a Flask application that uses

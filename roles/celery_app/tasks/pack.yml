@@ -17,6 +17,7 @@
     state_paths: "{{ celery_app_state_folders + celery_app_state_files }}"
     state: "{{ site_app_state }}/app"
     group: "{{ celery_app_user }}"
+    build_id: "{{ celery_app_build_id }}"
     vendor: "{{ site_python_targets if celery_app_vendor else [] }}"
     environment: "{{ celery_app_build_environment }}"
   delegate_to: localhost

@@ -1,0 +1,32 @@
+"""Read how a Python project is built (PEP 518)."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Any
+
+from .required_python import read_toml
+
+#: pip's build requirements for a project that declares none.
+DEFAULT_BUILDERS = ("setuptools>=40.8.0", "wheel")
+
+
+def pyproject(source: Path) -> dict[str, Any]:
+    """Return the content of a directory's pyproject.toml; empty if it has none."""
+    return read_toml(source / "pyproject.toml")
+
+
+def is_no_package(source: Path) -> bool:
+    """Return whether a project declares that it cannot be built, with Poetry's `package-mode` or uv's `package`."""
+    tools = pyproject(source).get("tool", {})
+    return tools.get("poetry", {}).get("package-mode") is False or tools.get("uv", {}).get("package") is False
+
+
+def builders(source: Path) -> list[str] | None:
+    """Return a project's build requirements, or None if it has neither a [build-system] table nor a setup.py."""
+    if is_no_package(source):
+        return None
+    build = pyproject(source).get("build-system")
+    if build is None and (source / "setup.py").is_file():
+        return list(DEFAULT_BUILDERS)
+    return None if build is None else list(build.get("requires", ["setuptools"]))

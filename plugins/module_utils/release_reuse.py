@@ -1,0 +1,218 @@
+"""Build a release with the dependencies of an earlier release if they are the same, and from scratch otherwise."""
+
+from __future__ import annotations
+
+import shutil
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import AbstractContextManager
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+from . import build_sandbox, release_builder, shared_environment
+from .build_errors import BuildError, HostError
+from .environment_inputs import INTERPRETER, Inputs, installer_settings
+
+#: The directory in a release with the wheels that pip needs to build the application's packages.
+BUILD_WHEELS = "build-wheels"
+TEMPORARY_REQUIREMENTS = "application.txt"
+
+
+class NotReusable(Exception):
+    """No earlier release has the dependencies. The message, if any, is a reason that the user would not expect."""
+
+
+class NeedsBuildTools(Exception):
+    """The application's packages need the package index or the Debian build packages. The message, if any, is the error without them."""
+
+
+class RecordedRelease(release_builder.Release):
+    """A release that installs its dependencies, and records them for later releases.
+
+    Args:
+        settings: The module's options that are part of the key.
+    """
+
+    writable = (*release_builder.Release.writable, BUILD_WHEELS)
+
+    def __init__(self, path: Path, python: str, environment: Mapping[str, str], *arguments: Any, settings: Mapping[str, object]) -> None:
+        super().__init__(path, python, environment, *arguments)
+        self.settings = {**settings, "installer": installer_settings(self.environment, environment)}
+
+    def unpack(self, archive: Path) -> None:
+        """Unpack the archive, and compute the key."""
+        super().unpack(archive)
+        self.inputs = Inputs(self.path)
+        interpreter = release_builder.finished([self.python, "-I", "-c", INTERPRETER], self.environment).stdout
+        self.key = self.inputs.key({**self.settings, "interpreter": interpreter})
+
+    def install_packages(self, install_source: bool) -> None:
+        """Install the dependencies and the application."""
+        super().install_packages(install_source)
+        self.keep_build_wheels()
+        packages = shared_environment.application_packages(self.path)
+        shared_environment.survey(self.path, self.key, bool(self.uv), packages).save(self.path)
+
+    def keep_build_wheels(self) -> None:
+        """Store the application's build requirements, so that the next release needs no index. uv has them in its cache."""
+        if self.uv or self.vendor.exists():
+            return
+        try:
+            for requirements in self.inputs.build_requirements():
+                self.pip("wheel", f"--wheel-dir={BUILD_WHEELS}", "-r", "indexes.txt", "-r", self.requirements_file(requirements))
+        except (BuildError, ValueError) as error:
+            self.warnings.append(f"Cannot store the application's build requirements, so the next release needs the package index: {error}")
+
+    def requirements_file(self, lines: Sequence[str]) -> str:
+        """Write requirements to a temporary file, and return its name. As arguments, their URLs would be visible to all users."""
+        (self.path / TEMPORARY_REQUIREMENTS).write_text("".join(f"{line}\n" for line in lines))
+        return TEMPORARY_REQUIREMENTS
+
+    def build(self, archive: Path, replaces_uv: bool = False) -> None:
+        """Build the release, as `Release.build` does."""
+        super().build(archive, replaces_uv)
+        (self.path / TEMPORARY_REQUIREMENTS).unlink(missing_ok=True)
+
+
+class LinkedRelease(RecordedRelease):
+    """A release that links the dependencies of an earlier release, and installs only the application's own packages.
+
+    Args:
+        offline: Whether to build without a package index. The Debian build packages are not installed in that case.
+    """
+
+    def __init__(self, *arguments: Any, settings: Mapping[str, object], offline: bool) -> None:
+        super().__init__(*arguments, settings=settings)
+        self.offline = offline
+
+    def unpack(self, archive: Path) -> None:
+        """Unpack the archive, and find the release to link from.
+
+        Raises:
+            NotReusable: if there is none.
+            NeedsBuildTools: if the build is offline, and the application has code to compile.
+        """
+        super().unpack(archive)
+        self.origin_release, self.dependencies = self.find_origin()
+        if not self.dependencies.by_uv:
+            self.uv = ""
+        if self.offline and self.inputs.has_compiled_code():
+            raise NeedsBuildTools
+
+    def find_origin(self) -> tuple[Path, shared_environment.Dependencies]:
+        """Return the newest release with the same, unmodified dependencies. Raises NotReusable if there is none."""
+        reason = ""
+        for release, dependencies in shared_environment.candidates(self.path, self.key):
+            if urls := self.inputs.mutable_urls():
+                raise NotReusable(f"the content of {urls[0]} can change. Pin it to a full commit hash, or add #sha256= to an archive's URL")
+            if not (changed := dependencies.changed_file(release)):
+                return release, dependencies
+            reason = reason or f"{str(release / 'venv' / changed)!r} was modified or removed after its build"
+        raise NotReusable(reason)
+
+    def install_packages(self, install_source: bool) -> None:
+        """Link the dependencies, and install the application.
+
+        Raises:
+            NotReusable: if the result could differ from a build from scratch.
+            NeedsBuildTools: if the build is offline, and the application cannot be installed.
+            BuildError: if it cannot be installed with the index and the build packages either.
+        """
+        try:
+            directories = self.dependencies.link(self.origin_release, self.path)
+        except FileNotFoundError as error:
+            raise NotReusable(f"{self.origin_release} was removed during the build") from error
+        if self.sandbox:
+            # Only the directories: the build can then replace a shared file in this release, but cannot modify it.
+            for directory in directories:
+                shutil.chown(directory, build_sandbox.USER)
+        if install_source or self.inputs.local_requirements:
+            if self.offline:
+                self.install_offline(install_source)
+            else:
+                self.install_online(install_source)
+            self.check_application()
+        self.dependencies.save(self.path)
+
+    def install_offline(self, install_source: bool) -> None:
+        """Install the application with the stored build requirements. Raises NeedsBuildTools if that fails."""
+        wheels = self.path / BUILD_WHEELS
+        wheels.mkdir(exist_ok=True)
+        for wheel in self.origin_release.glob(f"{BUILD_WHEELS}/*.whl"):
+            shared_environment.link_or_copy(wheel, wheels / wheel.name)
+        if self.uv:
+            self.environment["UV_OFFLINE"] = "1"
+        elif not self.vendor.exists():
+            self.environment |= {"PIP_NO_INDEX": "1", "PIP_FIND_LINKS": wheels.as_uri()}
+            # --no-index does not stop pip from requesting a --find-links page.
+            (self.path / "indexes.txt").write_text("")
+        try:
+            self.install_application(install_source)
+        except (BuildError, OSError) as error:
+            raise NeedsBuildTools(str(error.__cause__ or error)) from error
+
+    def install_online(self, install_source: bool) -> None:
+        """Install the application with the package index.
+
+        Raises:
+            BuildError: if pip fails.
+            NotReusable: if uv fails. Only a build from scratch can fall back to pip.
+        """
+        self.check_extra_indexes()
+        try:
+            self.install_application(install_source)
+        except (BuildError, OSError) as error:
+            if self.uv:
+                raise NotReusable("uv could not install the application") from error
+            raise
+        self.keep_build_wheels()
+
+    def install_application(self, install_source: bool) -> None:
+        """Install the application's packages without their dependencies. Raises BuildError on failure."""
+        if self.inputs.local_requirements:
+            self.pip("install", "--no-deps", "-r", "indexes.txt", "-r", self.requirements_file(self.inputs.local_requirements))
+        if install_source:
+            self.install_source()
+
+    def check_application(self) -> None:
+        """Check that the application's packages fit the linked dependencies. Raises NotReusable if they do not."""
+        packages = shared_environment.application_packages(self.path)
+        if shared_environment.declared_requirements(packages) != self.dependencies.declared:
+            raise NotReusable("the application's packages declare different dependencies")
+        missing = next((name for name in self.dependencies.overwritten if not (self.path / "venv" / name).exists()), "")
+        if name := missing or self.dependencies.changed_file(self.path):
+            raise NotReusable(f"{name!r} belongs to a dependency, and to this or an earlier version of the application")
+        try:
+            super().compare()
+        except HostError:
+            raise
+        except BuildError as error:
+            raise NotReusable(str(error)) from error
+
+    def compare(self) -> None:
+        """Do nothing: the dependencies were checked when they were installed, and `check_application` has checked the rest."""
+
+
+def build(path: Path, archive: Path, *, packages: Sequence[str] = (), warn: Callable[[str], None] = print, **options: Any) -> list[str]:
+    """Build a release in the cheapest way that gives the same result. Arguments, result and errors are those of `release_builder.build`."""
+    settings = {"packages": sorted(packages), "uv": bool(options.get("uv")), "group": options.get("group")}
+
+    def steps(build_packages: Callable[[Sequence[str]], AbstractContextManager[None]]) -> list[str]:
+        linked = partial(LinkedRelease, settings=settings)
+        try:
+            try:
+                # With no packages, this only removes those that an interrupted build left installed.
+                with build_packages(()):
+                    return release_builder.build_once(path, archive, kind=partial(linked, offline=True), **options)
+            except NeedsBuildTools as error:
+                if str(error):
+                    warn(f"Installing the application offline failed. Retrying with the package index and the build packages: {error}")
+            with build_packages(packages):
+                return release_builder.build_once(path, archive, kind=partial(linked, offline=False), **options)
+        except NotReusable as error:
+            if str(error):
+                warn(f"Installing all dependencies again, because {error}")
+        with build_packages(packages):
+            return release_builder.build_by_uv_or_pip(path, archive, kind=partial(RecordedRelease, settings=settings), **options)
+
+    return release_builder.exclusively(path, archive, steps, warn)
