@@ -101,6 +101,12 @@ bench-converge: $(VENV)/test ## Time a run that changes nothing on six hosts
 	$(BIN)/ansible-playbook -i $(DRILLS) site.yml
 	@$(BIN)/python bench/converge.py $(DRILLS); wrong=$$?; $(BIN)/ansible-playbook -i $(DRILLS) playbooks/lab.yml -e lab_state=absent; exit $$wrong
 
+.PHONY: bench-code-deploy
+bench-code-deploy: $(VENV)/test ## Time a deploy of one changed line, without a package index
+	$(BIN)/ansible-playbook -i inventories/quickstart playbooks/lab.yml
+	$(BIN)/ansible-playbook -i inventories/quickstart site.yml
+	@$(BIN)/python bench/code_deploy.py; wrong=$$?; $(BIN)/ansible-playbook -i inventories/quickstart playbooks/lab.yml -e lab_state=absent; exit $$wrong
+
 bench-scale: packages ## Time runs on 2, 12 and 40 hosts with workers (half an hour)
 	@$(BIN)/python bench/scale.py
 
