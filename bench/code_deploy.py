@@ -23,13 +23,13 @@ REPOSITORY = Path(__file__).resolve().parents[1]
 PAIRS = 3
 SSH = ["ssh", "-F", str(REPOSITORY / ".lab/inventories-quickstart/ssh_config"), "quickstart"]
 CURRENT = "/opt/celery/orders/current"
-#: Rejects every connection that the host opens to another machine.
+#: Rejects all traffic to other machines, except the replies of the SSH server.
 ISOLATE = """
 table inet code_deploy {
     chain output {
         type filter hook output priority 0
         oifname "lo" accept
-        ct direction reply accept
+        tcp sport 22 accept
         reject
     }
 }
@@ -39,7 +39,7 @@ QUERY_INDEX = f"{CURRENT}/venv/bin/pip index versions --retries=0 --no-cache-dir
 
 def on_host(command: str, text: str = "", check: bool = True) -> subprocess.CompletedProcess[str]:
     """Run a shell command on the lab host, with `text` as its input."""
-    return subprocess.run([*SSH, command], input=text, capture_output=True, text=True, check=check)
+    return subprocess.run([*SSH, command], input=text, capture_output=True, text=True, check=check, timeout=300)
 
 
 @contextmanager
