@@ -203,14 +203,14 @@ def test_changed_dependencies_of_a_local_package_are_resolved_again(site: Site, 
 @only_in_test_all
 def test_file_of_both_the_application_and_a_dependency_is_never_stale(site: Site) -> None:
     owners, releases = [], []
-    for version, files in enumerate([(), ("common.py",), ("common.py",), ()]):
+    for version, files in enumerate([("common.py",), ("common.py",), (), ("common.py",)]):
         write(site.source, project("shop", "1.0", scripts=f"files = {list(files)}\n") | {"common.py": f"owner = 'shop {version}'\n"})
         releases.append(deploy(site))
         owners.append(site.python("import common; print(common.owner)"))
 
-    assert owners == ["tool", "shop 1", "shop 2", "tool"]
-    assert shares(releases[1], releases[2])
-    assert installed(releases[0], "common.py").read_text() == "owner = 'tool'\n"
+    assert owners == ["shop 0", "shop 1", "tool", "shop 3"]
+    assert shares(releases[0], releases[1])
+    assert installed(releases[2], "common.py").read_text() == "owner = 'tool'\n"
 
 
 @only_in_test_all

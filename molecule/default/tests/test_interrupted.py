@@ -24,7 +24,7 @@ UNITS = ["celery-orders-beat", "celery-orders-worker@batch", "celery-orders-work
 MOMENTS = [
     ("Create the releases directory", 0.5),
     ("Copy the release archive", 0.5),
-    ("Create the release", 3),
+    ("Create the release", 1),
     ("Create the release", 10),
     ("Configure the new revision, log rotation and celery-exec", 0.5),
     ("Configure the new revision, log rotation and celery-exec", 0.2),
@@ -90,6 +90,9 @@ def test_a_run_killed_at_any_of_ten_moments_harms_nothing(node: Node, orders: Ce
         with (source / "orders/tasks.py").open("a") as tasks:
             tasks.write(f"\n\nNUMBER = {number}\n")
         settings: dict[str, object] = {"celery_app_source": str(source), "celery_app_max_tasks_per_child": 900 + number}
+        if (task, seconds) == ("Create the release", 10):
+            # A build that shares its dependencies has finished by then.
+            settings["celery_app_build_id"] = "interrupted"
         kill_a_run(node, settings, task, seconds)
         reboot(node)
         serves(node, orders)
