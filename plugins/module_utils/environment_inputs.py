@@ -77,7 +77,7 @@ class Inputs:
         self.local_requirements = [f"./wheels/{wheel.name}" for wheel in sorted(release.glob("wheels/*.whl"))]
         #: The directories that are built as packages.
         self.projects = [release / "app"] if self._manifest["install"] else []
-        for line in self._lines["requirements.txt"]:
+        for line in (*self._lines["requirements.txt"], *self._lines["constraints.txt"]):
             if local := LOCAL.fullmatch(line):
                 path = release / "app" / local["path"]
                 if not path.is_dir():
@@ -99,9 +99,12 @@ class Inputs:
         return hashlib.sha256(json.dumps(inputs, sort_keys=True).encode()).hexdigest()
 
     def mutable_urls(self) -> list[str]:
-        """Return the requirements whose content can change although their text does not, such as a Git branch."""
+        """Return the requirements whose content can change although their text does not, such as a Git branch.
+
+        Query strings are omitted, because they may contain a token.
+        """
         urls = [line for lines in self._lines.values() for line in lines if "://" in line and not line.startswith("-")]
-        return [line for line in urls if not (HASH.search(line) or FIXED_URL.search(line))]
+        return [line.partition("?")[0] for line in urls if not (HASH.search(line) or FIXED_URL.search(line))]
 
     def has_compiled_code(self) -> bool:
         """Return whether a project has sources for a compiler. Without a compiler, its build could skip an optional extension silently."""

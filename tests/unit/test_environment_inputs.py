@@ -19,7 +19,8 @@ COMMIT = "0123456789" * 4
 FILES = {
     "shop/requirements.txt": "-i https://robot:one@example.org/simple\n-r base.txt\n-c pins.txt\n./lib[fast]\n./dist/kit.zip\n-f links\n",
     "shop/base.txt": "queue==5.5\n",
-    "shop/pins.txt": "client==8.0\n",
+    "shop/pins.txt": "client==8.0\n-f more\n",
+    "shop/more/kit-1.tar.gz": "",
     "shop/tasks.py": "",
     "shop/lib/setup.py": "",
     "shop/dist/kit.zip": "",
@@ -51,7 +52,8 @@ def inputs(tmp_path: Path, changes: dict[str, str], **options: Any) -> Inputs:
         ({"shop/requirements.txt": FILES["shop/requirements.txt"].replace("[fast]", "")}, False),
         ({"shop/base.txt": "queue==5.7\n"}, False),
         ({"shop/base.txt": "queue==5.5\n--no-binary queue\n"}, False),
-        ({"shop/pins.txt": "client==9.0\n"}, False),
+        ({"shop/pins.txt": "client==9.0\n-f more\n"}, False),
+        ({"shop/more/kit-1.tar.gz": "x"}, False),
         ({"shop/dist/kit.zip": "x"}, False),
         ({"shop/links/tool-1-py3-none-any.whl": "x"}, False),
         ({"shop/setup.py": ""}, False),
@@ -109,3 +111,8 @@ def test_installer_settings_include_the_host_s_constraints_but_not_its_session(t
 )
 def test_only_urls_whose_content_can_change_prevent_reuse(tmp_path: Path, line: str, mutable: bool) -> None:
     assert bool(inputs(tmp_path, {"shop/requirements.txt": line}).mutable_urls()) == mutable
+
+
+def test_reported_url_has_no_credentials(tmp_path: Path) -> None:
+    line = "kit @ https://robot:secret@example.org/kit.zip?token=secret"
+    assert inputs(tmp_path, {"shop/requirements.txt": line}).mutable_urls() == ["kit @ https://example.org/kit.zip"]
