@@ -15,7 +15,7 @@
   vars:
     # They ran on one host, which may not be this one.
     __celery_app_command_results: "{{ site_app_hosts | map('extract', hostvars) | map(attribute='__celery_app_commands_run', default={})
-      | map(attribute='results', default=[]) | flatten }}"
+      | map(attribute='results', default=[]) | flatten if celery_app_deploy_commands or __celery_app_rollback is defined else [] }}"
     __celery_app_ran_commands_earlier: "{{ __celery_app_rollback is not defined and celery_app_deploy_commands | length > 0
       and __celery_app_checked.new_release | default(false) }}"
     __celery_app_earlier_commands: An earlier run executed the deploy commands of this release, and their changes were not reverted.

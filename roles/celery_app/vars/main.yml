@@ -112,7 +112,8 @@ __celery_app_is_git: "{{ __celery_app_git.is_url }}"
 __celery_app_source: "{{ __celery_app_checkout if __celery_app_is_git else celery_app_source | celery_platform.stack.project_path }}"
 # Without the login of a private repository.
 __celery_app_source_shown: "{{ __celery_app_git.shown }}"
-__celery_app_sources: "{{ site_app_hosts | map('extract', hostvars) | map(attribute='celery_app_source', default='') | unique }}"
+__celery_app_sources: "{{ site_app_hosts | map('celery_platform.stack.setting_of', 'celery_app_source', hostvars)
+  | map('default', '', true) | unique }}"
 __celery_app_is_wheel: "{{ not __celery_app_is_git and celery_app_source.endswith('.whl') }}"
 __celery_app_subdirectory: "{{ __celery_app_git.subdirectory if __celery_app_is_git else '' }}"
 __celery_app_requirements: "{{ celery_app_requirements | celery_platform.stack.project_path if __celery_app_is_wheel
