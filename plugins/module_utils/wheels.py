@@ -90,6 +90,8 @@ def _gather(work: Path, python: str, machine: str, environment: Mapping[str, str
         )
     certificates = {"SSL_CERT_FILE": environment.get("PIP_CERT"), "SSL_CLIENT_CERT": environment.get("PIP_CLIENT_CERT")}
     environment = {
+        # Like pip, and like a build on the host. By default, uv considers only the first index that has a package.
+        "UV_INDEX_STRATEGY": "unsafe-best-match",
         **host_configuration.uv_variables(environment, indexes),
         **{name: path for name, path in certificates.items() if path},
         **environment,

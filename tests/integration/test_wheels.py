@@ -147,3 +147,12 @@ def test_private_index_is_used_to_resolve_and_to_download(index: Index, tmp_path
     folder = wheels.gather(requirements_file.parse(text, "requirements.txt", tmp_path), ["builder"], "", TARGETS[:1], tmp_path, environment)
 
     assert [path.name for path in folder.iterdir()] == ["builder-3.0-py3-none-any.whl"]
+
+
+@only_in_test_all
+def test_versions_come_from_all_indexes_as_with_pip(index, tmp_path):
+    extra = Index(tmp_path / "extra")
+    extra.add("client", "7.0")
+    assert "client-8.1-py3-none-any.whl" in gather(
+        index, f"--extra-index-url file://{extra.folder}\nclient==8.1\n", tmp_path, "", TARGETS[:1]
+    )
