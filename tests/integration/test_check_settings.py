@@ -545,6 +545,7 @@ THREE = ("one", "two", "three")
 REPLICATED = dict.fromkeys(["redis_replication_password", "redis_sentinel_password"], "{{ vault_redis_requirepass }}")
 
 
+@only_in_test_all
 def test_three_redis_hosts_with_three_sentinels_pass(judge: Judge) -> None:
     odd = {"redis_replication_password": "{{ vault_redis_requirepass }} '\"#\\ä"}
     result = judge(REPLICATED | odd, redis_hosts=THREE, sentinel_hosts=THREE, by=judge_by_playbook)
