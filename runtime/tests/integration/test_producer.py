@@ -67,6 +67,12 @@ APPLICATIONS = {
         app.config_from_object({"broker_url": "redis://127.0.0.1:1/9"})
         sell = app.signature("sell")
     """,
+    "send_task as the first use": """
+        from types import SimpleNamespace
+        from celery import Celery
+        app = Celery("client", broker="redis://127.0.0.1:1/9")
+        sell = SimpleNamespace(delay=lambda *args: app.send_task("sell", args, serializer="json"))
+    """,
     "several": """
         from celery import Celery
         from shop import app as other

@@ -34,7 +34,6 @@ def install_client(app: Celery, settings: Settings) -> None:
     install_connections(app, settings)
     routing.install(app, settings)
     other_serializers.install(app, settings)
-    # The outermost layer of send_task, because it chooses the task ID to which the body is bound.
     encryption.install(app, settings)
     chords.install(app, settings)
     redis_backend.install(app, settings)

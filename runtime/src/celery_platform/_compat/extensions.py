@@ -1,4 +1,4 @@
-"""Extends the classes that Celery lets an application choose: request, consumer, pool, result backend, event dispatcher and logging.
+"""Extends the classes that Celery lets an application choose: request, consumer, pool, result backend, sender, events and logging.
 
 The application may have chosen its own subclass, so the final class is built at run time. A mixin that derives from a Celery class goes
 between the application's class and Celery's, and applies only to subclasses of that class. A mixin that derives from `Wrapper` goes in
@@ -68,6 +68,13 @@ def extend_dispatcher(app: Celery, mixin: type) -> None:
     app.events.dispatcher_cls = subclass(app.events.dispatcher_cls, [mixin])
     # Cached if the application used it while it was imported.
     vars(app.events).pop("Dispatcher", None)
+
+
+def extend_sender(app: Celery, mixin: type) -> None:
+    """Add a mixin to `app.amqp`, to which a running call of `send_task` may already have a reference."""
+    app.amqp.__class__ = subclass(type(app.amqp), [mixin])
+    # Cached if the application sent a task while it was imported.
+    vars(app.amqp).pop("send_task_message", None)
 
 
 def extend_logging(app: Celery, mixin: type) -> None:

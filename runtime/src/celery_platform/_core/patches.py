@@ -38,7 +38,7 @@ BACKEND_CLASS = Patch(
 
 SEND_TASK = Patch(
     "celery.app.base:Celery.send_task",
-    "Adds a layer each for the publish timeout, countdowns on RabbitMQ, Broadcast and per-worker queues, and encryption. The signal "
+    "Adds a layer each for the publish timeout, countdowns on RabbitMQ, and Broadcast and per-worker queues. The signal "
     "`before_task_publish` comes after routing, and cannot change the options.",
     per_instance=True,
 )

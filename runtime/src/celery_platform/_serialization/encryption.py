@@ -29,7 +29,7 @@ from collections.abc import Callable
 from typing import Any
 
 from celery import Celery
-from celery.utils import uuid
+from celery.app.amqp import AMQP
 from kombu import serialization
 from kombu.exceptions import DecodeError
 from kombu.message import Message
@@ -38,7 +38,7 @@ from kombu.utils.encoding import str_to_bytes
 
 from celery_platform._compat import extensions, mailbox
 from celery_platform._compat.conf import put
-from celery_platform._core import patches
+from celery_platform._core import patching
 from celery_platform._legacy.ciphertext import UNBOUND
 from celery_platform._serialization import redaction
 from celery_platform._serialization.keyring import TASK, VERSION, KeyRing, bound_to
@@ -61,7 +61,8 @@ def install(app: Celery, settings: Settings) -> None:
         extensions.add("backend", BindingBackend, app)
         extensions.add("consumer", BindingConsumer, app)
     if settings.encryption != "off":
-        _send_encrypted(app)
+        patching.require(AMQP, "_create_task_sender")
+        extensions.extend_sender(app, EncryptingSender)
     redaction.install(app, settings)
 
 
@@ -96,33 +97,33 @@ def use_serializer(app: Celery, settings: Settings) -> None:
     mailbox.change(app, accept=["json"], serializer="json")
 
 
-def _send_encrypted(app: Celery) -> None:
-    """Encrypt every task message, regardless of the serializer that a task or a caller requests."""
-    send = app.send_task
-    overridden: set[str] = set()
+class EncryptingSender(AMQP):
+    """Encrypts every task message, regardless of the serializer that a task or a caller requests.
 
-    def send_task(
-        name: str,
-        args: Any = None,
-        kwargs: Any = None,
-        countdown: Any = None,
-        eta: Any = None,
-        task_id: str | None = None,
-        *rest: Any,
-        **options: Any,
-    ) -> Any:
-        requested = options.get("serializer") or NAME
-        if requested != NAME and name not in overridden:
-            overridden.add(name)
-            logger.warning(
-                "Task %s requests the serializer %s, but is sent as encrypted JSON because of %sENCRYPTION", name, requested, PREFIX
-            )
-        task_id = task_id or uuid()
-        with bound_to(TASK, name, task_id):
-            options |= {"serializer": NAME, "argsrepr": MASK, "kwargsrepr": MASK}
-            return send(name, args, kwargs, countdown, eta, task_id, *rest, **options)
+    A layer around `app.send_task` would miss a producer's first call, because the producer is configured only during that call.
+    """
 
-    patches.SEND_TASK.set(app, send_task)
+    def _create_task_sender(self) -> Callable[..., Any]:
+        send = super()._create_task_sender()
+        overridden: set[str] = set()
+
+        def send_encrypted(producer: Any, name: str, message: Any, *args: Any, **options: Any) -> Any:
+            requested = options.get("serializer") or NAME
+            if requested != NAME and name not in overridden:
+                overridden.add(name)
+                logger.warning(
+                    "Task %s requests the serializer %s, but is sent as encrypted JSON because of %sENCRYPTION", name, requested, PREFIX
+                )
+            headers, _, _, sent_event = message
+            masks = {"argsrepr": MASK, "kwargsrepr": MASK}
+            headers.update(masks)
+            if sent_event:
+                sent_event.update(args=MASK, kwargs=MASK)
+            with bound_to(TASK, name, headers["id"]):
+                # Celery copies the options into the message's properties.
+                return send(producer, name, message, *args, **options | masks | {"serializer": NAME})
+
+        return send_encrypted
 
 
 class BindingConsumer(extensions.Wrapper):
