@@ -188,7 +188,8 @@ def test_the_transport_for_redis_keeps_its_promises(pinned: None) -> None:
     """The other parts run these tests, and their slow cases, with the checkout's own version."""
     tools = ["ansible-core", "celery-redbeat", "flower", "hypothesis", "pytest", "pytest-testinfra"]
     subprocess.run([UV, *INSTALL, f"--python={sys.executable}", *tools], check=True)
-    tests = [Path(__file__).with_name(f"test_{name}.py") for name in ("leases", "redis_transport", "scheduled")]
+    names = ("batching", "graceful_stop", "leases", "redis_transport", "scheduled", "sent_events", "shared_memory")
+    tests = [Path(__file__).with_name(f"test_{name}.py") for name in names]
     command = [sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider", "-m", "not slow and not drill", *tests]
     # The tests render the roles' broker users, which needs the collections of the checkout's own environment.
     environment = os.environ | {"ANSIBLE_COLLECTIONS_PATH": sysconfig.get_path("purelib")}
