@@ -23,7 +23,7 @@ def deploy(clone: Path, environment: dict[str, str], *arguments: str) -> str:
     assert re.search(r"^Deployed in \d+ min \d+ s\.", shown, re.MULTILINE)
     assert "Next steps:" in shown
     # Of Ansible and Python; what pip says is of this machine.
-    assert not re.search(r"TASK \[|\[WARNING\]|\w+Warning: ", shown)
+    assert not re.search(r"TASK \[|\w+Warning: ", shown)
     return shown
 
 
@@ -33,6 +33,7 @@ def test_make_deploy_in_a_fresh_clone_on_a_terminal(tmp_path: Path) -> None:
     environment = {name: value for name, value in os.environ.items() if not name.startswith("ANSIBLE_")}
     try:
         shown = deploy(clone, environment)
+        assert "[WARNING]" not in shown
         assert "Install the new application revision" in PART.findall(shown)
         assert re.findall(r"^│ (\w+) +│ 20 +│ 20 +│ 0 ", shown, re.MULTILINE) == ["critical", "default", "batch"]
         assert (clone / ".lab/inventories-quickstart/deploy.log").stat().st_mode & 0o777 == 0o600
@@ -47,6 +48,10 @@ def test_make_deploy_in_a_fresh_clone_on_a_terminal(tmp_path: Path) -> None:
         assert int(found[1]) >= 60
 
         shown = deploy(clone, environment, "ABANDON=orders", f"ARGS='{library}'")
+        ignored_setting, removed_files, removed_user = re.findall(r"^\[WARNING\]: (.*)", shown, re.MULTILINE)
+        assert "accept_content does not apply" in ignored_setting
+        assert removed_files.startswith("Removed from quickstart: ")
+        assert removed_user.endswith("no longer in the inventory: orders")
         assert re.search(r"^default: \d+ ms$", shown, re.MULTILINE)
         assert re.search(r"^quickstart +celery-library-worker@default +running ", shown, re.MULTILINE)
     finally:

@@ -20,7 +20,7 @@ from helpers.nodes import Node, wait_for, with_groups
 from helpers.targets import only_in_drills, only_in_test_all, redis_broker_in_test_all
 
 testinfra_hosts = ["ansible://app1"]
-pytestmark = [pytest.mark.lab_redis, *redis_broker_in_test_all]
+pytestmark = [pytest.mark.lab_sentinel, *redis_broker_in_test_all]
 
 ONLY_REDIS = "--tags=redis,redis_sentinel"
 
