@@ -188,7 +188,7 @@
         name: celery_platform.stack.rabbitmq
         tasks_from: restart_outdated.yml
 
-- name: Configure RabbitMQ's queue leaders after the restarts
+- name: Configure RabbitMQ's queue leaders
   hosts: ~^rabbitmq$
   vars_files: "{{ lookup('celery_platform') }}"
   become: true
