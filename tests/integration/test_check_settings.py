@@ -348,6 +348,7 @@ def judge(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Judge:
     return run
 
 
+@only_in_test_all
 def test_good_settings_pass(judge: Judge) -> None:
     result = judge(by=judge_by_playbook)
 
@@ -618,8 +619,9 @@ def test_sentinels_that_cannot_decide_stop_the_run(
 
 @pytest.mark.parametrize(
     ("address", "what"),
-    [("no.such.host.invalid", "cannot be resolved"), pytest.param("localhost", "resolves to 127.0.0.1", marks=only_in_test_all)],
+    [("no.such.host.invalid", "cannot be resolved"), ("localhost", "resolves to 127.0.0.1")],
 )
+@only_in_test_all
 def test_an_address_that_hosts_cannot_use_stops_the_run(judge: Judge, address: str, what: str) -> None:
     result = judge(REPLICATED | {"redis_address": address}, redis_hosts=THREE, sentinel_hosts=THREE, by=judge_by_playbook)
 
@@ -640,6 +642,7 @@ def test_a_redis_host_without_certificate_stops_the_run(judge: Judge) -> None:
     assert "one has no certificate" in result.about("redis_tls").what
 
 
+@only_in_test_all
 def test_a_mistake_of_one_host_names_its_file(judge: Judge) -> None:
     result = judge(worker_hosts=("one", "two"), host_vars={"two": {"celery_worker_concurrency": 0}}, by=judge_by_playbook)
 

@@ -1,6 +1,5 @@
 """Batched claims and acknowledgements on a real Redis."""
 
-import signal
 import time
 from contextlib import suppress
 
@@ -13,14 +12,15 @@ from helpers.sites import wait_for
 
 TRANSPORT = "celery_platform._brokers.redis.transport:Transport"
 APPLICATION = """
-import time
+import os, time
 from celery import Celery
 
 app = Celery("shop")
 
 @app.task(name="sleep")
 def sleep():
-    time.sleep(60)
+    while not os.path.exists("gate"):
+        time.sleep(0.05)
 """
 
 
@@ -171,8 +171,8 @@ def test_worker_claims_one_batch_for_its_free_processes(site, redis_url, server)
     app = site.producer()
     for _ in range(6):
         app.send_task("sleep")
-    with site.worker("--concurrency=3") as worker:
+    with site.worker("--concurrency=3"):
         tags = wait_for("the claim", lambda: server.hkeys("shop:unacked"))
-        worker.send_signal(signal.SIGQUIT)
+        (site.folder / "gate").touch()
     assert len(tags) == 3
     assert len({tag.partition(b".")[0] for tag in tags}) == 1

@@ -135,6 +135,7 @@ def test_a_dead_letter_of_rabbitmq_that_cannot_be_read_is_listed_shown_and_remov
 
 
 @pytest.mark.parametrize("shop", ["redis"], indirect=True)
+@only_in_test_all
 def test_a_dead_letter_in_redis_that_cannot_be_read_is_listed_shown_and_removed_alone(shop: Site) -> None:
     app = shop.producer()
     store = store_of(app)
