@@ -64,7 +64,7 @@ class Dependencies:
         return ""
 
     def link(self, origin: Path, release: Path) -> list[Path]:
-        """Fill the environment of `release` from that of `origin`, and return its directories. Raises OSError on failure."""
+        """Link the dependencies of `origin` into `release`, and return their directories. Raises OSError on failure."""
         names = {os.path.dirname(name) for name in (*self.files, *self.links)} | set(self.empty_directories)
         directories = sorted({release / "venv" / part for name in names for part in (Path(name), *Path(name).parents)})
         for directory in directories:
