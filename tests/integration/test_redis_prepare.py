@@ -102,7 +102,8 @@ def test_takeover_keeps_keys_users_and_files(host, kind, running):
     theirs, alice = host.folder / "users.acl", "user alice on >wonder ~* +@all"
     theirs.write_text(f"user default on >old ~* &* +@all\n{alice}\n")
     lines = {"directives": ["requirepass old", alice], "aclfile": [f"aclfile {theirs}"], "aof": [f"aclfile {theirs}", "appendonly yes"]}
-    host.write("dbfilename theirs.rdb", "databases 32", *lines[kind])
+    # The test kills the server. With the default, everysec, Redis postpones a write while a slow disk is syncing.
+    host.write("dbfilename theirs.rdb", "databases 32", "appendfsync always", *lines[kind])
     before = host.base.read_bytes(), theirs.read_bytes()
     host.start()
     for db in (0, 31):
@@ -129,7 +130,7 @@ def test_takeover_keeps_keys_users_and_files(host, kind, running):
 
 
 def test_stale_append_only_file_does_not_replace_the_snapshot(host):
-    host.write("appendonly yes")
+    host.write("appendonly yes", "appendfsync always")
     host.start()
     host.client().set("key", "stale")
     host.stop()
