@@ -8,7 +8,7 @@ from typing import Any
 
 from ansible.parsing.dataloader import DataLoader
 
-from ..filter.topology import variable_of
+from ..plugin_utils.filters.topology import variable_of
 from ..plugin_utils.paths import ROLES
 
 #: Variables of an application besides those of roles/celery_app.

@@ -20,6 +20,7 @@ from typing import Any
 from ansible.module_utils.parsing.convert_bool import boolean
 from ansible.release import __version__
 
+from .code_cache import CodeCache
 from .scope import is_own_file, runs_own_playbooks, runs_own_task
 
 TESTED_VERSIONS = ("2.19.", "2.20.", "2.21.", "2.22.")
@@ -46,20 +47,22 @@ def _share_strings() -> None:
 
 
 def _cache_compiled_templates() -> None:
-    """Compile each template once per process and syntax, instead of at each reference."""
+    """Compile each template once per process and syntax, instead of at each reference. The collection's tasks share theirs for the run."""
     from ansible._internal._templating import _jinja_bits
 
     original = _jinja_bits.AnsibleEnvironment.compile
-    cache: dict[tuple[Any, ...], Any] = {}
+    cache = CodeCache()
 
     def compile_once(environment: Any, source: Any, *arguments: Any) -> Any:
         if not isinstance(source, str):
             return original(environment, source, *arguments)
         compiling = _jinja_bits._TemplateCompileContext.current(optional=True)
         syntax = [getattr(environment, name) for name in _jinja_bits._TEMPLATE_OVERRIDE_FIELD_NAMES]
-        key = (str(source), *arguments, *syntax, compiling and compiling.escape_backslashes)
+        key = repr((source, *arguments, *syntax, compiling and compiling.escape_backslashes))
         if key not in cache:
             cache[key] = original(environment, source, *arguments)
+            if runs_own_task():
+                cache.share(key)
         return cache[key]
 
     _jinja_bits.AnsibleEnvironment.compile = compile_once

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import functools
+import gc
 import multiprocessing
+import os
 
 from ansible.plugins.loader import filter_loader
 
@@ -27,4 +29,7 @@ def prepare() -> None:
         ansible_patches.apply()
         # Otherwise the worker of each task would import all filters again.
         filter_loader.get(f"{COLLECTION}.entries")
+        # Otherwise the garbage collector of each worker would visit, and so copy, the memory that it shares with this process.
+        os.register_at_fork(after_in_child=gc.freeze)
+        gc.set_threshold(20_000)
         run_lock.acquire()

@@ -15,7 +15,7 @@ from typing import Any
 import jinja2
 import pytest
 import yaml
-from ansible_collections.celery_platform.stack.plugins.filter import escape
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.filters import escape
 
 from helpers import REPOSITORY
 

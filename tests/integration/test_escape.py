@@ -30,7 +30,7 @@ from ansible.errors import AnsibleFilterError
 from ansible.parsing.dataloader import DataLoader
 from ansible.plugins.loader import filter_loader
 from ansible.template import Templar, trust_as_template
-from ansible_collections.celery_platform.stack.plugins.filter import escape
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.filters import escape
 from ansible_collections.celery_platform.stack.plugins.module_utils import redis_client
 from jinja2 import nodes
 
@@ -585,7 +585,7 @@ PLAIN = {
         "item.port",
         "database",
     ),
-    # plugins/filter/flows.py has checked them; inetrc and epmd.conf test for an address.
+    # plugins/plugin_utils/filters/flows.py has checked them; inetrc and epmd.conf test for an address.
     *("flow.name", "flow.protocol", "flow.port", "flow.ipv4", "flow.ipv6", "__celery_app_egress.networks", "address", "rabbitmq_address"),
     # Of the role itself, or set in the template, where what they are made of is looked at.
     *(

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 import redis
-from ansible_collections.celery_platform.stack.plugins.filter.topology import redis_acl_rule
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.filters.topology import redis_acl_rule
 
 from helpers.preflight import SECRET, site
 from helpers.sentinels import Servers

@@ -10,8 +10,8 @@ from types import SimpleNamespace
 
 import pytest
 import redis
-from ansible_collections.celery_platform.stack.plugins.filter import stored_data as filters
-from ansible_collections.celery_platform.stack.plugins.filter.escape import environment_file
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.filters import stored_data as filters
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.filters.escape import environment_file
 from ansible_collections.celery_platform.stack.plugins.module_utils import rabbitmq_survey
 from ansible_collections.celery_platform.stack.plugins.module_utils.deployed_revision import Revision
 from ansible_collections.celery_platform.stack.plugins.module_utils.rabbitmq_cli import Rabbit

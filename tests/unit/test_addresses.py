@@ -1,11 +1,11 @@
-"""Filters for addresses (plugins/filter/addresses.py)."""
+"""Filters for addresses (plugins/plugin_utils/filters/addresses.py)."""
 
 from __future__ import annotations
 
 from urllib.parse import urlsplit
 
 import pytest
-from ansible_collections.celery_platform.stack.plugins.filter import addresses
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.filters import addresses
 
 
 @pytest.mark.parametrize(

@@ -82,7 +82,7 @@ def test_idempotent_example_applies_each_refund_once(tmp_path: Path) -> None:
 
 
 def test_troubleshooting_quotes_existing_messages() -> None:
-    patterns = ("plugins/*/*.py", "runtime/src/**/*.py", "roles/*/*/**/*.yml", "roles/*/templates/*.j2", "playbooks/**/*.yml")
+    patterns = ("plugins/**/*.py", "runtime/src/**/*.py", "roles/*/*/**/*.yml", "roles/*/templates/*.j2", "playbooks/**/*.yml")
     files = [file for pattern in patterns for file in REPOSITORY.glob(pattern) if "tests" not in file.relative_to(REPOSITORY).parts]
     # Join the messages that are wrapped in YAML, or split into adjacent Python strings.
     source = " ".join(re.sub(r'"\n\s*f?"', "", "\n".join(file.read_text() for file in files)).split())

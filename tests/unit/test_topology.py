@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 import yaml
-from ansible_collections.celery_platform.stack.plugins.filter import topology
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.filters import topology
 
 from helpers import REPOSITORY
 from helpers.preflight import SECRET, VAULT, Site

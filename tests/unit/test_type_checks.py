@@ -10,14 +10,14 @@ ROOT = Path(__file__).parents[2]
 WRONG = 'number: int = "text"\n'
 NEW_FILES = {
     "plugins/modules/new.py": WRONG,
-    "plugins/filter/new.py": WRONG,
+    "plugins/plugin_utils/filters/new.py": WRONG,
     "plugins/inventory/nested/new.py": WRONG,
     # The name of an excluded filter.
     "plugins/modules/status.py": WRONG,
     "plugins/modules/caller.py": "from ..module_utils.logins import login\n\nlogin(1)\n",
 }
 OLD_FILES = {
-    "plugins/filter/status.py": WRONG,
+    "plugins/plugin_utils/filters/status.py": WRONG,
     "plugins/module_utils/logins.py": WRONG + "def login(user: str) -> None: ...\n",
 }
 

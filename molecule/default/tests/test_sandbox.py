@@ -8,7 +8,7 @@ import re
 import jinja2
 import pytest
 from ansible.plugins.filter.core import combine, flatten
-from ansible_collections.celery_platform.stack.plugins.filter import escape
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.filters import escape
 
 from helpers import REPOSITORY
 from helpers.nodes import Node

@@ -56,7 +56,7 @@ __celery_app_links:
 __celery_app_validate_logrotate: >-
   sh -c 'copy=$(mktemp) && sed "s|^/|/nonexistent/|" "$0" > "$copy" && /usr/sbin/logrotate --debug "$copy";
   code=$?; rm "$copy"; exit $code' %s
-# What systemd takes into no environment (plugins/filter/escape.py, environment_file).
+# What systemd takes into no environment (plugins/plugin_utils/filters/escape.py, environment_file).
 __celery_app_refused_characters: '[\x00\ud800-\udfff\ufdd0-\ufdef\ufffe\uffff]'
 # Where no folder can be opened for the services, as a pattern.
 __celery_app_closed_paths: "^(/(boot|dev|etc|home|opt/celery|proc|root|run|sys|tmp|usr|var/tmp)|{{ celery_app_home | regex_escape }})(/|$)"

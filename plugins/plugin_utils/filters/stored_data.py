@@ -6,7 +6,7 @@ from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any
 
-from ansible_collections.celery_platform.stack.plugins.filter.topology import variable_of
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.filters.topology import variable_of
 from ansible_collections.celery_platform.stack.plugins.module_utils import deployed_revision, storage_rules
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.commands import adapted
 

@@ -1,0 +1,28 @@
+"""Registers the filters of plugin_utils/filters.
+
+To find one filter of a collection, Ansible loads every Python file in this directory, and it repeats that for each task and host. With a
+file per topic, those searches take a tenth of a run.
+"""
+
+from __future__ import annotations
+
+import functools
+import importlib
+import pkgutil
+from collections.abc import Callable
+
+from ansible_collections.celery_platform.stack.plugins.plugin_utils import filters as topics
+
+
+@functools.cache
+def _filters() -> dict[str, Callable[..., object]]:
+    modules = [importlib.import_module(f"{topics.__name__}.{found.name}") for found in pkgutil.iter_modules(topics.__path__)]
+    return {name: function for module in modules for name, function in module.FilterModule().filters().items()}
+
+
+class FilterModule:
+    """All filters of the collection."""
+
+    def filters(self) -> dict[str, Callable[..., object]]:
+        """Return the filters by name."""
+        return _filters()
