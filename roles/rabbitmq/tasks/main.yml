@@ -46,8 +46,9 @@
       tags: [rabbitmq_configure]
 
     - name: Configure a single or stopped node
-      ansible.builtin.import_tasks: node.yml
+      ansible.builtin.include_tasks: node.yml
       when: not __rabbitmq_takes_turn
+      tags: [rabbitmq_configure, rabbitmq_start]
 
     # Ansible runs the tasks of an include for each loop item in sequence, so a failure leaves the later nodes untouched.
     - name: Configure the running nodes of a cluster one at a time
