@@ -10,10 +10,10 @@ import subprocess
 from types import SimpleNamespace
 
 import pytest
-from ansible_collections.celery_platform.stack.plugins.plugin_utils.filters.releases import release_table, rollback_plan
 from ansible_collections.celery_platform.stack.plugins.module_utils import failed_builds, ownership, release_history, revisions
 from ansible_collections.celery_platform.stack.plugins.module_utils.systemd_units import DROP_IN, Systemd, UnitError, replace_link
 from ansible_collections.celery_platform.stack.plugins.modules import celery_releases, celery_revision
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.filters.releases import release_table, rollback_plan
 
 UNIT = "celery-shop-worker@default.service"
 

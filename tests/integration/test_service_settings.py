@@ -5,10 +5,14 @@ from __future__ import annotations
 import subprocess
 
 import pytest
+from ansible_collections.celery_platform.stack.plugins.modules.unit_order import chain_to_service, names_in
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.filters.commands import shell_syntax
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.filters.containers import compose_limits
-from ansible_collections.celery_platform.stack.plugins.plugin_utils.filters.workers import invalid_memory_limits, invalid_unit_names, worker_options
-from ansible_collections.celery_platform.stack.plugins.modules.unit_order import chain_to_service, names_in
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.filters.workers import (
+    invalid_memory_limits,
+    invalid_unit_names,
+    worker_options,
+)
 
 from helpers.preflight import site
 

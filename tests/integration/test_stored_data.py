@@ -10,12 +10,12 @@ from types import SimpleNamespace
 
 import pytest
 import redis
-from ansible_collections.celery_platform.stack.plugins.plugin_utils.filters import stored_data as filters
-from ansible_collections.celery_platform.stack.plugins.plugin_utils.filters.escape import environment_file
 from ansible_collections.celery_platform.stack.plugins.module_utils import rabbitmq_survey
 from ansible_collections.celery_platform.stack.plugins.module_utils.deployed_revision import Revision
 from ansible_collections.celery_platform.stack.plugins.module_utils.rabbitmq_cli import Rabbit
 from ansible_collections.celery_platform.stack.plugins.modules import stored_data
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.filters import stored_data as filters
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.filters.escape import environment_file
 
 from celery_platform._serialization.keyring import KeyRing, generate_key
 from helpers.brokers import lasting_redis, rabbitmq_node

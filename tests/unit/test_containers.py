@@ -6,7 +6,11 @@ import subprocess
 import sys
 from pathlib import Path
 
-from ansible_collections.celery_platform.stack.plugins.plugin_utils.filters.containers import build_command, portable_pip_options, volume_options
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.filters.containers import (
+    build_command,
+    portable_pip_options,
+    volume_options,
+)
 
 
 def pip_configuration(file: Path, text: str, **environment: str) -> str:

@@ -6,9 +6,15 @@ import json
 from typing import Any
 
 import pytest
-from ansible_collections.celery_platform.stack.plugins.plugin_utils.filters.status import aligned, queue_readers, running_tasks, site_status, status_table
 from ansible_collections.celery_platform.stack.plugins.module_utils.systemd_units import parse_properties
 from ansible_collections.celery_platform.stack.plugins.modules.service_status import describe, judge, plain
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.filters.status import (
+    aligned,
+    queue_readers,
+    running_tasks,
+    site_status,
+    status_table,
+)
 
 
 def unit(**properties: str) -> dict[str, str]:

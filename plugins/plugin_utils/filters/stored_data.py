@@ -6,9 +6,9 @@ from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any
 
-from ansible_collections.celery_platform.stack.plugins.plugin_utils.filters.topology import variable_of
 from ansible_collections.celery_platform.stack.plugins.module_utils import deployed_revision, storage_rules
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.commands import adapted
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.filters.topology import variable_of
 
 Facts = Mapping[str, Any]
 #: The inventory's groups for each broker, and the variable with a member's address.

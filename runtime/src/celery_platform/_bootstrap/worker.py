@@ -13,7 +13,18 @@ from celery_platform._brokers import options, outages
 from celery_platform._brokers.redis import batching
 from celery_platform._compat import backports
 from celery_platform._control import authorization, ping, reply_masking, revokes, scheduled_replies
-from celery_platform._execution import consumer, dispatched, exits, gevent_pool, keepalive, prefork, shared_memory, time_limits, watchdog
+from celery_platform._execution import (
+    consumer,
+    dispatched,
+    exits,
+    gevent_pool,
+    keepalive,
+    prefork,
+    shared_memory,
+    time_limits,
+    timers,
+    watchdog,
+)
 from celery_platform._observability import alerts, event_receivers, stacks, task_events, telemetry
 from celery_platform._observability.logs import destinations, printing, records
 from celery_platform._resilience import protection
@@ -71,6 +82,7 @@ def _install_execution(app: Celery, settings: Settings) -> None:
     prefork.install(app, settings)
     dispatched.install(app, settings)
     shared_memory.install(app, settings)
+    timers.install(app, settings)
     batching.install(app, settings)
     time_limits.install(app, settings)
     # After time_limits, because it asks systemd for as much time to stop as the worker's final limit.

@@ -1,0 +1,48 @@
+"""Frees the time limit timers of finished tasks.
+
+kombu keeps a cancelled timer until it is due. Every task has a time limit here, so the main process would hold a timer for each task of
+the last ten minutes, and each new pool process would inherit them.
+"""
+
+from __future__ import annotations
+
+from celery import Celery
+from celery.concurrency import asynpool
+from kombu.asynchronous.hub import Hub
+from kombu.asynchronous.timer import Timer
+
+from celery_platform._compat import extensions
+from celery_platform.settings import Settings
+
+#: The lowest number of finished tasks between two purges.
+PURGE_INTERVAL = 200
+
+
+def install(app: Celery, settings: Settings) -> None:
+    """Make the prefork pools of this process purge cancelled timers."""
+    extensions.add("process_pool", _Purging)
+
+
+class _Purging(asynpool.AsynPool):
+    def register_with_event_loop(self, hub: Hub) -> None:
+        super().register_with_event_loop(hub)
+        cancel, finished = self.on_timeout_cancel, 0
+
+        def cancel_and_purge(job: object) -> None:
+            nonlocal finished
+            cancel(job)
+            finished += 1
+            # Waiting for half of the timers keeps the cost per task low when many of them are still in use.
+            if finished >= max(PURGE_INTERVAL, len(hub.timer) / 2):
+                finished = 0
+                _purge(hub.timer)
+
+        self.on_timeout_cancel = cancel_and_purge
+
+
+def _purge(timer: Timer) -> None:
+    scheduled = timer.queue
+    timer.clear()
+    for eta, priority, entry in scheduled:
+        if not entry.canceled:
+            timer.enter_at(entry, eta, priority)
