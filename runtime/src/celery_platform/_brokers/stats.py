@@ -42,6 +42,8 @@ class BrokerStats:
     next_scheduled: dict[str, float] = field(default_factory=dict)
     #: RabbitMQ's error for each queue whose length is unknown, including the dead letter queue.
     errors: dict[str, str] = field(default_factory=dict)
+    #: Scheduled tasks that are due, by queue. `lengths` includes them under priority 0. Redis only.
+    due: dict[str, int] = field(default_factory=dict)
 
 
 class RedisPoller:
@@ -82,6 +84,7 @@ class RedisPoller:
             dead_letters=dead,
             scheduled={name: max(0, total - count) for name, total, count in zip(self.names, scheduled, due, strict=True)},
             next_scheduled={name: soonest[0][1] for name, soonest in zip(self.names, times, strict=True) if soonest},
+            due=dict(zip(self.names, due, strict=True)),
         )
 
 

@@ -17,6 +17,7 @@ from prometheus_client import CollectorRegistry, Counter, Histogram
 from celery_platform._compat.delayed_delivery import DELAY_PREFIX
 from celery_platform._core.messages import MALFORMED_ERRORS, storable
 from celery_platform._dead_letters.model import REASONS
+from celery_platform._exporter.queue_wait import QueueWaits
 from celery_platform.settings import Settings
 
 logger = logging.getLogger("celery_platform.event_metrics")
@@ -98,6 +99,7 @@ class EventMetrics:
         self.last = time.time()
         self.last_start = dict.fromkeys(self.queues, time.time())
         self.last_success = dict(self.last_start)
+        self.queue_waits = QueueWaits()
 
         self.received = Counter("celery_exporter_events", "Number of Celery events received.", registry=registry)
         self.states = Counter("celery_tasks", "Number of task events by state.", ["task", "queue", "state"], registry=registry)
@@ -144,6 +146,10 @@ class EventMetrics:
         if queue := event.get("queue") or DELAY_PREFIX.sub("", event.get("routing_key") or ""):
             task.queue = self._queue_label(queue)
         self.states.labels(task.name, task.queue, state).inc()
+        # A task that is revoked or has expired leaves its queue without starting.
+        if state == "started" or (state == "revoked" and not task.started):
+            priority = event.get("priority")
+            self.queue_waits.record_departure(task.queue, None if priority is None else int(priority))
         if state == "sent":
             eta = event.get("eta")
             task.sent = max(when, datetime.fromisoformat(eta).timestamp()) if eta else when

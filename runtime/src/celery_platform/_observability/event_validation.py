@@ -34,6 +34,7 @@ STRING_FIELDS: dict[str, int] = {
 #: The minimum and maximum of each numeric field.
 NUMBER_FIELDS: dict[str, tuple[int, int]] = {
     **dict.fromkeys(("clock", "pid", "freq", "active", "processed", "retries", "runtime"), (0, MAX_CLOCK)),
+    "priority": (0, 255),
     # A Unix time that can be displayed as a date with any `utcoffset`, which is in hours.
     "timestamp": (1, 2**33),
     "utcoffset": (-24, 24),

@@ -1,4 +1,4 @@
-"""Adds the task's name and queue to task events, drops duplicate failure events, and sends events in batches."""
+"""Adds the task's name, queue and priority to task events, drops duplicate failure events, and sends events in batches."""
 
 from __future__ import annotations
 
@@ -54,6 +54,10 @@ class _DescribedRequest(Request):
                 fields[name] = shortened(fields[name], limit)
                 size += len(fields[name])
         queue = DELAY_PREFIX.sub("", self.delivery_info.get("routing_key") or "")
+        if type in ("task-started", "task-revoked"):
+            # The exporter needs it to notice that urgent tasks starve the others. The message's sender chooses the value.
+            priority = self.delivery_info.get("priority") or 0
+            fields["priority"] = priority if isinstance(priority, int) else None
         super().send_event(type, **{"name": self.name, "queue": queue} | fields)
         if size > LARGE_EVENT and self.eventer and self.eventer.enabled:
             self.eventer.flush()
