@@ -21,3 +21,12 @@ prometheus_runbook_url: "{{ prometheus_external_url }}user/runbooks"
 prometheus_queue_length: 1000
 # Seconds that a task may take, while others of its queue wait: if unset, the time limit of the queue's workers.
 prometheus_longest_task:
+# Seconds that a task may wait in its queue, and the exceptions: [{queue: batch, seconds: 7200, application: shop}]. 0 disables an alert.
+prometheus_queue_wait: 300
+prometheus_queue_wait_overrides: []
+# Seconds from a periodic task's due time until it must have succeeded, and the exceptions: [{entry: nightly-report, seconds: 7200}].
+prometheus_periodic_grace: 1800
+prometheus_periodic_grace_overrides: []
+# Seconds that a queue may stay paused, and that tasks may stay set aside.
+prometheus_longest_pause: 3600
+prometheus_longest_set_aside: 86400

@@ -50,3 +50,55 @@ argument_specs:
           Seconds that a task can run while other tasks wait before its queue counts as stalled. Defaults to the time limit of the workers
           that consume the queue.
         type: int
+      prometheus_queue_wait:
+        description: Seconds that a task can wait in its queue before the queue counts as late (C(CeleryQueueLate)). 0 disables the alert.
+        type: int
+        default: 300
+      prometheus_queue_wait_overrides:
+        description: Thresholds that replace C(prometheus_queue_wait) for individual queues.
+        type: list
+        elements: dict
+        default: []
+        options:
+          queue:
+            description: Name of a queue in C(celery_app_queues).
+            type: str
+            required: true
+          seconds:
+            description: Seconds that a task can wait in this queue. 0 disables the alert for it.
+            type: int
+            required: true
+          application:
+            description: Application that the queue belongs to. Defaults to every application that has no override of its own for the queue.
+            type: str
+      prometheus_periodic_grace:
+        description: >-
+          Seconds after its due time by which a periodic task must have succeeded (C(CeleryPeriodicTaskOverdue)), including its time in the
+          queue and its runtime. 0 disables the alert.
+        type: int
+        default: 1800
+      prometheus_periodic_grace_overrides:
+        description: Grace periods that replace C(prometheus_periodic_grace) for individual periodic tasks.
+        type: list
+        elements: dict
+        default: []
+        options:
+          entry:
+            description: Name of the schedule entry, as C(celery-platform periodic list) shows it.
+            type: str
+            required: true
+          seconds:
+            description: Grace period of this entry in seconds. 0 disables the alert for it.
+            type: int
+            required: true
+          application:
+            description: Application that the entry belongs to. Defaults to every application that has no override of its own for the entry.
+            type: str
+      prometheus_longest_pause:
+        description: Seconds that a queue can stay paused before C(CeleryQueuePausedTooLong) fires. 0 disables the alert.
+        type: int
+        default: 3600
+      prometheus_longest_set_aside:
+        description: Seconds that tasks can stay set aside before C(CeleryTasksSetAsideTooLong) fires. 0 disables the alert.
+        type: int
+        default: 86400

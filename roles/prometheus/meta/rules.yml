@@ -46,3 +46,25 @@ rules:
   - variable: prometheus_queue_length
     that: prometheus_queue_length >= 0
     allowed: 0 or more
+  - variable: prometheus_queue_wait
+    that: 0 <= prometheus_queue_wait <= 31536000
+    allowed: 1 to 31536000 seconds (a year), or 0 to disable the alert
+  - variable: prometheus_periodic_grace
+    that: 0 <= prometheus_periodic_grace <= 31536000
+    allowed: 1 to 31536000 seconds (a year), or 0 to disable the alert
+  - variable: prometheus_longest_pause
+    that: 0 <= prometheus_longest_pause <= 31536000
+    allowed: 1 to 31536000 seconds (a year), or 0 to disable the alert
+  - variable: prometheus_longest_set_aside
+    that: 0 <= prometheus_longest_set_aside <= 31536000
+    allowed: 1 to 31536000 seconds (a year), or 0 to disable the alert
+  - variable: prometheus_queue_wait_overrides
+    that: not prometheus_queue_wait_overrides | celery_platform.stack.invalid_thresholds('queue', site_monitored)
+    problem: >-
+      is invalid: {{ prometheus_queue_wait_overrides | celery_platform.stack.invalid_thresholds('queue', site_monitored) | join('; ') }}
+    allowed: queues from celery_app_queues, each at most once for an application, with 0 or more seconds
+  - variable: prometheus_periodic_grace_overrides
+    that: not prometheus_periodic_grace_overrides | celery_platform.stack.invalid_thresholds('entry', site_monitored)
+    problem: >-
+      is invalid: {{ prometheus_periodic_grace_overrides | celery_platform.stack.invalid_thresholds('entry', site_monitored) | join('; ') }}
+    allowed: names of schedule entries, each at most once for an application of the inventory, with 0 or more seconds

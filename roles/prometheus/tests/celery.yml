@@ -324,5 +324,148 @@ tests:
           - exp_labels: {application: library, severity: ticket}
             exp_annotations:
               summary: The Celery exporter cannot read queue lengths (application library)
-              description: The broker is reachable but reports no queue lengths, so alerts on growing or stalled queues cannot fire.
+              description: The broker is reachable but reports no queue lengths, so alerts on growing, late or stalled queues cannot fire.
               runbook_url: https://ops1/prometheus/user/runbooks/CeleryQueueLengthsMissing.html
+
+  - name: a backlog of 50,000 tasks drains at 60 a minute, until it is set aside
+    interval: 1m
+    input_series:
+      - {series: 'celery_queue_length{queue="default", priority="0"}', values: "50000-60x30 0x10"}
+      - {series: 'celery_queue_last_success_timestamp_seconds{queue="default"}', values: "0+60x40"}
+      - {series: 'celery_queue_wait_seconds{queue="default"}', values: "0+60x30 0x10"}
+    alert_rule_test:
+      - {eval_time: 10m, alertname: CeleryQueueLate, exp_alerts: []}
+      - eval_time: 30m
+        alertname: CeleryQueueLate
+        exp_alerts:
+          - exp_labels: {queue: default, severity: ticket, topic: queue}
+            exp_annotations:
+              summary: Queue default is late
+              description: The oldest task in queue default has waited at least 30m 0s.
+              runbook_url: https://ops1/prometheus/user/runbooks/CeleryQueueLate.html
+      - {eval_time: 30m, alertname: CeleryQueueGrowing, exp_alerts: []}
+      - {eval_time: 30m, alertname: CeleryQueueStalled, exp_alerts: []}
+      - {eval_time: 31m, alertname: CeleryQueueLate, exp_alerts: []}
+
+  - name: a queue that completes 60 tasks a minute grows to 900
+    interval: 1m
+    input_series:
+      - {series: 'celery_queue_length{queue="default", priority="0"}', values: "0+15x60"}
+      - {series: 'celery_queue_last_success_timestamp_seconds{queue="default"}', values: "0+60x60"}
+      - {series: 'celery_queue_wait_seconds{queue="default"}', values: "0+15x60"}
+    alert_rule_test:
+      - {eval_time: 20m, alertname: CeleryQueueLate, exp_alerts: []}
+      - eval_time: 60m
+        alertname: CeleryQueueLate
+        exp_alerts:
+          - exp_labels: {queue: default, severity: ticket, topic: queue}
+            exp_annotations:
+              summary: Queue default is late
+              description: The oldest task in queue default has waited at least 15m 0s.
+              runbook_url: https://ops1/prometheus/user/runbooks/CeleryQueueLate.html
+      - {eval_time: 60m, alertname: CeleryQueueGrowing, exp_alerts: []}
+
+  - name: a late queue stays late while the exporter restarts, and a short burst is ignored
+    interval: 1m
+    input_series:
+      - {series: 'celery_queue_wait_seconds{queue="default"}', values: "600x10 stale 600x5"}
+      - {series: 'celery_queue_wait_seconds{queue="batch"}', values: "0x5 400x3 0x10"}
+    alert_rule_test:
+      - eval_time: 11m30s
+        alertname: CeleryQueueLate
+        exp_alerts:
+          - exp_labels: {queue: default, severity: ticket, topic: queue}
+            exp_annotations:
+              summary: Queue default is late
+              description: The oldest task in queue default has waited at least 10m 0s.
+              runbook_url: https://ops1/prometheus/user/runbooks/CeleryQueueLate.html
+      - eval_time: 12m
+        alertname: CeleryQueueLate
+        exp_alerts:
+          - exp_labels: {queue: default, severity: ticket, topic: queue}
+            exp_annotations:
+              summary: Queue default is late
+              description: The oldest task in queue default has waited at least 10m 0s.
+              runbook_url: https://ops1/prometheus/user/runbooks/CeleryQueueLate.html
+
+  - name: a paused queue raises only the alert for a forgotten pause, and is late after it is resumed
+    interval: 1m
+    input_series:
+      - {series: 'celery_queue_length{queue="default", priority="0"}', values: "2000+50x90"}
+      - {series: 'celery_queue_last_success_timestamp_seconds{queue="default"}', values: "0x90"}
+      - {series: 'celery_queue_wait_seconds{queue="default"}', values: "0+60x90"}
+      - {series: 'celery_queue_paused_timestamp_seconds{queue="default"}', values: "0x70 stale"}
+    alert_rule_test:
+      - {eval_time: 70m, alertname: CeleryQueueLate, exp_alerts: []}
+      - {eval_time: 70m, alertname: CeleryQueueGrowing, exp_alerts: []}
+      - {eval_time: 70m, alertname: CeleryQueueStalled, exp_alerts: []}
+      - {eval_time: 61m, alertname: CeleryQueuePausedTooLong, exp_alerts: []}
+      - eval_time: 70m
+        alertname: CeleryQueuePausedTooLong
+        exp_alerts:
+          - exp_labels: {queue: default, severity: ticket}
+            exp_annotations:
+              summary: Queue default is still paused
+              description: Queue default has been paused for 1h 10m 0s. Its tasks do not run until it is resumed.
+              runbook_url: https://ops1/prometheus/user/runbooks/CeleryQueuePausedTooLong.html
+      - {eval_time: 73m, alertname: CeleryQueuePausedTooLong, exp_alerts: []}
+      - {eval_time: 75m, alertname: CeleryQueueLate, exp_alerts: []}
+      - eval_time: 78m
+        alertname: CeleryQueueLate
+        exp_alerts:
+          - exp_labels: {queue: default, severity: ticket, topic: queue}
+            exp_annotations:
+              summary: Queue default is late
+              description: The oldest task in queue default has waited at least 1h 18m 0s.
+              runbook_url: https://ops1/prometheus/user/runbooks/CeleryQueueLate.html
+
+  - name: a pause does not silence another application's queue of the same name
+    interval: 1m
+    input_series:
+      - {series: 'celery_queue_wait_seconds{application="orders", queue="default"}', values: "600x10"}
+      - {series: 'celery_queue_wait_seconds{application="billing", queue="default"}', values: "600x10"}
+      - {series: 'celery_queue_paused_timestamp_seconds{application="billing", queue="default"}', values: "0x10"}
+    alert_rule_test:
+      - eval_time: 10m
+        alertname: CeleryQueueLate
+        exp_alerts:
+          - exp_labels: {application: orders, queue: default, severity: ticket, topic: queue}
+            exp_annotations:
+              summary: Queue default is late (application orders)
+              description: The oldest task in queue default has waited at least 10m 0s.
+              runbook_url: https://ops1/prometheus/user/runbooks/CeleryQueueLate.html
+
+  - name: set-aside tasks are forgotten across a broker outage, and others are replayed in time
+    interval: 1m
+    input_series:
+      - {series: 'celery_set_aside_tasks{task="shop.mail"}', values: "500x20 stale _x4 500x39 stale"}
+      - {series: 'celery_set_aside_tasks{task="shop.pay"}', values: "7x30 stale"}
+    alert_rule_test:
+      - {eval_time: 59m, alertname: CeleryTasksSetAsideTooLong, exp_alerts: []}
+      - eval_time: 61m
+        alertname: CeleryTasksSetAsideTooLong
+        exp_alerts:
+          - exp_labels: {task: shop.mail, severity: ticket}
+            exp_annotations:
+              summary: shop.mail tasks are still set aside
+              description: "Set-aside tasks do not run until they are replayed. Number of shop.mail tasks: 500."
+              runbook_url: https://ops1/prometheus/user/runbooks/CeleryTasksSetAsideTooLong.html
+      - {eval_time: 76m, alertname: CeleryTasksSetAsideTooLong, exp_alerts: []}
+
+  - name: a periodic task is overdue until it succeeds, another is on time, and a third has no beat any more
+    interval: 1m
+    input_series:
+      - {series: 'celery_periodic_task_overdue_seconds{entry="nightly"}', values: "0+60x40 0x5"}
+      - {series: 'celery_periodic_task_overdue_seconds{entry="hourly"}', values: "0+60x25 0x20"}
+      - {series: 'celery_periodic_task_overdue_seconds{application="billing", entry="old"}', values: "9000+60x45"}
+    alert_rule_test:
+      - {eval_time: 32m, alertname: CeleryPeriodicTaskOverdue, exp_alerts: []}
+      - eval_time: 40m
+        alertname: CeleryPeriodicTaskOverdue
+        exp_alerts:
+          - exp_labels: {entry: nightly, severity: ticket}
+            exp_annotations:
+              summary: Periodic task nightly is overdue
+              description: Periodic task nightly was due 40m 0s ago and has not succeeded since.
+              runbook_url: https://ops1/prometheus/user/runbooks/CeleryPeriodicTaskOverdue.html
+      - {eval_time: 41m, alertname: CeleryPeriodicTaskOverdue, exp_alerts: []}

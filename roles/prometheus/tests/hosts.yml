@@ -100,6 +100,22 @@ tests:
               description: The clock of app2 differs from the monitoring host's by 20s. Countdown and ETA tasks can run early or late.
               runbook_url: https://ops1/prometheus/user/runbooks/HostClockSkew.html
 
+  - name: a clock is corrected after the alert has fired
+    interval: 1m
+    input_series:
+      - {series: 'node_time_seconds{job="node", instance="app1"}', values: "20+60x14 900+60x5"}
+      - {series: 'scrape_duration_seconds{job="node", instance="app1"}', values: "0.1x20"}
+    alert_rule_test:
+      - eval_time: 14m
+        alertname: HostClockSkew
+        exp_alerts:
+          - exp_labels: {instance: app1, job: node, severity: ticket}
+            exp_annotations:
+              summary: The clock of app1 is out of sync
+              description: The clock of app1 differs from the monitoring host's by 20s. Countdown and ETA tasks can run early or late.
+              runbook_url: https://ops1/prometheus/user/runbooks/HostClockSkew.html
+      - {eval_time: 15m, alertname: HostClockSkew, exp_alerts: []}
+
   - name: a worker is restarted by a deploy, another again and again, a unit has failed
     interval: 1m
     input_series:

@@ -30,3 +30,6 @@ __prometheus_time_limit: "{{ query('celery_platform.stack.for_applications', 'si
 # Of each host, by the inventory, so that one that is down is known, too.
 __prometheus_proxies: "{{ ['monitoring', 'celery_flower'] | map('extract', groups) | select('defined') | flatten | unique
   if monitoring_proxy_tls else [] }}"
+__prometheus_queue_waits: "{{ prometheus_queue_wait_overrides | celery_platform.stack.threshold_selectors('queue', site_monitored) }}"
+__prometheus_periodic_graces: "{{ prometheus_periodic_grace_overrides
+  | celery_platform.stack.threshold_selectors('entry', site_monitored) }}"

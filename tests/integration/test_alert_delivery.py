@@ -1,0 +1,132 @@
+"""Alerts travel from an exporter through a real Prometheus and Alertmanager, with the roles' rules and routes, to a webhook."""
+
+from __future__ import annotations
+
+import json
+import subprocess
+import threading
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from pathlib import Path
+
+import pytest
+import yaml
+
+from helpers.preflight import ONE_HOST, of_roles, site
+from helpers.sites import free_port, wait_for
+from helpers.targets import only_in_test_all
+
+ALERTS = ["CeleryPeriodicTaskOverdue", "CeleryQueueLate", "CeleryQueuePausedTooLong", "CeleryTasksSetAsideTooLong", "HostClockSkew"]
+
+
+class Endpoints(ThreadingHTTPServer):
+    """An exporter whose gauges are all faulty or all healthy, and a webhook."""
+
+    def __init__(self) -> None:
+        super().__init__(("127.0.0.1", 0), Handler)
+        self.faulty = True
+        self.restarting = False
+        self.scrapes = 0
+        #: The status, name and queue of each alert in each notification.
+        self.notified: list[tuple[str, str, str]] = []
+
+    def names(self, status: str) -> list[str]:
+        return sorted(name for found, name, _ in self.notified if found == status)
+
+    def wait_for_scrapes(self, count: int) -> None:
+        target = self.scrapes + count
+        wait_for(f"{count} scrapes", lambda: self.scrapes >= target, seconds=45)
+
+
+class Handler(BaseHTTPRequestHandler):
+    server: Endpoints
+
+    def do_GET(self) -> None:
+        excess = 10_000 * self.server.faulty
+        samples = {
+            'celery_queue_wait_seconds{queue="default"}': excess,
+            'celery_queue_wait_seconds{queue="paused"}': excess,
+            'celery_queue_paused_timestamp_seconds{queue="paused"}': time.time() - excess,
+            'celery_set_aside_tasks{task="shop.mail"}': excess,
+            'celery_periodic_task_overdue_seconds{entry="nightly"}': excess,
+        }
+        gauges = "" if self.server.restarting else "".join(f"{series} {value}\n" for series, value in samples.items())
+        self.server.scrapes += 1
+        # A sample with its own timestamp survives a scrape that times out on a busy machine.
+        self.reply(f"{gauges}node_time_seconds {time.time() + excess} {int(time.time() * 1000)}\n")
+
+    def do_POST(self) -> None:
+        alerts = json.loads(self.rfile.read(int(self.headers["Content-Length"])))["alerts"]
+        self.server.notified += [(alert["status"], alert["labels"]["alertname"], alert["labels"].get("queue", "")) for alert in alerts]
+        self.reply("")
+
+    def reply(self, text: str) -> None:
+        self.send_response(200)
+        self.send_header("Content-Type", "text/plain; version=0.0.4")
+        self.end_headers()
+        self.wfile.write(text.encode())
+
+    def log_message(self, format: str, *args: object) -> None:
+        """Suppress the access log."""
+
+
+@contextmanager
+def running(folder: Path, program: str, port: int, *options: str) -> Iterator[None]:
+    command = [program, f"--config.file={program}.yml", f"--web.listen-address=127.0.0.1:{port}", *options]
+    with subprocess.Popen(command, cwd=folder) as process:
+        try:
+            yield
+        finally:
+            process.kill()
+
+
+@contextmanager
+def serving() -> Iterator[Endpoints]:
+    with Endpoints() as endpoints:
+        threading.Thread(target=endpoints.serve_forever, daemon=True).start()
+        try:
+            yield endpoints
+        finally:
+            endpoints.shutdown()
+
+
+@only_in_test_all
+def test_each_alert_reaches_a_webhook_once_and_resolves_once(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    # A minute in the rules and routes takes a second. An inventory cannot set this variable.
+    monkeypatch.setitem(of_roles("vars"), "site_pace", 60)
+    with serving() as endpoints:
+        address, alertmanager_port = f"127.0.0.1:{endpoints.server_port}", free_port()
+        inventory = site(
+            tmp_path / "inventory",
+            ONE_HOST | {"monitoring": ["one"]},
+            prometheus_longest_set_aside=120,
+            alertmanager_receivers={"webhook_configs": [{"url": f"http://{address}/", "send_resolved": True}]},
+        )
+        for name in ("celery", "hosts"):
+            (tmp_path / f"{name}.yml").write_text(inventory.render(f"prometheus/templates/rules/{name}.yml.j2"))
+        (tmp_path / "prometheus-alertmanager.yml").write_text(inventory.render("alertmanager/templates/alertmanager.yml.j2"))
+        config = {
+            "global": {"scrape_interval": "1s", "evaluation_interval": "1s", "external_labels": {"site": "test"}},
+            "rule_files": ["celery.yml", "hosts.yml"],
+            "alerting": {"alertmanagers": [{"static_configs": [{"targets": [f"127.0.0.1:{alertmanager_port}"]}]}]},
+            "scrape_configs": [{"job_name": "celery", "static_configs": [{"targets": [address]}]}],
+        }
+        (tmp_path / "prometheus.yml").write_text(yaml.safe_dump(config))
+        with (
+            running(tmp_path, "prometheus-alertmanager", alertmanager_port, "--storage.path=silences", "--cluster.listen-address="),
+            # With a short resend delay, Alertmanager has duplicates to drop.
+            running(tmp_path, "prometheus", free_port(), "--storage.tsdb.path=metrics", "--rules.alert.resend-delay=5s"),
+        ):
+            wait_for("the notifications", lambda: set(endpoints.names("firing")) >= set(ALERTS), seconds=45)
+            # Each phase is longer than Alertmanager's group interval, which is five seconds here.
+            endpoints.restarting = True
+            endpoints.wait_for_scrapes(8)
+            endpoints.restarting = False
+            endpoints.wait_for_scrapes(12)
+            assert (endpoints.names("firing"), endpoints.names("resolved")) == (ALERTS, [])
+            endpoints.faulty = False
+            wait_for("the resolutions", lambda: set(endpoints.names("resolved")) >= set(ALERTS), seconds=45)
+    assert (endpoints.names("firing"), endpoints.names("resolved")) == (ALERTS, ALERTS)
+    assert ("firing", "CeleryQueueLate", "default") in endpoints.notified
