@@ -200,6 +200,11 @@ def by_task(state: str, function: str, time: str) -> str:
     return f'sum by (application, task) ({function}(celery_tasks_total{{state="{state}", task=~"$task"}}[{time}]))'
 
 
+def or_none(expression: str, label: str) -> str:
+    """Return a query that has the series `none` in place of "No data" while the exporter is up and reports no other."""
+    return f'{expression} or on () label_replace(0 * {EXPORTER_UP}, "{label}", "none", "", "")'
+
+
 OVERVIEW = [
     stat(
         "Firing alerts",
@@ -292,6 +297,62 @@ OVERVIEW = [
             "scheduled {{queue}} {{application}}": "sum by (application, queue) (celery_scheduled)",
         },
     ),
+    "Delays and limits",
+    lines(
+        "Waiting time by queue",
+        "How long the oldest task in each queue has waited at least. A countdown or ETA task waits from its due time.",
+        {"{{queue}} {{application}}": "max by (application, queue) (celery_queue_wait_seconds)"},
+        unit="s",
+    ),
+    lines(
+        "Concurrency slots",
+        "Slots in use and in total for each entry of concurrency_limits. While all slots are in use, further tasks are deferred.",
+        {
+            "used {{limit}} {{application}}": or_none("max by (application, limit) (celery_concurrency_slots_used)", "limit"),
+            "total {{limit}} {{application}}": or_none("max by (application, limit) (celery_concurrency_slots)", "limit"),
+        },
+    ),
+    table(
+        "Paused queues",
+        "Workers take no tasks from a paused queue. make status shows the reason, and make resume ends the pause.",
+        {"queue": "Queue", "application": "Application"},
+        [
+            Value(
+                "Paused for",
+                or_none("time() - max by (application, queue) (celery_queue_paused_timestamp_seconds)", "queue"),
+                unit="s",
+                levels={None: "green", 1: "orange"},
+            )
+        ],
+        width=6,
+    ),
+    table(
+        "Set-aside tasks",
+        "Tasks that were taken out of their queues, and have not been replayed or deleted. List them with make backlog DO=list.",
+        {"task": "Task", "application": "Application"},
+        [
+            Value(
+                "Tasks",
+                or_none("max by (application, task) (celery_set_aside_tasks)", "task"),
+                unit="locale",
+                levels={None: "green", 1: "orange"},
+            )
+        ],
+        width=6,
+    ),
+    table(
+        "Periodic tasks",
+        "An entry is overdue from its due time until it succeeds, so a running task is briefly overdue.",
+        {"entry": "Entry", "application": "Application"},
+        [
+            Value("Overdue", or_none("max by (application, entry) (celery_periodic_task_overdue_seconds)", "entry"), unit="s"),
+            Value(
+                "Time since last success",
+                "time() - max by (application, entry) (celery_periodic_task_last_success_timestamp_seconds)",
+                unit="s",
+            ),
+        ],
+    ),
     "Hosts",
     lines(
         "CPU usage",
@@ -322,6 +383,7 @@ OVERVIEW = [
         "Prometheus scrape targets, and whether the last scrape succeeded.",
         {"job": "Job", "instance": "Host"},
         [Value("Up", "up", levels=ONE_IS_GOOD)],
+        width=8,
         height=9,
     ),
     table(
@@ -329,8 +391,16 @@ OVERVIEW = [
         "Days until each service's TLS certificate expires.",
         {"instance": "Host", "service": "Service"},
         [Value("Days left", "(probe_ssl_earliest_cert_expiry - time()) / 86400", levels={None: "red", 14: "orange", 30: "green"})],
+        width=8,
         height=9,
     ),
+    lines(
+        "Clock skew",
+        "Difference between each host's clock and the monitoring host's. It includes up to the duration of the scrape.",
+        {"{{instance}}": "abs(node_time_seconds - timestamp(node_time_seconds))"},
+        unit="s",
+        width=8,
+    ).height(9),
 ]
 
 WORKERS = [
