@@ -73,6 +73,7 @@ Prometheus adds `job` and `instance`, and `application` if the deployment has se
 - Queue lengths and other broker gauges are absent while `celery_broker_up` is 0.
 - `celery_queue_consumers` is available only on RabbitMQ.
 - `celery_scheduled` and `celery_next_scheduled_timestamp_seconds` are available only on Redis.
+- `celery_queue_wait_seconds` is a lower bound. [CeleryQueueLate](runbooks/CeleryQueueLate.md#overview) gives its method and limits.
 - `celery_ended_lease_seconds` is always 0 on RabbitMQ.
 
 The histogram buckets are {", ".join(map(str, event_metrics.BUCKETS))} seconds.

@@ -149,8 +149,8 @@ def test_old_results_go_by_themselves(cluster: Cluster, traffic: None) -> None:
     assert all(0 < seconds <= 24 * 60 * 60 for seconds in left.values()), left
 
 
-#: A cache, and tasks that wait in Redis.
-OF_OTHER_SITES = ('job="redis_cache"', "celery_scheduled")
+#: A cache, tasks that wait in Redis, and periodic tasks that have already run.
+OF_OTHER_SITES = ('job="redis_cache"', "celery_scheduled", "celery_periodic_task_last_success")
 
 
 @pytest.mark.parametrize("dashboard", ["overview", "workers", "brokers"])

@@ -112,7 +112,13 @@ class Handler(BaseHTTPRequestHandler):
 
 
 def serve(
-    app: Celery, settings: Settings, address: tuple[str, int], tls: Tls | None, workers: Iterable[str] = (), most_tasks: int = 100_000
+    app: Celery,
+    settings: Settings,
+    address: tuple[str, int],
+    tls: Tls | None,
+    workers: Iterable[str] = (),
+    most_tasks: int = 100_000,
+    state_file: Path | None = None,
 ) -> None:
     """Receive events and serve metrics until SIGTERM or SIGINT.
 
@@ -123,6 +129,8 @@ def serve(
     registry, stop = CollectorRegistry(), threading.Event()
     ProcessCollector(registry=registry)
     events = EventMetrics(settings, registry, workers, most_tasks)
+    if state_file:
+        events.queue_waits.persist_in(state_file)
     registry.register(Collector(stats.poller_for(app, settings).poll, events))
     with Server(address, registry, tls) as server:
         for number in (signal.SIGTERM, signal.SIGINT):

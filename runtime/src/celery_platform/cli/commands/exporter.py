@@ -27,6 +27,7 @@ _file = click.Path(exists=True, dir_okay=False, path_type=Path)
 @click.option("--tls-client-ca", type=_file, help="Require a client certificate signed by this CA.")
 @click.option("--worker", multiple=True, help="Expected worker (name@host), reported as down while it is absent. Can be repeated.")
 @click.option("--most-tasks", type=click.IntRange(min=1), default=100_000, show_default=True, help="Maximum number of tasks to track.")
+@click.option("--state-file", type=click.Path(dir_okay=False, path_type=Path), help="File that keeps queue waiting times across restarts.")
 def exporter(
     listen: tuple[str, int],
     tls_cert: Path | None,
@@ -34,6 +35,7 @@ def exporter(
     tls_client_ca: Path | None,
     worker: tuple[str, ...],
     most_tasks: int,
+    state_file: Path | None,
 ) -> None:
     """Serve broker, task and worker metrics to Prometheus.
 
@@ -52,6 +54,6 @@ def exporter(
     logging.basicConfig(level=settings.log_level, format="%(levelname)s: %(message)s")
     tls = server.Tls(tls_cert, tls_key, tls_client_ca) if tls_cert and tls_key else None
     try:
-        server.serve(app, settings, listen, tls, worker, most_tasks)
+        server.serve(app, settings, listen, tls, worker, most_tasks, state_file)
     except OSError as error:
         raise click.ClickException(str(error)) from error
