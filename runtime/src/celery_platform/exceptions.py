@@ -34,8 +34,12 @@ class TaskNotRun(PlatformError, TypeError):
     """The body of a task did not run, because the task is a generator or its coroutine was discarded."""
 
 
+class SlotsUnavailable(PlatformError):
+    """The slots of a concurrency limit cannot be read or changed, usually because Redis is unavailable."""
+
+
 class TaskDeferred(PlatformError):
-    """A rate limit or an open circuit breaker delays a task by `countdown` seconds. `turn` is the Unix time of its reserved slot."""
+    """A limit or an open circuit breaker delays a task by `countdown` seconds. `turn` is the Unix time that a rate limit has reserved."""
 
     def __init__(self, countdown: int, reason: str, turn: float | None = None) -> None:
         super().__init__(reason)

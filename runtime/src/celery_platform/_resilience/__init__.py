@@ -1,1 +1,1 @@
-"""Retries, circuit breakers and rate limits for the tasks that the settings name."""
+"""Retries, circuit breakers, rate limits and concurrency limits for the tasks that the settings name."""

@@ -87,8 +87,8 @@ def retries_of(task: Task, settings: Settings) -> Retries | None:
     return Retries(task.max_retries if has_own_limit else settings.retry_max, settings.retry_backoff, settings.retry_backoff_max)
 
 
-def republish(task: Task, countdown: int, retries: int, *, turn: float | None = None) -> None:
-    """Publish the running task again, with a countdown in seconds. `turn` is the Unix time of its reserved rate limit slot.
+def republish(task: Task, countdown: int, retries: int, *, turn: float | None = None, headers: dict[str, float] | None = None) -> None:
+    """Publish the running task again, with a countdown in seconds and further headers. `turn` is the Unix time of its rate limit slot.
 
     Raises:
         RepublishFailed: if it cannot be published. Its message is requeued, which counts as a run (`max_runs`). It becomes a dead
@@ -100,8 +100,8 @@ def republish(task: Task, countdown: int, retries: int, *, turn: float | None = 
     routing = {"queue": queue} if queue in task.app.amqp.queues else {}
     try:
         signature = task.signature_from_request(request, countdown=countdown, retries=retries, **routing)
-        if turn is not None:
-            signature.options["headers"] = (signature.options.get("headers") or {}) | {TURN_HEADER: turn}
+        if added := (headers or {}) | ({TURN_HEADER: turn} if turn else {}):
+            signature.options["headers"] = (signature.options.get("headers") or {}) | added
         # Bypasses any override of apply_async, which might refuse a duplicate because this run still holds the task's lock.
         Task.apply_async(task, signature.args, signature.kwargs, **signature.options)
     except Exception as error:
