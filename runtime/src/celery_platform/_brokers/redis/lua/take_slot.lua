@@ -7,6 +7,8 @@ local holders, evictions, pacing = KEYS[1], KEYS[2], KEYS[3]
 local slots, lease, horizon = tonumber(ARGV[2]), tonumber(ARGV[3]), tonumber(ARGV[4])
 -- Seconds between the attempts of waiting tasks: the minimum for each slot, and the maximum.
 local MIN_INTERVAL, MAX_INTERVAL = 0.05, 5
+-- Seconds of scheduled attempts at which the maximum is halved. Otherwise short tasks would trickle in after one long task.
+local HALVED_AT = 10
 local time = redis.call('TIME')
 local now = time[1] + time[2] / 1000000
 -- When its memory is full, Redis only runs a script whose first write is a deletion.
@@ -29,13 +31,14 @@ if redis.call('ZCARD', holders) < slots then
   return reply
 end
 
--- Waiting tasks return about twice as often as slots become free, however many there are.
+-- Waiting tasks return about twice as often as slots become free, and a few times a second at most while none does.
 local function read(field, default)
   return tonumber(redis.call('HGET', pacing, field) or default)
 end
 local duration = math.max(read('duration', 0), now - read('taken', now))
-local interval = math.min(MAX_INTERVAL, math.max(MIN_INTERVAL, duration / 2) / slots)
-local attempt = math.max(now, read('attempt', 0)) + interval
+local ahead = math.max(0, read('attempt', 0) - now)
+local interval = math.min(MAX_INTERVAL / (1 + ahead / HALVED_AT), math.max(MIN_INTERVAL, duration / 2) / slots)
+local attempt = now + ahead + interval
 if attempt - now > horizon then
   reply[1] = -1
 else
