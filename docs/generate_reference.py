@@ -14,9 +14,10 @@ from prometheus_client.metrics_core import Metric
 
 from celery_platform import cli
 from celery_platform._brokers.stats import BrokerStats
+from celery_platform._core.constants import SLOT_USAGE_EVENT
 from celery_platform._core.patches import REGISTRY
 from celery_platform._core.patching import Patch
-from celery_platform._exporter import collector, event_metrics
+from celery_platform._exporter import collector, concurrency, event_metrics
 from celery_platform.settings import Settings
 
 DOCS = Path(__file__).parent
@@ -130,6 +131,9 @@ def exported_metrics() -> list[Metric]:
         lengths={("default", "0"): 1}, consumers=per_queue, unacknowledged=1, scheduled=per_queue, next_scheduled={"default": 1}
     )
     registry.register(collector.Collector(lambda: broker, events))
+    limits = concurrency.ConcurrencyCollector()
+    limits.record({"type": SLOT_USAGE_EVENT, "name": "limit", "slots": 1, "active": 1})
+    registry.register(limits)
     return list(registry.collect())
 
 

@@ -44,6 +44,7 @@ STEPS = [
     on_both("generate-key", ""),
     on_both("check --waiting --broker", "ok: "),
     on_both("queues", "2 dead letters"),
+    on_both("limits", "0/1"),
     on_both("round-trip", "default: "),
     on_both("stream --seconds=1 --rate=2", '"worker": "celery@'),
     on_both("dead-letters list", "2 dead letters"),
@@ -80,6 +81,7 @@ def test_every_command_has_a_step():
 def test_commands_work_as_the_application_user(shop: Site, broker: str):
     assert f"//{permissions.APPLICATION}@" in shop.environment["CELERY_PLATFORM_BROKER_URL"]
     (shop.folder / "fixed").touch()
+    shop.set(concurrency_limits='{"fails": 1}')
     app = shop.producer()
     for id in ("replayed", "purged"):
         store_of(app).add(letter(id))

@@ -5,6 +5,11 @@ from __future__ import annotations
 #: The name prefixes of Celery's tasks and this package's tasks. Application tasks do not use them.
 BUILT_IN_PREFIXES = ("celery.", "celery_platform.")
 
+#: The attribute of a task that receives the header with its run count, because a deferral must preserve it (_resilience/deferral.py).
+KEEPS_RUN_COUNT = "_celery_platform_keeps_run_count"
+#: The event in which a worker reports the usage of a concurrency limit.
+SLOT_USAGE_EVENT = "limit-usage"
+
 NO_PICKLE = "pickle is not supported, because anyone who can write to the broker could run arbitrary code"
 
 #: A retry policy with one immediate retry, for a pooled connection that was closed since its last use.

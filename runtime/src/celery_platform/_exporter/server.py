@@ -26,6 +26,7 @@ from prometheus_client.exposition import CONTENT_TYPE_PLAIN_0_0_4
 from celery_platform._brokers import stats
 from celery_platform._core.sd_notify import notify
 from celery_platform._exporter.collector import Collector
+from celery_platform._exporter.concurrency import ConcurrencyCollector
 from celery_platform._exporter.event_metrics import EventMetrics
 from celery_platform._exporter.receiver import receive
 from celery_platform.settings import Settings
@@ -132,10 +133,17 @@ def serve(
     if state_file:
         events.queue_waits.persist_in(state_file)
     registry.register(Collector(stats.poller_for(app, settings).poll, events))
+    concurrency = ConcurrencyCollector()
+    registry.register(concurrency)
+
+    def record(event: dict[str, Any]) -> None:
+        events.record(event)
+        concurrency.record(event)
+
     with Server(address, registry, tls) as server:
         for number in (signal.SIGTERM, signal.SIGINT):
             signal.signal(number, lambda *_: stop.set())
-        receiver = threading.Thread(target=receive, args=(app, events.record, stop), daemon=True, name="events")
+        receiver = threading.Thread(target=receive, args=(app, record, stop), daemon=True, name="events")
         receiver.start()
         threading.Thread(target=server.serve_forever, daemon=True, name="server").start()
         notify("READY=1")

@@ -38,6 +38,7 @@ NUMBER_FIELDS: dict[str, tuple[int, int]] = {
     # A Unix time that can be displayed as a date with any `utcoffset`, which is in hours.
     "timestamp": (1, 2**33),
     "utcoffset": (-24, 24),
+    "slots": (1, MAX_CLOCK),
 }
 BOOLEAN_FIELDS = frozenset({"terminated", "expired"})
 #: An event without these fields is invalid. A task event also needs `uuid`.

@@ -47,6 +47,10 @@ def find_conflicts(settings: Settings) -> Iterator[Conflict]:
         allowed = f"0, unless the broker is Redis and {PREFIX}REDIS_TRANSPORT is atomic"
         message = f"{PREFIX}CONFIRM_REPLICAS is {settings.confirm_replicas}; allowed: {allowed}"
         yield Conflict({"broker_url", "confirm_replicas", "redis_transport"}, message)
+    if settings.concurrency_limits and settings.redis_store is None:
+        problem = f"{PREFIX}CONCURRENCY_LIMITS is {settings.concurrency_limits}, but the deployment has no Redis to hold the slots"
+        allowed = f"no limits, unless the broker or {PREFIX}RESULT_BACKEND is Redis (add a host to the group redis)"
+        yield Conflict({"broker_url", "concurrency_limits", "result_backend"}, f"{problem}; allowed: {allowed}")
     if settings.uses_redis_broker and settings.redis_transport == "kombu":
         yield from _kombu_transport_conflicts(settings)
     if settings.uses_rabbitmq:

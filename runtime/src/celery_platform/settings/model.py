@@ -117,7 +117,7 @@ class Settings:
     lease: Annotated[int, Between(1, 600, "seconds")] = 15
     """Seconds until Redis redelivers a dead worker's unacknowledged tasks.
 
-    A live worker renews its lease, however long its tasks run.
+    A live worker renews its lease, however long its tasks run. The slots of `concurrency_limits` have the same lease, with either broker.
     """
     visibility_timeout: Seconds = 3600
     """Seconds until Redis redelivers an unacknowledged task with kombu's transport. Must exceed the longest task and countdown.
@@ -167,6 +167,12 @@ class Settings:
 
     The first match wins, and matching tasks share one limit. Tasks over the limit are deferred. If neither the broker nor the result
     backend is Redis, the limit applies to each worker separately.
+    """
+    concurrency_limits: dict[str, Count] = field(default_factory=dict)
+    """Maximum number of tasks that run at once across all workers, as `{task name pattern: number}`. A limit of 1 prevents overlap.
+
+    The first match wins, and matching tasks share one limit. Tasks are deferred while the limit is reached or Redis is unavailable.
+    Requires Redis as the broker or the result backend.
     """
 
     # --- Differences from plain Celery ---
