@@ -1,1 +1,1 @@
-"""Extensions of Celery beat: high availability, tick events and daylight saving time."""
+"""Extensions of Celery beat: high availability, tick events, overdue entries and daylight saving time."""

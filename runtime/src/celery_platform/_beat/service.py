@@ -12,9 +12,9 @@ from typing import Any
 
 from celery import Celery
 from celery.beat import PersistentScheduler, Scheduler
-from celery.utils.imports import load_extension_class_names, symbol_by_name
 
-from celery_platform._beat import redbeat_config
+from celery_platform._beat import redbeat_config, schedule_file, scheduler_mixins
+from celery_platform._beat.entries import FILE, REDBEAT, kind_of
 from celery_platform._beat.lock import ATTEMPTS, TIMEOUT, LastRuns, Lock
 from celery_platform._brokers import connections
 from celery_platform._compat.conf import is_set
@@ -30,7 +30,7 @@ LOCKED_SCHEDULER = "BEAT_LOCKED_SCHEDULER"
 
 def is_redbeat(scheduler: object) -> bool:
     """Return whether a scheduler class is RedBeat's or derives from it, without importing that optional package."""
-    return any(base.__module__ == "redbeat.schedulers" for base in getattr(scheduler, "__mro__", ()))
+    return isinstance(scheduler, type) and kind_of(scheduler) == REDBEAT
 
 
 def _service_class(base: Any, settings: Settings) -> type:
@@ -47,7 +47,7 @@ def _service_class(base: Any, settings: Settings) -> type:
             if locked_scheduler is not None:
                 configured = app.conf.beat_scheduler if is_set(app, "beat_scheduler") else None
                 self.scheduler_cls = locked_scheduler or configured or self.scheduler_cls
-            scheduler = symbol_by_name(self.scheduler_cls, aliases=dict(load_extension_class_names("celery.beat_schedulers")))
+            scheduler = scheduler_mixins.resolve(self.scheduler_cls)
             # Celery's own file holds only last run times, and must be writable. Another scheduler may read its schedule from the file.
             uses_shelve = isinstance(scheduler, type) and issubclass(scheduler, PersistentScheduler)
             if "schedule" in defaults and not uses_shelve and is_set(app, "beat_schedule_filename"):
@@ -92,7 +92,7 @@ def _service_class(base: Any, settings: Settings) -> type:
 
 def _tick_under(lock: Lock, scheduler: Scheduler, settings: Settings) -> None:
     tick, last_runs = scheduler.tick, None
-    if isinstance(scheduler, PersistentScheduler) or type(scheduler) is Scheduler:
+    if kind_of(type(scheduler)) == FILE:
         last_runs = LastRuns(lock.client, f"{settings.key_prefix}beat:last-runs", scheduler)
         last_runs.load()
 
@@ -110,12 +110,13 @@ def _tick_under(lock: Lock, scheduler: Scheduler, settings: Settings) -> None:
 
 
 def install(app: Celery, settings: Settings) -> None:
-    """Replace beat's service class if the unit asks for it.
+    """Replace beat's service class if the unit asks for it, and make the schedule file durable.
 
     Raises:
         BadSettings: if there are several beats, but no Redis for their lock.
     """
     if LOCKED_SCHEDULER in os.environ and settings.redis_store is None:
         raise BadSettings(f"{LOCKED_SCHEDULER} is set, but neither the broker nor the result backend is Redis, which holds the beat lock")
+    schedule_file.install(app)
     if {DEFAULT_OPTIONS, LOCKED_SCHEDULER} & os.environ.keys():
         app.Beat.Service = _service_class(app.Beat.Service, settings)

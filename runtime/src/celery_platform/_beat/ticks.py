@@ -14,8 +14,8 @@ import time
 from typing import TYPE_CHECKING, Any
 
 from celery import Celery, signals
-from celery.utils.imports import load_extension_class_names, symbol_by_name
 
+from celery_platform._beat import scheduler_mixins
 from celery_platform._compat.conf import is_set
 from celery_platform._core import patches
 from celery_platform._core.constants import RETRY_ONCE
@@ -45,7 +45,7 @@ def warn_if_scheduler_overridden(app: Celery, in_use: type | str) -> None:
 def _scheduler_class(name: type | str) -> Any:
     """Resolve a scheduler's name to its class. Return None if it cannot be loaded, in which case it is not the one in use."""
     with contextlib.suppress(Exception):
-        return symbol_by_name(name, aliases=dict(load_extension_class_names("celery.beat_schedulers")))
+        return scheduler_mixins.resolve(name)
 
 
 def install(app: Celery, settings: Settings) -> None:

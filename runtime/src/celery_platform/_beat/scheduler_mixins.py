@@ -1,0 +1,38 @@
+"""Adds mixins to whichever scheduler class beat runs."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from celery import Celery
+from celery.beat import Scheduler
+from celery.utils.imports import load_extension_class_names, symbol_by_name
+
+from celery_platform._compat import extensions
+
+
+def resolve(name: type | str) -> Any:
+    """Return the scheduler for a class path or an alias. A class or a factory function is returned as it is.
+
+    Raises:
+        Exception: any error of the import.
+    """
+    return symbol_by_name(name, aliases=dict(load_extension_class_names("celery.beat_schedulers")))
+
+
+def add(app: Celery, mixin: type) -> None:
+    """Add a mixin to the scheduler of an application's beat, by the rules of `_compat/extensions.py`."""
+
+    class Service(app.Beat.Service):
+        scheduler_cls: Any
+
+        def get_scheduler(self, *args: Any, **options: Any) -> Scheduler:
+            configured = self.scheduler_cls
+            self.scheduler_cls = extensions.subclass(resolve(configured), [mixin])
+            try:
+                return super().get_scheduler(*args, **options)
+            finally:
+                # The banner and the warning about an overridden scheduler read it.
+                self.scheduler_cls = configured
+
+    app.Beat.Service = Service
