@@ -17,7 +17,8 @@ from celery_platform._brokers.stats import BrokerStats
 from celery_platform._core.constants import SLOT_USAGE_EVENT
 from celery_platform._core.patches import REGISTRY
 from celery_platform._core.patching import Patch
-from celery_platform._exporter import collector, concurrency, event_metrics
+from celery_platform._exporter import collector, concurrency, event_metrics, periodic
+from celery_platform._observability import periodic_report
 from celery_platform.settings import Settings
 
 DOCS = Path(__file__).parent
@@ -63,6 +64,7 @@ METRICS_NOTES = f"""
 | `task` | The task name. After {event_metrics.MAX_LABELS} distinct names, further names are reported as `{event_metrics.OTHER}` |
 | `queue` | The queue name, `{event_metrics.OTHER}` for an undeclared queue, or empty for a total across all queues |
 | `priority` | The priority level on Redis. It is empty on RabbitMQ |
+| `entry` | The name of a periodic entry. Only {periodic_report.MAX_ENTRIES} entries are reported |
 | `state` | {", ".join(f"`{state}`" for state in event_metrics.STATES.values())} |
 | `reason` | The [dead letter reason](delivery.md#dead-letters) |
 | `worker`, `beat` | The node name of the worker or beat instance |
@@ -134,6 +136,9 @@ def exported_metrics() -> list[Metric]:
     limits = concurrency.ConcurrencyCollector()
     limits.record({"type": SLOT_USAGE_EVENT, "name": "limit", "slots": 1, "active": 1})
     registry.register(limits)
+    entries = periodic.PeriodicCollector()
+    entries.report = periodic_report.Report("file", 1, {"id": periodic_report.Record("entry", "task", "", last_success=1)})
+    registry.register(entries)
     return list(registry.collect())
 
 

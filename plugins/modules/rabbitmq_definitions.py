@@ -138,6 +138,8 @@ CREATOR = {
 }
 #: The exchange from which delayed tasks reach their queues.
 DELAYED = "celery_delayed_delivery"
+#: The queue in which workers leave the successes of periodic tasks for beat. It expires if beat does not read it.
+PERIODIC_SUCCESSES = "celeryev.periodic-successes"
 #: How many items one command is for.
 BATCH = 200
 #: How many names one message lists.
@@ -246,6 +248,7 @@ def strays(
     """
     lasting = {kind: {key for key, item in by_key(found, kind).items() if key[0] == vhost and item["durable"]} for kind in FIXED}
     unwanted = {kind: lasting[kind] - by_key(definitions, kind).keys() for kind in FIXED}
+    unwanted["queues"].discard((vhost, PERIODIC_SUCCESSES))
     defined = task_routes(vhost, definitions, found)
     ends = {"queues": {(vhost, key[4]) for key in defined if key[3] == "queue"}, "exchanges": {key[:2] for key in defined}}
     unwanted = {kind: unwanted[kind] & ends[kind] | declared(kind, unwanted[kind] - ends[kind]) for kind in FIXED}

@@ -6,7 +6,7 @@ import os
 
 from celery import Celery
 
-from celery_platform._beat import daylight_saving, ticks
+from celery_platform._beat import daylight_saving, ticks, tracking
 from celery_platform._beat import service as beat_service
 from celery_platform._bootstrap import configuration, discovery, duplicate_apps, overrides, pools, startup
 from celery_platform._brokers import options, outages
@@ -122,5 +122,6 @@ def _install_observability(app: Celery, settings: Settings) -> None:
 def _install_beat(app: Celery, settings: Settings) -> None:
     beat_service.install(app, settings)
     ticks.install(app, settings)
+    tracking.install(app, settings)
     # After watchdog and ticks: its beat_init receiver blocks a standby until it gets RedBeat's lock.
     daylight_saving.install(app, settings)

@@ -153,7 +153,7 @@ MINGLE_SYNC = Patch(
 
 SCHEDULER_TICK = Patch(
     "celery.beat:Scheduler.tick",
-    "Adds a layer each for the beat lock, the watchdog and the `beat-tick` event. Beat has no signal for a tick.",
+    "Adds a layer each for the beat lock, the watchdog, the `beat-tick` event and beat's report. Beat has no signal for a tick.",
     per_instance=True,
 )
 CRONTAB_ESTIMATE = Patch(

@@ -28,6 +28,7 @@ from celery_platform._core.sd_notify import notify
 from celery_platform._exporter.collector import Collector
 from celery_platform._exporter.concurrency import ConcurrencyCollector
 from celery_platform._exporter.event_metrics import EventMetrics
+from celery_platform._exporter.periodic import PeriodicCollector
 from celery_platform._exporter.receiver import receive
 from celery_platform.settings import Settings
 
@@ -133,12 +134,14 @@ def serve(
     if state_file:
         events.queue_waits.persist_in(state_file)
     registry.register(Collector(stats.poller_for(app, settings).poll, events))
-    concurrency = ConcurrencyCollector()
+    concurrency, periodic = ConcurrencyCollector(), PeriodicCollector()
     registry.register(concurrency)
+    registry.register(periodic)
 
     def record(event: dict[str, Any]) -> None:
         events.record(event)
         concurrency.record(event)
+        periodic.record(event)
 
     with Server(address, registry, tls) as server:
         for number in (signal.SIGTERM, signal.SIGINT):

@@ -11,6 +11,7 @@ import logging
 from typing import TYPE_CHECKING, Any
 
 from celery_platform._core.messages import MAX_CLOCK, MAX_NAME_LENGTH, is_number
+from celery_platform._observability.periodic_report import EVENT_FIELD, MAX_REPORT_LENGTH
 
 if TYPE_CHECKING:
     from kombu.message import Message
@@ -30,6 +31,7 @@ STRING_FIELDS: dict[str, int] = {
     **dict.fromkeys(("eta", "expires", "reason", "sw_ident", "sw_ver", "sw_sys"), MAX_NAME_LENGTH),
     **dict.fromkeys(("args", "kwargs", "result", "exception"), MAX_REPR_LENGTH),
     "traceback": MAX_TRACEBACK_LENGTH,
+    EVENT_FIELD: MAX_REPORT_LENGTH,
 }
 #: The minimum and maximum of each numeric field.
 NUMBER_FIELDS: dict[str, tuple[int, int]] = {
