@@ -42,7 +42,7 @@ class ReplyTimeout(extensions.Wrapper):
     """A mixin for channels and connections that limits the wait for a reply."""
 
     def wait(self, method: Any, callback: Any = None, timeout: float | None = None, returns_tuple: bool = False) -> Any:
-        """Return RabbitMQ's reply. The timeout defaults to REPLY_TIMEOUT seconds.
+        """Return RabbitMQ's reply. The timeout defaults to the connection's `reply_timeout`, or else to REPLY_TIMEOUT seconds.
 
         py-amqp waits indefinitely (amqp/abstract_channel.py, wait), which blocks a worker's shutdown. Can be removed when it has a default.
 
@@ -53,8 +53,10 @@ class ReplyTimeout(extensions.Wrapper):
         if method == spec.Basic.Deliver:
             # A delivery is not a reply: an empty queue says nothing about the connection.
             return wait(method, callback, timeout, returns_tuple)
+        if timeout is None:
+            timeout = getattr(connection, "reply_timeout", None) or REPLY_TIMEOUT
         try:
-            return wait(method, callback, REPLY_TIMEOUT if timeout is None else timeout, returns_tuple)
+            return wait(method, callback, timeout, returns_tuple)
         except TimeoutError:
             if connection is not None:
                 connection.collect()

@@ -47,12 +47,14 @@ class Connection(ReplyTimeout, pyamqp.Connection):
         self,
         *args: Any,
         confirm_timeout: float | None = None,
+        reply_timeout: float | None = None,
         declare: bool = True,
         entrances: dict[str, str] | None = None,
         **options: Any,
     ) -> None:
         super().__init__(*args, **options)
         self.confirm_timeout = confirm_timeout
+        self.reply_timeout = reply_timeout
         #: False if the deployment has declared all durable queues, exchanges and bindings, and this user may not declare any.
         self.declare = declare
         #: The exchange to publish to, by the exchange name that Celery uses (_brokers/routing.py, publish_exchanges).

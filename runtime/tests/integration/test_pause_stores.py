@@ -1,0 +1,162 @@
+"""The stores of paused queues, on real brokers and as the restricted users."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import closing
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+import pytest
+import redis
+from amqp.exceptions import AccessRefused
+
+from celery_platform._brokers.pauses import rabbitmq_store
+from celery_platform._brokers.pauses.model import MAX_TEXT_LENGTH, Pause, PauseFailed, PauseStore
+from celery_platform._brokers.pauses.rabbitmq_store import RabbitPauses
+from celery_platform._brokers.pauses.redis_store import RedisPauses
+from celery_platform.settings import Settings
+from helpers import permissions
+from helpers.sentinels import MASTER, Servers
+from helpers.shop import shop
+from helpers.sites import Site, wait_for
+from helpers.targets import on_redis_first, only_in_test_all
+
+__all__ = ["shop"]
+
+PAUSE = Pause(1_800_000_000.5, "alice", "restore")
+on_rabbitmq = pytest.mark.parametrize("shop", ["rabbitmq"], indirect=True)
+
+
+def redis_store(url: str, **settings: Any) -> RedisPauses:
+    return RedisPauses(Settings(application="shop:app", broker_url=url, key_prefix="shop:", **settings))
+
+
+@pytest.fixture
+def store(shop: Site) -> Iterator[PauseStore]:
+    url = shop.environment["CELERY_PLATFORM_BROKER_URL"]
+    with closing(redis_store(url) if url.startswith("redis") else RabbitPauses(shop.producer())) as found:
+        yield found
+
+
+@on_redis_first("shop")
+def test_first_pause_is_kept_until_it_is_removed(store: PauseStore) -> None:
+    assert (store.get("default"), store.flagged(["default"])) == (None, set())
+    store.add("default", PAUSE)
+    store.add("default", Pause(1_700_000_000, "bob", "other"))
+    # More often than the delivery limit of the task queues.
+    assert {store.get("default") for _ in range(110)} == {PAUSE}
+    assert store.flagged(["default", "other"]) == {"default"}
+    for _ in range(2):
+        store.remove("default")
+        assert (store.get("default"), store.flagged(["default"])) == (None, set())
+
+
+@pytest.mark.parametrize("stored", ["", "[]", '{"since": 1e99, "by": "", "reason": ""}', '{"since": 1, "by": 2, "reason": ""}', b"\xff"])
+def test_malformed_record_is_a_pause_without_details(stored: str | bytes) -> None:
+    assert str(Pause.decode(stored)) == "paused"
+
+
+def test_stored_text_is_bounded_and_printable() -> None:
+    pause = Pause.decode(Pause(0, "a\x1b\nb", "x" * 10_000).encode())
+    assert str(pause) == f"paused since 1970-01-01T00:00:00+00:00 by ab: {'x' * MAX_TEXT_LENGTH}"
+
+
+def test_pause_and_resume_work_while_redis_is_full(tmp_path: Path) -> None:
+    with Servers(tmp_path) as servers:
+        port = servers.redis(maxmemory="1")
+        with pytest.raises(redis.exceptions.OutOfMemoryError):
+            servers.client(port).set("key", 1)
+        store = redis_store(f"redis://127.0.0.1:{port}")
+        store.add("default", PAUSE)
+        assert store.get("default") == PAUSE
+        store.remove("default")
+        assert store.get("default") is None
+
+
+@only_in_test_all
+def test_change_that_no_replica_confirms_is_undone(redis_url: str) -> None:
+    store = redis_store(redis_url, confirm_replicas=1, confirm_timeout=1)
+    with pytest.raises(PauseFailed, match="was not paused, because only 0 of 1 replicas"):
+        store.add("default", PAUSE)
+    assert store.get("default") is None
+    RedisPauses(replace(store.settings, confirm_replicas=0)).add("default", PAUSE)
+    with pytest.raises(PauseFailed, match="is still paused"):
+        store.remove("default")
+    assert store.get("default") == PAUSE
+
+
+@only_in_test_all
+def test_pause_survives_a_sentinel_failover(tmp_path: Path) -> None:
+    with Servers(tmp_path) as servers:
+        master = servers.redis()
+        replica = servers.redis(replica_of=master)
+        sentinels = [servers.sentinel(master) for _ in range(3)]
+        for client in map(servers.client, sentinels):
+            wait_for("the other Sentinels", lambda client=client: client.sentinel_master(MASTER)["num-other-sentinels"] == 2)
+        store = redis_store(";".join(f"sentinel://127.0.0.1:{port}" for port in sentinels), sentinel_master=MASTER, confirm_replicas=1)
+        store.add("default", PAUSE)
+        servers.kill(master)
+        for client in map(servers.client, sentinels):
+            wait_for("the failover", lambda client=client: client.sentinel_master(MASTER)["port"] == replica)
+        assert store.get("default") == PAUSE
+
+
+def test_redis_user_without_access_sees_no_pause_and_cannot_pause(redis_url: str) -> None:
+    server = redis.Redis.from_url(redis_url)
+    server.execute_command("ACL", "SETUSER", "narrow", "reset", "on", "nopass", "+@all", "~shop:default*")
+    store = redis_store(redis_url.replace("//", "//narrow@"))
+    assert (store.get("default"), store.flagged(["default"])) == (None, set())
+    with pytest.raises(PauseFailed, match="shop:paused:default"):
+        store.add("default", PAUSE)
+
+
+@only_in_test_all
+@pytest.mark.parametrize("shop", ["rabbitmq unrestricted"], indirect=True)
+def test_rabbitmq_user_without_access_sees_no_pause_and_cannot_pause(shop: Site, rabbitmq: tuple[str, Any]) -> None:
+    rabbitmq[1]("set_permissions", "guest", *["^default$"] * 3)
+    with closing(RabbitPauses(shop.producer(), declare=True)) as store:
+        assert (store.get("default"), store.flagged(["default"])) == (None, set())
+        with pytest.raises(PauseFailed, match="needs the queue paused:default"):
+            store.add("default", PAUSE)
+
+
+@only_in_test_all
+@on_rabbitmq
+def test_pause_stays_visible_while_another_client_reads_it(shop: Site, store: PauseStore, monkeypatch: pytest.MonkeyPatch) -> None:
+    store.add("default", PAUSE)
+    with shop.producer().connection_for_read() as other:
+        assert other.default_channel.basic_get("paused:default")
+        assert (store.flagged(["default"]), store.get("default")) == ({"default"}, Pause())
+        monkeypatch.setattr(rabbitmq_store, "WRITE_TIMEOUT", 3)
+        with pytest.raises(PauseFailed, match="is still paused"):
+            store.remove("default")
+    assert store.get("default") == PAUSE
+
+
+@only_in_test_all
+@on_rabbitmq
+def test_queue_without_a_leader_is_not_reported_as_resumed(store: PauseStore, rabbitmq: tuple[str, Any], rabbitmq_node: Any) -> None:
+    store.add("default", PAUSE)
+    name = f'rabbit_misc:r(<<"{rabbitmq[0].rpartition("/")[2]}">>, queue, <<"paused:default">>)'
+    leader = f"{{ok, Queue}} = rabbit_amqqueue:lookup({name}), {{Leader, _}} = amqqueue:get_pid(Queue)"
+    rabbitmq_node[1]("eval", f"{leader}, sys:suspend(Leader).")
+    try:
+        assert store.flagged(["default"]) == set()
+        with pytest.raises(Exception, match=r"(?i)timed out|timeout"):
+            store.get("default")
+    finally:
+        rabbitmq_node[1]("eval", f"{leader}, sys:resume(Leader).")
+    wait_for("the pause", lambda: store.get("default") == PAUSE)
+
+
+@only_in_test_all
+@on_rabbitmq
+@pytest.mark.parametrize("user", [permissions.MONITORING, permissions.PRODUCER])
+def test_monitors_and_producers_cannot_resume(shop: Site, store: PauseStore, user: str, rabbitmq_log: Any) -> None:
+    store.add("default", PAUSE)
+    with shop.producer().connection_for_write() as connection, connection.clone(userid=user) as other, pytest.raises(AccessRefused):
+        other.default_channel.queue_purge("paused:default")
+    wait_for("the log entry", rabbitmq_log.denials)
+    assert store.get("default") == PAUSE
