@@ -38,6 +38,7 @@ from celery_platform._dead_letters.model import (
 )
 from celery_platform._dead_letters.selection import store_for
 from celery_platform._execution.attempts import REPLY_TIMEOUT, AttemptState, local_state, timestamp
+from celery_platform._execution.pausing import queue_by_tag
 from celery_platform._execution.request import CountedRequest, Failure, TooEarly
 from celery_platform._execution.settling import TRIES_BEFORE_PARKING, SettlingConsumer
 from celery_platform.settings import Settings
@@ -228,12 +229,11 @@ class CountingConsumer(SettlingConsumer):
         """Return a message as it was published, with the name of its queue."""
         delivery = message.delivery_info
         tag, route = delivery.get("consumer_tag"), (delivery.get("exchange"), delivery.get("routing_key"))
-        by_tag = (name for name, active_tag in self.task_consumer._active_tags.items() if active_tag == tag)
         if is_broadcast(message):
             # The queue's own name differs for each worker, but a replay reaches them all.
             return Original.of(message, route[1])
         by_route = (name for name, queue in self.app.amqp.queues.items() if (queue.exchange.name, queue.routing_key) == route)
-        return Original.of(message, next(by_tag, None) or next(by_route, None) or str(route[1]))
+        return Original.of(message, queue_by_tag.get(str(tag)) or next(by_route, None) or str(route[1]))
 
 
 def _release_frames(error: BaseException | None) -> None:

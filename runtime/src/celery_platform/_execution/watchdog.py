@@ -20,7 +20,7 @@ from celery.worker import state
 
 from celery_platform._core import monkey, patches
 from celery_platform._core.sd_notify import notify, watchdog_interval
-from celery_platform._execution import gevent_pool
+from celery_platform._execution import gevent_pool, pausing
 from celery_platform.settings import Settings
 
 if TYPE_CHECKING:
@@ -84,7 +84,8 @@ class Watchdog(bootsteps.StartStopStep):
     def __init__(self, consumer: Consumer, **_: object) -> None:
         """Start in the state of a worker that is connecting to its broker."""
         super().__init__(consumer)
-        self.queues = ", ".join(sorted(consumer.app.amqp.queues.consume_from))
+        self.consumer = consumer
+        self.queues = sorted(consumer.app.amqp.queues.consume_from)
         self.solo = consumer.pool is not None and "solo" in type(consumer.pool).__module__
         self.watch: PoolWatch | None = None
         self.stuck = False
@@ -123,7 +124,11 @@ class Watchdog(bootsteps.StartStopStep):
         if self.stuck:
             return
         done = sum(state.total_count.values()) - len(state.active_requests)
-        notify(f"WATCHDOG=1\nSTATUS=Consuming {self.queues}; {len(state.active_requests)} tasks running, {done} done")
+        paused = pausing.paused_queues(self.consumer)
+        queues = ", ".join(name for name in self.queues if name not in paused) or "no queue"
+        if paused:
+            queues += f" (paused: {', '.join(sorted(paused))})"
+        notify(f"WATCHDOG=1\nSTATUS=Consuming {queues}; {len(state.active_requests)} tasks running, {done} done")
 
     def _ping_outside_loop(self) -> None:
         if not self.consuming or (self.solo and state.active_requests) or (gevent_pool.has_task_in_time() and not self.stuck):

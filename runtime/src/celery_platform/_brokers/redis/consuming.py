@@ -161,6 +161,9 @@ class ConsumingChannel(extensions.Wrapper):
     def _brpop_read(self, **_: object) -> bool:
         """Read the reply to a claim or a wait instead of the reply to kombu's BRPOP, and deliver its messages."""
         claimed = self._read_claimed()
+        # A queue may have been paused or cancelled while the claim was pending. kombu would requeue its messages as redelivered.
+        if cancelled := deque(entry for entry in claimed if entry[1] not in self.connection._callbacks):
+            claimed = deque(entry for entry in claimed if entry not in cancelled)
         try:
             if not claimed:
                 raise Empty
@@ -172,8 +175,8 @@ class ConsumingChannel(extensions.Wrapper):
             return True
         finally:
             self._claimed = None
-            # Messages remain only if a delivery raised an exception.
-            self._requeue_unstarted(claimed)
+            # Messages remain in `claimed` only if a delivery raised an exception.
+            self._requeue_unstarted(claimed + cancelled)
             self._acknowledge_unless_claiming()
 
     def _read_claimed(self) -> deque[tuple[str, str, bytes]]:
@@ -194,7 +197,9 @@ class ConsumingChannel(extensions.Wrapper):
             polls = time.monotonic() < self._poll_until or not self._no_ack.isdisjoint(self.active_queues)
             wait = POLL_INTERVAL if polls else IDLE_WAIT
             wait = wait if reply is None else min(wait, max(MIN_WAIT, float(reply)))
-            self._wait = ["BZPOPMIN", *(self.global_keyprefix + wake_key(queue) for queue in self.active_queues), wait]
+            # Without a key, the command would fail when a queue is consumed again.
+            if keys := [self.global_keyprefix + wake_key(queue) for queue in self.active_queues]:
+                self._wait = ["BZPOPMIN", *keys, wait]
             return deque()
         if self._unwoken:
             self._unwoken, self._poll_until = False, time.monotonic() + POLL_FOR

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import sys
+from collections.abc import Container
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
@@ -46,6 +47,17 @@ class QoS(redis.QoS):
             virtual.QoS.ack(self, delivery_tag)
         else:
             self.ack(delivery_tag)
+
+    def requeue_unstarted(self, tags: Container[str]) -> None:
+        """Return delivered messages to the front of their queues, in their order, without counting an attempt.
+
+        Raises:
+            redis.ResponseError: if Redis refuses. The lease thread then retries.
+        """
+        ordered = [tag for tag in reversed(self._delivered) if tag in tags]
+        for tag in ordered:
+            virtual.QoS.ack(self, tag)
+        self.channel.leases.requeue(dict.fromkeys(ordered, False))
 
     def restore_unacked(self, client: Redis | None = None) -> None:
         """Requeue the channel's messages when it closes.
