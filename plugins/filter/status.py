@@ -18,13 +18,15 @@ RED = "\x1b[31m{}\x1b[0m"
 BROKERS = {"redis-server": "redis", "valkey-server": "redis", "rabbitmq-server": "rabbitmq"}
 #: States of a broker that are problems, each with a pattern for the line that `broker_status` returns.
 BROKER_FAULTS = {"not responding": "^not responding", "disconnected": ", DISCONNECTED", "degraded": r", (\d+) of (?!\1 )\d+ nodes running"}
+#: The fields of a queue's pause, each with the words that precede it.
+PAUSE_LABELS = {"since": " since ", "by": " by ", "reason": ": "}
 
 
 def queues_of(result: Mapping[str, Any], application: str = "", drained: Collection[str] = ()) -> tuple[list[dict[str, Any]], list[str]]:
     """Return the queues and what is wrong with them, from the result of `celery-platform queues --json`.
 
     With the name of an application, of a site that has several, it stands before those of its queues. Tasks may wait in the
-    `drained` queues without a consumer.
+    `drained` queues, and in paused queues, without a consumer.
     """
     prefix = f"{application}: " if application else ""
     try:
@@ -38,10 +40,18 @@ def queues_of(result: Mapping[str, Any], application: str = "", drained: Collect
     for queue in told["queues"]:
         stalled = queue["waiting"] and not queue["consumers"]
         what = "" if not stalled else adapted("waiting for `make undrain`") if queue["name"] in drained else "NO CONSUMER"
+        if queue.get("paused"):
+            what = describe_pause(queue["paused"], queue["consumers"])
         found.append(queue | {"name": f"{prefix}{queue['name']}", "what": what})
         if what == "NO CONSUMER":
             wrong.append(f"{prefix}queue {queue['name']} has {queue['waiting']} tasks and no consumer")
     return [*found, {"name": f"{prefix}dead letters", "waiting": told["dead_letters"], "what": hint}], wrong
+
+
+def describe_pause(pause: Mapping[str, Any], consumers: int) -> str:
+    """Return since when, by whom and why a queue is paused. Its `consumers` are workers that ignore the pause."""
+    details = "".join(f"{label}{plain(pause[key], 200)}" for key, label in PAUSE_LABELS.items() if pause.get(key))
+    return f"paused{details}{' (its consumers ignore the pause)' if consumers else ''}"
 
 
 def drained_queues(duties: Sequence[Mapping[str, Any]], application: str) -> set[str]:
@@ -88,9 +98,9 @@ def running_tasks(told: str, now: float) -> list[str]:
     return [f"{plain(name)} for {seconds:.0f} s ({plain(worker)})" for seconds, name, worker in sorted(tasks, reverse=True)]
 
 
-def plain(text: str) -> str:
-    """Return a text as a terminal may show it: in one line of at most 100 characters, without control characters."""
-    return "".join(character if character.isprintable() else "\N{REPLACEMENT CHARACTER}" for character in text[:100])
+def plain(text: str, length: int = 100) -> str:
+    """Return a text as a terminal may show it: in one line of at most `length` characters, without control characters."""
+    return "".join(character if character.isprintable() else "\N{REPLACEMENT CHARACTER}" for character in text[:length])
 
 
 def aligned(text: str) -> str:

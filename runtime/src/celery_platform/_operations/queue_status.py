@@ -15,10 +15,12 @@ from celery import Celery
 from kombu.exceptions import OperationalError
 
 from celery_platform._brokers import connections, stats
+from celery_platform._brokers.pauses.model import Pause
 from celery_platform._brokers.redis.keys import tasks_key, times_key
 from celery_platform._brokers.redis.priorities import PRIORITIES, list_key
 from celery_platform._brokers.stats import REPLY_TIMEOUT
 from celery_platform._core.messages import MALFORMED_ERRORS
+from celery_platform._operations import pausing
 from celery_platform.exceptions import BadSettings
 from celery_platform.settings import QueueSetting, Settings
 
@@ -30,17 +32,21 @@ PAGE_SIZE = 1000
 
 @dataclass(frozen=True)
 class QueueStatus:
-    """The numbers of a queue's waiting tasks, scheduled tasks (None on RabbitMQ) and consumers."""
+    """The numbers of a queue's waiting tasks, scheduled tasks (None on RabbitMQ) and consumers, and its pause.
+
+    The consumers of a paused queue are the workers that do not honour the pause.
+    """
 
     name: str
     waiting: int
     scheduled: int | None
     consumers: int
+    paused: Pause | None = None
 
     @property
     def stalled(self) -> bool:
-        """Whether tasks are waiting and the queue has no consumer."""
-        return self.waiting > 0 and not self.consumers
+        """Whether tasks are waiting and the queue has no consumer, although it is not paused."""
+        return self.waiting > 0 and not self.consumers and not self.paused
 
 
 def read_status(app: Celery, settings: Settings) -> tuple[list[QueueStatus], int]:
@@ -52,13 +58,17 @@ def read_status(app: Celery, settings: Settings) -> tuple[list[QueueStatus], int
     """
     snapshot, waiting = _poll(app, settings)
     names = [queue.name for queue in settings.queues]
+    pauses = pausing.current_pauses(app, settings)
     consumers = Counter(snapshot.consumers)
     # Redis does not know the consumers of a queue, so ask the workers.
     for timeout in REPLY_TIMEOUTS if settings.uses_redis_broker else ():
         consumers = consumers_of(app, timeout)
-        if all(consumers[name] for name in names):
+        if all(consumers[name] or name in pauses for name in names):
             break
-    return [QueueStatus(name, waiting[name], snapshot.scheduled.get(name), consumers[name]) for name in names], snapshot.dead_letters
+    # RabbitMQ keeps counting a cancelled consumer until its running tasks have finished.
+    counts = dict(consumers) | (pausing.count_ignoring_workers(app, pauses) if pauses else {})
+    found = [QueueStatus(name, waiting[name], snapshot.scheduled.get(name), counts.get(name, 0), pauses.get(name)) for name in names]
+    return found, snapshot.dead_letters
 
 
 def _poll(app: Celery, settings: Settings) -> tuple[stats.BrokerStats, Counter[str]]:
@@ -73,7 +83,7 @@ def _poll(app: Celery, settings: Settings) -> tuple[stats.BrokerStats, Counter[s
 
 
 def consumers_of(app: Celery, timeout: float) -> Counter[str]:
-    """Return the number of workers that reply in time, by the queue that they consume."""
+    """Return the number of workers that reply in time, by the queue that they consume, or would consume if it were not paused."""
     replies = app.control.inspect(timeout=timeout).active_queues() or {}
     return Counter(queue.get("name", "") for queues in replies.values() for queue in queues)
 

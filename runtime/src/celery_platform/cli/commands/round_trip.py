@@ -5,12 +5,16 @@ from __future__ import annotations
 import os
 
 import click
+from celery import Celery
 from celery.exceptions import BackendError
 from kombu.exceptions import KombuError
 
+from celery_platform._brokers.pauses.model import Pause
 from celery_platform._core.masking import masker
+from celery_platform._operations.pausing import known_pauses
 from celery_platform.cli.console import printable, read_settings
 from celery_platform.exceptions import PlatformError
+from celery_platform.settings import Settings
 
 
 class Unavailable(click.ClickException, PlatformError):
@@ -25,28 +29,49 @@ class Unavailable(click.ClickException, PlatformError):
 )
 @click.option("--worker", "workers", multiple=True, help="Test this worker (name@host) instead of each queue. Can be repeated.")
 def round_trip(timeout: float, workers: tuple[str, ...]) -> None:
-    """Send a test task to each queue and print the round-trip time."""
-    from celery_platform._control import ping
+    """Send a test task to each queue and print the round-trip time.
 
+    Paused queues are skipped. A worker whose queues are all paused passes if it replies to remote control.
+    """
     settings = read_settings()
     from redis import RedisError
 
     from celery_platform.worker import app
 
-    names = [queue.name for queue in settings.queues]
-    missing = []
+    targets = list(workers) or [queue.name for queue in settings.queues]
     try:
-        for answer in ping.ping_workers(app, list(workers), timeout) if workers else ping.ping_queues(app, names, timeout):
-            if answer.seconds is not None:
-                outcome = f"{answer.seconds * 1000:.0f} ms"
-            elif workers and app.conf.result_backend:
-                outcome = answer.error or "busy with application tasks"
-            else:
-                outcome = answer.error or "sent; the reply cannot be checked without a result backend"
-            if answer.error:
-                missing.append(answer.queue)
-            click.echo(f"{answer.queue}: {printable(masker(settings)(outcome))}")
+        pauses = known_pauses(app, settings)
+        missing = _ping(app, settings, targets, bool(workers), timeout, pauses)
+        # A queue may have been paused in the meantime.
+        if missing and (latest := known_pauses(app, settings)).keys() - pauses.keys():
+            missing = _ping(app, settings, missing, bool(workers), timeout, latest)
     except (KombuError, RedisError, BackendError, OSError) as error:
         raise Unavailable(f"The broker or the result backend cannot be reached: {masker(settings)(str(error))}") from error
     if missing:
         raise click.ClickException(f"No reply from {', '.join(missing)}")
+
+
+def _ping(app: Celery, settings: Settings, targets: list[str], are_workers: bool, timeout: float, pauses: dict[str, Pause]) -> list[str]:
+    """Ping queues or workers and print the outcomes. Return the targets that failed."""
+    from celery_platform._control import ping
+
+    if are_workers:
+        answers = ping.ping_workers(app, targets, timeout, pauses)
+    else:
+        for name in filter(pauses.__contains__, targets):
+            click.echo(f"{name}: skipped; {pauses[name]}")
+        answers = ping.ping_queues(app, [name for name in targets if name not in pauses], timeout)
+    missing = []
+    for answer in answers:
+        if answer.seconds is not None:
+            outcome = f"{answer.seconds * 1000:.0f} ms"
+        elif isinstance(answer, ping.SkippedPing):
+            outcome = "skipped; all its queues are paused"
+        elif are_workers and app.conf.result_backend:
+            outcome = answer.error or "busy with application tasks"
+        else:
+            outcome = answer.error or "sent; the reply cannot be checked without a result backend"
+        if answer.error:
+            missing.append(answer.queue)
+        click.echo(f"{answer.queue}: {printable(masker(settings)(outcome))}")
+    return missing
