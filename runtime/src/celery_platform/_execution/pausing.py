@@ -180,7 +180,8 @@ class Pausing(bootsteps.StartStopStep):
         else:
             self.failing = False
         now = time.monotonic()
-        self.next_poll = now + BACKOFF_FACTOR * (now - started) if self.failing else now
+        # A queue whose state is unknown is not consumed, so its retry is urgent.
+        self.next_poll = now + BACKOFF_FACTOR * (now - started) if self.failing and len(self.known) == len(names) else now
         self.stale_at = self.next_poll + MAX_AGE
         return frozenset(name for name in names if name not in self.known or self.known[name])
 

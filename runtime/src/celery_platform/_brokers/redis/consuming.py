@@ -162,7 +162,7 @@ class ConsumingChannel(extensions.Wrapper):
         """Read the reply to a claim or a wait instead of the reply to kombu's BRPOP, and deliver its messages."""
         claimed = self._read_claimed()
         # A queue may have been paused or cancelled while the claim was pending. kombu would requeue its messages as redelivered.
-        if cancelled := deque(entry for entry in claimed if entry[1] not in self.connection._callbacks):
+        if cancelled := deque(entry for entry in claimed if entry[1] not in self._active_queues):
             claimed = deque(entry for entry in claimed if entry not in cancelled)
         try:
             if not claimed:
