@@ -17,7 +17,7 @@ from celery_platform._brokers.stats import BrokerStats
 from celery_platform._core.constants import SLOT_USAGE_EVENT
 from celery_platform._core.patches import REGISTRY
 from celery_platform._core.patching import Patch
-from celery_platform._exporter import collector, concurrency, event_metrics, periodic
+from celery_platform._exporter import collector, concurrency, event_metrics, pauses, periodic
 from celery_platform._observability import periodic_report
 from celery_platform.settings import Settings
 
@@ -139,7 +139,7 @@ def exported_metrics() -> list[Metric]:
     entries = periodic.PeriodicCollector()
     entries.report = periodic_report.Report("file", 1, {"id": periodic_report.Record("entry", "task", "", last_success=1)})
     registry.register(entries)
-    return list(registry.collect())
+    return [*registry.collect(), pauses.pause_gauge({"default": 1})]
 
 
 def metrics_page() -> str:

@@ -203,9 +203,10 @@ def task_routes(vhost: str, definitions: dict[str, Any], found: dict[str, Any]) 
     for name in (key[1] for key in by_key(found, "queues") if key[0] == vhost):
         current = [(f"tasks:{name}", name, "queue"), (DELAYED, "*." * 28 + name, "queue")]
         released = [(name, name, "queue"), (name, f"#.{name}", "queue"), (DELAYED, f"#.{name}", "exchange")]
-        forms = [{(vhost, *route, name, "{}") for route in form} for form in (current, released)]
+        pause = [("control:pause", name.removeprefix("paused:"), "queue")]
+        forms = [{(vhost, *route, name, "{}") for route in form} for form in (current, released, pause)]
         if (vhost, name) in wanted or any(form <= present for form in forms):
-            routes |= (forms[0] | forms[1]) & present
+            routes |= set().union(*forms) & present
     return routes
 
 
@@ -310,7 +311,7 @@ class Difference:
             self.changes += [f"remove {title(*one)}" for one in removed]
             self.left += left
         #: Queues with messages in the vhosts of applications that were renamed or removed.
-        abandoned = {key for key in by_key(found, "queues") if key[0] in own - vhosts}
+        abandoned = {key for key in by_key(found, "queues") if key[0] in own - vhosts and not key[1].startswith("paused:")}
         self.stranded = ["/".join(key) for key, queue in cluster.queues("", abandoned).items() if not queue["empty"]]
 
     def _compare(self, kind: str, wanted: dict[Key, Item], found: dict[Key, Item]) -> None:

@@ -22,6 +22,8 @@ from kombu import Connection, Exchange, Queue
 
 from celery_platform._bootstrap import configuration
 from celery_platform._brokers import publishing
+from celery_platform._brokers.pauses.model import Pause
+from celery_platform._brokers.pauses.rabbitmq_store import RabbitPauses
 from celery_platform._brokers.rabbitmq import transport
 from celery_platform._dead_letters.rabbitmq_store import RabbitStore
 from celery_platform.settings import Settings
@@ -119,6 +121,9 @@ def declare(rabbitmq_node: tuple[str, Control]) -> Callable[[str, list[str]], No
         with app.connection_for_write() as connection:
             RabbitStore.queue(connection.default_channel).declare()
             event_exchange(connection.default_channel).declare()
+        with closing(RabbitPauses(app)) as pauses:
+            for queue in queues:
+                pauses.add(queue, Pause())
 
     return declare_in
 
@@ -166,7 +171,7 @@ def test_what_it_defines_is_what_the_runtime_declares(define: Define, control: C
     ours, declared = definitions(control, "shop"), definitions(control, "declared")
     assert sorted(map(str, ours["queues"])) == sorted(map(str, declared["queues"]))
     # Beyond the last delay, and where tasks are sent to, it has exchanges of its own.
-    apart = ("tasks:", "celery_delayed_delivery", "celery_delayed_27", *queues, "dead-letters")
+    apart = ("tasks:", "broadcast:tasks", "celery_delayed_delivery", "celery_delayed_27", *queues, "dead-letters")
     for kind, name in (("exchanges", "name"), ("bindings", "source")):
         same = [[str(item) for item in items[kind] if not item[name].startswith(apart)] for items in (ours, declared)]
         assert len(same[0]) > 27
@@ -229,7 +234,7 @@ def test_a_queue_that_is_no_longer_wanted_goes_once_no_task_is_for_it(
         sent(one, "tasks:celery_delayed_27", delayed(30, "old"))
         reduced = define(*fewer)
         assert {change.split()[0] for change in reduced["changes"]} <= {"add", "change"}
-        assert reduced["left"] == ["queue retired/old: no messages, 0 consumers, running"]
+        assert reduced["left"] == [f"queue retired/{name}: no messages, 0 consumers, running" for name in ("old", "paused:old")]
 
         wait_for("the delayed task", lambda: Queue("old")(one).get(no_ack=True), seconds=60)
         wait_for("the end of the queue", lambda: define(*fewer)["changes"], seconds=60)

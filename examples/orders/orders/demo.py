@@ -10,7 +10,7 @@ from rich.console import Console
 from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn, TimeElapsedColumn
 from rich.table import Table
 
-from celery_platform.worker import app  # noqa: F401 - gives the tasks' application its settings
+from celery_platform.worker import app
 from orders import tasks
 
 TASKS_PER_QUEUE = 20
@@ -20,15 +20,21 @@ SECONDS_TO_WAIT = 60
 def main() -> int:
     """Return 0 if every task gave the result it should."""
     console = Console()
+    workers = app.control.inspect(timeout=2).stats() or {}
+    paused = {queue for stats in workers.values() for queue, _ in stats.get("paused_queues", ())}
+    if paused:
+        console.print(f"Skipping paused queues: {', '.join(sorted(paused))}")
     started = time.monotonic()
-    sent: dict[str, list[AsyncResult]] = {"critical": [], "default": [], "batch": []}
+    sent: dict[str, list[AsyncResult]] = {queue: [] for queue in ("critical", "default", "batch") if queue not in paused}
+    if not sent:
+        return 0
     for number in range(TASKS_PER_QUEUE // 2):
-        sent["critical"].append(tasks.send_email.delay(number))
-        sent["critical"].append(tasks.process_payment.delay(number, cents=100 * number))
-        sent["default"].append(tasks.update_stock.delay(f"article {number}", -1))
-        sent["default"].append(tasks.update_stock.delay(f"article {number}", 5))
-        sent["batch"].append(tasks.batch_report.delay("2026-11-20", rows=number))
-        sent["batch"].append(tasks.batch_import.delay(0.2))
+        if "critical" in sent:
+            sent["critical"] += [tasks.send_email.delay(number), tasks.process_payment.delay(number, cents=100 * number)]
+        if "default" in sent:
+            sent["default"] += [tasks.update_stock.delay(f"article {number}", change) for change in (-1, 5)]
+        if "batch" in sent:
+            sent["batch"] += [tasks.batch_report.delay("2026-11-20", rows=number), tasks.batch_import.delay(0.2)]
 
     first_result = None
     columns = (TextColumn("{task.description:<10}"), BarColumn(), MofNCompleteColumn(), TimeElapsedColumn())

@@ -19,6 +19,7 @@ from celery_platform._execution import (
     exits,
     gevent_pool,
     keepalive,
+    pausing,
     prefork,
     shared_memory,
     time_limits,
@@ -84,6 +85,7 @@ def _install_execution(app: Celery, settings: Settings) -> None:
     shared_memory.install(app, settings)
     timers.install(app, settings)
     batching.install(app, settings)
+    pausing.install(app, settings)
     time_limits.install(app, settings)
     # After time_limits, because it asks systemd for as much time to stop as the worker's final limit.
     watchdog.install(app, settings)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Iterator
+from collections.abc import Container, Iterator
 from contextlib import suppress
 from typing import NamedTuple
 
@@ -30,6 +30,10 @@ class PingResult(NamedTuple):
     queue: str
     seconds: float | None
     error: str = ""
+
+
+class SkippedPing(PingResult):
+    """The outcome for a worker whose queues are all paused."""
 
 
 def install(app: Celery, _: Settings) -> None:
@@ -92,7 +96,7 @@ def ping_queues(app: Celery, names: list[str], timeout: float) -> Iterator[PingR
     yield from (PingResult(name, None, f"no reply within {timeout:g} s") for name in waiting)
 
 
-def ping_workers(app: Celery, workers: list[str], timeout: float) -> Iterator[PingResult]:
+def ping_workers(app: Celery, workers: list[str], timeout: float, paused: Container[str] = ()) -> Iterator[PingResult]:
     """Send pings until each worker has run one, and yield a PingResult with the worker's name in place of the queue's.
 
     Other workers may consume the same queues and always receive the ping first; Redis prefers the consumer that has waited longest. Each
@@ -103,6 +107,7 @@ def ping_workers(app: Celery, workers: list[str], timeout: float) -> Iterator[Pi
         app: The application.
         workers: Node names, such as celery@critical.app1.
         timeout: Seconds to wait for all of them.
+        paused: Queues that receive no pings.
 
     Raises:
         kombu.exceptions.OperationalError: if the broker or the result backend cannot be reached.
@@ -114,8 +119,12 @@ def ping_workers(app: Celery, workers: list[str], timeout: float) -> Iterator[Pi
     while (silent or queues) and time.monotonic() < started + timeout:
         if silent:
             replies = app.control.inspect(destination=list(silent), timeout=1).active_queues() or {}
-            queues |= {worker: consumed[0]["name"] for worker, consumed in replies.items() if consumed and worker in silent}
-            silent -= queues.keys()
+            for worker in [worker for worker, consumed in replies.items() if consumed and worker in silent]:
+                silent.remove(worker)
+                if names := [queue["name"] for queue in replies[worker] if queue["name"] not in paused]:
+                    queues[worker] = names[0]
+                else:
+                    yield SkippedPing(worker, None)
         if not app.conf.result_backend:
             yield from (PingResult(worker, None) for worker in queues)
             queues = {}

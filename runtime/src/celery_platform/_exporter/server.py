@@ -28,6 +28,7 @@ from celery_platform._core.sd_notify import notify
 from celery_platform._exporter.collector import Collector
 from celery_platform._exporter.concurrency import ConcurrencyCollector
 from celery_platform._exporter.event_metrics import EventMetrics
+from celery_platform._exporter.pauses import PauseCollector
 from celery_platform._exporter.periodic import PeriodicCollector
 from celery_platform._exporter.receiver import receive
 from celery_platform.settings import Settings
@@ -137,6 +138,7 @@ def serve(
     concurrency, periodic = ConcurrencyCollector(), PeriodicCollector()
     registry.register(concurrency)
     registry.register(periodic)
+    registry.register(PauseCollector(app, settings))
 
     def record(event: dict[str, Any]) -> None:
         events.record(event)

@@ -31,6 +31,7 @@ from celery_platform._core.messages import storable
 from celery_platform._dead_letters.model import PARKED_HEADER, REJECTED, RUNS_HEADER, UNREADABLE_ERRORS, Original, unreadable_letter
 from celery_platform._dead_letters.selection import store_for
 from celery_platform._dead_letters.store import Store
+from celery_platform._operations.pausing import move_pauses
 from celery_platform.exceptions import BadSettings
 from celery_platform.settings import SecretStr, Settings
 
@@ -65,6 +66,7 @@ def transfer(url: str, password: str, app: Celery, store: Store, settings: Setti
         raise BadSettings(invalid_url)
     if settings.uses_rabbitmq and settings.declare_queues:
         publishing.declare_delays(app)
+    move_pauses(source, source_settings, app, settings)
     moved: Counter[str] = Counter()
     undeclared: set[str] = set()
     unfinished: list[str] = []

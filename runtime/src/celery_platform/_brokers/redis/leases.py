@@ -52,6 +52,7 @@ class Leases:
         self.settled: set[str] = set()
         #: Tags of messages that could not be requeued yet, and whether their tasks had started.
         self.returned: dict[str, bool] = {}
+        self._has_paused_queues = False
         self._renewed = -math.inf
         #: When Redis last accepted a renewal, and since when it has done so without a long gap.
         self._replied_at = self._steady_since = -math.inf
@@ -78,6 +79,12 @@ class Leases:
             if self._thread is None:
                 self._thread = threading.Thread(target=self._run, name="leases", daemon=True)
                 self._thread.start()
+
+    def keep_running(self, has_paused_queues: bool) -> None:
+        """Keep requeuing the messages of dead workers while the channel's queues are paused."""
+        self._has_paused_queues = has_paused_queues
+        if has_paused_queues:
+            self.start()
 
     def track(self, tag: str) -> None:
         """Track a message as held, unless its lease expired before this process read it and it was redelivered."""
@@ -153,7 +160,8 @@ class Leases:
         next_check = -math.inf
         while True:
             with self._lock:
-                if not (self.held or self.settled or self.returned or (self.channel.active_queues and not self.channel.closed)):
+                has_queues = (self.channel.active_queues or self._has_paused_queues) and not self.channel.closed
+                if not (self.held or self.settled or self.returned or has_queues):
                     self._thread = None
                     self.client.connection_pool.disconnect()
                     return

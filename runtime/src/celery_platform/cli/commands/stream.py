@@ -11,6 +11,7 @@ import click
 from celery import Celery
 
 from celery_platform._control.ping import PING
+from celery_platform._operations.pausing import known_pauses
 from celery_platform.cli.console import read_settings
 
 #: The number of results that are polled after each task is sent.
@@ -100,4 +101,7 @@ def stream(queue: str | None, rate: float, seconds: float, patience: float) -> N
 
     if not app.conf.result_backend:
         raise click.ClickException("This command requires a result backend. Set CELERY_PLATFORM_RESULT_BACKEND.")
-    click.echo(json.dumps([asdict(task) for task in send_stream(app, queue or settings.default_queue, rate, seconds, patience)]))
+    queue = queue or settings.default_queue
+    if pause := known_pauses(app, settings).get(queue):
+        raise click.ClickException(f"Queue {queue} is {pause}. Resume it, or choose another queue.")
+    click.echo(json.dumps([asdict(task) for task in send_stream(app, queue, rate, seconds, patience)]))
