@@ -311,7 +311,8 @@ class Difference:
             self.changes += [f"remove {title(*one)}" for one in removed]
             self.left += left
         #: Queues with messages in the vhosts of applications that were renamed or removed.
-        abandoned = {key for key in by_key(found, "queues") if key[0] in own - vhosts and not key[1].startswith("paused:")}
+        abandoned = {key for key in by_key(found, "queues") if key[0] in own - vhosts}
+        abandoned -= {key for key in abandoned if key[1].startswith("paused:") or key[1] == PERIODIC_SUCCESSES}
         self.stranded = ["/".join(key) for key, queue in cluster.queues("", abandoned).items() if not queue["empty"]]
 
     def _compare(self, kind: str, wanted: dict[Key, Item], found: dict[Key, Item]) -> None:

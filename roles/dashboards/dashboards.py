@@ -615,12 +615,14 @@ BROKERS = [
     lines(
         "Ready messages by queue",
         "Number of tasks that have not been delivered to a worker yet.",
-        {"{{queue}}": 'sum by (queue) (rabbitmq_detailed_queue_messages_ready{queue!~"celery_delayed_.*|celeryev.*|.*pidbox"})'},
+        {"{{queue}}": 'sum by (queue) (rabbitmq_detailed_queue_messages_ready{queue!~"celery_delayed_.*|celeryev.*|paused:.*|.*pidbox"})'},
     ),
     lines(
         "Unacknowledged messages by queue",
         "Number of tasks that workers have received but not acknowledged.",
-        {"{{queue}}": 'sum by (queue) (rabbitmq_detailed_queue_messages_unacked{queue!~"celery_delayed_.*|celeryev.*|.*pidbox"})'},
+        {
+            "{{queue}}": 'sum by (queue) (rabbitmq_detailed_queue_messages_unacked{queue!~"celery_delayed_.*|celeryev.*|paused:.*|.*pidbox"})'
+        },
     ),
     lines(
         "Scheduled tasks (countdown, ETA)",
