@@ -30,6 +30,7 @@ nav:
       - docs/existing-hosts.md
       - docs/managed-brokers.md
       - docs/operations.md
+      - docs/on-call.md
       - docs/upgrading.md
       - docs/troubleshooting.md
       - Runbooks: [docs/runbooks/*.md]

@@ -53,6 +53,8 @@ LONGEST_GAP = 60_000
 
 #: What the exporter for Celery measures, with the labels that are asked for.
 OF_CELERY = re.compile(r'(?<!["\w])(celery_\w+)(?:{(.*?)})?')
+#: Selects the RabbitMQ queues that hold tasks.
+TASK_QUEUES = '{queue!~"celery_delayed_.*|celeryev.*|paused:.*|.*pidbox"}'
 
 
 def query(expression: str, name: str = "__auto", letter: str = "A") -> prometheus.Dataquery:
@@ -615,14 +617,12 @@ BROKERS = [
     lines(
         "Ready messages by queue",
         "Number of tasks that have not been delivered to a worker yet.",
-        {"{{queue}}": 'sum by (queue) (rabbitmq_detailed_queue_messages_ready{queue!~"celery_delayed_.*|celeryev.*|paused:.*|.*pidbox"})'},
+        {"{{queue}}": f"sum by (queue) (rabbitmq_detailed_queue_messages_ready{TASK_QUEUES})"},
     ),
     lines(
         "Unacknowledged messages by queue",
         "Number of tasks that workers have received but not acknowledged.",
-        {
-            "{{queue}}": 'sum by (queue) (rabbitmq_detailed_queue_messages_unacked{queue!~"celery_delayed_.*|celeryev.*|paused:.*|.*pidbox"})'
-        },
+        {"{{queue}}": f"sum by (queue) (rabbitmq_detailed_queue_messages_unacked{TASK_QUEUES})"},
     ),
     lines(
         "Scheduled tasks (countdown, ETA)",
