@@ -10,6 +10,7 @@ short_description: Prevent concurrent runs against the same environment
 description:
   - The collection's playbooks and roles lock the inventory directory. A second run that would change the same environment reports which
     process holds the lock, and exits. Enable this plugin to take the same lock in your own playbooks.
+  - It also adds the outcome of your own playbooks to the hosts' audit log, if they use the collection's roles.
   - Read-only operations and runs with C(--check) take no lock.
 requirements:
   - Enabled in C(callbacks_enabled)
@@ -23,11 +24,11 @@ EXAMPLES = r"""
 
 from typing import Any
 
-from ansible.plugins.callback import CallbackBase
 from ansible_collections.celery_platform.stack.plugins.plugin_utils import run_lock
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.callback import celery_platform_lock
 
 
-class CallbackModule(CallbackBase):
+class CallbackModule(celery_platform_lock.CallbackModule):
     """Holds the lock as long as its process lives."""
 
     CALLBACK_VERSION = 2.0
@@ -38,3 +39,4 @@ class CallbackModule(CallbackBase):
     def v2_playbook_on_start(self, playbook: Any) -> None:
         """Lock the inventory, or end the run."""
         run_lock.acquire()
+        super().v2_playbook_on_start(playbook)

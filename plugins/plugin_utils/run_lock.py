@@ -1,11 +1,14 @@
 """Keeps two runs on one controller from changing the same environment.
 
-The lock is an flock on the inventory directory, so a run that is killed leaves nothing behind.
+The lock is an flock on the inventory directory, so a run that is killed leaves nothing behind. The action `deploy_lock` locks the hosts
+against other controllers.
 """
 
 from __future__ import annotations
 
+import atexit
 import fcntl
+import functools
 import multiprocessing
 import os
 import pwd
@@ -15,12 +18,16 @@ from pathlib import Path
 
 from ansible import context
 from ansible.errors import AnsibleActionFail
+from ansible.plugins.loader import callback_loader
 from ansible.utils.display import Display
 
+from . import run_state
 from .paths import PLAYBOOKS
 from .scope import requested_playbooks
 
-READ_ONLY = {PLAYBOOKS / "operations" / name for name in ("dead_letters.yml", "demo.yml", "releases.yml", "status.yml")}
+#: Operations that only read, and emergency operations, which must not wait for a deploy.
+_UNLOCKED = "backlog dead_letters demo history limits pause periodic releases resume status unlock web_pages"
+UNLOCKED = {PLAYBOOKS / "operations" / f"{name}.yml" for name in _UNLOCKED.split()}
 #: Options with which ansible-playbook changes no host.
 DRY_OPTIONS = ("check", "syntax", "listhosts", "listtags", "listtasks")
 #: The descriptor of each directory that this process has locked.
@@ -38,11 +45,18 @@ os.register_at_fork(after_in_child=_close_inherited_locks)
 
 def _directories() -> list[str]:
     """Return the directories that this run must lock."""
-    if any(map(context.CLIARGS.get, DRY_OPTIONS)) or set(requested_playbooks()) <= READ_ONLY:
+    if any(map(context.CLIARGS.get, DRY_OPTIONS)) or set(requested_playbooks()) <= UNLOCKED:
         return []
     # A host list (`localhost,`) is no environment. A hosts file stands for its directory, which holds the variables.
     sources = filter(os.path.exists, context.CLIARGS.get("inventory") or ())
     return [os.path.realpath(source if os.path.isdir(source) else os.path.dirname(source)) for source in sources]
+
+
+@functools.cache
+def _watch_deploy_lock() -> None:
+    # Ansible loads callbacks after it has parsed the first playbook. A directory of its own keeps the other callbacks' short names free.
+    callback_loader.add_directory(str(Path(__file__).with_name("callback")))
+    atexit.register(run_state.finish)
 
 
 def acquire() -> None:
@@ -52,6 +66,7 @@ def acquire() -> None:
         SystemExit: if another run holds the lock, or the directory cannot be locked.
     """
     if multiprocessing.parent_process() is None:
+        _watch_deploy_lock()
         for directory in _directories():
             if directory not in LOCKS:
                 LOCKS[directory] = _lock(directory)

@@ -1,0 +1,37 @@
+---
+# Shows who ran which operation, from the audit logs of all hosts.
+#   -e history_format=json   for programs
+#   -e history_count=200     the number of runs; 50 by default
+- name: Read which hosts belong to the deployment
+  import_playbook: ../hosts.yml
+
+- name: Show the recorded runs
+  hosts: ~^celery_platform$
+  vars_files: "{{ lookup('celery_platform') }}"
+  gather_facts: false
+  vars:
+    __history_count: "{{ history_count | default(50) }}"
+  tasks:
+    - name: Check the options
+      ansible.builtin.assert:
+        that:
+          - history_format | default('table') in ['table', 'json']
+          - __history_count | string is match('[1-9][0-9]*$')
+        fail_msg: "{{ 'FORMAT' | celery_platform.stack.commands('history') }} must be table or json, and history_count a positive integer."
+        quiet: true
+      run_once: true
+
+    - name: Read the audit log
+      celery_platform.stack.audit_history:
+        count: "{{ __history_count }}"
+        directory: "{{ __lock_directory | default(omit) }}"
+      become: true
+      register: __history
+
+    - name: Show the recorded runs
+      ansible.builtin.debug:
+        msg: "{{ __runs | to_nice_json if history_format | default('') == 'json' else __runs | celery_platform.stack.history_table }}"
+      vars:
+        __runs: "{{ dict(ansible_play_hosts | zip(ansible_play_hosts | map('extract', hostvars, ['__history', 'runs'])))
+          | celery_platform.stack.merged_history(__history_count | int) }}"
+      run_once: true

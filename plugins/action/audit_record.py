@@ -1,0 +1,39 @@
+"""Action plugin `audit_record`: add the run to a host's audit log without taking the deploy lock."""
+
+from __future__ import annotations
+
+import hashlib
+from typing import Any
+
+from ansible.plugins.action import ActionBase
+from ansible_collections.celery_platform.stack.plugins.plugin_utils import lock_keeper
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.paths import COLLECTION
+
+
+class ActionModule(ActionBase):
+    """plugins/modules/audit_record.py documents the options."""
+
+    TRANSFERS_FILES = False
+    _supports_check_mode = True
+
+    def run(self, tmp: str | None = None, task_vars: dict[str, Any] | None = None) -> dict[str, Any]:
+        """Log the run now, and its outcome when it ends."""
+        result: dict[str, Any] = super().run(tmp, task_vars) | {"changed": False}
+        _, arguments = self.validate_argument_spec({"operation": {"type": "str"}, "details": {"type": "str"}})
+        if self._task.check_mode:
+            return result
+        record = lock_keeper.record_of_run(task_vars or {}, arguments)
+        # One run can record several operations, and hold the lock as well.
+        record["id"] += "-" + hashlib.sha256(f"{record['operation']}\n{record['details']}".encode()).hexdigest()[:8]
+        keeper = lock_keeper.Keeper(self, task_vars or {}, record, locks=False)
+        if keeper.file.exists():
+            return result
+        options = {"directory": keeper.directory, "record": record | {"outcome": "unknown"}}
+        answer = self._execute_module(f"{COLLECTION}.audit_record", options, task_vars=task_vars)
+        self._remove_tmp_path(self._connection._shell.tmpdir)
+        if answer.get("failed"):
+            # A full disk must not block an emergency operation.
+            self._display.warning(f"This run was not recorded on {keeper.host}: {answer.get('msg')}")
+        else:
+            keeper.start()
+        return result

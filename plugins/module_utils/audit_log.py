@@ -1,0 +1,167 @@
+"""The deploy lock and the audit log on a host.
+
+The lock is a lease: a file that holds the run's record, and whose modification time the holder refreshes. The log has one JSON record
+per line. A later line with the same `id` replaces an earlier one. Every access holds an flock on the directory.
+"""
+
+from __future__ import annotations
+
+import fcntl
+import json
+import os
+import shlex
+import time
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager, suppress
+from pathlib import Path
+from typing import Any
+
+#: Not below /var/lib/celery-platform, whose existence marks a host as deployed.
+DIRECTORY = "/var/lib/celery-platform-lock"
+LOG = "audit.log"
+#: Bytes at which the log is rotated. One rotated file is kept.
+LOG_SIZE = 1024**2
+#: Seconds after its last renewal at which a lease expires.
+LEASE_SECONDS = 120
+FIELDS = ("id", "started", "ended", "operation", "details", "user", "machine", "job", "revision", "limit", "tags", "outcome", "process")
+LONGEST_VALUE = 200
+
+Record = dict[str, Any]
+
+
+def cleaned(record: Mapping[str, Any]) -> Record:
+    """Return the known fields of a record as bounded, printable strings, and `dirty` as a boolean."""
+    texts = {name: str(record.get(name) or "")[:LONGEST_VALUE] for name in FIELDS}
+    printable = {name: "".join(letter if letter.isprintable() else "?" for letter in text) for name, text in texts.items()}
+    return printable | {"dirty": record.get("dirty") is True}
+
+
+def _parsed(line: bytes) -> Record:
+    try:
+        record = json.loads(line)
+    except (ValueError, RecursionError):
+        return {}
+    return record if isinstance(record, dict) else {}
+
+
+def _uptime() -> float:
+    return time.clock_gettime(time.CLOCK_BOOTTIME)
+
+
+class Lease:
+    """A lease file. A damaged file still locks the host until it expires."""
+
+    def __init__(self, path: Path) -> None:
+        content = _parsed(path.read_bytes())
+        seconds = content["seconds"] if isinstance(content.get("seconds"), int) else LEASE_SECONDS
+        # The holder cannot renew while the host is down, so a boot restarts the lease. The clock may also have been set back.
+        age = min(abs(time.time() - path.stat().st_mtime), _uptime())
+        self.path = path
+        self.record = cleaned(content | {"id": path.stem})
+        self.seconds_left: float = seconds - age
+
+
+class Store:
+    """The directory of the lock and the log. Methods raise OSError if it cannot be read or written."""
+
+    def __init__(self, directory: str) -> None:
+        self.directory = Path(directory)
+
+    @contextmanager
+    def _exclusive(self) -> Iterator[None]:
+        while True:
+            self.directory.mkdir(mode=0o700, exist_ok=True)
+            descriptor = os.open(self.directory, os.O_RDONLY | os.O_DIRECTORY)
+            try:
+                fcntl.flock(descriptor, fcntl.LOCK_EX)
+                # A run that leaves no record removes the empty directory.
+                if self.directory.exists() and os.path.samestat(os.fstat(descriptor), self.directory.stat()):
+                    yield
+                    return
+            finally:
+                os.close(descriptor)
+
+    def _leases(self) -> list[Lease]:
+        return [Lease(path) for path in self.directory.glob("*.lease")]
+
+    def _rotate(self) -> None:
+        with suppress(FileNotFoundError):
+            if (self.directory / LOG).stat().st_size >= LOG_SIZE:
+                (self.directory / LOG).replace(self.directory / f"{LOG}.1")
+
+    def _append(self, record: Record) -> None:
+        self._rotate()
+        with open(os.open(self.directory / LOG, os.O_WRONLY | os.O_APPEND | os.O_CREAT, 0o600), "w") as log:
+            log.write(json.dumps(cleaned(record)) + "\n")
+
+    def acquire(self, record: Record, seconds: int, dead: str = "") -> Lease | None:
+        """Take the lock for `seconds`, or return the lease of the run that holds it. `dead` is the id of a run known to have ended."""
+        with self._exclusive():
+            others = [lease for lease in self._leases() if lease.path.stem != record["id"]]
+            for lease in others:
+                if lease.seconds_left > 0 and lease.path.stem != dead:
+                    return lease
+            for lease in others:
+                self._append(lease.record | {"outcome": "lost"})
+                lease.path.unlink()
+            self._rotate()
+            path = self.directory / f"{record['id']}.lease"
+            try:
+                path.touch(mode=0o600)
+                path.write_text(json.dumps(cleaned(record) | {"seconds": seconds}) + "\n")
+            except OSError:
+                path.unlink(missing_ok=True)
+                raise
+        return None
+
+    def unlock(self, record: Record, dry_run: bool) -> list[Record]:
+        """Remove the lock, log `record` if there was one, and return the records of its holders."""
+        if not self.directory.exists():
+            return []
+        with self._exclusive():
+            leases = self._leases()
+            for lease in [] if dry_run else leases:
+                lease.path.unlink()
+                self._append(lease.record | {"outcome": "unlocked"})
+                self._append(record | {"details": "{operation} by {user}@{machine}".format_map(lease.record)})
+        return [lease.record for lease in leases]
+
+    def append(self, record: Record) -> None:
+        """Add a record to the log."""
+        with self._exclusive():
+            self._append(record)
+
+    def history(self, count: int) -> list[Record]:
+        """Return the latest `count` runs, including the holder of the lock, oldest first. Damaged lines are skipped."""
+        if not self.directory.exists():
+            return []
+        with self._exclusive():
+            files = [path for path in (self.directory / f"{LOG}.1", self.directory / LOG) if path.exists()]
+            records = [cleaned(_parsed(line)) for path in files for line in path.read_bytes().splitlines()]
+            records += [lease.record | {"outcome": "running" if lease.seconds_left > 0 else "lost"} for lease in self._leases()]
+        return latest(records, count)
+
+
+def latest(records: list[Record], count: int) -> list[Record]:
+    """Return one record for each of the latest `count` runs, oldest first. A run's own final record wins over the others."""
+    runs = {record["id"]: record for record in sorted(records, key=lambda record: bool(record["ended"])) if record["id"]}
+    return sorted(runs.values(), key=lambda record: record["started"])[-count:]
+
+
+def _script(directory: str, run: str, *commands: str) -> str:
+    # These scripts run several times a minute on every host, and a module would cost a hundred times as much.
+    lease = shlex.quote(f"{run}.lease")
+    body = "; ".join([f"lease={lease}", 'if [ -e "$lease" ]; then echo lease=held; else echo lease=gone; fi', *commands])
+    return f"if cd {shlex.quote(directory)}; then ( flock 9 || exit; {body} ) 9<.; else echo lease=gone; fi"
+
+
+def renew_script(directory: str, run: str) -> str:
+    """Return a shell command that renews a run's lease. It prints `lease=held` or `lease=gone`."""
+    return _script(directory, run, 'touch -c -- "$lease"')
+
+
+def finish_script(directory: str, run: str, record: Record | None) -> str:
+    """Return a shell command that releases a run's lease and logs its final record. It prints `lease=held` or `lease=gone`."""
+    if record is None:
+        return _script(directory, run, 'rm -f -- "$lease"', f"rmdir -- {shlex.quote(directory)} 2>/dev/null || true")
+    return _script(directory, run, 'rm -f -- "$lease"', "umask 077", f"printf '%s\\n' {shlex.quote(json.dumps(cleaned(record)))} >>{LOG}")
