@@ -29,6 +29,9 @@
       ansible.builtin.import_role:
         name: celery_platform.stack.site
 
+    - name: Create the audit record
+      celery_platform.stack.audit_record:
+
     # A deploy refuses to remove a key that a kept backup needs.
     - name: Read which encryption keys the data needs
       ansible.builtin.import_tasks: ../tasks/survey_brokers.yml

@@ -77,6 +77,15 @@
       ansible.builtin.import_role:
         name: celery_platform.stack.site
 
+    - name: Create the audit record
+      celery_platform.stack.audit_record:
+        operation: dead-letters {{ __dead_letters_do | split | first }}
+        details: "{{ celery_app_name }}{{ ': --all' if '--all' in __dead_letters_do | split else '' }}"
+      when:
+        - __dead_letters_do | split | first in ['replay', 'purge']
+        - inventory_hostname == site_app_first_host
+        - dead_letters_application | default(celery_app_name) == celery_app_name
+
     - name: Run celery-platform dead-letters
       ansible.builtin.command:
         cmd: celery-exec --application {{ celery_app_name }} celery-platform dead-letters {{ __dead_letters_do }}

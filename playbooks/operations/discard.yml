@@ -27,6 +27,12 @@
         quiet: true
       run_once: true
 
+    - name: Create the deploy lock
+      celery_platform.stack.deploy_lock:
+      become: true
+      when: discard_sure | default(false) | bool
+      tags: [always]
+
     - name: Read the unread data
       ansible.builtin.import_tasks: ../tasks/find_unread_data.yml
 

@@ -28,6 +28,11 @@
         quiet: true
       run_once: true
 
+    - name: Create the deploy lock
+      celery_platform.stack.deploy_lock:
+        operation: "{{ 'drain' if __drain else 'undrain' }}"
+      tags: [always]
+
     - name: Read the active tasks
       ansible.builtin.command:
         argv: [timeout, "60", celery-exec, --application, "{{ item }}", celery, inspect, active, --json, --timeout=3,

@@ -71,6 +71,11 @@
         quiet: true
       run_once: true
 
+    - name: Create the deploy lock
+      celery_platform.stack.deploy_lock:
+        details: "{{ __drill_fault }}"
+      tags: [always]
+
     - name: Read the replication roles
       celery_platform.stack.redis_dump:
         server: "{{ __redis_server }}"

@@ -72,6 +72,12 @@
           {% endfor %}
       when: __site_plain_is_host and __plain.problems | length > 0
 
+    - name: Create the deploy lock
+      celery_platform.stack.deploy_lock:
+      become: true
+      when: migrate_sure | default(false) | bool and 'celery_platform' in group_names
+      tags: [always]
+
     # Only a complete deploy writes the record, so an interrupted deploy is repeated.
     - name: Read whether the host has been deployed
       ansible.builtin.stat:
@@ -103,6 +109,8 @@
 # brokers are still unchanged.
 - name: Check all settings
   import_playbook: ../preflight.yml
+  vars:
+    __lock_wanted: false
   when: __migrate_is_new
 
 - name: Install system packages

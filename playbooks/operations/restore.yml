@@ -29,6 +29,10 @@
       and __restore_hosts | map(attribute='__redis_preview', default={}) | map(attribute='added', default={}) | select | length > 0 }}"
     __restore_has_workers: "{{ 'celery_worker' in group_names or 'celery_beat' in group_names }}"
   tasks:
+    - name: Create the deploy lock
+      celery_platform.stack.deploy_lock:
+      tags: [always]
+
     - name: Check the backup and the target Redis
       ansible.builtin.import_role:
         name: celery_platform.stack.redis

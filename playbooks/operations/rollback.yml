@@ -31,6 +31,11 @@
         quiet: true
       run_once: true
 
+    - name: Create the deploy lock
+      celery_platform.stack.deploy_lock:
+        details: "{{ rollback_application | default('') }}"
+      tags: [always]
+
     - name: Read the installed releases
       celery_platform.stack.celery_releases: &releases
         application: "{{ celery_app_name }}"

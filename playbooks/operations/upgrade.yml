@@ -14,6 +14,10 @@
   # The status check reports them.
   ignore_unreachable: true
   tasks:
+    - name: Create the deploy lock
+      celery_platform.stack.deploy_lock:
+      tags: [always]
+
     - name: Wait for services that are restarting
       celery_platform.stack.outdated_services:
         state: settled

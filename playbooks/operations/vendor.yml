@@ -6,6 +6,7 @@
   vars:
     # Whether all has been gathered is no question yet.
     packages_vendor: false
+    __lock_wanted: false
 
 - name: Copy missing packages to the controller
   hosts: ~^celery_platform$:!celery_alias

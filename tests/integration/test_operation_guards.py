@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 import yaml
+from ansible_collections.celery_platform.stack.plugins.module_utils.audit_log import Store
 
 from helpers import REPOSITORY
 
@@ -33,6 +34,7 @@ def play(folder, name, inventory, *options):
     environment = {key: value for key, value in os.environ.items() if not key.startswith("ANSIBLE_")}
     environment |= {"PATH": f"{folder / 'bin'}:{os.environ['PATH']}", "ANSIBLE_STDOUT_CALLBACK": "progress"}
     command = [Path(sys.executable).with_name("ansible-playbook"), "-i", folder / "hosts.yml", f"playbooks/operations/{name}.yml", *options]
+    command += ["-e", f"__lock_directory={folder}/lock"]
     return subprocess.run(command, cwd=REPOSITORY, env=environment, stdin=subprocess.DEVNULL, capture_output=True, text=True)
 
 
@@ -56,6 +58,14 @@ def test_dead_letter_command_needs_no_prompt(tmp_path, do, expected):
     done, calls = dead_letters(tmp_path, do, "-e", "dead_letters_application=shop")
 
     assert (done.returncode, calls) == (0, [f"--application shop celery-platform dead-letters {expected}"]), done.stderr
+    (run,) = Store(str(tmp_path / "lock")).history(10)
+    assert (run["operation"], run["outcome"]) == (f"dead-letters {do.split()[0]}", "succeeded")
+
+
+def test_listing_dead_letters_is_not_recorded(tmp_path):
+    done, calls = dead_letters(tmp_path, "list")
+
+    assert (done.returncode, len(calls), (tmp_path / "lock").exists()) == (0, 2, False)
 
 
 @pytest.mark.parametrize(

@@ -45,6 +45,7 @@ class Site:
             "redis_backup_identity": str(self.key),
             "redis_backup_directory": str(self.backups),
             "site_redis_data": str(folder / "data"),
+            "__lock_directory": str(folder / "lock"),
             "__redis_backup": str(folder / "dump.age"),
         }
 

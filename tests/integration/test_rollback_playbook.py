@@ -45,6 +45,7 @@ class Site:
             "ansible_connection": "local",
             "ansible_python_interpreter": sys.executable,
             "host_directory": f"{folder}/{{{{ inventory_hostname }}}}",
+            "__lock_directory": f"{folder}/lock",
             "celery_app_name": "shop",
             "celery_app_home": "{{ host_directory }}/opt",
             "celery_app_deploy_commands": ["migrate up"],
