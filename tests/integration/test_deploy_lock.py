@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import signal
 import subprocess
 import sys
@@ -226,3 +227,14 @@ def test_playbook_is_refused_while_another_run_holds_the_lock(site, arguments):
     assert code == 2
     assert "Another run holds the deploy lock on one" in output
     assert not (site.folder / "two").exists()
+
+
+def test_preflight_takes_the_lock_and_invalid_settings_leave_no_trace(site):
+    (playbook := site.folder / "check.yml").write_text(f"- import_playbook: {REPOSITORY}/playbooks/preflight.yml")
+
+    code, output = site.run("ann", playbook, "--limit=one", "-e", "celery_worker_concurrency=many", "-v")
+
+    assert code == 2
+    assert re.search(r"Create the deploy lock\] \*+ ok: \[one\]", output)
+    assert "nothing was changed on any host" in output
+    assert not (site.folder / "one").exists()
