@@ -37,6 +37,7 @@ class Site:
         self.folder = folder
         (folder / "bin").mkdir()
         (folder / "log").touch()
+        (folder / "lookup_plugins").symlink_to(REPOSITORY / "playbooks/lookup_plugins")
         for name, text in {"celery-exec": CELERY_EXEC, "systemctl": "#!/bin/sh\n"}.items():
             (folder / "bin" / name).write_text(text)
             (folder / "bin" / name).chmod(0o755)
@@ -56,11 +57,12 @@ class Site:
         path = {"path": "{{ host_directory }}/etc"}
         local = {
             "become": False,
-            "module_defaults": {"celery_revision": path, "celery_releases": path},
+            "module_defaults": {f"celery_platform.stack.{name}": path for name in ("celery_revision", "celery_releases")},
             "environment": {"PATH": f"{self.folder}/bin:{os.environ['PATH']}", "HOST_DIRECTORY": "{{ host_directory }}"},
         }
         (self.folder / "play.yml").write_text(yaml.safe_dump([play | local for play in plays if "hosts" in play]))
-        (self.folder / "hosts.yml").write_text(yaml.safe_dump({"celery_worker": {"hosts": self.hosts, "vars": self.variables}}))
+        workers = {"celery_worker": {"hosts": self.hosts, "vars": self.variables}}
+        (self.folder / "hosts.yml").write_text(yaml.safe_dump({"celery_platform": {"children": workers}}))
         extra = '{"__celery_app_links": [], "__celery_app_revision_contents": ["*"]}'
         done = subprocess.run(
             [Path(sys.executable).with_name("ansible-playbook"), "-i", "hosts.yml", "play.yml", "-e", extra, *arguments],
