@@ -4,6 +4,9 @@
 - name: Read which hosts belong to the deployment
   import_playbook: hosts.yml
 
+- name: Create the deploy lock
+  import_playbook: lock.yml
+
 - name: Stop services removed from the inventory
   hosts: ~^celery_platform$:!~^celery_alias$
   vars_files: "{{ lookup('celery_platform') }}"

@@ -10,3 +10,8 @@
 - name: Check the settings
   celery_platform.stack.check_settings:
     roles: "{{ common_roles }}"
+
+- name: Create the deploy lock
+  celery_platform.stack.deploy_lock:
+  become: true
+  when: __lock_wanted | default(not check_settings_without_hosts | default(false))
