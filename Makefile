@@ -3,14 +3,18 @@ ENV  ?= quickstart
 ARGS ?=
 
 # Make would expand a $ in these values. They are used as typed.
-$(foreach name,ABANDON AGAIN ARGS APP DO FAULT FILE FORMAT FROM HOST KEEP_RELEASE MERGE PAUSE SECRETS SURE TO,$(eval override $(name) := $$(value $(name))))
+$(foreach name,ABANDON AGAIN ARGS APP DO FAULT FILE FORMAT FROM HOST KEEP_RELEASE MERGE PAUSE QUEUE REASON SECRETS SURE TO,$(eval override $(name) := $$(value $(name))))
 space := $() $()
 tab   := $()	$()
 comma := ,
+define newline
+
+
+endef
 # $(call quote,text): one word for the shell.
 quote    = '$(subst ','\'',$(1))'
 # $(call literal,text): JSON for a string that Ansible does not split, convert or template.
-literal  = {"__ansible_unsafe":"$(subst $(tab),\t,$(subst ",\",$(subst \,\\,$(1))))"}
+literal  = {"__ansible_unsafe":"$(subst $(newline),\n,$(subst $(tab),\t,$(subst ",\",$(subst \,\\,$(1)))))"}
 # $(call extra,name,text): an Ansible variable with that string; nothing if the text is empty.
 extra    = $(if $(2),-e $(call quote,{"$(1)": $(call literal,$(2))}))
 # $(call list,name,text): the same for a comma-separated list.
@@ -62,7 +66,7 @@ STARTED := $(shell date +%s)
 part    = printf '%-52s %10s s\n' '$(1)' $$(($$(date +%s) - $(2)))
 
 .DEFAULT_GOAL := help
-.PHONY: help inventory lab-hosts deploy demo status dead-letters discard releases rollback drain undrain backup restore rotate replace-ca upgrade drill compose ssh environment secrets vendor destroy migrate clean
+.PHONY: help inventory lab-hosts deploy demo status dead-letters pause resume backlog periodic limits history unlock discard releases rollback drain undrain backup restore rotate replace-ca upgrade drill compose ssh environment secrets vendor destroy migrate clean
 
 help: ## List the targets
 	@awk -F ':.*## ' '/^##@ / {print "\n" substr($$0, 5)} /^[a-z-]+:.*## / {printf "  make %-15s%s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -70,7 +74,7 @@ help: ## List the targets
 	@echo 'ARGS=… is passed to ansible-playbook.'
 
 secrets lab-hosts demo compose vendor status dead-letters discard releases rollback drain undrain backup restore rotate replace-ca upgrade drill migrate \
-  lab-snapshot lab-restore ssh destroy: inventory
+  pause resume backlog periodic limits history unlock lab-snapshot lab-restore ssh destroy: inventory
 # A lab can be destroyed after its inventory was deleted.
 inventory:
 	@[ -z $(call quote,$(IGNORED_INVENTORY)) ] || \
@@ -144,11 +148,34 @@ status: $(VENV)/controller ## Show services, queues and problems; fail if there 
 dead-letters: $(VENV)/controller ## List permanently failed tasks (DO='show ID', 'replay ID' or 'purge ID'; APP=)
 	@$(ASK) playbooks/operations/dead_letters.yml $(call extra,dead_letters_do,$(DO)) $(call extra,dead_letters_application,$(APP)) $(ARGS)
 
+# The playbook of the current target, with the options that all of the following targets have.
+ON_CALL = $(ASK) playbooks/operations/$@.yml $(call extra,$@_application,$(APP)) $(call extra,$@_format,$(FORMAT))
+pause: $(VENV)/controller ## Stop all workers from consuming QUEUE (REASON=, APP=, FORMAT=json)
+	@$(ON_CALL) $(call extra,pause_queue,$(QUEUE)) $(call extra,pause_reason,$(REASON)) $(ARGS)
+
+resume: $(VENV)/controller ## Let the workers consume QUEUE again (APP=, FORMAT=json)
+	@$(ON_CALL) $(call extra,resume_queue,$(QUEUE)) $(ARGS)
+
+backlog: $(VENV)/controller ## Count waiting tasks by name (DO='set-aside NAME', 'list', 'replay NAME' or 'delete NAME'; QUEUE=, APP=)
+	@$(ON_CALL) $(call extra,backlog_do,$(DO)) $(call extra,backlog_queue,$(QUEUE)) $(call switch,backlog_sure,SURE) $(ARGS)
+
+periodic: $(VENV)/controller ## List periodic tasks with their last and next runs (DO='run NAME', APP=, FORMAT=json)
+	@$(ON_CALL) $(call extra,periodic_do,$(DO)) $(ARGS)
+
+limits: $(VENV)/controller ## Show the concurrency limits and the tasks that hold their slots (APP=, FORMAT=json)
+	@$(ON_CALL) $(ARGS)
+
 discard: $(VENV)/controller ## Delete tasks that no worker will read (SURE=yes)
 	@$(ASK) playbooks/operations/discard.yml $(call extra,discard_sure,$(SURE)) $(ARGS)
 
 releases: $(VENV)/controller ## List the releases installed on the hosts
 	@$(ASK) playbooks/operations/releases.yml $(ARGS)
+
+history: $(VENV)/controller ## Show who ran which operation, and who holds the deploy lock (FORMAT=json)
+	@$(ASK) playbooks/operations/history.yml $(call extra,history_format,$(FORMAT)) $(ARGS)
+
+unlock: $(VENV)/controller ## Remove the deploy lock from the hosts, which stops the run that holds it
+	@$(ASK) playbooks/operations/unlock.yml $(ARGS)
 
 rollback: $(VENV)/controller ## Switch to the previous release (TO=<release>, APP=, ABANDON=<application>,…)
 	@$(SHOW) $(PLAY) playbooks/operations/rollback.yml $(call extra,rollback_to,$(TO)) $(call extra,rollback_application,$(APP)) \

@@ -26,7 +26,10 @@ TARGETS = {
     "lab-restore": "lab -e lab_state=restored",
 }
 #: The targets that are named like their playbook.
-_OPERATIONS = "backup compose dead-letters demo discard drain drill migrate releases replace-ca restore rollback status upgrade vendor"
+_OPERATIONS = """
+    backlog backup compose dead-letters demo discard drain drill history limits migrate pause periodic releases replace-ca restore resume
+    rollback status unlock upgrade vendor
+"""
 TARGETS |= {target: "operations." + target.replace("-", "_") for target in _OPERATIONS.split()}
 #: The variable that each option of make sets.
 OPTIONS = {
@@ -41,7 +44,7 @@ OPTIONS = {
     "TO": "rollback_to",
 }
 #: Options whose variable depends on the target: its name with underscores, and this suffix.
-SUFFIXES = {"APP": "application", "DO": "do", "SURE": "sure"}
+SUFFIXES = {"APP": "application", "DO": "do", "FORMAT": "format", "QUEUE": "queue", "REASON": "reason", "SURE": "sure"}
 _VALUE = r"""(?:'[^']*'|[^\s`)']*[^\s`).,'])"""
 _NAME = "|".join([*OPTIONS, *SUFFIXES, "ENV", "HOST", "INVENTORY"])
 _COMMAND = re.compile(rf"\bmake ({'|'.join(TARGETS)})(?![\w-])((?: (?:{_NAME})={_VALUE})*)")

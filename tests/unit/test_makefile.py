@@ -63,6 +63,7 @@ def extra_variable(checkout, name, *arguments):
         ("dead-letters", "DO", "dead_letters_do"),
         ("dead-letters", "APP", "dead_letters_application"),
         ("discard", "SURE", "discard_sure"),
+        ("pause", "REASON", "pause_reason"),
         ("rollback", "TO", "rollback_to"),
         ("rollback", "APP", "rollback_application"),
         ("rotate", "SECRETS", "rotate_names"),
@@ -74,8 +75,34 @@ def test_values_reach_ansible_unchanged(checkout, target, given, name, text):
 
 
 @pytest.mark.parametrize(
+    ("target", "options"),
+    [
+        ("pause", ["QUEUE", "REASON"]),
+        ("resume", ["QUEUE"]),
+        ("backlog", ["DO", "QUEUE"]),
+        ("periodic", ["DO"]),
+        ("limits", []),
+    ],
+)
+def test_on_call_target_passes_only_its_own_options(checkout, target, options):
+    text = f"{TEXT}\nsecond line"
+    given = [f"{name}={text}" for name in ("APP", "DO", "FORMAT", "QUEUE", "REASON")]
+
+    _, _, playbook, *passed = json.loads(make(checkout, target, "PAUSE=yes", *given).stdout)
+
+    variables = {name: value for word in passed[1::2] for name, value in json.loads(word).items()}
+    assert playbook == f"playbooks/operations/{target}.yml"
+    assert variables == {f"{target}_{name.lower()}": {"__ansible_unsafe": text} for name in ("application", "format", *options)}
+
+
+@pytest.mark.parametrize(
     ("target", "given", "name"),
-    [("deploy", "KEEP_RELEASE", "site_keep_release"), ("restore", "MERGE", "redis_restore_merge"), ("rotate", "PAUSE", "rotate_pause")],
+    [
+        ("deploy", "KEEP_RELEASE", "site_keep_release"),
+        ("restore", "MERGE", "redis_restore_merge"),
+        ("rotate", "PAUSE", "rotate_pause"),
+        ("backlog", "SURE", "backlog_sure"),
+    ],
 )
 def test_switches_reach_ansible_as_booleans(checkout, target, given, name):
     assert extra_variable(checkout, name, target, f"{given}=yes") is True

@@ -1,0 +1,88 @@
+---
+# Runs a `celery-platform` command once for each selected application. `__on_call_request` has the options (filter on_call_plan).
+# A host that is down must not fail these operations, which are needed most during an incident. So the play cannot have any_errors_fatal,
+# which overrides ignore_unreachable. A failed run_once task stops all hosts anyway.
+- name: Read the options
+  ansible.builtin.set_fact:
+    __on_call: "{{ __on_call_request | combine(__common)
+      | celery_platform.stack.on_call_plan(site_applications, groups[__on_call_request.group] | default([])) }}"
+  vars:
+    # Ansible splits -e name=value at spaces, and puts the remaining words into _raw_params.
+    __common: {check: "{{ ansible_check_mode }}", stray: "{{ _raw_params | default('') }}"}
+  run_once: true
+
+- name: Check the options
+  ansible.builtin.assert:
+    that: __on_call.problem == ''
+    fail_msg: "{{ __on_call.problem }}"
+    quiet: true
+  run_once: true
+
+# Unlike ping, this also fails on a new host that does not have the application yet.
+- name: Check which hosts can run the command
+  ansible.builtin.command:
+    argv: [celery-exec, --application, "{{ celery_app_name }}", "true"]
+  become: true
+  check_mode: false
+  changed_when: false
+  failed_when: false
+  ignore_unreachable: true
+  when: inventory_hostname in __on_call.candidates.values() | flatten
+  register: __on_call_probe
+
+- name: Read which host runs the command for each application
+  ansible.builtin.set_fact:
+    __on_call_hosts: "{{ __on_call.candidates | celery_platform.stack.on_call_hosts(dict(__probed | zip(__probes))) }}"
+  vars:
+    __probed: "{{ __on_call.candidates.values() | flatten | select('in', ansible_play_hosts) }}"
+    __probes: "{{ __probed | map('extract', hostvars, '__on_call_probe') }}"
+  run_once: true
+
+- name: Check that each application has a host for the command
+  ansible.builtin.assert:
+    that: __on_call_hosts.problems | length == 0
+    fail_msg: "{{ __on_call_hosts.problems | join('\n') }}"
+    quiet: true
+  run_once: true
+
+- name: Create the audit record
+  celery_platform.stack.audit_record:
+    operation: "{{ __on_call.name }}"
+    details: "{{ celery_app_name }}: {{ __on_call.subject }}"
+  become: true
+  ignore_unreachable: true
+  when: inventory_hostname in __on_call_hosts.applications and __on_call.changes and not __on_call.dry_run
+
+- name: Run celery-platform
+  ansible.builtin.command:
+    argv: "{{ ['celery-exec', '--application', celery_app_name, 'celery-platform'] + __on_call.arguments }}"
+    expand_argument_vars: false
+  become: true
+  # In check mode, the arguments include --dry-run.
+  check_mode: false
+  changed_when: __on_call.changes and __on_call_result | celery_platform.stack.on_call_changed
+  # The last task reports failures, after the output of the other applications.
+  failed_when: false
+  ignore_unreachable: true
+  when: inventory_hostname in __on_call_hosts.applications
+  register: __on_call_result
+
+- name: Read the results
+  ansible.builtin.set_fact:
+    __on_call_report: "{{ dict(__on_call_hosts.applications.values() | zip(__results)) | celery_platform.stack.on_call_report(__on_call) }}"
+  vars:
+    __results: "{{ __on_call_hosts.applications | map('extract', hostvars, '__on_call_result') }}"
+  run_once: true
+
+- name: Show the results
+  ansible.builtin.debug:
+    msg: "{{ __on_call_report.output }}"
+  when: __on_call_report.output != ''
+  run_once: true
+
+- name: Check that the command has succeeded
+  ansible.builtin.assert:
+    that: __on_call_report.problems | length == 0
+    fail_msg: "{{ __on_call_report.problems | join('\n') }}"
+    quiet: true
+  run_once: true

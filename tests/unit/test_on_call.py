@@ -1,0 +1,163 @@
+"""The commands, hosts and reports of the operations pause, resume, backlog, periodic and limits."""
+
+from __future__ import annotations
+
+import json
+
+import pytest
+from ansible_collections.celery_platform.stack.plugins.filter import on_call
+from ansible_collections.celery_platform.stack.plugins.plugin_utils import paths
+
+SHOP = {"name": "shop", "hosts": ["shop1", "shop2"], "queues": ["default", "payments"]}
+MAIL = {"name": "mail", "hosts": ["mail1"], "queues": ["default", "outbox"]}
+WEB = {"name": "web", "hosts": ["web1"], "queues": ["default"]}
+WORKERS = ["shop1", "shop2", "mail1"]
+
+
+def plan(operation, applications=(SHOP,), **options):
+    return on_call.on_call_plan({"operation": operation, "group": "celery_worker"} | options, applications, WORKERS)
+
+
+def result(document, **fields):
+    return {"rc": 0, "stdout": json.dumps(document, indent=2), "stderr": ""} | fields
+
+
+@pytest.mark.parametrize(
+    ("operation", "options", "expected"),
+    [
+        ("resume", {"queue": "-x"}, "resume --json -- -x"),
+        ("resume", {"queue": 7, "check": True}, "resume --json --dry-run -- 7"),
+        ("resume", {"queue": "--dry-run"}, "resume --json -- --dry-run"),
+        ("backlog", {}, "backlog count"),
+        ("backlog", {"do": "--queue a", "format": "json", "check": True}, "backlog count --json --queue a"),
+        ("backlog", {"do": "set-aside 'shop.*'", "queue": "a"}, "backlog set-aside --json --yes --queue=a shop.*"),
+        ("backlog", {"do": "replay x", "check": True}, "backlog replay --json --dry-run x"),
+        ("backlog", {"do": "delete x", "sure": True}, "backlog delete --json --yes x"),
+        ("backlog", {"do": "delete x", "check": True}, "backlog delete --json --dry-run x"),
+        ("backlog", {"do": "delete --yes -- --dry-run"}, "backlog delete --json --dry-run --yes -- --dry-run"),
+        ("periodic", {}, "periodic list"),
+        ("periodic", {"do": "run x"}, "periodic run --json x"),
+        ("limits", {"check": True}, "limits"),
+    ],
+)
+def test_options_become_arguments(operation, options, expected):
+    assert plan(operation, **options)["arguments"] == expected.split()
+
+
+def test_pause_names_the_operator(monkeypatch):
+    monkeypatch.setenv("GITHUB_TRIGGERING_ACTOR", "alice")
+
+    assert plan("pause", queue="a", reason="- b c")["arguments"] == ["pause", "--json", "--reason=- b c", "--by=alice", "--", "a"]
+
+
+@pytest.mark.parametrize(
+    ("operation", "options", "message"),
+    [
+        ("pause", {"queue": None}, "Name the queue"),
+        ("pause", {"queue": "a", "stray": "words"}, "Pass it as JSON"),
+        ("limits", {"format": "yaml"}, "FORMAT must be table or json, not 'yaml'"),
+        ("limits", {"application": "web"}, "Set APP to one of: shop."),
+        ("backlog", {"do": "replay 'x"}, "unclosed quote"),
+        ("backlog", {"do": "drop x"}, "DO must begin with one of count, list, set-aside, replay, delete"),
+        ("backlog", {"do": "delete x"}, "add SURE=yes"),
+        ("backlog", {"do": " 'delete' --yes x", "sure": False}, "add SURE=yes"),
+        ("backlog", {"do": "delete x", "sure": "yse"}, "add SURE=yes"),
+    ],
+)
+def test_invalid_request_is_refused(operation, options, message):
+    refused = plan(operation, **options)
+
+    assert message in refused["problem"]
+    assert "arguments" not in refused
+
+
+def test_installed_collection_names_variables_and_quotes_the_operator_unchanged(monkeypatch):
+    monkeypatch.setattr(paths, "INSTALLED", True)
+
+    assert plan("limits", format="APP %s")["problem"].startswith("limits_format must be table or json, not 'APP %s'.")
+    assert """add -e '{"backlog_sure": true}'.""" in plan("backlog", do="delete x")["problem"]
+    assert """as in -e '{"pause_queue": "default"}'.""" in plan("pause")["problem"]
+
+
+@pytest.mark.parametrize(
+    ("operation", "options", "expected"),
+    [
+        ("limits", {}, ["shop", "mail"]),
+        ("backlog", {"queue": "outbox"}, ["mail"]),
+        ("pause", {"queue": "payments"}, ["shop"]),
+        ("pause", {"queue": "default", "application": "mail"}, ["mail"]),
+        ("pause", {"queue": "default"}, []),
+        ("pause", {"queue": "unknown"}, []),
+        ("backlog", {"do": "replay x", "check": True}, []),
+        ("periodic", {"do": "run x"}, []),
+    ],
+)
+def test_change_needs_an_unambiguous_application(operation, options, expected):
+    found = plan(operation, (SHOP, MAIL, WEB), **options)
+
+    assert list(found.get("candidates", [])) == expected
+    assert ("Set APP to one of: shop, mail." in found["problem"]) == (not expected)
+
+
+def test_application_without_hosts_in_the_group_is_ignored():
+    assert plan("resume", (WEB, MAIL), queue="default")["candidates"] == {"mail": ["mail1"]}
+    assert "no host in celery_worker" in plan("limits", (WEB,))["problem"]
+
+
+def test_audit_subject_has_names_but_no_free_text():
+    assert plan("pause", queue="default", reason="password hunter2")["subject"] == "default"
+    assert plan("backlog", do="set-aside shop.mail '\x1b[2J'")["subject"] == "shop.mail ?"
+
+
+def test_first_working_host_is_chosen_and_each_failure_is_explained():
+    probes = {"a": {"unreachable": True, "msg": "timed out"}, "b": {"rc": 2, "stderr": "not deployed"}, "c": {"rc": 0}, "d": {"rc": 0}}
+
+    chosen = on_call.on_call_hosts({"shop": ["a", "b", "c", "d"], "mail": ["a", "b", "e"]}, probes)
+
+    assert chosen["applications"] == {"c": "shop"}
+    assert chosen["problems"][0].splitlines()[1:] == ["- a: timed out", "- b: not deployed", "- e: excluded by --limit"]
+
+
+@pytest.mark.parametrize("changed", [True, False])
+def test_output_of_the_application_does_not_hide_the_document(changed):
+    noisy = result({"changed": changed})
+    noisy["stdout"] = "[shop] loading\n{}\n" + noisy["stdout"]
+
+    report = on_call.on_call_report({"shop": noisy}, plan("resume", queue="a", format="json"))
+
+    assert on_call.on_call_changed(noisy) is changed
+    assert json.loads(report["output"]) == {"shop": {"changed": changed}}
+
+
+@pytest.mark.parametrize(
+    ("changed", "check", "heading"), [(True, False, "changed"), (True, True, "would change"), (False, False, "nothing to change")]
+)
+def test_text_report_shows_the_outcome_and_escapes_control_characters(changed, check, heading):
+    done = result({"queue": "a\x1b[2J", "changed": changed, "paused": {"by": "alice"}, "ignored_by": []})
+
+    report = on_call.on_call_report({"shop": done}, plan("resume", queue="a", check=check))
+
+    assert report["output"].splitlines() == [f"shop: {heading}", "queue:      a\N{REPLACEMENT CHARACTER}[2J", "paused by:  alice"]
+
+
+def test_text_report_shows_warnings_but_no_progress():
+    done = {"rc": 0, "stdout": "0 waiting tasks", "stderr": "Examined 5 of 9 tasks\nWarning: late\nExamined 9 of 9 tasks, 3 set aside"}
+
+    assert on_call.on_call_report({"shop": done}, plan("backlog"))["output"] == "shop:\n0 waiting tasks\nWarning: late"
+
+
+@pytest.mark.parametrize(
+    ("failure", "message"),
+    [
+        ({"rc": 1, "stdout": "", "stderr": "x" * 10_000 + "Error: no broker"}, "Error: no broker"),
+        ({"unreachable": True, "msg": "closed"}, "may or may not have run"),
+        ({"rc": 0, "stdout": "Usage: limits"}, "printed no JSON"),
+    ],
+)
+def test_failure_of_one_application_keeps_the_output_of_the_others(failure, message):
+    report = on_call.on_call_report({"shop": failure, "mail": result([])}, plan("limits", format="json"))
+
+    (problem,) = report["problems"]
+    assert json.loads(report["output"]) == {"mail": []}
+    assert message in problem
+    assert len(problem) < 2 * on_call.ERROR_LENGTH
