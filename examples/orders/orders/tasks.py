@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import time
 
 from celery.exceptions import SoftTimeLimitExceeded
@@ -63,6 +64,15 @@ def batch_import(seconds: float) -> str:
         return f"interrupted with {left:.0f} s to go"
     logger.info("import finished")
     return "finished"
+
+
+@app.task
+def reconcile_accounts(seconds: float) -> str:
+    """Compare the books with the bank for `seconds` (queue: default). The lab's concurrency limit keeps its runs from overlapping."""
+    logger.info("reconciliation started in process %d", os.getpid())
+    time.sleep(seconds)
+    logger.info("reconciliation finished")
+    return "balanced"
 
 
 @app.task

@@ -2,13 +2,9 @@
 
 from __future__ import annotations
 
-import base64
 import json
 import re
-import ssl
 import time
-import urllib.parse
-import urllib.request
 from collections.abc import Iterator
 from contextlib import suppress
 from typing import Any
@@ -18,6 +14,7 @@ import pytest
 from helpers import REPOSITORY
 from helpers.cluster import Cluster
 from helpers.nodes import Node, wait_for
+from helpers.prometheus import Prometheus
 from helpers.rabbit import SERVICE, RabbitCluster
 from helpers.targets import only_in_drills, only_in_test_all
 
@@ -43,32 +40,6 @@ class Receiver(http.server.BaseHTTPRequestHandler):
         self.wfile.write(b"ok")
 http.server.HTTPServer(("127.0.0.1", 9999), Receiver).serve_forever()
 """
-
-
-class Prometheus:
-    """The site's, as people reach it: through the proxy."""
-
-    def __init__(self, cluster: Cluster, node: Node) -> None:
-        self.address = f"https://{node.address}/prometheus/"
-        password = cluster.secrets["vault_monitoring_proxy_password"]
-        self.login = "Basic " + base64.b64encode(f"operator:{password}".encode()).decode()
-        self.context = ssl.create_default_context(cafile=str(cluster.authority))
-
-    def get(self, path: str, **parameters: str) -> bytes:
-        """Return a page."""
-        request = urllib.request.Request(
-            f"{self.address}{path}?{urllib.parse.urlencode(parameters)}", headers={"Authorization": self.login}
-        )
-        with urllib.request.urlopen(request, context=self.context, timeout=10) as page:
-            return bytes(page.read())
-
-    def ask(self, path: str, **parameters: str) -> Any:
-        """Return what its API answers."""
-        return json.loads(self.get(f"api/v1/{path}", **parameters))["data"]
-
-    def query(self, expression: str) -> list[dict[str, Any]]:
-        """Return the value of an expression: a label set and a value for each series."""
-        return list(self.ask("query", query=expression)["result"])
 
 
 @pytest.fixture(scope="module")

@@ -35,9 +35,12 @@ celery_app_application: orders.app:app
 celery_broker: redis
 celery_app_rabbitmq_password: "{{ vault_celery_app_rabbitmq_password }}"
 celery_app_redis_password: "{{ vault_celery_app_redis_password }}"
-# Encrypt task arguments and results, so that only the application's processes can read them.
 celery_app_settings:
+  # Encrypt task arguments and results, so that only the application's processes can read them.
   encryption: "on"
+  # Runs of this task never overlap, on any host.
+  concurrency_limits:
+    orders.tasks.reconcile_accounts: 1
 celery_app_encryption_keys: "{{ vault_celery_app_encryption_keys }}"
 celery_app_queues: [critical, default, batch]
 # These priorities are for Redis, where 0 is the highest. RabbitMQ delivers higher numbers first, so reverse them there.
