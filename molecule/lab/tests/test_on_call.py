@@ -45,7 +45,8 @@ def prometheus(cluster: Cluster, node: Node) -> Prometheus:
 
 
 @pytest.fixture(scope="module", autouse=True)
-def _empty_acl_logs(cluster: Cluster) -> None:
+def _empty_acl_logs(cluster: Cluster, node: Node) -> None:
+    # `node` gives all tests the same parameter, so that pytest keeps their order.
     cluster.replicas_follow()
     cluster.forget_refusals()
 
