@@ -148,7 +148,7 @@ status: $(VENV)/controller ## Show services, queues and problems; fail if there 
 dead-letters: $(VENV)/controller ## List permanently failed tasks (DO='show ID', 'replay ID' or 'purge ID'; APP=)
 	@$(ASK) playbooks/operations/dead_letters.yml $(call extra,dead_letters_do,$(DO)) $(call extra,dead_letters_application,$(APP)) $(ARGS)
 
-# The playbook of the current target, with the options that all of the following targets have.
+# The playbook of the current target, with the options that the five on-call targets share.
 ON_CALL = $(ASK) playbooks/operations/$@.yml $(call extra,$@_application,$(APP)) $(call extra,$@_format,$(FORMAT))
 pause: $(VENV)/controller ## Stop all workers from consuming QUEUE (REASON=, APP=, FORMAT=json)
 	@$(ON_CALL) $(call extra,pause_queue,$(QUEUE)) $(call extra,pause_reason,$(REASON)) $(ARGS)
