@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 
 import pytest
-from ansible_collections.celery_platform.stack.plugins.filter import on_call
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.filters import on_call
 from ansible_collections.celery_platform.stack.plugins.plugin_utils import paths
 
 SHOP = {"name": "shop", "hosts": ["shop1", "shop2"], "queues": ["default", "payments"]}

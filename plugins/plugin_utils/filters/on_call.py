@@ -10,7 +10,7 @@ from contextlib import suppress
 from typing import Any
 
 from ansible.module_utils.parsing.convert_bool import boolean
-from ansible_collections.celery_platform.stack.plugins.filter.status import aligned
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.filters.status import aligned
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.commands import adapted
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.run_record import user
 
