@@ -1,4 +1,4 @@
-"""Moves tasks, delayed tasks and dead letters from another broker to the current one, when a deployment changes its broker.
+"""Moves tasks, delayed tasks, set-aside tasks and dead letters from another broker to the current one, when the broker changes.
 
 A message is acknowledged on the source only after the destination has accepted it. An interruption may duplicate a task but loses none,
 and the next run resumes. The source's workers must be stopped first: their unacknowledged tasks are moved too, so a task that is still
@@ -31,6 +31,7 @@ from celery_platform._core.messages import storable
 from celery_platform._dead_letters.model import PARKED_HEADER, REJECTED, RUNS_HEADER, UNREADABLE_ERRORS, Original, unreadable_letter
 from celery_platform._dead_letters.selection import store_for
 from celery_platform._dead_letters.store import Store
+from celery_platform._operations import backlog
 from celery_platform.exceptions import BadSettings
 from celery_platform.settings import SecretStr, Settings
 
@@ -45,11 +46,12 @@ IDLE_TIMEOUT = 3
 
 
 def transfer(url: str, password: str, app: Celery, store: Store, settings: Settings) -> Counter[str]:
-    """Move everything, and return the number of tasks by queue. Dead letters are counted as `dead-letters`.
+    """Move everything, and return the number of tasks by queue. The other counts are `dead-letters` and `set-aside`.
 
     Raises:
         BadSettings: if the URL is not a supported broker URL, or names the current broker.
-        LookupError: if a delayed task's queue is no longer declared, or the source stopped delivering before a queue was empty.
+        LookupError: if a delayed task's queue is no longer declared, if the source stopped delivering before a queue was empty, or if
+            the source holds set-aside tasks and the current broker is RabbitMQ. Everything else has been moved.
         The errors of kombu and its drivers: if a broker is unavailable.
     """
     invalid_url = (
@@ -81,6 +83,15 @@ def transfer(url: str, password: str, app: Celery, store: Store, settings: Setti
     if letters:
         moved["dead-letters"] += source_store.remove([letter.id for letter in letters])
     problems = []
+    if set_aside := backlog.set_aside_tasks(source_settings).total():
+        if settings.uses_redis_broker:
+            with backlog.open_store(source_settings) as old, backlog.open_store(settings) as new:
+                moved["set-aside"] += old.move_to(new, settings.confirm_replicas, settings.confirm_timeout)
+        else:
+            problems.append(
+                f"{set_aside} set-aside tasks remain in the source broker, because RabbitMQ cannot hold them. Switch back to that broker, "
+                "run `celery-platform backlog replay NAME` or `celery-platform backlog delete NAME`, and move the tasks again."
+            )
     if undeclared:
         problems.append(f"Cannot move the scheduled tasks of queues that are no longer declared: {', '.join(sorted(undeclared))}")
     if unfinished:

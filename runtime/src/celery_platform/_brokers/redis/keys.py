@@ -8,6 +8,11 @@ from celery_platform._brokers.redis.priorities import PRIORITIES, list_key
 
 #: The bytes between the message and its queue in the record of an unacknowledged message: an empty exchange name.
 RECORD_ROUTE = b',"",'
+#: The sorted set of the groups of set-aside tasks, as `<queue>:<priority>:<task name>`, scored by the time of their creation.
+#: Queue names contain no colon, so no queue has one of these keys.
+SET_ASIDE_INDEX = "set-aside:index"
+#: Identifies the command that may rearrange the queues to set tasks aside.
+SET_ASIDE_OWNER = "set-aside:owner"
 
 
 def times_key(queue: str) -> str:
@@ -30,3 +35,8 @@ def claim_keys(prefix: str, queue: str, separator: str) -> tuple[str, ...]:
     """Return a queue's keys in the order of lua/claim.lua."""
     lists = (list_key(queue, priority, separator) for priority in PRIORITIES)
     return tuple(prefix + key for key in (times_key(queue), tasks_key(queue), wake_key(queue), *lists))
+
+
+def set_aside_key(group: str) -> str:
+    """Return the key of the list that holds a group of set-aside tasks. `group` is a member of SET_ASIDE_INDEX."""
+    return f"set-aside:tasks:{group}"

@@ -2,14 +2,76 @@
 
 from __future__ import annotations
 
-from base64 import b64encode
-from typing import Any
+import json
+import time
+from base64 import b64decode, b64encode
+from contextlib import suppress
+from datetime import UTC, datetime
+from typing import Any, NamedTuple
 
 from kombu.transport import virtual
 from kombu.utils.encoding import bytes_to_str, str_to_bytes
 from kombu.utils.json import dumps, loads
 
-from celery_platform._core.messages import MALFORMED_ERRORS, MAX_NESTING, UNREADABLE_CONTENT_TYPE, is_plain
+from celery_platform._core.messages import (
+    MALFORMED_ERRORS,
+    MAX_NAME_LENGTH,
+    MAX_NESTING,
+    UNREADABLE_CONTENT_TYPE,
+    is_number,
+    is_plain,
+    storable,
+)
+
+#: The field with the Unix time at which a message was published. It is outside the headers and properties, which tasks can read and
+#: which identify a dead letter. kombu ignores it.
+SENT_AT = "sent-at"
+#: The task name of a message that is malformed or has no name.
+UNKNOWN_NAME = "?"
+
+
+class Summary(NamedTuple):
+    """A message's task name, and the Unix times at which it was published and is due, if it records them."""
+
+    task: str
+    sent: float | None = None
+    due: float | None = None
+
+    def age(self, now: float) -> float | None:
+        """Return the seconds for which the task has been ready to run: negative before it is due, and None if they are unknown."""
+        if self.due is not None and self.due > now:
+            return now - self.due
+        # The sender's clock may be ahead. `scheduled run-now` sets the due time to 0.
+        since = max(self.sent or 0, self.due or 0)
+        return max(0, now - since) if since > 0 else None
+
+
+def with_sent_time(message: dict[str, Any]) -> dict[str, Any]:
+    """Return a copy of a kombu payload that records the current time."""
+    return {SENT_AT: round(time.time(), 3)} | message
+
+
+def bounded_name(name: str) -> str:
+    """Return a task name as it is counted and set aside: valid UTF-8 of at most MAX_NAME_LENGTH characters."""
+    return storable(name[:MAX_NAME_LENGTH])[:MAX_NAME_LENGTH]
+
+
+def summarize(text: bytes) -> Summary:
+    """Describe a message from a queue, without decrypting it. Any bytes are accepted."""
+    try:
+        message = json.loads(text)
+        # Message protocol 1 has these fields in the body.
+        fields = message["headers"] if "task" in (message.get("headers") or ()) else json.loads(b64decode(message["body"]))
+        name = fields["task"]
+    except MALFORMED_ERRORS:
+        return Summary(UNKNOWN_NAME)
+    due = None
+    if fields.get("eta"):
+        with suppress(*MALFORMED_ERRORS):
+            eta = datetime.fromisoformat(fields["eta"])
+            due = eta.replace(tzinfo=eta.tzinfo or UTC).timestamp()
+    sent = message[SENT_AT] if is_number(message.get(SENT_AT)) else None
+    return Summary(bounded_name(name) if name and isinstance(name, str) else UNKNOWN_NAME, sent, due)
 
 
 def unreadable_payload(text: bytes, tag: str, queue: str) -> dict[str, Any]:

@@ -1,0 +1,88 @@
+"""Reads the waiting and scheduled tasks of a queue in Redis, and sets aside those of one name."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterator
+from typing import NamedTuple
+
+from celery_platform._brokers.redis.keys import SET_ASIDE_OWNER, tasks_key, times_key
+from celery_platform._brokers.redis.lua import Script
+from celery_platform._brokers.redis.message import Summary, summarize
+from celery_platform._brokers.redis.priorities import DEFAULT_STEPS, PRIORITIES, list_key
+from celery_platform._brokers.redis.set_aside import Group, SetAsideStore
+from celery_platform._brokers.redis.walking import PAGE, ListWalk, Owner, Removal
+
+WALK_SCHEDULED, SET_ASIDE_SCHEDULED = Script("walk_scheduled"), Script("set_aside_scheduled")
+
+#: A scheduled task's priority, by the first character of its tag.
+TAG_PRIORITIES = {str(index).encode(): step for index, step in enumerate(DEFAULT_STEPS)}
+
+
+class Moved(NamedTuple):
+    """The numbers of tasks that one step examined and set aside."""
+
+    examined: int
+    set_aside: int
+
+
+class RedisBacklog:
+    """An application's queues. Methods raise the errors of `ListWalk`.
+
+    Scheduled tasks come before the lists, which is the direction in which a task can move.
+    """
+
+    def __init__(self, store: SetAsideStore) -> None:
+        self._store, self._client, self._prefix = store, store.client, store.prefix
+        self._owner = Owner(store.prefix + SET_ASIDE_OWNER)
+
+    def size(self, queue: str) -> int:
+        """Return the number of a queue's waiting and scheduled tasks."""
+        with self._client.pipeline(transaction=False) as pipe:
+            for priority in PRIORITIES:
+                pipe.llen(self._prefix + list_key(queue, priority))
+            return int(sum(pipe.zcard(self._prefix + times_key(queue)).execute()))
+
+    def read(self, queue: str) -> Iterator[list[Summary]]:
+        """Yield a queue's tasks in pages."""
+        anchor: list[bytes] = []
+        while page := self._scheduled_page(queue, anchor):
+            anchor = page[-1][:2]
+            yield [summarize(message)._replace(due=float(due)) for _, due, message in page if message is not None]
+        for priority in PRIORITIES:
+            for step in ListWalk(self._client, self._prefix + list_key(queue, priority)):
+                yield [summarize(message) for message in step.messages]
+
+    def set_aside(self, queue: str, task: str, dry_run: bool = False) -> Iterator[Moved]:
+        """Set aside a queue's tasks of one name, and yield the progress of each step. A dry run only counts them."""
+        if dry_run:
+            yield from (Moved(len(page), sum(summary.task == task for summary in page)) for page in self.read(queue))
+            return
+
+        def selects(message: bytes | None) -> bool:
+            return message is not None and summarize(message).task == task
+
+        anchor: list[bytes] = []
+        while page := self._scheduled_page(queue, anchor):
+            tags: defaultdict[int, list[bytes]] = defaultdict(list)
+            for tag, due, message in page:
+                if selects(message):
+                    tags[TAG_PRIORITIES.get(tag[:1], 0)].append(tag)
+                else:
+                    anchor = [tag, due]
+            yield Moved(len(page), sum(self._set_aside_scheduled(Group(queue, priority, task), tags[priority]) for priority in tags))
+        for priority in PRIORITIES:
+            group = Group(queue, priority, task)
+            removal = Removal(selects, self._owner, self._store.index_key, self._store.key(group), group.member)
+            for step in ListWalk(self._client, self._prefix + list_key(queue, priority), removal):
+                yield Moved(len(step.messages), step.removed)
+
+    def _scheduled_keys(self, queue: str) -> list[str]:
+        return [self._prefix + times_key(queue), self._prefix + tasks_key(queue)]
+
+    def _scheduled_page(self, queue: str, anchor: list[bytes]) -> list[list[bytes]]:
+        return list(WALK_SCHEDULED.run(self._client, self._scheduled_keys(queue), PAGE, *anchor))
+
+    def _set_aside_scheduled(self, group: Group, tags: list[bytes]) -> int:
+        keys = [*self._scheduled_keys(group.queue), self._store.index_key, self._store.key(group)]
+        return int(SET_ASIDE_SCHEDULED.run(self._client, keys, group.member, *tags))

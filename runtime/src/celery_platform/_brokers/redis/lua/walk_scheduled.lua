@@ -1,0 +1,22 @@
+-- Reads a page of a queue's scheduled tasks, the latest first.
+--
+-- KEYS: the times of the queue's scheduled tasks; these tasks.
+-- ARGV: the maximum number of tasks; then, unless this is the first page, the tag and the time of the task that precedes the page.
+-- Returns the tag, the time and the message of each task. The message is nil if it is missing.
+local MAX_BYTES = 2 ^ 18
+local remaining
+if ARGV[2] then
+  remaining = redis.call('ZRANK', KEYS[1], ARGV[2]) or redis.call('ZCOUNT', KEYS[1], '-inf', '(' .. ARGV[3])
+else
+  remaining = redis.call('ZCARD', KEYS[1])
+end
+if remaining == 0 then return {} end
+local times = redis.call('ZRANGE', KEYS[1], math.max(0, remaining - ARGV[1]), remaining - 1, 'WITHSCORES')
+local page, bytes = {}, 0
+for position = #times - 1, 1, -2 do
+  local message = redis.call('HGET', KEYS[2], times[position])
+  page[#page + 1] = { times[position], times[position + 1], message }
+  bytes = bytes + (message and #message or 0)
+  if bytes >= MAX_BYTES then break end
+end
+return page

@@ -1,0 +1,254 @@
+"""`celery-platform backlog`: counts waiting tasks, and sets aside, replays or deletes the tasks of one name."""
+
+from __future__ import annotations
+
+import json
+import sys
+import time
+from collections import Counter
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, redirect_stdout
+from datetime import UTC, datetime
+from typing import Any
+
+import click
+
+from celery_platform._brokers import stats
+from celery_platform._brokers.redis.backlog import RedisBacklog
+from celery_platform._brokers.redis.message import bounded_name
+from celery_platform._brokers.redis.set_aside import SetAsideStore, StoredGroup
+from celery_platform._brokers.redis.walking import WalkInterrupted
+from celery_platform._operations.backlog import MAX_NAMES, Row, Tally, open_store
+from celery_platform.cli.console import confirm, format_cell, open_deployment, print_table, printable, read_settings
+from celery_platform.settings import Settings
+
+#: Seconds between progress messages.
+PROGRESS_INTERVAL = 2
+NEEDS_REDIS = (
+    "Nothing was changed, because tasks cannot be set aside on RabbitMQ. It only shows a task by delivering it, and returning the other "
+    "tasks would reorder them or count as a run of each. Pause the queue, or set a rate limit or concurrency limit for the task."
+)
+NO_NAMES = "RabbitMQ only shows a task by delivering it, so names, ages and scheduled tasks are not counted."
+
+queue_option = click.option("--queue", help="Select only this queue.")
+json_option = click.option("--json", "as_json", is_flag=True, help="Print JSON.")
+
+
+def _changing(command: Callable[..., None]) -> Callable[..., None]:
+    """Add the argument and the options of the commands that change something."""
+    for parameter in (
+        json_option,
+        click.option("--yes", is_flag=True, help="Do not ask for confirmation."),
+        click.option("--dry-run", is_flag=True, help="Count the tasks, and change nothing."),
+        queue_option,
+        click.argument("name", callback=lambda _, __, name: bounded_name(name)),
+    ):
+        command = parameter(command)
+    return command
+
+
+class Progress:
+    """Prints the progress of a long operation to standard error."""
+
+    def __init__(self, verb: str, total: int) -> None:
+        self._verb, self._total, self._done = verb, total, 0
+        self._printed_at = time.monotonic()
+
+    def add(self, count: int, note: str = "") -> None:
+        """Count processed tasks. The total was taken at the start, and is exceeded if tasks arrive."""
+        self._done += count
+        if time.monotonic() - self._printed_at >= PROGRESS_INTERVAL:
+            self._printed_at = time.monotonic()
+            click.echo(f"{self._verb} {self._done} of {max(self._done, self._total)} tasks{note}", err=True)
+
+
+@click.group(invoke_without_command=True)
+@queue_option
+@json_option
+@click.pass_context
+def backlog(context: click.Context, queue: str | None, as_json: bool) -> None:
+    """Count waiting tasks, and set aside the tasks of one name. The default command is `count`."""
+    if context.invoked_subcommand is None:
+        context.invoke(count, queue=queue, as_json=as_json)
+    elif queue is not None or as_json:
+        raise click.UsageError(f"Write the options after `{context.invoked_subcommand}`.")
+
+
+@backlog.command()
+@queue_option
+@json_option
+def count(queue: str | None, as_json: bool) -> None:
+    """Count waiting tasks by name and age. Tasks that are not yet due are counted separately.
+
+    On RabbitMQ, only the total of each queue is available.
+    """
+    settings = read_settings()
+    queues = _declared(settings, queue)
+    rows = _count_in_redis(settings, queues) if settings.uses_redis_broker else _count_in_rabbitmq(settings, queues)
+    if any(row.task is None for row in rows):
+        merged = f"There are more than {MAX_NAMES} task names. The rarest are counted together, which can lower the other counts."
+        click.echo(merged if settings.uses_redis_broker else NO_NAMES, err=True)
+    if as_json:
+        click.echo(json.dumps({"tasks": [vars(row) for row in rows]}, indent=2))
+        return
+    table = [
+        [row.queue, row.task or "(any)", *map(format_cell, (row.waiting, row.scheduled)), _duration(row.oldest_seconds), _ages(row)]
+        for row in rows
+    ]
+    print_table(("Queue", "Task", "Waiting", "Scheduled", "Oldest", "Ages"), table)
+    click.echo(f"{sum(row.waiting for row in rows)} waiting tasks")
+
+
+@backlog.command("set-aside")
+@_changing
+def set_aside(name: str, queue: str | None, dry_run: bool, yes: bool, as_json: bool) -> None:
+    """Take all waiting and scheduled tasks of one name out of their queues, and keep them until they are replayed or deleted.
+
+    NAME is the exact name that `count` shows. Tasks that are sent later are not affected. If the command is interrupted, run it again.
+    Requires Redis.
+    """
+    settings = read_settings()
+    queues, moved = _declared(settings, queue), Counter[str]()
+    with _redis_store(settings) as store:
+        tasks = RedisBacklog(store)
+        if not (dry_run or yes):
+            _confirm(f"Set aside all waiting and scheduled tasks named {name} in {', '.join(queues)}?")
+        progress = Progress("Examined", sum(map(tasks.size, queues)))
+        for current in queues:
+            for step in tasks.set_aside(current, name, dry_run):
+                moved[current] += step.set_aside
+                progress.add(step.examined, f", {moved.total()} {'found' if dry_run else 'set aside'}")
+    _report(name, "set aside", moved, dry_run, as_json)
+
+
+@backlog.command("list")
+@queue_option
+@json_option
+def list_(queue: str | None, as_json: bool) -> None:
+    """List the set-aside tasks by name and queue."""
+    settings = read_settings()
+    rows: dict[tuple[str, str], dict[str, Any]] = {}
+    if settings.uses_redis_broker:
+        with _redis_store(settings) as store:
+            for group, size, since in _stored(store, settings, None, queue):
+                first = datetime.fromtimestamp(since, UTC).isoformat(timespec="seconds")
+                row = rows.setdefault((group.task, group.queue), {"task": group.task, "queue": group.queue, "count": 0, "since": first})
+                row["count"] += size
+    if as_json:
+        click.echo(json.dumps({"set_aside": list(rows.values())}, indent=2))
+        return
+    print_table(("Task", "Queue", "Count", "Since"), [[format_cell(value) for value in row.values()] for row in rows.values()])
+    click.echo(f"{sum(row['count'] for row in rows.values())} tasks are set aside")
+
+
+@backlog.command()
+@_changing
+def replay(name: str, queue: str | None, dry_run: bool, yes: bool, as_json: bool) -> None:
+    """Append the set-aside tasks of one name to their queues, with their IDs, priorities and ETAs. Requires Redis."""
+    settings = read_settings()
+    with _redis_store(settings) as store:
+        groups = _stored(store, settings, name, queue)
+        if undeclared := sorted({stored.group.queue for stored in groups} - set(_declared(settings, None))):
+            raise click.ClickException(
+                f"Nothing was replayed, because no worker reads these queues: {printable(', '.join(undeclared))}. "
+                "Add them to celery_app_queues again, or select another queue with --queue."
+            )
+        if groups and not (dry_run or yes):
+            _confirm(f"Replay {sum(stored.size for stored in groups)} tasks named {name}?")
+        counts = _take(groups, None if dry_run else store.replay, "Replayed")
+    _report(name, "replayed", counts, dry_run, as_json)
+
+
+@backlog.command()
+@_changing
+def delete(name: str, queue: str | None, dry_run: bool, yes: bool, as_json: bool) -> None:
+    """Permanently delete the set-aside tasks of one name. Tasks in the queues are not affected. Requires Redis."""
+    settings = read_settings()
+    with _redis_store(settings) as store:
+        groups = _stored(store, settings, name, queue)
+        if groups and not (dry_run or yes):
+            _confirm(f"Permanently delete {sum(stored.size for stored in groups)} tasks named {name}?")
+        counts = _take(groups, None if dry_run else store.delete, "Deleted")
+    _report(name, "deleted", counts, dry_run, as_json)
+
+
+def _declared(settings: Settings, queue: str | None) -> list[str]:
+    """Return the selected queue, or else all queues. Raise click.ClickException if it is not declared."""
+    names = [declared.name for declared in settings.queues]
+    if queue is not None and queue not in names:
+        raise click.ClickException(f"Unknown queue {queue!r}. The declared queues are: {', '.join(names)}.")
+    return names if queue is None else [queue]
+
+
+@contextmanager
+def _redis_store(settings: Settings) -> Iterator[SetAsideStore]:
+    """Yield the store. Raise click.ClickException if the broker is not Redis, or if the block raises a broker error."""
+    if settings.uses_rabbitmq:
+        raise click.ClickException(NEEDS_REDIS)
+    try:
+        with open_deployment(), open_store(settings) as store:
+            yield store
+    except WalkInterrupted as error:
+        raise click.ClickException(str(error)) from error
+
+
+def _count_in_redis(settings: Settings, queues: list[str]) -> list[Row]:
+    tally = Tally()
+    with _redis_store(settings) as store:
+        tasks = RedisBacklog(store)
+        progress = Progress("Examined", sum(map(tasks.size, queues)))
+        for queue in queues:
+            for page in tasks.read(queue):
+                now = time.time()
+                for summary in page:
+                    tally.add(queue, summary, now)
+                progress.add(len(page))
+    return tally.rows()
+
+
+def _count_in_rabbitmq(settings: Settings, queues: list[str]) -> list[Row]:
+    with open_deployment() as (app, _):
+        snapshot = stats.poller_for(app, settings).poll()
+    if errors := [f"Cannot read the queue {queue}: {snapshot.errors[queue]}" for queue in queues if queue in snapshot.errors]:
+        raise click.ClickException("\n".join(errors))
+    return [Row.unexamined(queue, snapshot.lengths.get((queue, ""), 0)) for queue in queues]
+
+
+def _stored(store: SetAsideStore, settings: Settings, name: str | None, queue: str | None) -> list[StoredGroup]:
+    """Return the groups of a task name and a queue, where None selects all. A queue that holds set-aside tasks need not be declared."""
+    groups = [stored for stored in store.groups() if queue in (None, stored.group.queue)]
+    if not groups:
+        _declared(settings, queue)
+    return [stored for stored in groups if name in (None, stored.group.task)]
+
+
+def _take(groups: list[StoredGroup], take: Callable[[StoredGroup], Iterator[int]] | None, verb: str) -> Counter[str]:
+    """Replay or delete groups with `take`, and return the number of tasks by queue. Without a function, only count them."""
+    progress, counts = Progress(verb, sum(stored.size for stored in groups)), Counter[str]()
+    for stored in groups:
+        for size in take(stored) if take else [stored.size]:
+            counts[stored.group.queue] += size
+            progress.add(size)
+    return counts
+
+
+def _confirm(question: str) -> None:
+    # Standard output is reserved for the result.
+    with redirect_stdout(sys.stderr):
+        confirm(printable(question))
+
+
+def _report(name: str, done: str, counts: Counter[str], dry_run: bool, as_json: bool) -> None:
+    total = counts.total()
+    if as_json:
+        click.echo(json.dumps({"task": name, "changed": total > 0, "dry_run": dry_run, "count": total, "queues": +counts}, indent=2))
+    else:
+        click.echo(printable(f"{total} tasks named {name} {'would be' if dry_run else 'were'} {done}"))
+
+
+def _ages(row: Row) -> str:
+    return ", ".join(f"{name.replace('_', ' ')}: {number}" for name, number in row.ages.items() if number) or "-"
+
+
+def _duration(seconds: int | None) -> str:
+    return "-" if seconds is None else f"{seconds // 3600}:{seconds // 60 % 60:02}:{seconds % 60:02}"
