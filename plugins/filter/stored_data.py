@@ -8,12 +8,15 @@ from typing import Any
 
 from ansible_collections.celery_platform.stack.plugins.filter.topology import variable_of
 from ansible_collections.celery_platform.stack.plugins.module_utils import deployed_revision, storage_rules
+from ansible_collections.celery_platform.stack.plugins.module_utils.stored_items import SET_ASIDE
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.commands import adapted
 
 Facts = Mapping[str, Any]
 #: The inventory's groups for each broker, and the variable with a member's address.
 GROUPS = {"redis": (("redis", "redis_sentinel"), "redis_address"), "rabbitmq": (("rabbitmq",), "rabbitmq_address")}
-NOUNS = {"queued": "queued task", "scheduled": "scheduled task", "unacknowledged": "unacknowledged task"}
+NOUNS = {"queued": "queued task", "scheduled": "scheduled task", "unacknowledged": "unacknowledged task", SET_ASIDE: "set-aside task"}
+#: Follows the remedy of a finding that includes set-aside tasks, because waiting does not resolve it.
+SET_ASIDE_REMEDY = " Set-aside tasks stay until you run `celery-platform backlog replay NAME` or `celery-platform backlog delete NAME`."
 #: Tasks of each queue whose content is read when the counts alone decide, and by `make status`.
 SAMPLE = 200
 #: The Redis database of the broker, unless celery_app_broker_url names another.
@@ -155,7 +158,9 @@ def _findings(plan: Facts, answers: Sequence[Facts], backups: Facts) -> Iterator
         found += filter(None, [counted_items(affected)])
         if unknown := counted_items(row for row in rows if change.affects(row) is None):
             found.append(f"possibly {unknown} that cannot be inspected")
-    yield from (f"{description}. Affected: {', '.join(found)}. {remedy}" for (description, remedy), found in evidence.items() if found)
+    for (description, remedy), found in evidence.items():
+        if affected_items := ", ".join(found):
+            yield f"{description}. Affected: {affected_items}. {remedy}{SET_ASIDE_REMEDY if NOUNS[SET_ASIDE] in affected_items else ''}"
     for key in sorted(set(plan["before"]["key_ids"]) - set(plan["after"]["key_ids"]) if plan["after"] else ()):
         if files := [name for name, needed in backups.items() if needed is None or key in needed]:
             yield (
@@ -217,8 +222,10 @@ def _obstacle(row: Facts, survey: Facts, profile: Any) -> tuple[str, bool] | Non
     if profile is None:
         return "in the broker, but is not deployed. Deploy it again", True
     if (survey["broker"], row["database"], survey["managed"]) != (profile.broker.broker, profile.broker.database, profile.broker.managed):
+        if row["kind"] == SET_ASIDE and profile.broker.broker == "rabbitmq":
+            return "in Redis, which cannot move to RabbitMQ. Switch back to Redis and replay them", True
         return f"in a broker that it no longer uses ({survey['broker']}). Run playbooks/operations/move_broker.yml", True
-    if row["kind"] in ("queued", "scheduled") and row["queue"] and row["queue"] not in profile.queues:
+    if row["kind"] in ("queued", "scheduled", SET_ASIDE) and row["queue"] and row["queue"] not in profile.queues:
         # In RabbitMQ, the scheduled tasks of all queues share the delay queues.
         can_delete = survey["managed"] and (survey["broker"], row["kind"]) != ("rabbitmq", "scheduled")
         return f"for the queue {row['queue']}, which is not in celery_app_queues. Add the queue and a worker again", can_delete

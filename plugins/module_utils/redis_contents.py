@@ -13,14 +13,17 @@ from collections.abc import Iterator
 from typing import Any, NamedTuple
 
 from .redis_client import Client
+from .stored_items import SET_ASIDE_INDEX, SET_ASIDE_LISTS
 
-KINDS = ("queued", "scheduled", "unacknowledged", "dead_letters", "results")
+KINDS = ("queued", "scheduled", "unacknowledged", "set_aside", "dead_letters", "results")
 #: Each kind that is stored in a hash: the pattern of the hash's name, and the name of the sorted set that indexes it.
 HASHES = {
     "scheduled": (re.compile(rb"(.*?:)??scheduled-tasks:(.*)", re.DOTALL), rb"\1scheduled:\2"),
     "unacknowledged": (re.compile(rb"(.*:)?unacked"), rb"\1unacked_index"),
     "dead_letters": (re.compile(rb"(.*:)?dead-letters"), rb"\1dead-letters-by-time"),
 }
+#: A list of set-aside tasks: its key prefix, and its member in the index.
+SET_ASIDE = re.compile(rb"(.*?:)??" + SET_ASIDE_LISTS.encode() + rb"(.+)", re.DOTALL)
 #: Lists of events and of remote control messages.
 NOT_QUEUES = re.compile(rb"\.pidbox|(^|:)celeryev\.")
 RESULT = b"celery-task-meta-"
@@ -80,13 +83,23 @@ def stores(client: Client) -> list[Store]:
     """Return the keys that hold tasks or dead letters, in all databases."""
     found = []
     for database in databases(client):
-        found += [Store(database, key, "queued") for key in keys(client, "TYPE", "list") if _is_queue(client, key)]
+        for key in keys(client, "TYPE", "list"):
+            if SET_ASIDE.fullmatch(key):
+                found.append(Store(database, key, "set_aside"))
+            elif _is_queue(client, key):
+                found.append(Store(database, key, "queued"))
         for key in keys(client, "TYPE", "hash"):
             for kind, (pattern, index) in HASHES.items():
                 if match := pattern.fullmatch(key):
                     found.append(Store(database, key, kind, match.expand(index)))
                     break
     return sorted(found)
+
+
+def set_aside_entry(store: Store) -> tuple[bytes, bytes] | None:
+    """Return the key of the index that lists a store of set-aside tasks, and the store's member in it. None for other stores."""
+    match = SET_ASIDE.fullmatch(store.key) if store.kind == "set_aside" else None
+    return ((match[1] or b"") + SET_ASIDE_INDEX.encode(), match[2]) if match else None
 
 
 def pages(client: Client, store: Store) -> Iterator[dict[int | bytes, bytes]]:

@@ -9,7 +9,8 @@ from datetime import UTC, datetime
 from typing import NamedTuple
 
 from .redis_client import Client, RedisError
-from .redis_contents import RESULT, Store, application_of, databases, keys, pages, parsed, stores, task_id
+from .redis_contents import RESULT, Store, application_of, databases, keys, pages, parsed, set_aside_entry, stores, task_id
+from .stored_items import SET_ASIDE_OWNER
 
 #: A hash in database 0: for each backup, LOADING or the time at which it was restored. It describes one server, so it is not restored.
 HISTORY = b"celery-platform:restored"
@@ -39,6 +40,14 @@ def entries(client: Client, found: list[Store]) -> Iterator[Entry]:
                 yield Entry(store, field, (application, task_id(store, field, message)), (store.database, store.key, exact))
 
 
+def _key_types(store: Store) -> dict[bytes, str]:
+    """Return the Redis type of a store's key, and of its index if it has one."""
+    if store.index_key:
+        return {store.key: "hash", store.index_key: "zset"}
+    entry = set_aside_entry(store)
+    return {store.key: "list"} | ({entry[0]: "zset"} if entry else {})
+
+
 class Merge:
     """The difference between a backup and a running server. Creating it changes nothing.
 
@@ -46,7 +55,7 @@ class Merge:
         source: a server that has loaded the backup.
         target: the running server.
         created: when the backup was taken, in seconds since the epoch.
-        requeue: whether to add tasks that would run. Dead letters and other keys are added in any case.
+        requeue: whether to add tasks that would run. Dead letters, set-aside tasks and other keys are added in any case.
 
     Raises:
         OSError: if a server does not answer.
@@ -72,7 +81,7 @@ class Merge:
     def _compare_tasks(self, saved: list[Store], requeue: bool) -> None:
         for store in saved:
             self._target("SELECT", store.database)
-            for key, kind in ((store.key, "hash"), (store.index_key, "zset")) if store.index_key else ((store.key, "list"),):
+            for key, kind in _key_types(store).items():
                 if (found := self._target("TYPE", key)) not in ("none", kind):
                     raise RedisError(f"the key {key.decode(errors='replace')[:80]!r} is a {found}, not a {kind}. Rename or delete it")
         exact: Counter[tuple[int, bytes, bytes]] = Counter()
@@ -96,7 +105,7 @@ class Merge:
                 self.skipped["present"] += 1
             elif self._state_since_backup(entry.task) in (("SUCCESS",) if is_letter else FINISHED):
                 self.skipped["finished"] += 1
-            elif not requeue and not is_letter:
+            elif not requeue and not is_letter and entry.store.kind != "set_aside":
                 self.skipped["restored_before"] += 1
             else:
                 self._fields.setdefault(entry.store, set()).add(entry.field)
@@ -122,9 +131,10 @@ class Merge:
     def _compare_keys(self, saved: list[Store], live: dict[int, set[bytes]]) -> None:
         for database in databases(self._source):
             self._target("SELECT", database)
-            of_tasks = {key for store in saved if store.database == database for key in (store.key, store.index_key)}
+            of_tasks = {key for store in saved if store.database == database for key in _key_types(store)}
             there = live.get(database, set())
-            wanted = keys(self._source) - of_tasks - {HISTORY}
+            # The owner is a command that was running when the backup was taken.
+            wanted = {key for key in keys(self._source) - of_tasks - {HISTORY} if not key.endswith(SET_ASIDE_OWNER.encode())}
             self._keys[database] = [key for key in wanted if key not in there or (RESULT not in key and self._additions(key))]
             self.added.update("results" if RESULT in key else "other" for key in self._keys[database])
 
@@ -175,6 +185,11 @@ class Merge:
                 self._target(*command)
 
     def _copy_tasks(self, store: Store, messages: dict[int | bytes, bytes]) -> None:
+        if entry := set_aside_entry(store):
+            # No command finds a list that is not in the index, and a replay removes an empty list from it.
+            listing = ("ZADD", entry[0], "NX", self._source("ZSCORE", *entry) or self._created, entry[1])
+            self._target.pipeline([("MULTI",), listing, ("RPUSH", store.key, *messages.values()), ("EXEC",)])
+            return
         if not store.index_key:
             # Workers take from the right, and saved tasks are older than live ones.
             self._target("RPUSH", store.key, *messages.values())

@@ -19,7 +19,7 @@ PRIORITIES = ("", *(f"\x06\x16{priority}" for priority in range(1, 10)))
 NAME, QUEUE = "[a-z][a-z0-9_-]{0,24}", "[A-Za-z0-9_.-]+"
 LIST = re.compile(f"({NAME}):({QUEUE})(?:\x06\x16[0-9])?")
 #: Sorted sets that only the runtime package writes. They prove that a prefix belongs to a Celery Platform application.
-RUNTIME_KEY = re.compile(f"({NAME}):(?:dead-letters-by-time|(?:scheduled|wake-up):({QUEUE}))")
+RUNTIME_KEY = re.compile(f"({NAME}):(?:dead-letters-by-time|{items.SET_ASIDE_INDEX}|(?:scheduled|wake-up):({QUEUE}))")
 #: Messages per command, and keys per SCAN.
 PAGE, SCAN_COUNT = 200, 5000
 #: Bytes of a result that identify its key, also if it is compressed with gzip.
@@ -113,8 +113,17 @@ class RedisSurvey:
             offset += PAGE
         self._tally.add(application, self._database, unread._replace(examined=False), size - offset)
 
-    def _list_page(self, key: str, queue: str, offset: int) -> list[Item]:
-        return [items.redis_task(items.QUEUED, queue, payload) for payload in self._client("LRANGE", key, offset, offset + PAGE - 1)]
+    def _list_page(self, kind: str, key: str | bytes, queue: str, offset: int) -> list[Item]:
+        return [items.redis_task(kind, queue, payload) for payload in self._client("LRANGE", key, offset, offset + PAGE - 1)]
+
+    def _count_list(self, application: str, kind: str, key: str | bytes, queue: str, most: int | None) -> None:
+        self._count(application, Item(kind, queue), self._client("LLEN", key), most, partial(self._list_page, kind, key, queue))
+
+    def _set_aside_groups(self, application: str) -> list[tuple[str, bytes, bytes]]:
+        """Return the queue, the member in the index and the key of each list of set-aside tasks."""
+        lists = f"{application}:{items.SET_ASIDE_LISTS}".encode()
+        members = self._client("ZRANGE", f"{application}:{items.SET_ASIDE_INDEX}", 0, -1)
+        return [(member.partition(b":")[0].decode(errors="replace"), member, lists + member) for member in members]
 
     def _indexed_page(self, index: str, key: str, describe: Callable[[bytes], Item], offset: int) -> list[Item]:
         # From the end, because entries that leave at the front would shift unread entries past the offset.
@@ -134,7 +143,9 @@ class RedisSurvey:
             describe = partial(items.redis_task, items.SCHEDULED, queue)
             indexed(f"scheduled:{queue}", f"scheduled-tasks:{queue}", Item(items.SCHEDULED, queue), most, describe)
             for key in (prefix + queue + step for step in PRIORITIES):
-                self._count(application, Item(items.QUEUED, queue), self._client("LLEN", key), most, partial(self._list_page, key, queue))
+                self._count_list(application, items.QUEUED, key, queue, most)
+        for queue, _, group_key in self._set_aside_groups(application):
+            self._count_list(application, items.SET_ASIDE, group_key, queue, most)
         indexed("unacked_index", "unacked", Item(items.UNACKNOWLEDGED), None, partial(items.redis_task, items.UNACKNOWLEDGED, ""))
         indexed("dead-letters-by-time", "dead-letters", Item(items.DEAD_LETTER), None, items.dead_letter)
 
@@ -151,7 +162,13 @@ class RedisSurvey:
             read += len(wanted)
 
     def discard(self, application: str, queue: str, kind: str) -> None:
-        """Delete an application's dead letters, its unacknowledged tasks, or the queued or scheduled tasks of one queue."""
+        """Delete an application's dead letters, its unacknowledged tasks, or the queued, scheduled or set-aside tasks of one queue."""
+        if kind == items.SET_ASIDE:
+            for origin, member, key in self._set_aside_groups(application):
+                if origin == queue:
+                    self._client("UNLINK", key)
+                    self._client("ZREM", f"{application}:{items.SET_ASIDE_INDEX}", member)
+            return
         keys = {
             items.QUEUED: [queue + step for step in PRIORITIES],
             items.SCHEDULED: [f"scheduled:{queue}", f"scheduled-tasks:{queue}"],

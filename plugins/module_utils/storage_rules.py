@@ -10,6 +10,8 @@ from collections.abc import Callable, Collection, Iterator, Mapping
 from typing import Any, NamedTuple
 from urllib.parse import unquote, urlsplit
 
+from .stored_items import SET_ASIDE
+
 Row = Mapping[str, Any]
 BROKERS = {"redis": "redis", "rediss": "redis", "sentinel": "redis", "amqp": "rabbitmq", "amqps": "rabbitmq"}
 #: How YAML and the environment spell the values of the setting `encryption`.
@@ -87,7 +89,7 @@ class Profile:
 class Change(NamedTuple):
     """A difference between two revisions that can strand data."""
 
-    #: `tasks`, which includes dead letters, or `results`.
+    #: `tasks`, which includes set-aside tasks and dead letters, or `results`.
     data: str
     description: str
     remedy: str
@@ -112,6 +114,9 @@ def _locations(before: Profile, after: Profile, moving: bool) -> Iterator[Change
     if switches and not moving:
         remedy = "Run playbooks/operations/move_broker.yml instead, which moves the tasks to the new broker."
         yield Change("tasks", f"celery_broker changes from {before.broker.broker} to {after.broker.broker}", remedy, lambda _: True)
+    elif switches and after.broker.broker == "rabbitmq":
+        description = "celery_broker changes to rabbitmq, which cannot hold set-aside tasks"
+        yield Change("tasks", description, "Keep Redis until none is left.", lambda row: bool(row["kind"] == SET_ASIDE))
     elif not switches and not after.broker.holds_data_of(before.broker):
         remedy = "Stop the producers and let the workers finish first, or continue and then run `celery-platform move-tasks --from URL`."
         yield Change("tasks", f"The broker changes from {before.broker} to {after.broker}", remedy, lambda _: True)

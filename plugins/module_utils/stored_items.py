@@ -15,6 +15,10 @@ from typing import Any, NamedTuple
 from .deployed_revision import KEY_ID_SIZE
 
 QUEUED, SCHEDULED, UNACKNOWLEDGED, DEAD_LETTER, RESULT = "queued", "scheduled", "unacknowledged", "dead letter", "result"
+SET_ASIDE = "set aside"
+#: The keys of set-aside tasks in Redis, after the application's prefix (celery_platform/_brokers/redis/keys.py). Each member of the index
+#: is `<queue>:<priority>:<task name>`, and names a list after SET_ASIDE_LISTS.
+SET_ASIDE_INDEX, SET_ASIDE_LISTS, SET_ASIDE_OWNER = "set-aside:index", "set-aside:tasks:", "set-aside:owner"
 #: The content type of encrypted messages, and their formats by first byte (celery_platform/_serialization).
 ENCRYPTED = "application/x-celery-platform"
 FORMATS = {b"\x01": "unbound", b"\x02": "key"}
@@ -107,7 +111,7 @@ class Tally:
     def add(self, application: str, database: str, item: Item, count: int = 1) -> None:
         """Count an item."""
         if len(self._counts) >= MOST_ROWS and (application, database, item) not in self._counts:
-            item = Item(item.kind, item.queue if item.kind == QUEUED else "", examined=False)
+            item = Item(item.kind, item.queue if item.kind in (QUEUED, SET_ASIDE) else "", examined=False)
         if count > 0 and item.task != PING:
             self._counts[application, database, item] += count
 

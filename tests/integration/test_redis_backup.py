@@ -21,7 +21,8 @@ import redis
 from ansible_collections.celery_platform.stack.plugins.modules import redis_dump, redis_load
 from kombu.transport.redis import Channel
 
-from celery_platform._brokers.redis.keys import tasks_key, times_key
+from celery_platform._brokers.redis.keys import SET_ASIDE_OWNER, tasks_key, times_key
+from celery_platform._brokers.redis.set_aside import Group, SetAsideStore
 from celery_platform._dead_letters import redis_store
 from celery_platform._dead_letters.model import NAME
 from helpers.sites import free_port, wait_for
@@ -93,6 +94,11 @@ def put(client, kind, task, application="shop"):
     if kind == "queued":
         client.lpush(f"{application}:default", message(task, copy=uuid4().hex))
         return
+    if kind == "set_aside":
+        store, group = SetAsideStore(client, f"{application}:"), Group("default", 3, "shop:mail.pidbox")
+        client.lpush(store.key(group), message(task, copy=uuid4().hex))
+        client.zadd(store.index_key, {group.member: 1.5})
+        return
     key, index, field, value = {
         "scheduled": (tasks_key("default"), times_key("default"), uuid4().hex, message(task)),
         "unacknowledged": (Channel.unacked_key, Channel.unacked_index_key, uuid4().hex, f'[{message(task)},"","default"]'),
@@ -113,7 +119,7 @@ def queued(client):
     return [json.loads(text)["headers"]["id"] for text in reversed(client.lrange("shop:default", 0, -1))]
 
 
-TASK_KINDS = ("queued", "scheduled", "unacknowledged", "dead_letters")
+TASK_KINDS = ("queued", "scheduled", "unacknowledged", "dead_letters", "set_aside")
 
 
 def test_check_mode_counts_by_application_and_refuses_without_merge(servers, tmp_path, monkeypatch):
@@ -132,8 +138,8 @@ def test_check_mode_counts_by_application_and_refuses_without_merge(servers, tmp
     result = redis_load.work(servers[1], path, "one", check=True)
 
     assert result["saved"] == {
-        "shop": {"queued": 1, "scheduled": 2, "unacknowledged": 3, "dead_letters": 4, "results": 1},
-        "library": {"queued": 1, "scheduled": 0, "unacknowledged": 0, "dead_letters": 0, "results": 0},
+        "shop": {"queued": 1, "scheduled": 2, "unacknowledged": 3, "dead_letters": 4, "set_aside": 5, "results": 1},
+        "library": {"queued": 1, "scheduled": 0, "unacknowledged": 0, "dead_letters": 0, "set_aside": 0, "results": 0},
     }
     assert result["created"] == pytest.approx(os.path.getmtime(path), abs=60)
     assert "MERGE=yes" in result["refusal"]
@@ -155,14 +161,14 @@ def test_merge_keeps_one_copy_of_a_task_in_any_two_states(servers, tmp_path):
 
     result = redis_load.work(servers[1], saved(servers[0], tmp_path / "dump.rdb"), "one", merge=True)
 
-    assert (result["added"], result["omitted"]) == (dict.fromkeys(TASK_KINDS, 1), {"present": 16})
+    assert (result["added"], result["omitted"]) == (dict.fromkeys(TASK_KINDS, 1), {"present": 25})
     assert queued(new) == ["old-queued", *order]
     for key, index in [
         ("scheduled-tasks:default", "scheduled:default"),
         ("unacked", "unacked_index"),
         ("dead-letters", redis_store.INDEX),
     ]:
-        assert new.hlen(f"shop:{key}") == 6
+        assert new.hlen(f"shop:{key}") == len(TASK_KINDS) + 2
         assert dict(new.zrange(f"shop:{index}", 0, -1, withscores=True)) == dict.fromkeys(new.hkeys(f"shop:{key}"), 1.5)
 
 
@@ -204,6 +210,25 @@ def test_repeated_restore_brings_back_dead_letters_but_requeues_only_on_request(
     result = redis_load.work(servers[1], path, "one")
     assert (result["added"], result["omitted"]) == ({"dead_letters": 1}, {"present": 1, "restored_before": 1})
     assert redis_load.work(servers[1], path, "one", again=True)["added"] == {"queued": 1}
+
+
+def test_restored_set_aside_tasks_are_listed_unless_they_were_replayed(servers, tmp_path):
+    old, new = (client_of(server["port"]) for server in servers)
+    for task in ("replayed", "lost"):
+        put(old, "set_aside", task)
+    put(old, "set_aside", "replayed", application="library")
+    old.set(f"shop:{SET_ASIDE_OWNER}", "token")
+    for application in ("shop", "library"):
+        put(new, "queued", "replayed", application)
+    path = saved(servers[0], tmp_path / "dump.rdb")
+
+    assert redis_load.work(servers[1], path, "one", merge=True)["added"] == {"set_aside": 1}
+
+    (stored,) = (store := SetAsideStore(new, "shop:")).groups()
+    assert stored == (Group("default", 3, "shop:mail.pidbox"), 1, 1.5)
+    assert new.keys("library:*") == [b"library:default"]
+    assert sum(store.delete(stored)) == 1
+    assert redis_load.work(servers[1], path, "one")["added"] == {"set_aside": 1}
 
 
 @pytest.mark.slow

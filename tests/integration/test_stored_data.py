@@ -17,6 +17,8 @@ from ansible_collections.celery_platform.stack.plugins.module_utils.deployed_rev
 from ansible_collections.celery_platform.stack.plugins.module_utils.rabbitmq_cli import Rabbit
 from ansible_collections.celery_platform.stack.plugins.modules import stored_data
 
+from celery_platform._brokers.redis.backlog import RedisBacklog
+from celery_platform._brokers.redis.set_aside import SetAsideStore
 from celery_platform._serialization.keyring import KeyRing, generate_key
 from helpers.brokers import lasting_redis, rabbitmq_node
 from helpers.sites import Site, free_port
@@ -255,6 +257,63 @@ def test_backup_needs_the_keys_of_its_data_and_the_current_key(deployment):
     survey = {"id": "", "broker": "redis", "managed": True, "data": "everything", "applications": ["shop"], "ignore": [], "results": True}
     needed = filters.backup_key_ids([deployment.answer(survey)], [NEW])
     assert needed == sorted([OLD_ID, KeyRing(NEW).first.id.hex()])
+
+
+@pytest.fixture
+def set_aside(deployment, monkeypatch):
+    """Set aside the 6 queued tasks of `batch` for the duration of a test, and return the store."""
+    if deployment.broker != "redis":
+        pytest.skip("RabbitMQ cannot set tasks aside")
+    monkeypatch.setattr(deployment, "_answers", {})
+    client = redis.Redis(port=deployment.port, password=PASSWORD)
+    before = {key: client.dump(key) for key in client.keys("shop:batch*")}
+    store = SetAsideStore(client, "shop:")
+    assert sum(step.set_aside for step in RedisBacklog(store).set_aside("batch", "shop.mail")) == 6
+    yield store
+    client.delete(*client.keys("shop:set-aside:*"))
+    for key, content in before.items():
+        client.restore(key, 0, content)
+
+
+@pytest.mark.parametrize(
+    ("change", "affected"),
+    [
+        ({"queues": ["default"]}, 6),
+        ({"name": "store"}, 6),
+        ({"code": {"tasks": ["shop.report"]}}, 6),
+        ({"encryption": True}, 3),
+        ({"key_ids": [KeyRing(NEW).first.id.hex()]}, 3),
+        ({"broker_url": "redis://shop@192.0.2.1/0"}, 6),
+        ({"broker_url": "amqp://shop@127.0.0.1/shop", "moving": True}, 6),
+    ],
+    ids=["queue", "name", "task", "encryption", "key", "broker", "move-to-rabbitmq"],
+)
+def test_change_that_strands_set_aside_tasks_is_reported(deployment, set_aside, monkeypatch, change, affected):
+    monkeypatch.setitem(deployment.groups, "rabbitmq", ["app"])
+    text = deployment.findings(**change)
+    assert counts(text)["set-aside tasks"] == affected
+    assert "backlog replay NAME" in text
+
+
+def test_set_aside_tasks_of_a_removed_queue_are_reported_and_discarded(deployment, set_aside):
+    assert deployment.unread() == []
+    (found,) = deployment.unread(queues=["default"])
+    assert "6 set-aside tasks" in found["text"]
+    rows = [row for row in found["rows"] if row["kind"] == "set aside"]
+    stored_data.discard(deployment.module(), [row | {"queue": "default"} for row in rows])
+    assert set_aside.counts() == {"shop.mail": 6}
+    stored_data.discard(deployment.module(), rows)
+    assert set_aside.client.keys("shop:set-aside:*") == [b"shop:set-aside:owner"]
+
+
+def test_removed_application_is_found_by_its_set_aside_tasks_alone(deployment, set_aside):
+    client, store = set_aside.client, SetAsideStore(set_aside.client, "former:")
+    client.lpush("former:default", json.dumps({"headers": {"task": "job"}, "body": "", "content-type": "application/json"}))
+    list(RedisBacklog(store).set_aside("default", "job"))
+    try:
+        assert "former has 1 set-aside task in the broker, but is not deployed" in deployment.unread()[0]["text"]
+    finally:
+        client.delete(*client.keys("former:*"))
 
 
 def test_discard_deletes_only_the_unread_tasks(deployment):
