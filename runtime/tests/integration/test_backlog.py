@@ -134,6 +134,14 @@ def test_every_step_keeps_all_tasks_and_the_order_of_the_others(server, store, s
     assert store.counts()["flood"] == reported > 0
 
 
+def test_carried_block_is_removed_in_full_pages(server, store, short_reach, monkeypatch):
+    # A script may address a whole page near an end, and half a page in the middle.
+    monkeypatch.setattr(walking, "SEEK_NODES", 250)
+    server.lpush(QUEUE, *(message(task) for task in ["other"] * 30 + ["flood"] * 2000 + ["other"] * 30))
+    sizes = Counter(step.set_aside for step in RedisBacklog(store).set_aside("default", "flood"))
+    assert sizes[walking.PAGE] >= 2000 // walking.PAGE - 1
+
+
 def test_walk_finishes_when_workers_empty_the_queue_under_it(server, store, short_reach):
     sent = [message(task) for task in ("flood", "other") * 150]
     server.lpush(QUEUE, *sent)

@@ -140,12 +140,13 @@ class ListWalk:
 
     def _marks(self, removal: Removal, carries: bool) -> str:
         """Return '1' for each selected message and '0' for each other one, for as much of the page as one script may change."""
-        marks, writes, seeks = "", 0, self._seeks()
+        marks, writes, seeks = "", 0, self._seeks(self._carried) if carries else self._seeks()
         for message in self._page:
             selected = removal.selects(message)
             marks += str(int(selected))
             if not carries:
-                writes += selected
+                # A page of the block was already limited when it was requested.
+                writes += selected and not self._unloading
             elif selected:
                 self._largest_carried = max(self._largest_carried, len(message))
             elif self._carried or "1" in marks:
@@ -157,11 +158,10 @@ class ListWalk:
     def _change(self, window: list[bytes], marks: str, carries: bool) -> Step | None:
         """Remove or carry the marked messages of the page's beginning."""
         carried = self._carried + (marks.count("1") if carries else 0)
-        wanted = min(PAGE, 2 * len(window))
-        back = min(carried, wanted) if self._length - self._position - len(window) <= REACH else 0
+        back = min(carried, self._seeks()) if self._length - self._position - len(window) <= REACH else 0
         examined = () if self._unloading else window
         started = time.monotonic()
-        removed = self._run(window, marks, carries=carries, back=back, wanted=back or wanted)
+        removed = self._run(window, marks, carries=carries, back=back, wanted=back or min(PAGE, 2 * len(window)))
         if removed is None:
             return None
         self._carried, self._unloading = carried - back, back > 0
@@ -172,10 +172,10 @@ class ListWalk:
         """Return the number of messages between the page and the nearer end of the list."""
         return max(0, min(self._position, self._length - self._position))
 
-    def _seeks(self) -> int:
-        """Return the number of commands that one script may address to the page or to the beginning of the block."""
+    def _seeks(self, before: int = 0) -> int:
+        """Return the number of commands that one script may address to the page, or to up to `before` messages before it."""
         size = sum(min(len(message), NODE_BYTES) for message in self._page) // len(self._page) if self._page else NODE_BYTES
-        distance = min(self._length // 2, self._distance() + self._carried)
+        distance = min(self._length // 2, self._distance() + before)
         # LREM does not merge nodes, so each message near an end may have a node to itself.
         nodes = min(distance, REACH) + distance * size // NODE_BYTES
         return max(4, min(PAGE, SEEK_NODES // (nodes + 1)))
