@@ -5,6 +5,7 @@ from __future__ import annotations
 import inspect
 import re
 import tomllib
+from collections import Counter
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -17,7 +18,7 @@ from celery_platform._brokers.stats import BrokerStats
 from celery_platform._core.constants import SLOT_USAGE_EVENT
 from celery_platform._core.patches import REGISTRY
 from celery_platform._core.patching import Patch
-from celery_platform._exporter import collector, concurrency, event_metrics, pauses, periodic
+from celery_platform._exporter import collector, concurrency, event_metrics, pauses, periodic, set_aside
 from celery_platform._observability import periodic_report
 from celery_platform.settings import Settings
 
@@ -139,7 +140,7 @@ def exported_metrics() -> list[Metric]:
     entries = periodic.PeriodicCollector()
     entries.report = periodic_report.Report("file", 1, {"id": periodic_report.Record("entry", "task", "", last_success=1)})
     registry.register(entries)
-    return [*registry.collect(), pauses.pause_gauge({"default": 1})]
+    return [*registry.collect(), pauses.pause_gauge({"default": 1}), set_aside.gauge(Counter(["task"]))]
 
 
 def metrics_page() -> str:

@@ -5,8 +5,8 @@ from __future__ import annotations
 import json
 
 import pytest
-from ansible_collections.celery_platform.stack.plugins.plugin_utils.filters import on_call
 from ansible_collections.celery_platform.stack.plugins.plugin_utils import paths
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.filters import on_call
 
 SHOP = {"name": "shop", "hosts": ["shop1", "shop2"], "queues": ["default", "payments"]}
 MAIL = {"name": "mail", "hosts": ["mail1"], "queues": ["default", "outbox"]}

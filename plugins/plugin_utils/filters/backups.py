@@ -18,6 +18,7 @@ KINDS = {
     "queued": "queued",
     "scheduled": "scheduled",
     "unacknowledged": "unacknowledged",
+    "set_aside": "set aside",
     "dead_letters": "dead letters",
     "results": "results",
 }
@@ -110,7 +111,8 @@ def has_tasks(counts: Counts) -> bool:
 def backup_table(counts: Counts) -> str:
     """Return the numbers of tasks, dead letters and results as a table, with a row for each application."""
     rows = [["APPLICATION", *(title.upper() for title in KINDS.values())]]
-    rows += [[name, *(str(counts[name][kind]) for kind in KINDS)] for name in sorted(counts)[:MOST_SHOWN]] or [["(none)", *"00000"]]
+    empty = ["(none)", *"0" * len(KINDS)]
+    rows += [[name, *(str(counts[name][kind]) for kind in KINDS)] for name in sorted(counts)[:MOST_SHOWN]] or [empty]
     widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
     lines = ["  ".join([row[0].ljust(widths[0]), *map(str.rjust, row[1:], widths[1:])]) for row in rows]
     return "\n".join(lines + ([f"… and {len(counts) - MOST_SHOWN} more applications"] if len(counts) > MOST_SHOWN else []))

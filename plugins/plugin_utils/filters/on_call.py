@@ -10,8 +10,8 @@ from contextlib import suppress
 from typing import Any
 
 from ansible.module_utils.parsing.convert_bool import boolean
-from ansible_collections.celery_platform.stack.plugins.plugin_utils.filters.status import aligned
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.commands import adapted
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.filters.status import aligned
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.run_record import user
 
 #: The subcommands that DO selects. The first is the default.

@@ -114,7 +114,7 @@ __redis_newer_commands: "{{ ['+client|setinfo'] if site_release[redis_implementa
 __redis_celery_commands:
   - -@all
   - +select +info +time
-  - +lpush +rpush +rpop +brpop +lrem +llen +lrange
+  - +lpush +rpush +rpop +brpop +lrem +llen +lrange +lset
   - +get +mget +set +setex +del +exists +expire +pexpire +pttl +incr +incrby
   - +hget +hset +hsetnx +hdel +hlen
   - +sadd +srem +smembers +sismember

@@ -57,6 +57,11 @@ STEPS = [
     Step("scheduled show early", "works", None),
     Step("scheduled run-now early", "1 due now", None),
     on_both("scheduled cancel cancelled", "1 cancelled"),
+    on_both("backlog count", "waiting tasks"),
+    Step("backlog set-aside absent --yes", "0 tasks named absent were set aside", None),
+    on_both("backlog list", "tasks are set aside"),
+    Step("backlog replay absent --dry-run", "0 tasks named absent would be replayed", None),
+    Step("backlog delete absent --yes", "0 tasks named absent were deleted", None),
     on_both("requeue-legacy", "0 tasks requeued"),
     # docs/upgrading.md prescribes the administrator. The repaired tasks are published as the application's user.
     Step(f"repair-delays start --user={permissions.ADMINISTRATOR}", None, "0 tasks repaired"),

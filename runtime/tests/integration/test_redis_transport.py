@@ -201,6 +201,8 @@ def test_a_record_is_as_kombu_writes_it(redis_url: str, server: redis.Redis) -> 
     (ours, *where), (kombus, *_) = records
     for message in ours, kombus:
         del message["properties"]["delivery_tag"]
+    # kombu ignores this field.
+    assert ours.pop("sent-at") > 0
     assert ours == kombus
     # It returns to its queue, also where the exchange has other queues, or none any more.
     assert where == ["", "work"]

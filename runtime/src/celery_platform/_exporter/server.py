@@ -31,6 +31,7 @@ from celery_platform._exporter.event_metrics import EventMetrics
 from celery_platform._exporter.pauses import PauseCollector
 from celery_platform._exporter.periodic import PeriodicCollector
 from celery_platform._exporter.receiver import receive
+from celery_platform._exporter.set_aside import SetAsideCollector
 from celery_platform.settings import Settings
 
 logger = logging.getLogger("celery_platform.exporter")
@@ -136,9 +137,8 @@ def serve(
         events.queue_waits.persist_in(state_file)
     registry.register(Collector(stats.poller_for(app, settings).poll, events))
     concurrency, periodic = ConcurrencyCollector(), PeriodicCollector()
-    registry.register(concurrency)
-    registry.register(periodic)
-    registry.register(PauseCollector(app, settings))
+    for collector in (concurrency, periodic, PauseCollector(app, settings), SetAsideCollector(settings)):
+        registry.register(collector)
 
     def record(event: dict[str, Any]) -> None:
         events.record(event)

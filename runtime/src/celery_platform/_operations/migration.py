@@ -19,7 +19,7 @@ from celery_platform._brokers.connections import redis_client
 from celery_platform._brokers.options import SOCKET_TIMEOUT
 from celery_platform._dead_letters.model import CODEC_HEADER, PARKED_HEADER, Original
 from celery_platform._dead_letters.store import Store
-from celery_platform._operations import transfer
+from celery_platform._operations import backlog, transfer
 from celery_platform._operations.plain_brokers import CONTROL_QUEUE, PlainBroker, PlainRedis, is_same_database
 from celery_platform._operations.plain_results import Results
 from celery_platform._serialization import encryption
@@ -123,4 +123,8 @@ def move_back(broker: PlainBroker, results: Results | None, app: Celery, setting
             else:
                 outcome.remaining[queue, "the destination has no such queue"] += 1
     outcome.remaining.update((queue, "the broker stopped delivering, and the queue may hold more") for queue in unfinished)
+    if settings.uses_redis_broker:
+        with backlog.open_store(settings) as set_aside:
+            for group, size, _ in set_aside.groups():
+                outcome.remaining[group.queue, "they are set aside. Run `celery-platform backlog replay NAME` first"] += size
     return outcome

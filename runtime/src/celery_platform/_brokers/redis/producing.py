@@ -24,6 +24,7 @@ from celery_platform._brokers.errors import REFUSED_WAIT, Unconfirmed, is_protoc
 from celery_platform._brokers.redis import failover
 from celery_platform._brokers.redis.keys import tasks_key, times_key, wake_key
 from celery_platform._brokers.redis.lua import SCHEDULE
+from celery_platform._brokers.redis.message import with_sent_time
 from celery_platform._brokers.redis.priorities import default_step_index
 from celery_platform._brokers.redis.unawaited import UnawaitedPublisher
 from celery_platform._compat import extensions
@@ -96,7 +97,7 @@ class PublishingChannel(extensions.Wrapper):
         batch, delay = options.get("_publish_batch"), options.get("delay") or (self.schedules and _delay(message))
         commands: list[Any] = []
         collect = SimpleNamespace(add=lambda *command: commands.append(command))
-        super()._put(queue, message, _publish_batch=collect)
+        super()._put(queue, with_sent_time(message), _publish_batch=collect)
         _, key, text = commands[0]
         commands.append(("zadd", wake_key(queue), {"": 0}))
         transient = message["properties"].get("delivery_mode") == TRANSIENT_DELIVERY_MODE

@@ -1,6 +1,7 @@
 """One module for each subcommand of `celery-platform`."""
 
 from celery_platform.cli.commands import (
+    backlog,
     check,
     config,
     dead_letters,
@@ -20,6 +21,7 @@ from celery_platform.cli.commands import (
 )
 
 ALL = [
+    backlog.backlog,
     check.check,
     config.config,
     dead_letters.dead_letters,

@@ -15,7 +15,7 @@ from celery_platform._checks.application import findings
 from celery_platform._core.constants import BUILT_IN_PREFIXES
 from celery_platform._core.masking import masker
 from celery_platform._dead_letters.model import UNKNOWN_TASK, UNREADABLE_LETTER
-from celery_platform._operations import queue_status
+from celery_platform._operations import backlog, queue_status
 from celery_platform.cli.console import open_deployment, printable, read_settings
 from celery_platform.settings import PREFIX, Settings
 
@@ -159,7 +159,7 @@ def _check_waiting(settings: Settings) -> list[str]:
         ignored = {UNREADABLE_LETTER} if replies else {UNREADABLE_LETTER, UNKNOWN_TASK}
         found = Counter(letter.task for letter in store.list() if letter.reason not in ignored and "task" in letter.original.headers)
         if settings.uses_redis_broker:
-            found += queue_status.waiting_tasks(settings)
+            found += queue_status.waiting_tasks(settings) + backlog.set_aside_tasks(settings)
         undeclared = queue_status.undeclared_queue_tasks(app, settings) if replies else {}
     # Any producer can send any name, so names that the running workers lack too are ignored. Celery appends ` [rate_limit=1/s]`.
     known = {str(name).partition(" ")[0] for names in replies.values() for name in names} if replies else found
@@ -167,7 +167,8 @@ def _check_waiting(settings: Settings) -> list[str]:
         raise click.ClickException(
             f"{settings.application} does not define these tasks, which are still waiting in the broker: {_format_counts(missing)}. "
             "Keep the task names registered until the tasks have run, or remove the tasks with "
-            "`celery-platform scheduled cancel --all --task NAME` and `celery-platform dead-letters purge --all --task NAME`."
+            "`celery-platform scheduled cancel --all --task NAME` and `celery-platform dead-letters purge --all --task NAME`. "
+            "Remove set-aside tasks with `celery-platform backlog delete NAME`."
         )
     if undeclared:
         raise click.ClickException(
