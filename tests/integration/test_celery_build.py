@@ -54,6 +54,7 @@ def test_the_pins_of_the_application_are_installed_and_its_folder_too(site: Site
 
 
 @pytest.mark.usefixtures("quick")
+@only_in_test_all
 def test_a_conflict_with_the_runtime_package_is_an_error_with_both_versions_file_and_line(site: Site) -> None:
     site.wheel("kit", "1.0", "queue<5.4")
 
@@ -66,6 +67,7 @@ def test_a_conflict_with_the_runtime_package_is_an_error_with_both_versions_file
 
 
 @pytest.mark.usefixtures("quick")
+@only_in_test_all
 def test_pins_win_over_the_versions_that_the_runtime_package_is_tested_with(site: Site) -> None:
     site.wheel("kit", "1.0", "client>=9")
     write(site.runtime, {"constraints.txt": "client==8.0\nqueue==5.5\n"})
@@ -78,6 +80,7 @@ def test_pins_win_over_the_versions_that_the_runtime_package_is_tested_with(site
 
 
 @pytest.mark.usefixtures("quick")
+@only_in_test_all
 def test_hashes_are_asked_for_and_nothing_of_them_is_replaced(site: Site) -> None:
     client = hashlib.sha256((site.index / "client-6.0-py3-none-any.whl").read_bytes()).hexdigest()
     site.build(f"client==6.0 \\\n    --hash=sha256:{client}\n")
@@ -142,6 +145,7 @@ def test_what_is_installed_is_compared_with_the_pins(
 
 
 @pytest.mark.usefixtures("quick")
+@only_in_test_all
 def test_a_folder_that_cannot_be_built_names_the_setting(site: Site) -> None:
     write(site.source, project("shop", "3.1") | {"backend.py": "raise SystemExit('not in package mode')\n"})
 
@@ -214,6 +218,7 @@ def test_a_second_login_for_a_host_stays_where_it_is_with_a_warning(tmp_path: Pa
 
 
 @pytest.mark.usefixtures("quick")
+@only_in_test_all
 def test_pip_has_the_environment_that_is_given(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delenv("PIP_FIND_LINKS")
     with pytest.raises(release_builder.BuildError, match=r"No matching distribution found for queue==5\.5"):

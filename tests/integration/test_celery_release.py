@@ -559,6 +559,7 @@ def test_the_module_writes_the_archive_and_says_what_it_is(tmp_path: Path, sourc
     assert archive.read_bytes() == first
 
 
+@only_in_test_all
 def test_another_login_is_no_other_release_but_is_in_its_archive(
     tmp_path: Path, source: Path, runtime: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

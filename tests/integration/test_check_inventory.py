@@ -87,6 +87,7 @@ def inventory(tmp_path: Path) -> Path:
 
 
 @pytest.mark.parametrize("environment", ["production", "staging"])
+@only_in_test_all
 def test_an_inventory_as_it_comes_says_what_to_fill_in_and_contacts_no_host(environment: str) -> None:
     folder = f"inventories/{environment}"
     code, output = preflight(REPOSITORY / folder)

@@ -15,6 +15,7 @@ from ansible_collections.celery_platform.stack.plugins.action import generate_se
 
 from celery_platform.settings import Settings
 from helpers import REPOSITORY
+from helpers.targets import only_in_test_all
 from helpers.terminal import typed
 
 BIN = Path(sys.executable).parent
@@ -109,6 +110,7 @@ def test_a_new_file_is_the_example_with_random_values_for_its_owner_only(invento
         ("prod@first", ["--vault-id", "dev@{}/second", "--vault-id", "prod@{}/first"], "$ANSIBLE_VAULT;1.2;AES256;prod"),
     ],
 )
+@only_in_test_all
 def test_an_encrypted_file_stays_encrypted_with_its_vault_id(inventory: Path, encrypted_with: str, given: list[str], header: str) -> None:
     vault(inventory).write_text(PRESENT)
     vault(inventory).chmod(0o640)
@@ -164,6 +166,7 @@ def test_a_password_that_is_typed(inventory: Path) -> None:
     assert "vault_two" in ansible_vault("view", "--vault-password-file", "first", vault(inventory), folder=inventory.parent)
 
 
+@only_in_test_all
 def test_a_new_file_is_encrypted_if_a_password_is_given(inventory: Path) -> None:
     first, second = inventory.parent / "first", inventory.parent / "second"
     assert make_secrets(inventory, "--check", "--vault-id", f"prod@{first}")[0] == 0

@@ -574,6 +574,7 @@ def test_a_broker_of_others_has_a_certificate_of_a_ca_that_the_system_knows(tmp_
     assert rendered(here.render("celery_app/templates/celery.env.j2"))["CELERY_PLATFORM_TLS_CA_FILE"] == "/etc/ssl/provider.pem"
 
 
+@only_in_test_all
 def test_sentinels_of_others_have_a_login_of_their_own(tmp_path: Path) -> None:
     url = "sentinel://me@a.example.net:26379/0;sentinel://me@b.example.net:26379/0"
     foreign = {"celery_app_broker_url": url, "celery_app_broker_password": PROVIDED, "redis_sentinel_master": "theirs"}

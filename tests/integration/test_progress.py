@@ -130,6 +130,7 @@ def test_a_failure_names_host_task_message_and_the_log(tmp_path: Path, task: str
     assert f"Full Ansible log: {os.path.relpath(tmp_path / 'ansible.log', REPOSITORY)}" in run.shown
 
 
+@only_in_test_all
 def test_a_part_that_went_well_after_a_host_was_lost_is_not_called_failed(tmp_path: Path) -> None:
     (tmp_path / "hosts").write_text("away ansible_connection=ssh ansible_host=127.0.0.1 ansible_port=1\n")
     play = {"name": "Look for the hosts", "hosts": "all", "gather_facts": False, "tasks": [{"ping": None}]}
@@ -167,6 +168,7 @@ def test_asked_for_more_it_shows_what_ansible_shows(tmp_path: Path, argument: st
     assert "PLAY RECAP" in run.shown
 
 
+@only_in_test_all
 def test_without_parts_only_what_plays_say_is_shown(tmp_path: Path) -> None:
     assert Run(tmp_path, PLAYS, CELERY_PLATFORM_PARTS="no").shown == "said aloud\n"
 

@@ -18,6 +18,7 @@ from ansible_collections.celery_platform.stack.plugins.modules.celery_release im
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.python_match import Build
 
 from helpers import REPOSITORY, preflight
+from helpers.targets import only_in_test_all
 
 PROJECT = '[project]\nname = "shop"\nversion = "1"\nrequires-python = "{}"\n'
 POETRY = '[tool.poetry.dependencies]\npython = "^3.14"\n[build-system]\nbuild-backend = "poetry.core.masonry.api"\n'
@@ -128,6 +129,7 @@ def test_subdirectory_must_be_inside_the_repository(tmp_path: Path, name: str) -
         subdirectory_of(tmp_path, name)
 
 
+@only_in_test_all
 def test_project_in_a_git_subdirectory_is_compared_with_the_host(tmp_path: Path) -> None:
     project = tmp_path / "repository/backend"
     project.mkdir(parents=True)

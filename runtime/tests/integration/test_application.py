@@ -263,6 +263,7 @@ def test_each_worker_of_a_host_answers(queues: Site) -> None:
         assert "celery@two.app1: no reply within 3 s" in run.stdout
 
 
+@only_in_test_all
 def test_a_worker_answers_although_another_is_always_first(site: Site, redis_url: str) -> None:
     """As one on another host that waits for seconds at a time: Redis wakes who has waited longest."""
     site.write("from celery import Celery\napp = Celery('shop')\n")

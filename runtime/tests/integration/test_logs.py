@@ -195,6 +195,7 @@ def test_a_file_that_cannot_be_set_aside_holds_up_nobody(shop: Site) -> None:
     assert 1 <= shop.log().count("log file rotation failed") < 10
 
 
+@only_in_test_all
 def test_the_journal_gets_no_second_time(shop: Site) -> None:
     """Standard error is the journal where JOURNAL_STREAM names its device and inode (systemd.exec(5))."""
     file = shop.folder / "file.log"

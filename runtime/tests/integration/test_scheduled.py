@@ -68,6 +68,7 @@ def test_tasks_wait_in_the_broker_and_run_once_at_their_time(site: Site, redis_u
 SEND = "from celery_platform.worker import app; [app.send_task('note', ({},), task_id=id, countdown=60) for id in '{}']"
 
 
+@only_in_test_all
 def test_scheduled_tasks_can_be_seen_and_stopped(site: Site, redis_url: str) -> None:
     site.write(SHOP)
     site.set(broker_url=f"{redis_url}/0", queues='["default"]', key_prefix="shop:")

@@ -6,6 +6,8 @@ the last ten minutes, and each new pool process would inherit them.
 
 from __future__ import annotations
 
+from collections.abc import Callable
+
 from celery import Celery
 from celery.concurrency import asynpool
 from kombu.asynchronous.hub import Hub
@@ -24,6 +26,8 @@ def install(app: Celery, settings: Settings) -> None:
 
 
 class _Purging(asynpool.AsynPool):
+    on_timeout_cancel: Callable[[object], None]
+
     def register_with_event_loop(self, hub: Hub) -> None:
         super().register_with_event_loop(hub)
         cancel, finished = self.on_timeout_cancel, 0
