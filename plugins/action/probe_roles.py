@@ -39,6 +39,10 @@ class ActionModule(ActionBase):
                     unmade[probe["name"]] = str(error)
         for name, (module, arguments) in wanted.items():
             answer = self._execute_module(f"{COLLECTION}.{module}", arguments, task_vars=task_vars)
+            if answer.get("failed") and "unable to convert to" in answer.get("msg", ""):
+                # An argument comes from a setting of the wrong type, which `check_settings` reports with its file.
+                unmade[name] = answer["msg"]
+                continue
             if answer.get("failed"):
                 # The first task of a run that needs root.
                 if "you must have a tty" in answer.get("module_stderr", ""):
