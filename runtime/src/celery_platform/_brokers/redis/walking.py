@@ -36,8 +36,8 @@ WALK_LIST = Script("walk_list")
 PAGE = 256
 #: Messages between an end of the list and the last position at which LREM is used. LREM takes about 2 ms for them.
 REACH = 10_000
-#: Nodes of the list that the commands of one script may skip to reach their positions, in 5 to 10 ms. A node holds up to NODE_BYTES.
-SEEK_NODES, NODE_BYTES = 1_000_000, 8192
+#: Nodes of the list that the commands of one script may skip to reach their positions, in about 5 ms. A node holds up to NODE_BYTES.
+SEEK_NODES, NODE_BYTES = 500_000, 8192
 #: Bytes of carried messages that one script may exchange.
 CARRY_BYTES = 2**18
 #: Consecutive steps that may lose their position before the walk gives up.
