@@ -617,6 +617,14 @@ def test_sentinels_that_cannot_decide_stop_the_run(
     assert allowed in problem.allowed
 
 
+@only_in_test_all
+def test_invalid_probe_argument_is_reported_as_a_setting(judge: Judge) -> None:
+    result = judge({"redis_port": "none"}, by=judge_by_playbook)
+
+    assert "nothing was changed on any host" in result.message
+    assert [(problem.what.split()[0], problem.file) for problem in result.problems] == [("redis_port", MAIN)]
+
+
 @pytest.mark.parametrize(
     ("address", "what"),
     [("no.such.host.invalid", "cannot be resolved"), ("localhost", "resolves to 127.0.0.1")],
