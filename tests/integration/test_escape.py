@@ -294,7 +294,7 @@ def test_rabbitmq_learns_names_that_look_like_something_else(tmp_path: Path) -> 
 
     assert [vhost["name"] for vhost in found["vhosts"]] == ["1e5"]
     assert [user["name"] for user in found["users"]] == ["no", "0x1f"]
-    assert [queue["name"] for queue in found["queues"]][:3] == ["null", "12", "a.b"]
+    assert [queue["name"] for queue in found["queues"]][:6] == ["null", "paused:null", "12", "paused:12", "a.b", "paused:a.b"]
     assert {item["vhost"] for kind in ("permissions", "exchanges", "queues", "bindings", "policies") for item in found[kind]} == {"1e5"}
 
 
@@ -610,6 +610,8 @@ PLAIN = {
     *("…[]", "acl", "ansible_facts[]", "interface", "options", "passwords", "port", "prefix", "protocol", "service", "tls", "type"),
     # Lines of the program's own language, which people write: redis_settings, redis_users[].commands, firewall_extra_rules.
     *("value", "user.commands", "rule"),
+    # Parts of PromQL queries that the rule templates spell out themselves, and a directory that is named after its unit.
+    *("paused_since", "unless_paused", "label", "series", "window", "directory"),
     # rabbitmq/adopted.conf.j2 selects lines of rabbitmq.conf.j2, which are escaped there.
     "line",
 }
