@@ -85,4 +85,5 @@
     that: __on_call_report.problems | length == 0
     fail_msg: "{{ __on_call_report.problems | join('\n') }}"
     quiet: true
-  run_once: true
+  # run_once would report the failure for the inventory's first host, which may not have run the command.
+  when: inventory_hostname == __on_call_hosts.applications | first
