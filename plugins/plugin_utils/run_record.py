@@ -106,7 +106,7 @@ def is_running(name: str) -> bool:
 
 
 def has_died(name: str) -> bool:
-    """Return whether a name from a host's lease is provably that of a process that ran on this machine and has ended."""
+    """Return whether the process that a host's lease names provably ran on this machine and has ended."""
     found = re.fullmatch(r"[1-9]\d{0,7}:\d+:(.+)", name)
     return found is not None and found[1] == _process_space() and not is_running(name)
 
