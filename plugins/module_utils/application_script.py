@@ -9,15 +9,19 @@ from ansible.module_utils.basic import AnsibleModule
 
 #: Seconds that the code may take, including the import of the application.
 TIMEOUT = 300
-#: Prints the registered tasks, the compression codecs and the result backend.
+#: Prints the registered tasks, the compression codecs, the accepted content types, the Redis priority lists that workers read,
+#: whether they honour pauses, and the result backend.
 #: The application cannot choose its own Redis, so only other backends are named, without their login and options.
 DESCRIBE = """
 import json, re
-from kombu import compression
+from kombu import compression, serialization
 try:
     from celery_platform._bootstrap.preload import load_tasks
-except ImportError:  # A rollback to an earlier release.
+    from celery_platform._brokers.redis.priorities import PRIORITIES
+    pauses = True
+except ImportError:  # A release with version 0.2.0 of the runtime package.
     from celery_platform.application import load_tasks
+    PRIORITIES, pauses = (0, 3, 6, 9), False
 from celery_platform.worker import app
 load_tasks(app)
 codecs = {app.conf.task_compression, *(getattr(task, "compression", None) for task in app.tasks.values())}
@@ -25,8 +29,27 @@ backend = str(app.conf.result_backend or "")
 print("\\n" + json.dumps({"celery-platform": {
     "tasks": sorted(app.tasks),
     "codecs": sorted({compression._aliases.get(name, name) for name in codecs if name}),
+    "content_types": sorted(serialization.prepare_accept_content(app.conf.accept_content)),
+    "priorities": list(PRIORITIES),
+    "pauses": pauses,
     "backend": "" if backend.startswith(("redis", "sentinel")) else re.sub("//.*@", "//", backend).partition("?")[0],
 }}))
+"""
+#: Prints the paused queues. It does not import the application, so that a broken release can be rolled back.
+PAUSED_QUEUES = """
+import json
+from celery import Celery
+try:
+    from celery_platform._bootstrap.configuration import celery_config
+    from celery_platform._operations.pausing import current_pauses
+    from celery_platform.settings import load_settings
+except ImportError:  # Version 0.2.0 ignores pauses already.
+    paused = []
+else:
+    app, settings = Celery(), load_settings()
+    app.conf.update(celery_config(settings))
+    paused = sorted(current_pauses(app, settings))
+print("\\n" + json.dumps({"celery-platform": paused}))
 """
 
 

@@ -113,11 +113,12 @@ class RedisSurvey:
             offset += PAGE
         self._tally.add(application, self._database, unread._replace(examined=False), size - offset)
 
-    def _list_page(self, kind: str, key: str | bytes, queue: str, offset: int) -> list[Item]:
-        return [items.redis_task(kind, queue, payload) for payload in self._client("LRANGE", key, offset, offset + PAGE - 1)]
+    def _list_page(self, unread: Item, key: str | bytes, offset: int) -> list[Item]:
+        payloads = self._client("LRANGE", key, offset, offset + PAGE - 1)
+        return [items.redis_task(unread.kind, unread.queue, payload)._replace(priority=unread.priority) for payload in payloads]
 
-    def _count_list(self, application: str, kind: str, key: str | bytes, queue: str, most: int | None) -> None:
-        self._count(application, Item(kind, queue), self._client("LLEN", key), most, partial(self._list_page, kind, key, queue))
+    def _count_list(self, application: str, unread: Item, key: str | bytes, most: int | None) -> None:
+        self._count(application, unread, self._client("LLEN", key), most, partial(self._list_page, unread, key))
 
     def _set_aside_groups(self, application: str) -> list[tuple[str, bytes, bytes]]:
         """Return the queue, the member in the index and the key of each list of set-aside tasks."""
@@ -142,10 +143,10 @@ class RedisSurvey:
         for queue in sorted(queues):
             describe = partial(items.redis_task, items.SCHEDULED, queue)
             indexed(f"scheduled:{queue}", f"scheduled-tasks:{queue}", Item(items.SCHEDULED, queue), most, describe)
-            for key in (prefix + queue + step for step in PRIORITIES):
-                self._count_list(application, items.QUEUED, key, queue, most)
+            for priority, suffix in enumerate(PRIORITIES):
+                self._count_list(application, Item(items.QUEUED, queue, priority=priority), prefix + queue + suffix, most)
         for queue, _, group_key in self._set_aside_groups(application):
-            self._count_list(application, items.SET_ASIDE, group_key, queue, most)
+            self._count_list(application, Item(items.SET_ASIDE, queue), group_key, most)
         indexed("unacked_index", "unacked", Item(items.UNACKNOWLEDGED), None, partial(items.redis_task, items.UNACKNOWLEDGED, ""))
         indexed("dead-letters-by-time", "dead-letters", Item(items.DEAD_LETTER), None, items.dead_letter)
 

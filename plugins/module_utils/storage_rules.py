@@ -10,7 +10,7 @@ from collections.abc import Callable, Collection, Iterator, Mapping
 from typing import Any, NamedTuple
 from urllib.parse import unquote, urlsplit
 
-from .stored_items import SET_ASIDE
+from .stored_items import ENCRYPTED, SET_ASIDE
 
 Row = Mapping[str, Any]
 BROKERS = {"redis": "redis", "rediss": "redis", "sentinel": "redis", "amqp": "rabbitmq", "amqps": "rabbitmq"}
@@ -64,6 +64,8 @@ class Profile:
     def __init__(self, facts: Mapping[str, Any]) -> None:
         settings = facts["settings"]
         self.code: Mapping[str, Any] = facts.get("code", {})
+        #: The paused `queues`, or the `error` of reading them. Only present if the next revision ignores pauses.
+        self.pauses: Mapping[str, Any] = facts.get("pauses", {})
         self.queues = {queue["name"] if isinstance(queue, Mapping) else queue for queue in settings["queues"]}
         self.key_ids = set(facts["key_ids"])
         self.encryption = ENCRYPTION.get(str(settings.get("encryption")).lower(), "off")
@@ -97,6 +99,8 @@ class Change(NamedTuple):
     affects: Callable[[Row], bool | None]
     #: Whether the content of all tasks must be read.
     thorough: bool = False
+    #: An effect that stops the run even if no row is affected.
+    effect: str = ""
 
 
 def listed(names: Collection[str]) -> str:
@@ -146,8 +150,10 @@ def _code(before: Profile, after: Profile) -> Iterator[Change]:
     for field, key, noun, advice in (
         ("task", "tasks", "define the tasks", "Keep the task names registered"),
         ("codec", "codecs", "use the compression codecs", "Keep one task with that `compression`"),
+        ("content_type", "content_types", "accept the content types", "Keep the serializer in `accept_content`"),
     ):
-        kept = set(after.code[key])
+        # `_encodings` compares these two content types.
+        kept = {*after.code[key], "application/json", ENCRYPTED}
         lost = set(before.code[key]) - kept if before.code else None
 
         def is_lost(row: Row, field: str = field, kept: set[str] = kept, lost: set[str] | None = lost) -> bool:
@@ -160,6 +166,20 @@ def _code(before: Profile, after: Profile) -> Iterator[Change]:
             )
             names = listed(lost) if lost else "that are waiting"
             yield Change("tasks", f"The next release does not {noun} {names}", remedy, _by_content(is_lost), thorough=True)
+
+
+def _older_runtime(before: Profile, after: Profile) -> Iterator[Change]:
+    """Yield the changes of a rollback to a release that contains version 0.2.0 of the runtime package."""
+    read = set(after.code.get("priorities", range(10)))
+    if before.broker.broker == "redis" and set(before.code.get("priorities", range(10))) - read:
+        description = "The next release ignores `priority_steps`, and does not read the Redis lists of other priorities than 0, 3, 6 and 9"
+        yield Change("tasks", description, "Wait until these tasks have run.", lambda row: row["priority"] not in read)
+    effects = [f"the pause of the queue {name}" for name in before.pauses.get("queues", [])]
+    effects += [f"the pauses cannot be read ({before.pauses['error']})"] if "error" in before.pauses else []
+    if effects:
+        description = "The next release ignores pauses, so its workers would take tasks from a paused queue"
+        remedy = "Resume the queue first, or deploy the previous code as a new release."
+        yield Change("tasks", description, remedy, lambda _: False, effect=", ".join(effects))
 
 
 def _encodings(before: Profile, after: Profile) -> Iterator[Change]:
@@ -191,4 +211,5 @@ def changes(before: Profile, after: Profile | None, moving: bool = False) -> lis
     if after.code and not before.code:
         # The current release does not load, so its own choice of a backend is unknown. The preflight has compared the inventory's.
         before.backend = after.backend
-    return [*_locations(before, after, moving), *_readers(before, after), *_code(before, after), *_encodings(before, after)]
+    rules = _readers, _code, _older_runtime, _encodings
+    return [*_locations(before, after, moving), *(change for rule in rules for change in rule(before, after))]

@@ -44,6 +44,10 @@ class Item(NamedTuple):
     codec: str = ""
     #: False if the content was not read.
     examined: bool = True
+    #: '' for JSON and for encrypted messages, which `encodings` describes.
+    content_type: str = ""
+    #: The priority in the name of the Redis list that holds a queued task.
+    priority: int = 0
 
 
 def _name(value: object) -> str:
@@ -67,7 +71,8 @@ def encoding_of(data: bytes) -> str:
 def task_item(kind: str, queue: str, headers: Mapping[str, Any], content_type: object, body: bytes) -> Item:
     """Describe a task message."""
     encoding = encoding_of(body) if content_type == ENCRYPTED else "plain"
-    return Item(kind, _name(queue), _name(headers.get("task")), (encoding,), _name(headers.get("compression")))
+    other_type = "" if content_type in ("application/json", ENCRYPTED) else _name(content_type)
+    return Item(kind, _name(queue), _name(headers.get("task")), (encoding,), _name(headers.get("compression")), content_type=other_type)
 
 
 def redis_task(kind: str, queue: str, payload: bytes) -> Item:
@@ -111,7 +116,7 @@ class Tally:
     def add(self, application: str, database: str, item: Item, count: int = 1) -> None:
         """Count an item."""
         if len(self._counts) >= MOST_ROWS and (application, database, item) not in self._counts:
-            item = Item(item.kind, item.queue if item.kind in (QUEUED, SET_ASIDE) else "", examined=False)
+            item = Item(item.kind, item.queue if item.kind in (QUEUED, SET_ASIDE) else "", examined=False, priority=item.priority)
         if count > 0 and item.task != PING:
             self._counts[application, database, item] += count
 

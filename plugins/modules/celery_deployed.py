@@ -40,7 +40,7 @@ from typing import Any
 
 from ansible.module_utils.basic import AnsibleModule
 
-from ..module_utils.application_script import DESCRIBE, ScriptError, run_script
+from ..module_utils.application_script import DESCRIBE, PAUSED_QUEUES, ScriptError, run_script
 from ..module_utils.deployed_revision import APPLICATIONS, Revision, current_revisions
 
 
@@ -61,6 +61,11 @@ def compare(module: AnsibleModule, name: str, current: Revision) -> tuple[dict[s
         # A broken release must stay replaceable. Without its description, every waiting task is checked against the next release.
         with suppress(ScriptError):
             before["code"] = run_script(module, name, "current", DESCRIBE)
+        if not after["code"]["pauses"]:
+            try:
+                before["pauses"] = {"queues": run_script(module, name, "current", PAUSED_QUEUES)}
+            except ScriptError as error:
+                before["pauses"] = {"error": str(error)}
     return before, after
 
 

@@ -44,8 +44,8 @@ RETURN = r"""
 answers:
   description: >-
     For each survey, its C(id) and either an C(error) or C(rows). A row has the C(count) of items with the same C(application),
-    C(database), C(kind), C(queue), C(task), C(encodings) and C(codec). C(examined) is false if their content was not read. A Redis replica
-    gives no answer.
+    C(database), C(kind), C(queue), C(task), C(encodings), C(codec), C(content_type) and C(priority). C(examined) is false if their
+    content was not read. A Redis replica gives no answer.
   returned: always
   type: list
 """

@@ -116,6 +116,7 @@ def test_released_deployment_upgrades(case, site):
         f"{len(waiting - on_time)} brought forward)",
     )
 
+    check_pause(case, site)
     if site.offers_backup:
         check_restore(case, site, stored)
     site.make("status")
@@ -235,6 +236,16 @@ def check_schedule(case, site, stored):
     schedule = schedule_after_run(case, site, runs)
     advanced = {name: schedule[FREQUENT][name] for name in ("runs", "last_run_at")}
     assert schedule == stored.schedule | {FREQUENT: stored.schedule[FREQUENT] | advanced}
+
+
+def check_pause(case, site):
+    """The upgraded brokers must allow a pause, and a rollback must not start workers that ignore it."""
+    assert json.loads(site.ssh("celery-exec celery-platform pause batch --json"))["ignored_by"] == []
+    # Version 0.1.0 kept no release to roll back to.
+    if case.release != "33998d3":
+        with pytest.raises(AssertionError, match="the pause of the queue batch"):
+            site.make("rollback")
+    site.ssh("celery-exec celery-platform resume batch")
 
 
 def check_restore(case, site, stored):

@@ -29,6 +29,7 @@ OLD, NEW = generate_key(), generate_key()
 OLD_ID = KeyRing(OLD).first.id.hex()
 PASSWORD = "Xq7mVb2Lr9Tc4Wn8Kd3Hs6Pz"
 TASKS = ["shop.mail", "shop.report"]
+CODE = {"tasks": TASKS, "codecs": [], "content_types": [], "backend": ""}
 APPLICATION = """
 from celery import Celery
 app = Celery("shop")
@@ -88,7 +89,7 @@ class Deployment:
         site.set(queues='["default", "batch"]')
         (current / "platform.conf").touch()
         (current / "celery.env").write_text("".join(f"{name}={environment_file(value)}\n" for name, value in site.environment.items()))
-        self.profile = Revision(str(current)).profile() | {"code": {"tasks": TASKS, "codecs": [], "backend": ""}}
+        self.profile = Revision(str(current)).profile() | {"code": CODE}
         self.groups = {"celery_worker": ["app"], "redis": ["app"], "rabbitmq": ["app"] if rabbit else []}
         self._answers = {}
 
@@ -201,7 +202,7 @@ def test_change_that_strands_nothing_passes(deployment, change):
 
 def test_release_that_no_longer_loads_can_be_replaced_if_no_task_is_lost(deployment, monkeypatch):
     monkeypatch.setitem(deployment.profile, "code", {})
-    code = {"tasks": TASKS, "codecs": [], "backend": "django-db"}
+    code = CODE | {"backend": "django-db"}
     assert deployment.findings(code=code) == ""
     assert counts(deployment.findings(code=code | {"tasks": ["shop.mail"]})) == {"scheduled tasks": 4, "dead letters": 2}
 

@@ -1,13 +1,12 @@
 """Faults while workers claim and acknowledge in batches. Each test compares the IDs of the accepted tasks with the IDs that ran."""
 
 import signal
-import subprocess
 from collections import Counter
 from contextlib import ExitStack
 
 import pytest
 
-from helpers import REPOSITORY
+from helpers.released_runtime import released_runtime
 from helpers.sentinels import MASTER, Servers
 from helpers.sites import wait_for
 from helpers.targets import only_in_test_all
@@ -157,9 +156,7 @@ def test_frozen_master_loses_nothing(drill):
 
 def test_released_and_new_workers_share_a_queue(drill, tmp_path):
     """Each redelivers the tasks that the other held when it was killed."""
-    archive = subprocess.run(["git", "archive", "ce70bec", "runtime/src"], cwd=REPOSITORY, check=True, capture_output=True).stdout
-    subprocess.run(["tar", "-x"], input=archive, cwd=tmp_path, check=True)
-    paths = {"new": drill.site.environment["PYTHONPATH"], "old": f"{drill.site.folder}:{tmp_path}/runtime/src"}
+    paths = {"new": drill.site.environment["PYTHONPATH"], "old": f"{drill.site.folder}:{released_runtime(tmp_path)}"}
 
     def start(name):
         drill.site.environment["PYTHONPATH"] = paths[name]

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import subprocess
 import time
 from collections.abc import Iterator
 from contextlib import closing
@@ -22,8 +21,9 @@ from celery_platform._brokers.pauses.redis_store import RedisPauses
 from celery_platform._execution.pausing import MAX_AGE
 from celery_platform.cli import main
 from celery_platform.settings import Settings
-from helpers import REPOSITORY, permissions
+from helpers import permissions
 from helpers.managers import Manager
+from helpers.released_runtime import released_runtime
 from helpers.sentinels import Servers
 from helpers.shop import store_of, use_broker
 from helpers.sites import Site, cli, wait_for
@@ -88,7 +88,7 @@ class Shop:
         line = f"Queue {queue} is {'paused' if paused else 'no longer paused'}"
         before = self.site.log().count(line)
         if paused:
-            self.store.add(queue, Pause(1_800_000_000, "alice", "restore"))
+            self.store.add(queue, Pause(1_800_000_000, "admin", "restore"))
         else:
             self.store.remove(queue)
         wait_for(line, lambda: self.site.log().count(line) > before, why=self.site.log)
@@ -127,13 +127,13 @@ def test_commands_are_idempotent_and_report_the_pause(shop: Shop) -> None:
     assert shop.json("pause", "mail", "--dry-run")["changed"]
     assert shop.store.get("mail") is None
     with shop.site.worker(*OPTIONS):
-        first = shop.json("pause", "mail", "--reason=SMTP is down", "--by=alice")
+        first = shop.json("pause", "mail", "--reason=SMTP is down", "--by=admin")
         assert (first["changed"], first["confirmed_by"], first["ignored_by"]) == (True, [WORKER], [])
         shop.send("mail", "waits")
-        assert shop.json("pause", "mail", "--by=bob") == first | {"changed": False}
+        assert shop.json("pause", "mail", "--by=ops") == first | {"changed": False}
         status = {queue["name"]: (queue["waiting"], queue["consumers"], queue["paused"]) for queue in shop.json("queues")["queues"]}
         assert status == {"default": (0, 1, None), "mail": (1, 0, first["paused"])}
-        assert f"\tpaused since {first['paused']['since']} by alice: SMTP is down\n" in cli(shop.site, "queues").stdout
+        assert f"\tpaused since {first['paused']['since']} by admin: SMTP is down\n" in cli(shop.site, "queues").stdout
         assert shop.json("resume", "mail", "--dry-run")["changed"]
         assert shop.ran() == []
         assert shop.json("resume", "mail") == {"queue": "mail", "changed": True, "was_paused": first["paused"]}
@@ -326,10 +326,8 @@ def test_guard_counts_the_tasks_of_a_removed_queue_that_is_paused(shop: Shop) ->
 
 @only_in_test_all
 def test_worker_of_the_previous_release_is_reported(shop: Shop, tmp_path: Path) -> None:
-    archive = subprocess.run(["git", "archive", "ce70bec", "runtime/src"], cwd=REPOSITORY, check=True, capture_output=True).stdout
-    subprocess.run(["tar", "-x", "-C", tmp_path], input=archive, check=True)
     current = shop.site.environment["PYTHONPATH"]
-    shop.site.environment["PYTHONPATH"] = f"{shop.site.folder}:{tmp_path}/runtime/src"
+    shop.site.environment["PYTHONPATH"] = f"{shop.site.folder}:{released_runtime(tmp_path)}"
     with shop.site.worker(*OPTIONS, "--hostname=celery@old"):
         shop.site.environment["PYTHONPATH"] = current
         with shop.site.worker(*OPTIONS):
@@ -342,7 +340,7 @@ def test_worker_of_the_previous_release_is_reported(shop: Shop, tmp_path: Path) 
 @only_in_test_all
 @on_redis
 def test_pause_moves_to_another_broker_before_its_tasks(shop: Shop, request: pytest.FixtureRequest) -> None:
-    pause = Pause(1, "alice", "restore")
+    pause = Pause(1, "admin", "restore")
     shop.store.add("mail", pause)
     shop.send("mail", "waits")
     request.getfixturevalue("restricted_rabbitmq")

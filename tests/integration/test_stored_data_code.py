@@ -1,0 +1,122 @@
+"""The guard for stored data compares what the code of two releases can read, including a release with version 0.2.0 of the runtime."""
+
+from __future__ import annotations
+
+from types import SimpleNamespace
+
+import pytest
+from ansible_collections.celery_platform.stack.plugins.module_utils.deployed_revision import Revision
+from ansible_collections.celery_platform.stack.plugins.modules import celery_deployed, stored_data
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.filters import stored_data as filters
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.filters.escape import environment_file
+
+from celery_platform._brokers.pauses.model import Pause
+from celery_platform._brokers.pauses.redis_store import RedisPauses
+from celery_platform.settings import load_settings
+from helpers.brokers import lasting_redis
+from helpers.released_runtime import released_runtime
+from helpers.sites import Site, free_port
+from helpers.targets import only_in_test_all
+
+pytestmark = only_in_test_all
+
+APPLICATION = """
+from celery import Celery
+app = Celery("shop")
+app.conf.update({settings!r})
+
+@app.task
+def mail(): pass
+"""
+
+
+class Releases:
+    """The revisions `current` and `next` of an application on one Redis."""
+
+    def __init__(self, folder, port):
+        self.top, self.port, self.sites = folder / "celery", port, {}
+        for name in ("current", "next"):
+            directory = self.top / "shop" / name
+            directory.mkdir(parents=True)
+            site = self.sites[name] = Site(directory)
+            site.write(APPLICATION.format(settings={}))
+            site.set(broker_url=f"redis://127.0.0.1:{port}/0", key_prefix="shop:", queues='["default", "batch"]')
+            (directory / "release").symlink_to(directory)
+            (directory / "platform.conf").touch()
+            (directory / "celery.env").write_text("".join(f"{key}={environment_file(value)}\n" for key, value in site.environment.items()))
+        self.current, self.next = self.sites.values()
+
+    def roll_back_runtime(self):
+        self.next.environment["PYTHONPATH"] = f"{self.next.folder}:{released_runtime(self.top)}"
+
+    def send(self, **options):
+        self.current.run("python", "-c", f"import celery_platform.worker, shop; shop.mail.apply_async(**{options!r})")
+
+    def pause(self, queue):
+        with pytest.MonkeyPatch.context() as patch:
+            for name, value in self.current.environment.items():
+                patch.setenv(name, value)
+            RedisPauses(load_settings()).add(queue, Pause(1))
+
+    def _run_command(self, command, environ_update, **_):
+        run = self.sites[environ_update["CELERY_REVISION"]].run(*command[command.index("python") :], check=False)
+        return run.returncode, run.stdout, run.stderr
+
+    def findings(self):
+        module = SimpleNamespace(params={"path": str(self.top)}, run_command=self._run_command)
+        before, after = celery_deployed.compare(module, "shop", Revision(str(self.current.folder)))
+        hostvars = {"app": {"celery_app_name": "shop", "found": {"applications": {"shop": before}, "wanted": {"shop": after}}}}
+        plans = filters.storage_plans(hostvars, {"celery_worker": ["app"]}, ["app"], "found")
+        answers = [stored_data.answer(module, survey) for plan in plans for survey in plan["surveys"]]
+        return [finding["text"] for finding in filters.stranded_data(plans, answers, {})]
+
+
+@pytest.fixture
+def releases(tmp_path):
+    port = free_port()
+    with lasting_redis(port, tmp_path):
+        yield Releases(tmp_path, port)
+
+
+def test_removed_serializer_is_refused_while_its_tasks_wait(releases):
+    releases.current.write(APPLICATION.format(settings={"accept_content": ["json", "yaml"]}))
+    releases.send()
+    assert releases.findings() == []
+    releases.send(serializer="yaml")
+    (text,) = releases.findings()
+    assert "does not accept the content types application/x-yaml. Affected: 1 queued task." in text
+
+
+def test_rollback_to_older_runtime_is_refused_for_tasks_in_other_priority_lists(releases):
+    for site in releases.sites.values():
+        site.write(APPLICATION.format(settings={"broker_transport_options": {"priority_steps": list(range(10))}}))
+    releases.send(priority=3)
+    releases.send(priority=4)
+    assert releases.findings() == []
+    releases.roll_back_runtime()
+    (text,) = releases.findings()
+    assert "ignores `priority_steps`" in text
+    assert "Affected: 1 queued task." in text
+
+
+@pytest.mark.parametrize("loads", [True, False], ids=["working", "broken"])
+def test_rollback_to_older_runtime_is_refused_while_a_queue_is_paused(releases, loads):
+    if not loads:
+        releases.current.write("raise RuntimeError")
+    releases.roll_back_runtime()
+    assert releases.findings() == []
+    releases.pause("batch")
+    (text,) = releases.findings()
+    assert "Affected: the pause of the queue batch." in text
+
+
+def test_pause_does_not_stop_a_deploy(releases):
+    releases.pause("batch")
+    assert releases.findings() == []
+
+
+def test_unreadable_pauses_do_not_pass(releases):
+    releases.roll_back_runtime()
+    releases.current.set(broker_url=f"redis://127.0.0.1:{free_port()}/0")
+    (text,) = releases.findings()
+    assert "the pauses cannot be read" in text
