@@ -30,7 +30,7 @@ EXAMPLES = r"""
 - name: Drain the host
   celery_platform.stack.celery_drain:
     state: drained
-    note: by alice, to replace a disk
+    note: by admin, to replace a disk
 """
 
 RETURN = r"""

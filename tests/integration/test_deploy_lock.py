@@ -104,86 +104,86 @@ def site(tmp_path):
 
 
 def test_overlapping_run_is_refused_on_all_hosts_and_the_next_one_is_not(site):
-    first = site.hold("ann", "--limit=one", "-e", "token=secret-value")
+    first = site.hold("ci", "--limit=one", "-e", "token=secret-value")
 
-    code, output = site.run("bob", [LOCK, CHANGE])
+    code, output = site.run("ops", [LOCK, CHANGE])
     assert code == 2
-    assert "Another run holds the deploy lock on one: ann.yml by ann@" in output
-    assert "(https://ci.example/ann)" in output
+    assert "Another run holds the deploy lock on one: ci.yml by ci@" in output
+    assert "(https://ci.example/ci)" in output
     assert (site.changed(), (site.folder / "two").exists()) == (set(), False)
 
-    site.resume("ann")
+    site.resume("ci")
     assert ended(first) == (0, "")
-    assert (site.keepers(), site.outcomes()) == (set(), [("ann", "succeeded")])
-    assert site.run("bob", [LOCK, LOCK, {"fail": None}])[0] == 2
+    assert (site.keepers(), site.outcomes()) == (set(), [("ci", "succeeded")])
+    assert site.run("ops", [LOCK, LOCK, {"fail": None}])[0] == 2
 
     code, output = site.run("eve", "operations/history.yml", "-e", "history_format=json")
     assert [(run["user"], run["outcome"], run["limit"], run["hosts"]) for run in json.loads(output)] == [
-        ("ann", "succeeded", "one", ["one"]),
-        ("bob", "failed", "", ["one", "two"]),
+        ("ci", "succeeded", "one", ["one"]),
+        ("ops", "failed", "", ["one", "two"]),
     ]
     assert "secret-value" not in (site.folder / "one/audit.log").read_text()
 
 
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGKILL], ids=["Ctrl-C", "kill -9"])
 def test_interrupted_run_releases_the_lock(site, number):
-    site.hold("ann").send_signal(number)
+    site.hold("ci").send_signal(number)
 
     wait_for("the keepers to end", lambda: not site.keepers())
-    assert site.outcomes() == site.outcomes("two") == [("ann", "interrupted")]
+    assert site.outcomes() == site.outcomes("two") == [("ci", "interrupted")]
 
 
 def test_lock_of_a_dead_process_on_this_machine_is_taken_at_once(site):
     site.variables["__lock_seconds"] = 3600
-    first = site.hold("ann")
+    first = site.hold("ci")
     site.signal_keepers(signal.SIGKILL)
     first.kill()
 
-    assert site.run("bob", [LOCK, CHANGE])[0] == 0
-    assert site.outcomes() == [("ann", "lost"), ("bob", "succeeded")]
+    assert site.run("ops", [LOCK, CHANGE])[0] == 0
+    assert site.outcomes() == [("ci", "lost"), ("ops", "succeeded")]
 
 
 def test_lease_is_renewed_and_a_run_that_slept_through_its_expiry_stops(site):
     site.variables["__lock_seconds"] = 2
-    first = site.hold("ann")
+    first = site.hold("ci")
     (lease,) = (site.folder / "one").glob("*.lease")
     taken = lease.stat().st_mtime
     wait_for("renewals beyond the first lease", lambda: lease.stat().st_mtime > taken + 2)
 
     site.signal_keepers(signal.SIGSTOP)
-    wait_for("the lease to expire", lambda: site.outcomes() == site.outcomes("two") == [("ann", "lost")])
-    assert site.run("bob", [LOCK, CHANGE])[0] == 0
-    site.resume("ann")
+    wait_for("the lease to expire", lambda: site.outcomes() == site.outcomes("two") == [("ci", "lost")])
+    assert site.run("ops", [LOCK, CHANGE])[0] == 0
+    site.resume("ci")
     with pytest.raises(subprocess.TimeoutExpired):
         first.wait(3)
     site.signal_keepers(signal.SIGCONT)
 
     code, output = ended(first)
-    assert (code, site.changed()) == (2, {"bob"})
+    assert (code, site.changed()) == (2, {"ops"})
     assert "was removed or taken by another run" in output
 
 
 @pytest.mark.parametrize("watched", [True, False], ids=["with callback", "without callback"])
 def test_unlock_stops_the_holder_and_is_recorded(site, watched):
     site.variables["__lock_seconds"] = 16
-    first = site.hold("ann", watched=watched)
+    first = site.hold("ci", watched=watched)
 
-    code, output = site.run("bob", "operations/unlock.yml")
-    assert (code, output.count("Removed the deploy lock of ann.yml by ann@")) == (0, 1)
+    code, output = site.run("ops", "operations/unlock.yml")
+    assert (code, output.count("Removed the deploy lock of ci.yml by ci@")) == (0, 1)
     wait_for("the holder to notice", lambda: first.poll() is not None or list(site.folder.glob("tmp/*/*/lost")))
-    site.resume("ann")
+    site.resume("ci")
 
     code, output = ended(first)
     assert (code != 0, site.changed()) == (True, set())
     assert "was removed or taken by another run" in output
-    assert site.outcomes() == [("ann", "stopped"), ("bob", "succeeded")]
+    assert site.outcomes() == [("ci", "stopped"), ("ops", "succeeded")]
 
 
 def test_run_stops_if_its_keeper_is_killed(site):
-    first = site.hold("ann")
+    first = site.hold("ci")
     site.signal_keepers(signal.SIGKILL)
     wait_for("the keepers to end", lambda: not site.keepers())
-    site.resume("ann")
+    site.resume("ci")
 
     code, output = ended(first)
     assert (code, site.changed()) == (2, set())
@@ -191,29 +191,29 @@ def test_run_stops_if_its_keeper_is_killed(site):
 
 
 def test_emergency_operation_and_check_mode_pass_a_held_lock(site):
-    site.hold("ann")
+    site.hold("ci")
     record = {"celery_platform.stack.audit_record": {"operation": "pause"}}
 
-    assert site.run("bob", [record, CHANGE])[0] == 0
+    assert site.run("ops", [record, CHANGE])[0] == 0
     assert site.run("eve", [LOCK, record], "--check")[0] == 0
     assert "Would remove the deploy lock" in site.run("eve", "operations/unlock.yml", "--check")[1]
-    assert site.outcomes() == [("ann", "running"), ("bob", "succeeded")]
+    assert site.outcomes() == [("ci", "running"), ("ops", "succeeded")]
 
 
 def test_unwritable_directory_blocks_the_lock_but_not_an_emergency_operation(site):
     for host in ("one", "two"):
         (site.folder / host).touch()
 
-    code, output = site.run("ann", [{"celery_platform.stack.audit_record": None}, CHANGE, LOCK])
+    code, output = site.run("ci", [{"celery_platform.stack.audit_record": None}, CHANGE, LOCK])
 
-    assert (code, site.changed()) == (2, {"ann"})
+    assert (code, site.changed()) == (2, {"ci"})
     assert "This run was not recorded on one" in output
     assert "Cannot write the deploy lock" in output
 
 
 @pytest.mark.parametrize("arguments", ["operations/drain.yml --limit=one", "operations/rollback.yml", "cleanup.yml"])
 def test_playbook_is_refused_while_another_run_holds_the_lock(site, arguments):
-    Store(str(site.folder / "one")).acquire({"id": "1", "user": "ann"}, 3600)
+    Store(str(site.folder / "one")).acquire({"id": "1", "user": "ci"}, 3600)
     # Should the lock fail, no task of these playbooks may run on this machine.
     python = site.folder / "python"
     python.write_text(
@@ -222,7 +222,7 @@ def test_playbook_is_refused_while_another_run_holds_the_lock(site, arguments):
     python.chmod(0o755)
     site.variables |= {"ansible_python_interpreter": str(python), "ansible_pipelining": True}
 
-    code, output = site.run("bob", *arguments.split())
+    code, output = site.run("ops", *arguments.split())
 
     assert code == 2
     assert "Another run holds the deploy lock on one" in output
@@ -232,7 +232,7 @@ def test_playbook_is_refused_while_another_run_holds_the_lock(site, arguments):
 def test_preflight_takes_the_lock_and_invalid_settings_leave_no_trace(site):
     (playbook := site.folder / "check.yml").write_text(f"- import_playbook: {REPOSITORY}/playbooks/preflight.yml")
 
-    code, output = site.run("ann", playbook, "--limit=one", "-e", "celery_worker_concurrency=many", "-v")
+    code, output = site.run("ci", playbook, "--limit=one", "-e", "celery_worker_concurrency=many", "-v")
 
     assert code == 2
     assert re.search(r"Create the deploy lock\] \*+ ok: \[one\]", output)

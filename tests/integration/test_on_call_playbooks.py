@@ -62,7 +62,7 @@ class Site:
 
     def make(self, *arguments):
         environment = {name: value for name, value in os.environ.items() if not name.startswith(("ANSIBLE_", "MAKE", "MFLAGS"))}
-        environment |= {"PATH": self.path, "GITHUB_TRIGGERING_ACTOR": "alice"}
+        environment |= {"PATH": self.path, "GITHUB_TRIGGERING_ACTOR": "admin"}
         command = ["make", "--no-print-directory", "--old-file=.venv/controller", f"INVENTORY={self.inventory}", *arguments]
         options = {"stdin": subprocess.DEVNULL, "capture_output": True, "text": True}
         return subprocess.run(command, cwd=REPOSITORY, env=environment, **options)
@@ -93,7 +93,7 @@ def test_pause_runs_on_a_working_host_while_a_deploy_holds_the_inventory(site):
     assert json.loads(done.stdout) == {"shop": {"changed": True, "last": "payments"}}
     ((host, application, arguments),) = site.calls()
     assert (host, application) == ("shop1", "shop")
-    assert arguments == ["pause", "--json", f"--reason={TEXT}", "--by=alice", "--", "payments"]
+    assert arguments == ["pause", "--json", f"--reason={TEXT}", "--by=admin", "--", "payments"]
     assert "shop: payments" in site.audit_log()
 
 

@@ -17,7 +17,7 @@ from helpers import REPOSITORY
 
 
 def run(name, **fields):
-    return {"id": name, "started": f"2026-01-01T00:00:{name}", "operation": "deploy", "user": "ann", "machine": "laptop"} | fields
+    return {"id": name, "started": f"2026-01-01T00:00:{name}", "operation": "deploy", "user": "ci", "machine": "laptop"} | fields
 
 
 def outcomes(store):
@@ -134,7 +134,7 @@ def test_text_from_a_host_is_bounded_and_escaped():
     ("environment", "url"),
     [
         ({}, ""),
-        ({"BUILD_URL": "https://ann:p@ss@ci.example/job/7?token=secret"}, "https://ci.example/job/7"),
+        ({"BUILD_URL": "https://ci:p@ss@ci.example/job/7?token=secret"}, "https://ci.example/job/7"),
         (
             {"GITHUB_SERVER_URL": "https://git.example", "GITHUB_REPOSITORY": "a/b", "GITHUB_RUN_ID": "7"},
             "https://git.example/a/b/actions/runs/7",
@@ -146,7 +146,7 @@ def test_ci_job_is_named_without_credentials(environment, url):
 
 
 def test_revision_comes_from_the_first_repository_and_notes_uncommitted_files(tmp_path):
-    git = ["git", "-C", tmp_path, "-c", "user.name=Ann", "-c", "user.email=ann@example.com"]
+    git = ["git", "-C", tmp_path, "-c", "user.name=CI", "-c", "user.email=ci@example.com"]
     subprocess.run([*git, "init", "--quiet"], check=True)
     subprocess.run([*git, "commit", "--quiet", "--allow-empty", "--message=First"], check=True)
     commit = subprocess.check_output([*git, "rev-parse", "HEAD"], text=True).strip()

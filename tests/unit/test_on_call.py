@@ -45,9 +45,9 @@ def test_options_become_arguments(operation, options, expected):
 
 
 def test_pause_names_the_operator(monkeypatch):
-    monkeypatch.setenv("GITHUB_TRIGGERING_ACTOR", "alice")
+    monkeypatch.setenv("GITHUB_TRIGGERING_ACTOR", "admin")
 
-    assert plan("pause", queue="a", reason="- b c")["arguments"] == ["pause", "--json", "--reason=- b c", "--by=alice", "--", "a"]
+    assert plan("pause", queue="a", reason="- b c")["arguments"] == ["pause", "--json", "--reason=- b c", "--by=admin", "--", "a"]
 
 
 @pytest.mark.parametrize(
@@ -133,11 +133,11 @@ def test_output_of_the_application_does_not_hide_the_document(changed):
     ("changed", "check", "heading"), [(True, False, "changed"), (True, True, "would change"), (False, False, "nothing to change")]
 )
 def test_text_report_shows_the_outcome_and_escapes_control_characters(changed, check, heading):
-    done = result({"queue": "a\x1b[2J", "changed": changed, "paused": {"by": "alice"}, "ignored_by": []})
+    done = result({"queue": "a\x1b[2J", "changed": changed, "paused": {"by": "admin"}, "ignored_by": []})
 
     report = on_call.on_call_report({"shop": done}, plan("resume", queue="a", check=check))
 
-    assert report["output"].splitlines() == [f"shop: {heading}", "queue:      a\N{REPLACEMENT CHARACTER}[2J", "paused by:  alice"]
+    assert report["output"].splitlines() == [f"shop: {heading}", "queue:      a\N{REPLACEMENT CHARACTER}[2J", "paused by:  admin"]
 
 
 def test_text_report_shows_warnings_but_no_progress():

@@ -123,12 +123,12 @@ def test_a_site_in_order_is_a_table_without_problems() -> None:
 
 @pytest.mark.parametrize(("consumers", "suffix"), [(0, ""), (1, " (its consumers ignore the pause)")])
 def test_paused_queue_is_shown_but_is_not_a_problem(consumers: int, suffix: str) -> None:
-    pause = {"since": "2026-12-26T19:58:03+00:00", "by": "alice", "reason": "restore\x1b[2J"}
+    pause = {"since": "2026-12-26T19:58:03+00:00", "by": "admin", "reason": "restore\x1b[2J"}
     queue = {"name": "batch", "waiting": 3, "scheduled": 0, "consumers": consumers, "paused": pause}
     reading = queues() | {"stdout": json.dumps({"queues": [queue], "dead_letters": 0})}
     status = site_status({"app1": told([GOOD])}, ["app1"], ["app1"], [reading])
     assert status["problems"] == status["nonblocking_problems"] == []
-    shown = f"paused since 2026-12-26T19:58:03+00:00 by alice: restore\N{REPLACEMENT CHARACTER}[2J{suffix}"
+    shown = f"paused since 2026-12-26T19:58:03+00:00 by admin: restore\N{REPLACEMENT CHARACTER}[2J{suffix}"
     assert status_table(status, coloured=True).splitlines()[-2].endswith(shown)
 
 

@@ -25,7 +25,7 @@ from helpers.targets import on_redis_first, only_in_test_all
 
 __all__ = ["shop"]
 
-PAUSE = Pause(1_800_000_000.5, "alice", "restore")
+PAUSE = Pause(1_800_000_000.5, "admin", "restore")
 on_rabbitmq = pytest.mark.parametrize("shop", ["rabbitmq"], indirect=True)
 
 
@@ -44,7 +44,7 @@ def store(shop: Site) -> Iterator[PauseStore]:
 def test_first_pause_is_kept_until_it_is_removed(store: PauseStore) -> None:
     assert (store.get("default"), store.flagged(["default"])) == (None, set())
     store.add("default", PAUSE)
-    store.add("default", Pause(1_700_000_000, "bob", "other"))
+    store.add("default", Pause(1_700_000_000, "ops", "other"))
     # More often than the delivery limit of the task queues.
     assert {store.get("default") for _ in range(110)} == {PAUSE}
     assert store.flagged(["default", "other"]) == {"default"}
