@@ -115,6 +115,7 @@ def files(tmp_path_factory: pytest.TempPathFactory) -> set[str]:
 
 
 @pytest.mark.parametrize(("value", "expected"), [("soon", "refused"), (6379, "taken")])
+@only_in_test_all
 def test_outcome_distinguishes_refused_from_accepted_values(tmp_path, files, value, expected):
     assert outcome(site(tmp_path, HOSTS, **MAIN | {"redis_port": value}), "redis_port", files) == expected
 

@@ -34,6 +34,7 @@ def quick(monkeypatch: pytest.MonkeyPatch) -> None:
     borrow_pip(monkeypatch)
 
 
+@only_in_test_all
 def test_the_pins_of_the_application_are_installed_and_its_folder_too(site: Site) -> None:
     write(site.source, project("shop", "3.1", scripts='scripts = { shop = "shop_code:main" }\n') | {"src/deep/inner.py": "x = 2\n"})
     write(site.source, {"constraints.txt": "client==6.0\n"})
@@ -98,6 +99,7 @@ def test_hashes_are_asked_for_and_nothing_of_them_is_replaced(site: Site) -> Non
         ("2.0", ["built from source: native (requirements.txt:1).", "has no wheel", "celery_app_build_packages", "no compiler here"]),
     ],
 )
+@only_in_test_all
 def test_a_package_without_a_wheel_for_this_python(site: Site, version: str, told: list[str]) -> None:
     site.wheel("native", "1.0", tag="cp27-cp27m-win32")
     source = write(site.folder / "native-2.0", project("native", "2.0") | {"backend.py": "raise SystemExit('no compiler here')\n"})
@@ -183,6 +185,7 @@ def test_tokens_are_not_in_what_is_told() -> None:
 
 @pytest.mark.usefixtures("quick")
 @pytest.mark.parametrize("uv", ["", UV], ids=["pip", "uv"])
+@only_in_test_all
 def test_no_process_shows_the_login_of_a_repository_or_an_index(site: Site, monkeypatch: pytest.MonkeyPatch, uv: str) -> None:
     monkeypatch.delenv("PIP_NO_INDEX")
     monkeypatch.delenv("PIP_FIND_LINKS")

@@ -528,6 +528,7 @@ def run_module(tmp_path: Path, arguments: dict[str, Any], *options: str) -> tupl
     return completed.returncode, json.loads(completed.stdout.partition("=> ")[2]) | {"told": " ".join(completed.stderr.split())}
 
 
+@only_in_test_all
 def test_the_module_writes_the_archive_and_says_what_it_is(tmp_path: Path, source: Path, runtime: Path) -> None:
     (source / "requirements.txt").write_text("celery==5.7.0\nredis>=6\n")
     (source / "notes.md").write_text("x")
@@ -591,6 +592,7 @@ def test_one_run_at_a_time_packs(tmp_path: Path, source: Path, runtime: Path) ->
     ("argument", "value", "told"),
     [("requirements", "/no/such/pinned.txt", "/no/such/pinned.txt"), ("runtime", "/no/such/runtime", "/no/such/runtime")],
 )
+@only_in_test_all
 def test_the_module_says_what_is_missing(tmp_path: Path, source: Path, runtime: Path, argument: str, value: str, told: str) -> None:
     arguments = {"source": source, "requirements": source / "requirements.txt", "runtime": runtime, "dest": tmp_path / "cache"}
 
@@ -630,6 +632,7 @@ def test_the_module_says_that_the_source_is_missing(tmp_path: Path, runtime: Pat
         ("celery\n-c pins.txt\n", "requirements.txt:1: celery has no hash, but pins.txt:1 requires hashes"),
     ],
 )
+@only_in_test_all
 def test_what_cannot_be_deployed_is_refused_before_any_host_is_asked(
     tmp_path: Path, source: Path, runtime: Path, requirements: str, told: str
 ) -> None:

@@ -127,6 +127,7 @@ def test_an_inventory_that_is_filled_in_goes_on_to_its_hosts(inventory: Path) ->
     assert "UNREACHABLE" in output
 
 
+@only_in_test_all
 def test_examples_are_found_however_deep_and_no_secret_is_shown(inventory: Path) -> None:
     shutil.move(inventory / "hosts.yml", inventory / "hosts.ini")
     (inventory / "hosts.ini").write_text("[redis]\ntwo.example.org\nthree ansible_host=203.0.113.3\n")

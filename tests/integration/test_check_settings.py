@@ -485,6 +485,7 @@ def test_a_bad_secret_stops_the_run(judge: Judge, value: str | None, what: str) 
     assert "at least 24 characters" in problem.allowed
 
 
+@only_in_test_all
 def test_many_mistakes_are_told_at_once(judge: Judge) -> None:
     expected = [
         ("redis_bindd", "Did you mean redis_bind?"),
@@ -604,6 +605,7 @@ def test_three_redis_hosts_with_three_sentinels_pass(judge: Judge) -> None:
         ),
     ],
 )
+@only_in_test_all
 def test_sentinels_that_cannot_decide_stop_the_run(
     judge: Judge, sentinels: tuple[str, ...], settings: dict[str, Any], variable: str, what: str, file: str, allowed: str
 ) -> None:
@@ -660,6 +662,7 @@ def test_a_mistake_of_one_host_names_its_file(judge: Judge) -> None:
     ]
 
 
+@only_in_test_all
 def test_a_rule_shows_no_secret(judge: Judge) -> None:
     secret = "{{ vault_redis_requirepass }}"
     result = judge(
@@ -819,6 +822,7 @@ UNUSABLE = {
 
 
 @pytest.mark.parametrize("mistakes", UNUSABLE.values(), ids=UNUSABLE)
+@only_in_test_all
 def test_flower_that_cannot_work_stops_the_run(judge: Judge, mistakes: list[Mistake]) -> None:
     result = judge(MONITORED | together(mistakes), flower_hosts=("one",))
 

@@ -79,6 +79,7 @@ def test_tarball_has_the_product_and_no_test_inventory_or_secret(tarball):
     assert [name for name in names if re.search(r"(^|/)(tests|molecule|inventories|collections)(/|$)", name)] == []
 
 
+@only_in_test_all
 def test_init_creates_a_project_whose_messages_name_the_collections_commands(project):
     project.play("celery_platform.stack.init")
     vault = project.folder / "inventory/group_vars/all/vault.yml"

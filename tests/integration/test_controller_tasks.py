@@ -105,6 +105,7 @@ def test_the_controller_needs_no_sudo_where_the_hosts_do(site: Path) -> None:
     assert "sudo was asked" in output
 
 
+@only_in_test_all
 def test_nothing_shows_the_login_of_the_application_s_repository(site: Path) -> None:
     repository = site / "git/shop"
     repository.mkdir(parents=True)

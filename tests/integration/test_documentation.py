@@ -9,6 +9,7 @@ import sys
 from pathlib import Path
 
 from helpers import REPOSITORY
+from helpers.targets import only_in_test_all
 
 LINK = re.compile(r"\]\((?!https?:|mailto:)([^)#\s]*)(?:#([^)\s]+))?\)")
 HEADING = re.compile(r"^#+ (.+)$", re.MULTILINE)
@@ -33,6 +34,7 @@ def test_links_lead_somewhere() -> None:
     assert dead == []
 
 
+@only_in_test_all
 def test_a_labs_tests_start_as_the_page_says_without_the_virtual_environment_active() -> None:
     (line,) = re.findall(
         r"^\.venv/bin/pytest (--ansible-inventory.+)/test_\w+\.py$", (REPOSITORY / "docs/testing.md").read_text(), re.MULTILINE

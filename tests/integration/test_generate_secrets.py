@@ -143,6 +143,7 @@ def test_an_encrypted_file_stays_encrypted_with_its_vault_id(inventory: Path, en
         ("prod@first", ["--vault-password-file", "{}/second"], "None of the given vault passwords decrypts"),
     ],
 )
+@only_in_test_all
 def test_without_its_password_an_encrypted_file_is_left_as_it_is(inventory: Path, encrypted_with: str, given: list[str], told: str) -> None:
     vault(inventory).write_text(PRESENT)
     ansible_vault("encrypt", "--vault-id", encrypted_with, vault(inventory), folder=inventory.parent)
@@ -185,6 +186,7 @@ def test_a_new_file_is_encrypted_if_a_password_is_given(inventory: Path) -> None
     assert "vault_one" in ansible_vault("view", "--vault-id", "dev@second", vault(inventory), folder=inventory.parent)
 
 
+@only_in_test_all
 def test_values_that_are_encrypted_one_by_one_and_names_of_other_files_stay(inventory: Path) -> None:
     inline = ansible_vault("encrypt_string", "--vault-id", "prod@first", "--name", "vault_one", "x", folder=inventory.parent)
     vault(inventory).write_text(inline)

@@ -43,6 +43,7 @@ def said(folder: Path, vault: str, playbook: str, **environment: str) -> str:
 
 
 @pytest.mark.parametrize("mistake", MISTAKES)
+@only_in_test_all
 def test_a_mistake_in_a_vault_is_named_with_its_line_and_no_secret(tmp_path: Path, mistake: str) -> None:
     vault, line, problem = MISTAKES[mistake]
     output = said(tmp_path, vault, "playbooks/preflight.yml", ANSIBLE_CONFIG=str(REPOSITORY / "ansible.cfg"))

@@ -42,6 +42,7 @@ def start(site: Path, name: str, seconds: int, *options: str) -> subprocess.Pope
     return subprocess.Popen(command, env=os.environ | variables, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
 
 
+@only_in_test_all
 def test_one_run_at_a_time_changes_a_site(site: Path) -> None:
     with start(site, "long", 20) as long:
         wait_for("the first run", (site / "long").exists)
@@ -96,6 +97,7 @@ def test_one_command_runs_several_playbooks_and_sources(site):
 
 
 @pytest.mark.parametrize(("task", "locks"), [("import_role: {name: redis, rolespec_validate: false}", True), ("debug: ", False)])
+@only_in_test_all
 def test_own_playbook_takes_the_lock_only_if_it_uses_a_role_of_the_collection(site, task, locks):
     (site / "play.yml").write_text(f"- {{hosts: all, gather_facts: false, tasks: [{task}]}}")
     lock = os.open(site / "site", os.O_RDONLY)

@@ -18,6 +18,7 @@ import yaml
 from ansible.module_utils.common.arg_spec import ArgumentSpecValidator
 
 from helpers import REPOSITORY
+from helpers.targets import only_in_test_all
 
 COLLECTION = "celery_platform.stack"
 PLUGINS = REPOSITORY / "plugins"
@@ -76,6 +77,7 @@ def comparable(options: Mapping[str, Any]) -> dict[str, Any]:
 
 
 @pytest.mark.parametrize("kind", KINDS)
+@only_in_test_all
 def test_every_plugin_is_listed_with_a_summary(kind: str) -> None:
     listed = ansible_doc(kind, "--list", COLLECTION)
     assert set(listed) == defined(kind)

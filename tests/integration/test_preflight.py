@@ -728,6 +728,7 @@ def test_a_worker_may_have_a_weight(tmp_path: Path, weight: Any) -> None:
 
 
 @pytest.mark.parametrize("group", ["redis", "redis_sentinel", "rabbitmq", "celery_worker", "celery_beat", "prometheus", "lab"])
+@only_in_test_all
 def test_the_names_of_groups_are_fixed(tmp_path: Path, group: str) -> None:
     here = site(tmp_path, **{f"{group}_group": "cache"})
 

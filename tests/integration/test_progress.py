@@ -120,6 +120,7 @@ def failing(task: str) -> str:
         ("block: [{fail: {}}]\n      rescue: [{name: Break it, fail: {msg: rolled back}}]", ["rolled back"]),
     ],
 )
+@only_in_test_all
 def test_a_failure_names_host_task_message_and_the_log(tmp_path: Path, task: str, expected: list[str]) -> None:
     run = Run(tmp_path, failing(task))
     assert run.code == 2, run.shown

@@ -496,6 +496,7 @@ def test_each_user_is_refused_all_else(channel: Callable[..., Any]) -> None:
 
 
 @pytest.mark.usefixtures("sites")
+@only_in_test_all
 def test_monitoring_follows_all_applications_and_takes_tasks_of_none(channel: Callable[..., Any]) -> None:
     for vhost in ("orders", "other"):
         with closing(channel("flower", vhost)) as one:

@@ -9,9 +9,11 @@ from ansible_collections.celery_platform.stack.plugins.module_utils.redis_client
 from ansible_collections.celery_platform.stack.plugins.modules import redis_forget
 
 from helpers.sentinels import MASTER, Servers
+from helpers.targets import only_in_test_all
 from helpers.waiting import wait_for
 
 
+@only_in_test_all
 def test_what_is_gone_is_forgotten_and_what_runs_is_told(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(redis_forget, "DOWN_TIME", 3)
     with Servers(tmp_path) as servers:

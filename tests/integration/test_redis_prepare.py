@@ -21,6 +21,7 @@ from ansible_collections.celery_platform.stack.plugins.modules import redis_insp
 
 from helpers.preflight import SECRET, site
 from helpers.sites import free_port
+from helpers.targets import only_in_test_all
 
 HASH = hashlib.sha256(SECRET.encode()).hexdigest()
 DEFAULT = f"user default on #{HASH} ~* &* +@all\n"
@@ -145,6 +146,7 @@ def test_stale_append_only_file_does_not_replace_the_snapshot(host):
 
 
 @pytest.mark.parametrize(("rules", "keep"), [("~* +@all -flushall", True), ("~* +@all", False)])
+@only_in_test_all
 def test_restricted_or_unwanted_default_password_is_dropped(host, rules, keep):
     host.write(f"user default on >old {rules}")
     host.deploy(keep_default_login=keep)

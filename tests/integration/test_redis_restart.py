@@ -14,6 +14,7 @@ from ansible_collections.celery_platform.stack.plugins.modules import redis_rest
 
 from helpers.sentinels import MASTER, Servers
 from helpers.sites import free_port
+from helpers.targets import only_in_test_all
 from helpers.waiting import wait_for
 
 
@@ -50,6 +51,7 @@ def test_a_master_is_restarted_as_it_is_where_its_sentinels_are_still_to_come(tm
         assert not redis_restart.hand_over(redis_restart.client_of(arguments), arguments)
 
 
+@only_in_test_all
 def test_a_master_that_leaves_hands_over_to_a_replica_that_stays(tmp_path: Path) -> None:
     """Though Sentinel would rather choose the other one, which leaves, too."""
     with Servers(tmp_path) as servers:

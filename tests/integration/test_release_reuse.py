@@ -89,6 +89,7 @@ def test_code_change_needs_no_index_and_no_build_packages(site: Site, apt_instal
 
 
 @pytest.mark.parametrize("damage", ["interrupted", "modified", "removed", "truncated record", "earlier version"])
+@only_in_test_all
 def test_incomplete_or_changed_environment_is_not_reused(site: Site, damage: str) -> None:
     first = deploy(site, uv=UV)
     {

@@ -58,6 +58,7 @@ def upload(node: Node, path: str, files: dict[str, str]) -> None:
     node.host.check_output("echo %s | base64 -d > %s", base64.b64encode(buffer.getvalue()).decode(), path)
 
 
+@only_in_test_all
 def test_a_package_that_is_built_sees_no_secret_and_writes_nowhere_else(node: Node) -> None:
     release = "/opt/celery-test/spied"
     upload(node, "/root/spy.tar", FILES)

@@ -9,6 +9,7 @@ from collections.abc import Iterator
 import pytest
 
 from helpers.nodes import Node, wait_for
+from helpers.targets import only_in_test_all
 
 testinfra_hosts = ["ansible://celery_worker"]
 
@@ -63,6 +64,7 @@ def test_a_stuck_worker_is_restarted_by_the_watchdog(node: Node) -> None:
     assert node.celery_python("print(app.send_task('orders.tasks.batch_report', ('2026-11-20', 10)).get(timeout=30)['total'])") == "45"
 
 
+@only_in_test_all
 def test_nobody_is_restarted_while_the_broker_is_away(node: Node) -> None:
     """For three periods of the watchdog."""
     units = [*(f"celery-orders-worker@{name}" for name in ("critical", "default", "batch")), "celery-orders-beat"]

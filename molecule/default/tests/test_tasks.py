@@ -11,6 +11,7 @@ import pytest
 from celery import Celery
 
 from helpers.nodes import Node, wait_for
+from helpers.targets import only_in_test_all
 
 testinfra_hosts = ["ansible://celery_worker"]
 
@@ -105,6 +106,7 @@ def test_beat_stops_and_starts_without_touching_a_worker_and_keeps_its_schedule(
     assert workers() == before
 
 
+@only_in_test_all
 def test_logs_rotated_under_a_stream_of_tasks_lose_no_line(node: Node, orders: Celery) -> None:
     units = [f"celery-orders-worker@{name}" for name in ("critical", "default", "batch")]
     before = [node.show(unit, "MainPID", "NRestarts") for unit in units]

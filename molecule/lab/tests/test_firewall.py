@@ -212,6 +212,7 @@ def test_what_is_dropped_and_let_in_is_counted(lab: Lab, app: str) -> None:
     assert (count("not declared") > dropped, count("ssh") > let_in) == (True, True)
 
 
+@only_in_test_all
 def test_rules_that_shut_ssh_out_are_taken_back_and_the_run_fails(lab: Lab, app: str) -> None:
     node = lab.nodes[app]
     before = node.host.check_output(TABLE), node.host.file("/etc/nftables.d/celery_platform.nft").content_string
@@ -308,6 +309,7 @@ def test_settings_that_cannot_work_are_refused_before_a_host_is_touched(lab: Lab
     assert lab.nodes[app].host.check_output(TABLE) == before
 
 
+@only_in_test_all
 def test_after_a_reboot_the_kept_rules_are_there_before_any_service(lab: Lab, app: str) -> None:
     node = lab.nodes[app]
     before, booted = node.host.check_output(TABLE), node.host.check_output("stat -c %Y /proc/1")

@@ -167,6 +167,7 @@ def test_the_task_of_a_lost_process_is_named(shop: Site, webhook: Webhook) -> No
 
 
 @pytest.mark.parametrize("how", [pytest.param("silent", marks=only_in_test_all), "dripping"])
+@only_in_test_all
 def test_a_hanging_webhook_holds_up_neither_tasks_nor_the_end(shop: Site, webhook: Webhook, how: str) -> None:
     setattr(webhook, how, True)
     timed_out = "Cannot post alerts to the webhook (TimeoutError)"

@@ -98,6 +98,7 @@ def test_rabbitmq_takes_a_password_of_all_characters(
         assert connection.virtual_host == vhost
 
 
+@only_in_test_all
 def test_a_broker_of_others_is_verified_by_the_cas_of_the_system(tmp_path: Path) -> None:
     """As with managed Redis: no file of CAs is named. OpenSSL takes those of the system from SSL_CERT_FILE, if that is set."""
     site = Site(tmp_path)

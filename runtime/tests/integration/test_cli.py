@@ -13,7 +13,7 @@ import pytest
 
 from helpers.shop import SHOP, letter, shop, store_of
 from helpers.sites import Site, cli
-from helpers.targets import on_redis_first
+from helpers.targets import on_redis_first, only_in_test_all
 
 __all__ = ["shop"]
 
@@ -93,6 +93,7 @@ def test_bad_settings_are_told(site: Site) -> None:
 
 
 @on_redis_first("shop")
+@only_in_test_all
 def test_dead_letters_are_listed_shown_replayed_and_forgotten(shop: Site) -> None:
     store = store_of(shop.producer())
     store.add(letter("1", failed=time.time() - 7000, message="\x1b[2J[red]out of stock"))

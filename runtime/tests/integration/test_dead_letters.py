@@ -405,6 +405,7 @@ def answer(request, exc, traceback):
 
 
 @pytest.mark.parametrize("shop", ["redis"], indirect=True)
+@only_in_test_all
 def test_a_task_that_has_failed_or_is_retried_is_not_given_up(shop: Site) -> None:
     shop.write(SHOP + ENDS_OTHERWISE)
     shop.set(max_runs="1", soft_time_limit="1", time_limit="2", lease="6")
@@ -424,6 +425,7 @@ def test_a_task_that_has_failed_or_is_retried_is_not_given_up(shop: Site) -> Non
 
 
 @pytest.mark.parametrize("shop", ["redis"], indirect=True)
+@only_in_test_all
 def test_a_task_whose_worker_is_lost_after_it_failed_has_failed(shop: Site) -> None:
     shop.write(SHOP + ENDS_OTHERWISE)
     shop.set(max_runs="1", soft_time_limit="1", time_limit="2", lease="2")

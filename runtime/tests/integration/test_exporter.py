@@ -113,6 +113,7 @@ def test_it_tells_what_happens(sites: tuple[Site, Site]) -> None:
 
 
 @pytest.mark.parametrize("sites", ["redis"], indirect=True)
+@only_in_test_all
 def test_the_active_beat_tells_its_ticks_and_one_that_stands_by_does_not(sites: tuple[Site, Site], tmp_path: Path) -> None:
     shop, monitor = sites
     shop.write(f"{SHOP}\nfrom celery_platform._beat import ticks\nticks.EVENT_INTERVAL = 2\n")
@@ -249,6 +250,7 @@ def test_rabbitmq_may_restart_or_close_connections(
         metrics.wait_for(2, "celery_tasks_total", "default", "succeeded", "works")
 
 
+@only_in_test_all
 def test_a_stream_of_events_does_not_keep_heartbeats_from_rabbitmq(
     rabbitmq: tuple[str, Callable[..., str]], caplog: pytest.LogCaptureFixture
 ) -> None:

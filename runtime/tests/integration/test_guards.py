@@ -711,6 +711,7 @@ with channel.conn_or_acquire() as client, Mutex(client, channel.unacked_mutex_ke
 """
 
 
+@only_in_test_all
 def test_a_lock_that_a_killed_worker_holds_does_not_keep_its_messages(redis_url: str) -> None:
     ours = celery_config(settings(broker_url=redis_url, soft_time_limit=1, time_limit=2, visibility_timeout=3))
     ours = ours["broker_transport_options"]

@@ -73,6 +73,7 @@ def test_a_hard_limit_below_the_soft_one_holds(site: Site, redis_url: str) -> No
             bare.kill()
 
 
+@only_in_test_all
 def test_a_limit_holds_after_the_broker_was_lost(site: Site, redis_url: str) -> None:
     site.write(SHOP)
     site.environment["BARE"] = redis_url

@@ -163,6 +163,7 @@ def test_rotation_loses_no_line(shop: Site) -> None:
     assert shop.log().count("-end\n") == 1500
 
 
+@only_in_test_all
 def test_a_file_is_set_aside_when_it_is_too_large(shop: Site) -> None:
     shop.set(soft_time_limit="100", time_limit="200")
     shop.write(SHOP + "\nfrom celery_platform._observability.logs import handlers\nhandlers.MAX_FILE_SIZE = 100_000\n")

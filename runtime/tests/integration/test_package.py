@@ -13,6 +13,7 @@ import pytest
 import celery_platform
 from helpers import REPOSITORY
 from helpers.sites import Site
+from helpers.targets import only_in_test_all
 
 RUNTIME = REPOSITORY / "runtime"
 USE = """
@@ -28,6 +29,7 @@ except celery_platform.BadSettings as error:
 """
 
 
+@only_in_test_all
 def test_it_works_where_nothing_else_is_installed(tmp_path: Path) -> None:
     uv, python = Path(sys.executable).with_name("uv"), tmp_path / "venv/bin/python"
     # The wheel is built from the source distribution.

@@ -163,6 +163,7 @@ def test_processes_that_are_forked_and_threads_send(shop: Site) -> None:
     assert shown == "[0, 0, 0] 2\n"
 
 
+@only_in_test_all
 def test_requests_that_come_while_another_one_reads_the_settings_reach_the_broker(site: Site, redis_url: str) -> None:
     """Before and after Celery shows the application's own, with which connections would lead elsewhere for as long as the process lives."""
     site.write(TASKS)
@@ -301,6 +302,7 @@ def test_a_broker_that_is_away_is_an_error_in_time(site: Site, broker: str) -> N
     assert float(seconds) >= 2
 
 
+@only_in_test_all
 def test_who_waits_for_a_result_waits_through_a_failover(site: Site, tmp_path: Path) -> None:
     site.write(TASKS)
     with Servers(tmp_path) as servers, ThreadPoolExecutor() as pool:

@@ -462,6 +462,7 @@ def test_an_acknowledgement_waits_until_a_full_disk_has_room(tmp_path: Path, mon
 
 
 @pytest.mark.parametrize("connected", [True, False])
+@only_in_test_all
 def test_no_event_waits_for_a_broker_that_is_gone(shop: Site, servers: Servers, connected: bool) -> None:
     """It would keep its worker from stopping when it is told to."""
     port = servers.redis()
@@ -480,6 +481,7 @@ def test_no_event_waits_for_a_broker_that_is_gone(shop: Site, servers: Servers, 
         assert len(events._outbound_buffer) == 1
 
 
+@only_in_test_all
 def test_a_worker_outlives_a_redis_that_is_busy_with_a_script(shop: Site, server: redis.Redis) -> None:
     shop.set(soft_time_limit="10", time_limit="20")
     server.config_set("busy-reply-threshold", 1)
@@ -651,6 +653,7 @@ def test_remote_control_answers_and_leaves_nothing(shop: Site, server: redis.Red
 
 
 @pytest.mark.parametrize("loop", [True, False])
+@only_in_test_all
 def test_a_half_open_connection_is_dropped(
     servers: Servers, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch, loop: bool
 ) -> None:

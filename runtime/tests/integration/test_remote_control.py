@@ -254,6 +254,7 @@ def test_no_event_and_no_command_ends_a_service(sites: tuple[Site, Site], count:
 
 
 @pytest.mark.parametrize("sites", ["redis"], indirect=True)
+@only_in_test_all
 def test_flower_shows_workers_whatever_another_one_answers(sites: tuple[Site, Site]) -> None:
     shop, monitor = sites
     monitor.environment["FLOWER_UNAUTHENTICATED_API"] = "true"

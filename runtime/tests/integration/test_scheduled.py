@@ -122,6 +122,7 @@ def test_a_countdown_that_is_sent_to_workers_of_others_waits_there(site: Site, r
     server.flushdb()
 
 
+@only_in_test_all
 def test_a_uuid_is_an_id(site: Site, redis_url: str) -> None:
     site.write(SHOP)
     site.set(broker_url=f"{redis_url}/0", queues='["default"]', key_prefix="shop:")
@@ -130,6 +131,7 @@ def test_a_uuid_is_an_id(site: Site, redis_url: str) -> None:
         wait_for("the task", lambda: ran(site), why=site.log)
 
 
+@only_in_test_all
 def test_workers_with_kombus_transport_have_them_too(site: Site, redis_url: str) -> None:
     site.write(SHOP)
     site.set(broker_url=f"{redis_url}/0", queues='["default"]', key_prefix="shop:")

@@ -127,6 +127,7 @@ def load(**_):
 """
 
 
+@only_in_test_all
 def test_children_that_start_slowly_are_waited_for(site: Site, redis_url: str) -> None:
     """Celery gives them 4 seconds."""
     site.write(SLOW)
@@ -140,6 +141,7 @@ def test_children_that_start_slowly_are_waited_for(site: Site, redis_url: str) -
 
 
 @pytest.mark.parametrize("stuck", ["no child comes up", "the child is stopped"])
+@only_in_test_all
 def test_a_worker_whose_children_do_not_work_is_not_alive(systemd_site: tuple[Site, Manager], stuck: str) -> None:
     site, manager = systemd_site
     site.write(SLOW)
