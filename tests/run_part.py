@@ -55,7 +55,7 @@ def run(name: str) -> int:
     stamp.unlink(missing_ok=True)
     environment = os.environ | {"TEST_ALL": "yes", "PATH": f"{CHECKOUT / '.venv/bin'}:{os.environ['PATH']}"}
     started = time.monotonic()
-    status = subprocess.run(["sh", "-c", part["command"]], cwd=CHECKOUT, env=environment).returncode
+    status = subprocess.run(["bash", "-c", part["command"]], cwd=CHECKOUT, env=environment).returncode
     print(f"== Part {name} {'failed' if status else 'passed'} in {(time.monotonic() - started) / 60:.1f} min")
     if not status:
         stamp.parent.mkdir(parents=True, exist_ok=True)
