@@ -261,3 +261,9 @@ def restarted_senders(node: Node) -> Iterator[list[dict[str, Any]]]:
             sending.wait(180)
         told.seek(0)
         tasks += [task for line in told for task in json.loads(line)]
+
+
+def nothing_went_wrong(report: Report) -> bool:
+    """Tell whether all tasks were taken at once, ran, and have a result."""
+    assert (report.refused, report.lost, report.without_result, report.failed) == ([], [], [], [])
+    return report.acknowledged > 100

@@ -6,7 +6,6 @@ import json
 import re
 import subprocess
 from collections.abc import Iterator
-from pathlib import Path
 from typing import Any
 
 import pytest
@@ -14,9 +13,9 @@ import redis
 
 from helpers import web as servers
 from helpers.cluster import PASSWORDS, REDIS, SENTINEL, Cluster
-from helpers.drills import RECOVERY, Report, Stream
+from helpers.drills import RECOVERY, Stream, nothing_went_wrong
 from helpers.flower_client import Flower
-from helpers.nodes import Node, wait_for, with_groups
+from helpers.nodes import Node, wait_for
 from helpers.targets import only_in_drills, only_in_test_all, redis_broker_in_test_all
 
 testinfra_hosts = ["ansible://app1"]
@@ -36,12 +35,6 @@ def failed_over(cluster: Cluster) -> dict[str, Any]:
         after = wait_for("another master", lambda: (name := cluster.master()) != before and name, seconds=60)
         stream.goes_on()
         return {"before": before, "after": after, "report": stream.report()}
-
-
-def nothing_went_wrong(report: Report) -> bool:
-    """Tell whether all tasks were taken at once, ran, and have a result."""
-    assert (report.refused, report.lost, report.without_result, report.failed) == ([], [], [], [])
-    return report.acknowledged > 100
 
 
 def test_tasks_flow_on_when_the_master_is_killed(failed_over: dict[str, Any]) -> None:
@@ -129,32 +122,6 @@ def test_a_host_that_is_down_is_left_out_and_one_that_was_rebuilt_joins_the_mast
     assert {cluster.client(name, SENTINEL).sentinel_master("celery")["num-other-sentinels"] for name in cluster.nodes} == {2}
     assert cluster.application.converge(ONLY_REDIS, *wanted)["changed"] == []
     cluster.application.converge(ONLY_REDIS)
-
-
-@only_in_test_all
-@pytest.mark.parametrize("come", [["app2"], ["app1", "app2"]])
-def test_hosts_that_leave_the_groups_hand_over_and_are_forgotten(cluster: Cluster, tmp_path: Path, come: list[str]) -> None:
-    """The master first; as many come as leave."""
-    cluster.replicas_follow(2)
-    leave = sorted(cluster.nodes, key=lambda name: name != cluster.master())[: len(come)]
-    stay = [name for name in cluster.nodes if name not in leave]
-    hosts = [*stay, *come]
-    moved = with_groups(cluster.application.inventory, tmp_path / "moved", redis=hosts, redis_sentinel=hosts)
-    try:
-        with Stream(cluster.application, cluster.workers, results=True) as stream:
-            cluster.host(moved, "app1").converge()
-            stream.goes_on()
-            assert nothing_went_wrong(stream.report())
-        for name in leave:
-            assert not any(cluster.nodes[name].host.service(unit).is_running for unit in ("redis-server", "redis-sentinel"))
-            assert 'comment "redis"' not in cluster.nodes[name].host.check_output("nft list table inet celery_platform")
-        for name in stay:
-            state = cluster.client(name, SENTINEL).sentinel_master("celery")
-            assert (state["num-slaves"], state["num-other-sentinels"]) == (2, 2)
-    finally:
-        cluster.application.converge()
-    cluster.replicas_follow(2)
-    assert cluster.application.converge()["changed"] == []
 
 
 @only_in_drills
