@@ -264,6 +264,6 @@ def restarted_senders(node: Node) -> Iterator[list[dict[str, Any]]]:
 
 
 def nothing_went_wrong(report: Report) -> bool:
-    """Tell whether all tasks were taken at once, ran, and have a result."""
+    """Assert that every task was accepted, ran and has a result. Return whether more than 100 were sent."""
     assert (report.refused, report.lost, report.without_result, report.failed) == ([], [], [], [])
     return report.acknowledged > 100
