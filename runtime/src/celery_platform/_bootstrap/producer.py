@@ -111,7 +111,7 @@ def with_producer_defaults(settings: Settings) -> Settings:
 
 
 def retry_result_backend(app: Celery, seconds: float) -> None:
-    """Retry for `seconds` while the Redis result backend is unavailable, both to wait for a result and to subscribe when sending a task."""
+    """Retry for `seconds` while the Redis result backend is unavailable, when subscribing to a result. Reads are not retried."""
     options = app.conf.result_backend_transport_options
     if options.get("retry_policy") == RESULT_RETRY_POLICY:
         app.conf.result_backend_transport_options = options | {"retry_policy": RECONNECT_BACKOFF | {"timeout": seconds}}
