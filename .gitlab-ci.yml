@@ -11,6 +11,10 @@ test:
   extends: .job
   script: [.ci/run]
 
+lab:
+  extends: .job
+  script: [make test-lab]
+
 list-parts:
   extends: [.job, .nightly]
   stage: build

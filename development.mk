@@ -15,7 +15,7 @@ check: $(VENV)/test ## Run the unit tests and the Python linters (no root, about
 TWO_AT_A_TIME = $(MAKE) --no-print-directory --jobs=2 --output-sync=target --old-file=packages
 test: ## Run what CI runs
 	@$(MAKE) --no-print-directory --jobs=2 packages
-	@$(TWO_AT_A_TIME) scenario-lab-trixie unit scenario-default-bookworm lint
+	@$(TWO_AT_A_TIME) unit scenario-default-bookworm scenario-single_host-trixie lint
 
 # Tests start Python thousands of times. Many CI images set this variable, which would recompile the sources each time.
 check test unit coverage molecule drills: export PYTHONDONTWRITEBYTECODE :=

@@ -9,3 +9,7 @@ jobs:
     uses: ./.github/workflows/job.yml
     with:
       command: .ci/run
+  lab:
+    uses: ./.github/workflows/job.yml
+    with:
+      command: make test-lab

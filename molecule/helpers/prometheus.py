@@ -9,18 +9,17 @@ import urllib.parse
 import urllib.request
 from typing import Any
 
-from helpers.cluster import Cluster
 from helpers.nodes import Node
 
 
 class Prometheus:
     """The Prometheus on a monitoring host."""
 
-    def __init__(self, cluster: Cluster, node: Node) -> None:
+    def __init__(self, node: Node) -> None:
         self.address = f"https://{node.address}/prometheus/"
-        password = cluster.secrets["vault_monitoring_proxy_password"]
+        password = node.secrets["vault_monitoring_proxy_password"]
         self.login = "Basic " + base64.b64encode(f"operator:{password}".encode()).decode()
-        self.context = ssl.create_default_context(cafile=str(cluster.authority))
+        self.context = ssl.create_default_context(cafile=node.inventory / "pki/ca.crt")
 
     def get(self, path: str, **parameters: str) -> bytes:
         """Return a page."""

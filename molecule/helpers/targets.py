@@ -13,7 +13,7 @@ ALL = FULL or bool(os.environ.get("TEST_ALL"))
 
 only_in_drills = pytest.mark.drill
 only_in_test_all = pytest.mark.slow
-#: For lab modules whose `make test` cases also hold with Redis as the result backend. Switching the broker takes minutes.
+#: For lab modules whose quick cases also hold with Redis as the result backend. Switching the broker takes minutes.
 redis_broker_in_test_all = [pytest.mark.broker("redis")] if ALL else []
 
 

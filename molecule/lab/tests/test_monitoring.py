@@ -19,7 +19,7 @@ from helpers.rabbit import SERVICE, RabbitCluster
 from helpers.targets import only_in_drills, only_in_test_all
 
 testinfra_hosts = ["ansible://ops1"]
-pytestmark = [pytest.mark.lab_security, pytest.mark.broker("rabbitmq")]
+pytestmark = [pytest.mark.lab_monitoring, pytest.mark.broker("rabbitmq")]
 
 FILES = "/etc/ssl/celery-platform"
 
@@ -43,9 +43,9 @@ http.server.HTTPServer(("127.0.0.1", 9999), Receiver).serve_forever()
 
 
 @pytest.fixture(scope="module")
-def prometheus(cluster: Cluster, node: Node) -> Prometheus:
+def prometheus(node: Node) -> Prometheus:
     """Return the site's Prometheus, once it has looked at all its targets."""
-    found = Prometheus(cluster, node)
+    found = Prometheus(node)
     wait_for("a look at all targets", lambda: found.query('up{job="certificates"}'), seconds=120, every=2)
     return found
 

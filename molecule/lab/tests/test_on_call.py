@@ -40,8 +40,8 @@ ENTRY = "expire-carts"
 
 
 @pytest.fixture(scope="module")
-def prometheus(cluster: Cluster, node: Node) -> Prometheus:
-    return Prometheus(cluster, node)
+def prometheus(node: Node) -> Prometheus:
+    return Prometheus(node)
 
 
 @pytest.fixture(scope="module", autouse=True)
