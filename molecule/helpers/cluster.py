@@ -155,7 +155,8 @@ class Cluster:
             except redis.ConnectionError:
                 return ""
 
-        return str(wait_for("Sentinels that agree on a master", agreed, seconds=60))
+        # Each poll opens four TLS connections. Polling faster would starve the services that are reconnecting.
+        return str(wait_for("Sentinels that agree on a master", agreed, seconds=60, every=1))
 
     def replicas_follow(self, count: int = 2) -> None:
         """Wait until the master has so many replicas that are in touch."""
@@ -163,6 +164,7 @@ class Cluster:
             f"{count} replicas",
             lambda: [r["state"] for r in self._replicas()] == ["online"] * count,
             seconds=90,
+            every=1,
         )
 
     def _replicas(self) -> list[dict[str, Any]]:

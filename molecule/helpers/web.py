@@ -31,7 +31,7 @@ ExecStart=/srv/web/venv/bin/{command}
 WantedBy=multi-user.target
 """
 
-#: Seconds: the examples' result timeout plus the publish timeout. Only drills check it, because requests queue up on a busy machine.
+#: Seconds: the result timeout plus the publish timeout. Only drills check it, because reconnecting over TLS is slow on a busy machine.
 LONGEST = 30
 
 #: Asks each server at a steady rate, whether or not earlier requests were answered, until its standard input ends. Each line is one
@@ -153,8 +153,8 @@ def send_through(name: str, node: Node, fault: Callable[[], None], well: Callabl
     with (REPOSITORY / ".lab/drills.txt").open("a") as table:
         table.write(summary(name, told))
     assert [one for one in told if one["error"] and not (one["time"] + one["took"] > begun and one["time"] < over)] == []
-    # During the fault a server may report an error, but it must answer, and never with the result of another request.
-    assert {one["error"] for one in told} <= {"", "status 500"}, summary(name, told)
+    # During the fault a request may fail, or gunicorn may end it. It must not hang or get the result of another request.
+    assert {one["error"].partition("(")[0] for one in told} <= {"", "status 500", "RemoteDisconnected"}, summary(name, told)
     if FULL:
         assert max(one["took"] for one in told) < LONGEST, summary(name, told)
     assert processes(node) == before

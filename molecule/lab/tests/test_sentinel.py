@@ -67,7 +67,7 @@ def test_web_servers_send_on_when_the_master_is_killed(cluster: Cluster, web: No
 
     def kill() -> None:
         cluster.nodes[before].host.check_output("systemctl kill --signal=KILL redis-server")
-        wait_for("another master", lambda: cluster.master() not in ("", before), seconds=60)
+        wait_for("another master", lambda: cluster.master() not in ("", before), seconds=60, every=1)
 
     servers.send_through("Redis, master killed", web, kill, cluster.replicas_follow)
 
