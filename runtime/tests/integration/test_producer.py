@@ -302,7 +302,6 @@ def test_a_broker_that_is_away_is_an_error_in_time(site: Site, broker: str) -> N
     assert float(seconds) >= 2
 
 
-@only_in_test_all
 def test_who_waits_for_a_result_waits_through_a_failover(site: Site, tmp_path: Path) -> None:
     site.write(TASKS)
     with Servers(tmp_path) as servers, ThreadPoolExecutor() as pool:
