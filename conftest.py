@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Iterator
 
 import pytest
@@ -28,6 +29,12 @@ def _restore_current_app() -> Iterator[None]:
 
 def pytest_configure(config: pytest.Config) -> None:
     config.option.markexpr = config.option.markexpr or default_selection()
+    # The plugin loader must be initialised before this import.
+    from ansible_collections.celery_platform.stack.plugins.plugin_utils.controller import JOB_MARKERS
+
+    # Playbooks behave differently in a CI job. Tests of that behaviour set a marker themselves.
+    for name in JOB_MARKERS:
+        os.environ.pop(name, None)
 
 
 # pytest evaluates `-m` in the same hook, so the markers must be added first.

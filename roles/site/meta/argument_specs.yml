@@ -34,6 +34,11 @@ argument_specs:
         type: list
         elements: str
         default: []
+      site_disposable_controller:
+        description: >-
+          Whether the controller loses its files after the run. New secrets, CA keys and backups must then be saved elsewhere before hosts
+          rely on them. True by default in a CI or AWX job.
+        type: bool
       site_previous_secrets:
         description: >-
           Maps each new password to the password that it replaces during a rotation. C(make rotate) adds this variable to the vault and

@@ -8,6 +8,8 @@ site_takeover: []
 site_keep_release: false
 # Applications whose stored data a run may make unreachable or unreadable. Set it for one run.
 site_abandon_data: []
+# Whether the controller loses its files after the run, as a CI or AWX job does.
+site_disposable_controller: "{{ lookup('celery_platform.stack._runs_in_job') }}"
 # While passwords are rotated, the one before each new one, by the new one: `make rotate` writes it into the vault, and removes it.
 site_previous_secrets: {}
 # The roles of a host in the order in which they are judged, by its groups. An alias has only those of its application.
