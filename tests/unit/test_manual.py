@@ -98,3 +98,16 @@ def test_testing_page_names_existing_tests() -> None:
     assert len(paths) > 30
 
     assert [path for path in paths if not (REPOSITORY / path).exists()] == []
+
+
+def test_runbook_commands_name_their_environment() -> None:
+    """Without ENV=, a command that is copied during an incident would act on the quickstart inventory."""
+    commands = [
+        (page.name, command)
+        for page in [*DOCS.glob("runbooks/*.md"), DOCS / "on-call.md"]
+        for block, inline in re.findall(r"```(.*?)```|`([^`]+)`", page.read_text(), re.DOTALL)
+        for command in re.findall(r"\b(?:make|ansible-playbook) [^#;&\n]+", block or " ".join(inline.split()))
+    ]
+    assert len(commands) > 100
+
+    assert [(page, command) for page, command in commands if not re.search(r" (ENV=|INVENTORY=|-i )\S", command)] == []
