@@ -199,6 +199,14 @@ def _alerts() -> set[str]:
     return set(re.findall(r"(?m)^\s*- alert: (\w+)", _source()))
 
 
+def public_plugins() -> list[tuple[str, str]]:
+    """Return the kind and name of each plugin. A name that starts with an underscore is private, and omitted."""
+    found = [(kind, file.stem) for directory, kind in PLUGINS.items() for file in _files(f"plugins/{directory}/*.py")]
+    for file in _files("plugins/filter/*.py"):
+        found += [("filter", name) for name in runpy.run_path(str(file))["FilterModule"]().filters()]
+    return [(kind, name) for kind, name in found if not name.startswith("_")]
+
+
 def names() -> Iterator[tuple[str, str]]:
     """Yield the kind and name of each part of the interface of the tree in the current directory."""
     yield from _variables()
@@ -210,9 +218,7 @@ def names() -> Iterator[tuple[str, str]]:
     yield from (("playbook", str(file)) for file in _playbooks())
     yield from (("role", path.name) for path in Path("roles").iterdir())
     yield from (("role", f"{role} {name}") for role, name, _ in _specs() if has_role(f"{role} {name}"))
-    yield from ((kind, file.stem) for directory, kind in PLUGINS.items() for file in _files(f"plugins/{directory}/*.py"))
-    for file in _files("plugins/filter/*.py"):
-        yield from (("filter", name) for name in runpy.run_path(str(file))["FilterModule"]().filters())
+    yield from public_plugins()
     yield from (("alert", name) for name in _alerts())
     yield from (("host-metric", name) for name in _words() if name.startswith("celery_host_"))
 

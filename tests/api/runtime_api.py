@@ -13,6 +13,7 @@ import inspect
 import json
 import os
 import pkgutil
+import re
 import tempfile
 import typing
 from collections.abc import Iterator
@@ -43,7 +44,7 @@ def _resolve(name: str) -> Any:
 def _settings() -> Iterator[tuple[str, str]]:
     defaults = _resolve("settings:load_settings")()
     for name, kind in typing.get_type_hints(type(defaults)).items():
-        if name.startswith(("_", "model_")) or name == "given":
+        if name.startswith(("_", "model_")) or name in ("given", "own"):
             continue
         if "SecretStr" in str(kind):
             yield "credential", name
@@ -145,6 +146,10 @@ def _metrics() -> set[str]:
     for metric in registry.collect():
         name = metric.name + ("_total" if metric.type == "counter" else "")
         found |= {name, *(f"{name} {label}" for sample in metric.samples for label in sample.labels)}
+    # The other collectors are private. Their metrics are in this page, which is generated from a scrape.
+    for page in Path("docs").glob("metrics.md"):
+        for name, labels in re.findall(r"(?m)^\| `(celery_\w+)` \| \w+ \|([^|]*)\|", page.read_text()):
+            found |= {name, *(f"{name} {label}" for label in re.findall(r"\w+", labels))}
     return found
 
 

@@ -77,3 +77,14 @@ def test_every_kind_of_check_can_fail(missing):
 
 def test_exceptions_are_still_needed(missing):
     assert EXCEPTIONS - missing == set()
+
+
+def test_plugins_with_a_leading_underscore_are_not_recorded(tmp_path):
+    files = {f"{directory}/{name}.py": "" for directory in ("modules", "action", "lookup") for name in ("public", "_private")}
+    files["filter/index.py"] = "class FilterModule:\n    def filters(self): return {'public': str, '_private': str}"
+    for name, text in files.items():
+        (tmp_path / "plugins" / name).parent.mkdir(parents=True, exist_ok=True)
+        (tmp_path / "plugins" / name).write_text(text)
+    code = f"import sys; sys.path.insert(0, {str(API)!r}); import ansible_api; print(sorted(set(ansible_api.public_plugins())))"
+    shown = subprocess.check_output([sys.executable, "-c", code], cwd=tmp_path, text=True)
+    assert shown.strip() == str([("filter", "public"), ("lookup", "public"), ("module", "public")])
