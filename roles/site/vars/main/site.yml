@@ -24,6 +24,8 @@ __site_roles:
 # Groups of this project that the firewall's settings may name: a site need not have them all.
 site_groups: [redis, redis_sentinel, rabbitmq, celery_worker, celery_beat, celery_producer, celery_flower, monitoring]
 site_assigned_hosts: "{{ groups | celery_platform.stack.assigned_hosts }}"
+# The environment's directory, name, path and siblings on the controller.
+__site_environment: "{{ lookup('celery_platform.stack._environment') }}"
 # False in the user's own play (playbooks/lookup_plugins), where a role must do the steps that other plays of site.yml would do.
 site_in_own_playbook: "{{ __site_playbook is defined }}"
 
