@@ -20,7 +20,7 @@ from typing import Any
 from ansible.utils.display import Display
 
 from ..module_utils import audit_log
-from . import run_record, run_state
+from . import remote_shell, run_record, run_state
 
 RENEWALS_PER_LEASE = 8
 #: Seconds after which a command on the host counts as failed.
@@ -116,7 +116,7 @@ class Keeper:
         """Run a script on the host, and return `held` or `gone`; '' if it failed."""
         signal.alarm(COMMAND_SECONDS)
         try:
-            result = self.action._low_level_execute_command(script)
+            result = remote_shell.run(self.action, script)
         # Each connection plugin has its own exceptions.
         except (Exception, _Timeout):
             return ""
