@@ -140,11 +140,16 @@ def test_partial_run_keeps_other_cells_and_never_pairs_across_runs(tmp_path: Pat
     assert results.ratio("redis-1ms-16", "rq", "celery", "rate") == Spread(0.5, 0.5, 0.5, 1)
 
 
-def test_targets_require_a_high_rate_and_low_memory(tmp_path: Path) -> None:
-    targets = report.tables(add_run(tmp_path / "results.json", "first", platform=[400, 600], celery=[100, 100]))["targets"]
-    assert "| Plain Celery | 5.00 (4.00 to 6.00) | 4 or more | yes |" in targets
-    assert "| Plain Celery | 5.00 (4.00 to 6.00) | 0.5 or less | no |" in targets
-    assert "| Taskiq | not measured | 1 or more |  |" in targets
+def test_tables_compare_measured_contenders_with_the_baseline(tmp_path: Path) -> None:
+    results = add_run(tmp_path / "results.json", "first", platform=[400, 600], celery=[100, 100])
+    for contender, rate in {"platform": 200, "platform-tls": 150}.items():
+        results.add(Sample("first", 0, "redis-settings", contender, {"rate": rate}))
+
+    tables = report.tables(results)
+
+    assert "| Redis, 1 ms, 16 processes | Celery Platform | 500 | 5.00 (4.00 to 6.00) |" in tables["throughput"]
+    assert tables["settings"].splitlines()[2:] == ["| Redis, loopback, 2 processes | TLS | 0.75 (one round) |"]
+    assert tables["latency"] == "Not measured."
 
 
 def test_report_changes_only_the_text_between_markers() -> None:
