@@ -26,6 +26,7 @@ nav:
   - How-to guides:
       - docs/installation.md
       - docs/application.md
+      - docs/local-testing.md
       - docs/migration.md
       - docs/existing-hosts.md
       - docs/managed-brokers.md
@@ -44,6 +45,7 @@ nav:
       - docs/promises.md
       - Roles: [roles/*/README.md]
       - Runtime package: runtime/README.md
+      - docs/public-interface.md
       - docs/glossary.md
       - CHANGELOG.md
   - Explanation:

@@ -8,7 +8,10 @@ import subprocess
 import sys
 from pathlib import Path
 
+import yaml
+
 from helpers import REPOSITORY
+from helpers.preflight import MAIN, PROBE, SECRET, Site
 from helpers.targets import only_in_test_all
 
 LINK = re.compile(r"\]\((?!https?:|mailto:)([^)#\s]*)(?:#([^)\s]+))?\)")
@@ -32,6 +35,18 @@ def test_links_lead_somewhere() -> None:
         if not there.exists() or (anchor and anchor not in anchors(there)):
             dead.append(f"{page.relative_to(REPOSITORY)}: {target}#{anchor}")
     assert dead == []
+
+
+def test_readme_inventory_passes_preflight(tmp_path: Path) -> None:
+    blocks = re.findall(r"```yaml\n# inventories/shop/(\S+)\n(.*?)```", (REPOSITORY / "README.md").read_text(), re.DOTALL)
+    files = {name: yaml.safe_load(text) for name, text in blocks}
+    files["group_vars/all/main.yml"] |= {"celery_app_source": MAIN["celery_app_source"], "__common_probe": PROBE}
+    secrets = yaml.safe_load((REPOSITORY / "inventories/quickstart/group_vars/all/vault.yml.example").read_text())
+    files["group_vars/all/vault.yml"] = {name: f"{SECRET}{number}" for number, name in enumerate(secrets)}
+    site = Site(tmp_path, {}, files)
+
+    assert {"redis", "celery_worker", "celery_beat"} <= set(site.value("site_roles", "shop1"))
+    assert site.judge_hosts() == []
 
 
 @only_in_test_all
