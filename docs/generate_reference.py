@@ -113,7 +113,8 @@ def command_sections(command: click.Command, context: click.Context, level: int)
 def subcommand_sections(group: click.Group, parent: click.Context, level: int) -> Iterator[str]:
     """Yield the Markdown blocks for a group's commands, in alphabetical order."""
     for name, command in sorted(group.commands.items()):
-        yield from command_sections(command, click.Context(command, parent, name, **command.context_settings), level)
+        if not command.hidden:
+            yield from command_sections(command, click.Context(command, parent, name, **command.context_settings), level)
 
 
 def cli_page() -> str:

@@ -61,21 +61,6 @@ IsOwn = fun(VHost, Name) ->
  end || VHost <- rabbit_vhost:list_names(), %(vhosts)s, Queue <- rabbit_amqqueue:list(VHost),
         Name <- [element(4, amqqueue:get_name(Queue))], amqqueue:get_type(Queue) =:= rabbit_quorum_queue, IsOwn(VHost, Name)],
 done."""
-#: Counts the messages of a RabbitMQ that the inventory does not manage. It runs in the deployed release, as the application's user.
-COUNT_SCRIPT = """
-import json, sys
-from celery_platform.worker import app
-counts = {}
-with app.connection_for_read() as connection:
-    connection.ensure_connection(max_retries=2)
-    for name in sys.argv[1:]:
-        try:
-            counts[name] = connection.default_channel.queue_declare(name, passive=True).message_count
-        except connection.channel_errors as error:
-            if error.reply_code != 404:
-                raise
-print("\\n" + json.dumps({"celery-platform": counts}))
-"""
 
 
 def _binaries(names: Iterable[str]) -> str:

@@ -40,7 +40,7 @@ from typing import Any
 
 from ansible.module_utils.basic import AnsibleModule
 
-from ..module_utils.application_script import DESCRIBE, PAUSED_QUEUES, ScriptError, run_script
+from ..module_utils.application_script import ScriptError, query_release
 from ..module_utils.deployed_revision import APPLICATIONS, Revision, current_revisions
 
 
@@ -57,13 +57,13 @@ def compare(module: AnsibleModule, name: str, current: Revision) -> tuple[dict[s
     )
     # Removing a key also affects a result backend that the application chooses itself.
     if not same_code or not set(before.get("key_ids", [])) <= set(after.get("key_ids", [])):
-        after["code"] = run_script(module, name, "next", DESCRIBE)
+        after["code"] = query_release(module, name, "next", "code")
         # A broken release must stay replaceable. Without its description, every waiting task is checked against the next release.
         with suppress(ScriptError):
-            before["code"] = run_script(module, name, "current", DESCRIBE)
+            before["code"] = query_release(module, name, "current", "code")
         if not after["code"]["pauses"]:
             try:
-                before["pauses"] = {"queues": run_script(module, name, "current", PAUSED_QUEUES)}
+                before["pauses"] = {"queues": query_release(module, name, "current", "pauses")}
             except ScriptError as error:
                 before["pauses"] = {"error": str(error)}
     return before, after

@@ -50,13 +50,12 @@ answers:
   type: list
 """
 
-from contextlib import suppress
 from typing import Any
 
 from ansible.module_utils.basic import AnsibleModule
 
 from ..module_utils import rabbitmq_survey
-from ..module_utils.application_script import ScriptError, run_script
+from ..module_utils.application_script import ScriptError, query_release
 from ..module_utils.deployed_revision import APPLICATIONS, current_revisions
 from ..module_utils.rabbitmq_cli import Rabbit, RabbitError
 from ..module_utils.redis_client import SERVER, Client, RedisError, connect
@@ -101,9 +100,12 @@ def survey_redis(module: AnsibleModule, survey: Survey, tally: Tally) -> bool:
         redis.count_results(application, most)
         return True
     queues = set(survey["queues"])
-    # Queues that were removed earlier can only be found with SCAN, which the application's user may lack.
-    with suppress(RedisError):
+    try:
         queues |= redis.discover([application], f"{application}:*")[application]
+    except RedisError as error:
+        # Queues that were removed earlier can only be found with SCAN, which the application's user may lack.
+        if survey["managed"] or not ("NOPERM" in str(error) or "unknown command" in str(error)):
+            raise
     redis.count_tasks(application, queues, most)
     return True
 
@@ -115,7 +117,7 @@ def survey_rabbitmq(module: AnsibleModule, survey: Survey, tally: Tally) -> bool
         rabbitmq_survey.count(rabbit, tally, survey.get("database"), survey.get("queues", []), module.params["mark"], survey.get("most"))
         return True
     names = rabbitmq_survey.all_queues(survey["queues"])
-    for name, count in run_script(module, survey["application"], "current", rabbitmq_survey.COUNT_SCRIPT, *names).items():
+    for name, count in query_release(module, survey["application"], "current", "counts", *names).items():
         tally.add(survey["application"], survey["database"], rabbitmq_survey.unread_item(name), count)
     return True
 

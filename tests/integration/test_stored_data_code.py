@@ -1,10 +1,13 @@
-"""The guard for stored data compares what the code of two releases can read, including a release with version 0.2.0 of the runtime."""
+"""The guard for stored data compares what the code of two releases can read, including releases with older runtimes."""
 
 from __future__ import annotations
 
+import getpass
 from types import SimpleNamespace
 
 import pytest
+import redis
+from ansible_collections.celery_platform.stack.plugins.module_utils.application_script import ScriptError, query_release
 from ansible_collections.celery_platform.stack.plugins.module_utils.deployed_revision import Revision
 from ansible_collections.celery_platform.stack.plugins.modules import celery_deployed, stored_data
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.filters import stored_data as filters
@@ -17,8 +20,6 @@ from helpers.brokers import lasting_redis
 from helpers.released_runtime import released_runtime
 from helpers.sites import Site, free_port
 from helpers.targets import only_in_test_all
-
-pytestmark = only_in_test_all
 
 APPLICATION = """
 from celery import Celery
@@ -62,6 +63,14 @@ class Releases:
         run = self.sites[environ_update["CELERY_REVISION"]].run(*command[command.index("python") :], check=False)
         return run.returncode, run.stdout, run.stderr
 
+    def use_runtime(self, commit):
+        source = released_runtime(self.top, commit)
+        self.current.environment["PYTHONPATH"] = f"{self.current.folder}:{source}"
+        return source
+
+    def query(self, subject):
+        return query_release(SimpleNamespace(run_command=self._run_command), "shop", "current", subject)
+
     def findings(self):
         module = SimpleNamespace(params={"path": str(self.top)}, run_command=self._run_command)
         before, after = celery_deployed.compare(module, "shop", Revision(str(self.current.folder)))
@@ -78,6 +87,7 @@ def releases(tmp_path):
         yield Releases(tmp_path, port)
 
 
+@only_in_test_all
 def test_removed_serializer_is_refused_while_its_tasks_wait(releases):
     releases.current.write(APPLICATION.format(settings={"accept_content": ["json", "yaml"]}))
     releases.send()
@@ -87,6 +97,7 @@ def test_removed_serializer_is_refused_while_its_tasks_wait(releases):
     assert "does not accept the content types application/x-yaml. Affected: 1 queued task." in text
 
 
+@only_in_test_all
 def test_rollback_to_older_runtime_is_refused_for_tasks_in_other_priority_lists(releases):
     for site in releases.sites.values():
         site.write(APPLICATION.format(settings={"broker_transport_options": {"priority_steps": list(range(10))}}))
@@ -99,7 +110,7 @@ def test_rollback_to_older_runtime_is_refused_for_tasks_in_other_priority_lists(
     assert "Affected: 1 queued task." in text
 
 
-@pytest.mark.parametrize("loads", [True, False], ids=["working", "broken"])
+@pytest.mark.parametrize("loads", [pytest.param(True, marks=only_in_test_all), False], ids=["working", "broken"])
 def test_rollback_to_older_runtime_is_refused_while_a_queue_is_paused(releases, loads):
     if not loads:
         releases.current.write("raise RuntimeError")
@@ -110,13 +121,42 @@ def test_rollback_to_older_runtime_is_refused_while_a_queue_is_paused(releases, 
     assert "Affected: the pause of the queue batch." in text
 
 
+@only_in_test_all
 def test_pause_does_not_stop_a_deploy(releases):
     releases.pause("batch")
     assert releases.findings() == []
 
 
+@only_in_test_all
 def test_unreadable_pauses_do_not_pass(releases):
     releases.roll_back_runtime()
     releases.current.set(broker_url=f"redis://127.0.0.1:{free_port()}/0")
     (text,) = releases.findings()
     assert "the pauses cannot be read" in text
+
+
+@pytest.mark.parametrize(("commit", "pauses"), [("33998d3", False), ("ce70bec", False), ("601b4d3", True), (None, True)])
+def test_every_runtime_version_is_described(releases, commit, pauses):
+    releases.pause("batch")
+    if commit:
+        releases.use_runtime(commit)
+    code = releases.query("code")
+    assert "shop.mail" in code["tasks"]
+    assert "application/json" in code["content_types"]
+    assert (code["pauses"], len(code["priorities"]), code["backend"]) == (pauses, 10 if pauses else 4, "")
+    assert releases.query("pauses") == (["batch"] if pauses else [])
+
+
+@pytest.mark.parametrize("commit", ["601b4d3", "HEAD"])
+def test_import_error_does_not_count_as_no_pauses(releases, commit):
+    (releases.use_runtime(commit) / "celery_platform/_operations/pausing.py").unlink()
+    with pytest.raises(ScriptError, match="pausing"):
+        releases.query("pauses")
+
+
+def test_failed_queue_discovery_does_not_count_as_empty(releases):
+    with redis.Redis(port=releases.port) as client:
+        client.execute_command("ACL", "SETUSER", "default", "-scan", ">secret")
+    server = {"address": "127.0.0.1", "port": releases.port, "user": getpass.getuser(), "passwords": ["secret"], "tls": {}}
+    survey = {"id": 1, "broker": "redis", "managed": True, "data": "tasks", "application": "shop", "database": "0", "queues": []}
+    assert "NOPERM" in stored_data.answer(SimpleNamespace(params={"redis": server}), survey)["error"]

@@ -1,0 +1,58 @@
+"""`celery-platform describe`: the internal command by which a release describes itself to the deploy and rollback guards.
+
+Later versions of the playbooks run it in this release, so subjects and keys may be added, but never changed or removed.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+
+import click
+from celery import Celery
+from kombu import compression, serialization
+
+from celery_platform._bootstrap.configuration import celery_config
+from celery_platform._bootstrap.preload import load_tasks
+from celery_platform._brokers.redis.priorities import PRIORITIES
+from celery_platform._operations.pausing import current_pauses
+from celery_platform.cli.console import read_settings
+
+
+@click.group(hidden=True)
+def describe() -> None:
+    """Describe this release as JSON."""
+
+
+@describe.command()
+def code() -> None:
+    """Print the registered tasks, and the data that workers can read."""
+    from celery_platform.worker import app
+
+    load_tasks(app)
+    codecs = {app.conf.task_compression, *(getattr(task, "compression", None) for task in app.tasks.values())}
+    backend = str(app.conf.result_backend or "")
+    _answer(
+        {
+            "tasks": sorted(app.tasks),
+            "codecs": sorted({compression._aliases.get(name, name) for name in codecs if name}),
+            "content_types": sorted(serialization.prepare_accept_content(app.conf.accept_content)),
+            "priorities": list(PRIORITIES),
+            "pauses": True,
+            # The application cannot choose its own Redis, so only other backends are named, without their login and options.
+            "backend": "" if backend.startswith(("redis", "sentinel")) else re.sub("//.*@", "//", backend).partition("?")[0],
+        }
+    )
+
+
+@describe.command()
+def pauses() -> None:
+    """Print the paused queues. The application is not imported, so that a broken release can be rolled back."""
+    app, settings = Celery(), read_settings()
+    app.conf.update(celery_config(settings))
+    _answer(sorted(current_pauses(app, settings)))
+
+
+def _answer(value: object) -> None:
+    # The line break and the key separate the answer from the application's own output.
+    click.echo("\n" + json.dumps({"celery-platform": value}))
