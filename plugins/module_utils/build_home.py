@@ -12,7 +12,7 @@ from collections.abc import Callable, Mapping
 from pathlib import Path
 from urllib.parse import unquote, urlsplit
 
-from . import host_configuration
+from . import host_configuration, safe_paths
 from .build_errors import HostError
 
 #: Variables that name one file or directory.
@@ -46,29 +46,31 @@ class Home:
         self.run = run
         self.located: dict[Path, Path] = {}
 
-    def copy(self, source: Path, target: Path) -> None:
-        """Copy a file or directory, if it exists, following root's symbolic links.
+    def copy(self, source: Path, target: Path, suffixes: tuple[str, ...] = ("",)) -> None:
+        """Copy a file or directory, if it exists, following root's symbolic links. Files without one of the suffixes are skipped.
 
         Raises:
             HostError: for another user's link, which could point to any of root's secrets.
+            UnsafePath: for such a link in a parent directory or behind one of root's links.
         """
         if source.is_symlink() and source.lstat().st_uid != 0:
             raise HostError(f"the build cannot read {source}, a symbolic link that root does not own. Replace it with its target")
         if source.is_dir():
             target.mkdir(parents=True, exist_ok=True)
             for entry in source.iterdir():
-                self.copy(entry, target / entry.name)
-        elif source.is_file():
+                self.copy(entry, target / entry.name, suffixes)
+        elif source.is_file() and source.name.endswith(suffixes):
             target.parent.mkdir(parents=True, exist_ok=True)
-            shutil.copyfile(source, target)
-            target.chmod(0o600)
+            with safe_paths.open_file(source) as original, safe_paths.create_file(target) as copy:
+                shutil.copyfileobj(original, copy)
 
-    def locate(self, location: str, links: bool = False) -> str:
+    def locate(self, location: str, links: bool = False, suffixes: tuple[str, ...] = ("",)) -> str:
         """Return a path or `file:` URL as the build can read it: unchanged, or that of a copy. Anything else is returned unchanged.
 
         Args:
             location: As it is configured.
             links: Whether it is a --find-links location, of which only the packages are needed.
+            suffixes: Only files with one of these suffixes are copied.
         """
         is_url = location.startswith("file:")
         source = Path(os.path.normpath(unquote(urlsplit(location).path) if is_url else os.path.expanduser(location)))
@@ -82,14 +84,16 @@ class Home:
                     target.mkdir(parents=True, exist_ok=True)
                     for entry in source.iterdir():
                         if entry.name.endswith(LINKED):
-                            self.copy(entry, target / entry.name)
+                            self.copy(entry, target / entry.name, suffixes)
                 else:
-                    self.copy(source, target)
+                    self.copy(source, target, suffixes)
         return self.located[source].as_uri() if is_url else str(self.located[source])
 
     def requirements(self, text: str) -> str:
         """Return a requirements file whose options name locations that the build can read."""
-        return OPTION.sub(lambda found: found[1] + found[2] + self.locate(found[3], found[1] in ("-f", "--find-links")), text)
+        # The application's source chooses these paths, so it must not get a copy of arbitrary files.
+        packages = (*LINKED, ".metadata")
+        return OPTION.sub(lambda found: found[1] + found[2] + self.locate(found[3], found[1] in ("-f", "--find-links"), packages), text)
 
     def environment(self, original: Mapping[str, str], requirements: str) -> dict[str, str]:
         """Return root's environment as the build needs it, and copy the files that tools look for in a home directory.

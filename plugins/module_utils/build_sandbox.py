@@ -8,9 +8,11 @@ import pwd
 import re
 import shlex
 import shutil
+import stat
 import subprocess
 from collections.abc import Iterable, Mapping
 from pathlib import Path
+from typing import Any
 
 from .build_home import Home
 
@@ -60,6 +62,18 @@ def own(paths: Iterable[Path], user: str) -> None:
                 os.chown(os.path.join(folder, name), entry.pw_uid, entry.pw_gid, follow_symlinks=False)
 
 
+def seal(folders: Iterable[Path]) -> None:
+    """Give a build's output to root, and remove the write permission of others, so that it cannot change after it was checked."""
+    for top in folders:
+        # Top down: once a directory is sealed, its entries cannot be replaced.
+        os.chown(top, 0, 0, follow_symlinks=False)
+        mode = top.lstat().st_mode
+        if not stat.S_ISLNK(mode) and mode & 0o022:
+            top.chmod(stat.S_IMODE(mode) & ~0o022)
+        if stat.S_ISDIR(mode):
+            seal(top.iterdir())
+
+
 class Sandbox:
     """Runs commands that may write to some folders of a release, and to a cache.
 
@@ -107,6 +121,10 @@ class Sandbox:
         own(self.folders, USER)
         return prepared
 
+    def account(self) -> dict[str, Any]:
+        """Return the options with which `subprocess` runs a command as the build user, outside the sandbox."""
+        return {"user": USER, "group": pwd.getpwnam(USER).pw_gid, "extra_groups": [] if self.group == "root" else [self.group]}
+
     def output(self, command: list[str]) -> str | None:
         """Run a program of the system in the sandbox; return its output, or None if it fails."""
         completed = subprocess.run(self.command(command, {}, Path("/")), capture_output=True, stdin=subprocess.DEVNULL)  # noqa: S603
@@ -146,4 +164,4 @@ class Sandbox:
         self.variables.unlink(missing_ok=True)
         self.script.unlink(missing_ok=True)
         shutil.rmtree(self.folders[0], ignore_errors=True)
-        own([folder for folder in self.folders if folder.exists()], "root")
+        seal(folder for folder in self.folders if folder.exists())

@@ -13,6 +13,8 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
 
+from . import safe_paths
+
 #: One directory for each application.
 APPLICATIONS = "/etc/celery"
 PREFIX = "CELERY_PLATFORM_"
@@ -45,7 +47,7 @@ class Revision:
     def text(self, name: str) -> str:
         """Return the content of a file; '' if it does not exist."""
         path = self.directory / name
-        return path.read_text(encoding="utf-8") if path.exists() else ""
+        return safe_paths.read_text(path) if path.exists() else ""
 
     def settings(self) -> dict[str, str]:
         """Return the runtime package's settings by name."""

@@ -9,6 +9,7 @@ import re
 import stat
 from pathlib import Path
 
+from . import safe_paths
 from .ownership import UNITS, contains, is_own_release, is_own_unit_file, remove_if_empty
 from .systemd_units import Systemd, UnitError
 
@@ -23,7 +24,15 @@ LOGROTATE_SIGNATURE = "# Celery looks at the file's inode before each line"
 def _open_to_others(directory: str) -> None:
     """Let other accounts pass through a directory, without letting them list it."""
     if os.path.isdir(directory):
-        os.chmod(directory, stat.S_IMODE(os.stat(directory).st_mode) | 0o011)  # noqa: S103 Search permission only.
+        with safe_paths.pinned(directory) as alias:
+            alias.chmod(stat.S_IMODE(alias.stat().st_mode) | 0o011)
+
+
+def _reject_link(directory: str, application: str) -> None:
+    """Raise UntrustedLink if the old account has put a link in place of the application's directory. systemd would follow it."""
+    own = Path(directory, application)
+    if own.is_symlink() and (owner := own.lstat().st_uid):
+        raise safe_paths.UntrustedLink(own, owner)
 
 
 class LegacyLayout:
@@ -41,6 +50,11 @@ class LegacyLayout:
     def user(self) -> str:
         """Return the account that the services run as."""
         return self._settings("User")[0]
+
+    def check_directories(self, application: str) -> None:
+        """Raise UntrustedLink if one of the application's future directories is a link of another account than root."""
+        for directory in (*STATE, LOGS):
+            _reject_link(directory, application)
 
     def open_directories(self) -> None:
         """Let the application's new account reach its directories, which are inside those of the old account."""
@@ -60,6 +74,7 @@ class LegacyLayout:
         Raises:
             UnitError: if a service does not stop.
         """
+        self.check_directories(application)
         files = [*glob.glob(f"{UNITS}/celery-worker@?*.service"), f"{UNITS}/celery-beat.service"]
         units = sorted(os.path.basename(path) for path in files if is_own_unit_file(path))
         # All at once, as each waits for its own tasks. Disabled, or they would take their directories back after a reboot.
@@ -99,25 +114,25 @@ class LegacyLayout:
         if not os.path.isdir(directory) or os.stat(directory).st_uid == 0:
             return
         own = os.path.join(directory, application)
-        os.makedirs(own, mode=0o700, exist_ok=True)
-        for name in os.listdir(directory):
-            if name != application and re.fullmatch(pattern, name):
-                target = os.path.join(own, name)
-                # The check of the new release has created some directories already.
-                remove_if_empty(target)
-                os.rename(os.path.join(directory, name), f"{target}.earlier" if os.path.lexists(target) else target)
+        _reject_link(directory, application)
+        safe_paths.make_directory(own, 0o700)
+        with safe_paths.pinned(directory) as source, safe_paths.pinned(own) as destination:
+            for name in os.listdir(source):
+                if name != application and re.fullmatch(pattern, name):
+                    target = str(destination / name)
+                    # The check of the new release has created some directories already.
+                    remove_if_empty(target)
+                    os.rename(source / name, f"{target}.earlier" if os.path.lexists(target) else target)
         _open_to_others(directory)
         # Otherwise another service of the old account still writes here.
         if os.listdir(directory) == [application]:
             os.chmod(directory, 0o755)  # noqa: S103 The mode that systemd gives the parent of a state directory.
             os.chown(directory, 0, 0)
+            # Until now, the old account could replace the entry.
+            _reject_link(directory, application)
 
     def _give(self, paths: list[str], user: str) -> None:
         """Give the old account's files in some directories to the new account."""
         old, new = pwd.getpwnam(self.user()), pwd.getpwnam(user)
-        for top in paths if old != new else ():
-            for directory, directories, files in os.walk(top):
-                for path in (directory, *(os.path.join(directory, name) for name in directories + files)):
-                    owner = os.lstat(path)
-                    if owner.st_uid == old.pw_uid:
-                        os.chown(path, new.pw_uid, new.pw_gid if owner.st_gid == old.pw_gid else -1, follow_symlinks=False)
+        for top in filter(os.path.isdir, paths) if old != new else ():
+            safe_paths.transfer(top, (old.pw_uid, old.pw_gid), (new.pw_uid, new.pw_gid))

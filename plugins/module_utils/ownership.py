@@ -12,6 +12,8 @@ from collections.abc import Sequence
 
 from ansible.module_utils.basic import AnsibleModule
 
+from . import safe_paths
+
 #: Where an administrator's units and drop-ins are (systemd.unit(5)).
 UNITS = "/etc/systemd/system"
 #: Where Podman finds the containers that it generates units for (podman-systemd.unit(5)).
@@ -40,11 +42,14 @@ LISTED = 20
 
 
 def contains(path: str, *signatures: str) -> bool:
-    """Return whether a path is a regular file, or a link to one, that contains any of the signatures."""
+    """Return whether a path is a regular file, or a trusted link to one, that contains any of the signatures."""
     if not os.path.isfile(path):
         return False
-    with open(path, "rb") as file:
-        content = file.read(SEARCHED)
+    try:
+        with safe_paths.open_file(path) as file:
+            content = file.read(SEARCHED)
+    except safe_paths.UnsafePath:
+        return False
     return any(signature.encode() in content for signature in signatures)
 
 

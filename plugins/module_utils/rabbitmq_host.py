@@ -12,6 +12,7 @@ import socket
 import subprocess
 from pathlib import Path
 
+from . import safe_paths
 from .ownership import contains, is_managed, takeover_record
 
 SERVICE = "rabbitmq-server.service"
@@ -33,7 +34,7 @@ TIMEOUT = 180
 
 def read(path: str) -> str:
     """Return the text of a file, or '' if there is no such file."""
-    return Path(path).read_text(errors="replace") if os.path.isfile(path) else ""
+    return safe_paths.read_text(path, errors="replace") if os.path.isfile(path) else ""
 
 
 def account() -> pwd.struct_passwd | None:
@@ -98,6 +99,11 @@ class Installation:
     def variable(self, name: str, default: str = "") -> str:
         """Return one of RabbitMQ's environment variables, named without the optional prefix RABBITMQ_."""
         return self._variables.get(f"RABBITMQ_{name}") or self._variables.get(name) or default
+
+    def read_configured(self, path: str) -> str:
+        """Read a file whose path comes from rabbitmq-env.conf, with the privileges of the account that can change that path."""
+        with safe_paths.acting_as_author(f"{self.etc}/rabbitmq-env.conf"):
+            return read(path)
 
     def stored_nodes(self) -> dict[str, str]:
         """Return the data directories that are not empty, by node name."""

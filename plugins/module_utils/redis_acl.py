@@ -9,6 +9,7 @@ import re
 from dataclasses import asdict, dataclass, field
 from pathlib import Path
 
+from . import safe_paths
 from .redis_client import Client, configuration, settings_of, write_file
 
 #: The rules of each user, by name.
@@ -40,7 +41,7 @@ class Record:
     def read(cls, acl: str) -> Record:
         """Return the record of an ACL file, or an empty one. Raises OSError or ValueError if it is unreadable."""
         path = Path(cls.path(acl))
-        return cls(**json.loads(path.read_text())) if path.exists() else cls()
+        return cls(**json.loads(safe_paths.read_text(path))) if path.exists() else cls()
 
     def write(self, acl: str, check: bool = False) -> bool:
         """Store the record and return whether it differed. Raises OSError if that fails."""
@@ -60,7 +61,7 @@ def parse_users(text: str) -> Users:
 
 def users_in(path: str) -> Users:
     """Return the users of an ACL file; none if it does not exist."""
-    return parse_users(Path(path).read_text(errors="surrogateescape")) if os.path.isfile(path) else {}
+    return parse_users(safe_paths.read_text(path, errors="surrogateescape")) if os.path.isfile(path) else {}
 
 
 def live_users(client: Client) -> Users:

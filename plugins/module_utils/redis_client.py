@@ -1,6 +1,6 @@
 """What our modules need of Redis and Sentinel: a connection, with TLS and a login, and the files that they own.
 
-The role `redis` also installs this file for its scripts on the host, so it imports only the standard library.
+The role `redis` also installs this file for its scripts on the host, so it imports only the standard library and `safe_paths`.
 """
 
 from __future__ import annotations
@@ -16,7 +16,12 @@ import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
+
+if TYPE_CHECKING or not __package__:
+    import safe_paths
+else:
+    from . import safe_paths
 
 #: The argument that every module takes: a server of this host, or how to log in to servers of other hosts.
 SERVER = {
@@ -293,7 +298,7 @@ def plain(value: str) -> str:
 
 def lines_of(path: str) -> Iterator[list[str]]:
     """Yield the words of each line of a configuration file that says something."""
-    for line in Path(path).read_text().split("\n"):
+    for line in safe_paths.read_text(path).split("\n"):
         if line.strip() and not line.startswith("#"):
             yield words_of(line)
 
@@ -310,14 +315,15 @@ def configuration(*paths: str) -> list[tuple[str, list[str], str]]:
     def read(path: str, parents: tuple[str, ...]) -> None:
         if path in parents:
             raise ValueError(f"{path} includes itself")
-        for line in map(str.strip, Path(path).read_text(errors="surrogateescape").split("\n")):
+        for line in map(str.strip, safe_paths.read_text(path, errors="surrogateescape").split("\n")):
             if line and not line.startswith("#"):
                 name, *arguments = words_of(line)
                 if name.lower() == "include" and arguments:
                     # Redis changes its working directory as soon as it reads `dir`.
                     pattern = os.path.join(settings_of(found).get("dir", "/"), arguments[0])
-                    for included in sorted(glob.glob(pattern)) if glob.has_magic(pattern) else [pattern]:
-                        read(included, (*parents, path))
+                    with safe_paths.acting_as_author(path):
+                        for included in sorted(glob.glob(pattern)) if glob.has_magic(pattern) else [pattern]:
+                            read(included, (*parents, path))
                 else:
                     found.append((name.lower(), arguments, line))
 
@@ -339,7 +345,7 @@ def aof_manifest(settings: dict[str, str]) -> Path:
 
 def incremental_files(manifest: Path) -> list[Path]:
     """Return the incremental append-only files, oldest first; Redis appends to the last. Raises OSError or ValueError if unreadable."""
-    lines = [words_of(line) for line in manifest.read_text().splitlines() if not line.startswith("#")]
+    lines = [words_of(line) for line in safe_paths.read_text(manifest).splitlines() if not line.startswith("#")]
     entries = [dict(zip(words[::2], words[1::2], strict=True)) for words in lines]
     return [manifest.parent / entry["file"] for entry in entries if entry.get("type") == "i"]
 
@@ -351,7 +357,7 @@ def write_file(path: str, content: str, owner: tuple[int, int], check: bool = Fa
         OSError: if it cannot be written.
     """
     data = content.encode(errors="surrogateescape")
-    if os.path.isfile(path) and not os.path.islink(path) and Path(path).read_bytes() == data:
+    if os.path.isfile(path) and not os.path.islink(path) and safe_paths.read_bytes(path) == data:
         status = os.stat(path)
         if (status.st_uid, status.st_gid, status.st_mode & 0o7777) == (*owner, 0o640):
             return False
@@ -359,21 +365,20 @@ def write_file(path: str, content: str, owner: tuple[int, int], check: bool = Fa
         return True
     # The directory belongs to Redis, which could plant a link there to make root write elsewhere.
     partial = Path(f"{path}.new")
-    partial.unlink(missing_ok=True)
-    with open(os.open(partial, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "wb") as file:
+    with safe_paths.create_file(partial) as file:
         file.write(data)
         file.flush()
         os.fchown(file.fileno(), *owner)
         os.fchmod(file.fileno(), 0o640)
         os.fsync(file.fileno())
-    partial.replace(path)
+    safe_paths.rename(partial, path)
     sync_directory(partial.parent)
     return True
 
 
 def sync_directory(directory: Path) -> None:
     """Flush a directory's entries to disk. Raises OSError if that fails."""
-    descriptor = os.open(directory, os.O_RDONLY)
+    descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY)
     try:
         os.fsync(descriptor)
     finally:

@@ -8,6 +8,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
+from . import safe_paths
 from .redis_acl import Users, hashed, render, users_in
 from .redis_client import Client, RedisError, aof_manifest, configuration, connect, settings_of
 from .redis_trial import private_server
@@ -23,6 +24,7 @@ class Existing:
 
     def __init__(self, path: str) -> None:
         """Read the file and its includes. Raises OSError or ValueError if they are unreadable."""
+        self.path = path
         self.directives = configuration(path)
         self.settings = settings_of(self.directives)
         self.manifest = aof_manifest(self.settings)
@@ -40,7 +42,9 @@ class Existing:
         """Return the users that the files define."""
         password = self.settings.get("requirepass")
         found = {"default": ["on", f">{password}" if password else "nopass", "~*", "&*", "+@all"]}
-        return found | {words[0]: words[1:] for name, words, _ in self.directives if name == "user" and words} | users_in(self.acl)
+        with safe_paths.acting_as_author(self.path):
+            stored = users_in(self.acl)
+        return found | {words[0]: words[1:] for name, words, _ in self.directives if name == "user" and words} | stored
 
     def has_aof(self) -> bool:
         """Return whether there are append-only files, also in the single-file format of Redis 6."""
@@ -116,7 +120,8 @@ class Existing:
         if not self.manifest.exists():
             return []
         aside = f"{self.manifest.parent}.before-takeover-{time.strftime('%Y%m%dT%H%M%SZ', time.gmtime())}"
-        self.manifest.parent.rename(aside)
+        with safe_paths.acting_as_author(self.path):
+            safe_paths.rename(self.manifest.parent, aside)
         return [f"Moved the unused append-only files in {self.manifest.parent} to {aside}."]
 
 

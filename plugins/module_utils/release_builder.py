@@ -18,7 +18,7 @@ from typing import Any
 
 from packaging.requirements import InvalidRequirement, Requirement
 
-from . import build_sandbox, host_configuration
+from . import build_sandbox, host_configuration, safe_paths
 from .build_errors import BuildError, Conflict, HostError, host_cause, index_failure, offered_versions
 from .build_packages import installed_packages
 from .logins import Netrc, variables_of_git, without_repository_logins
@@ -56,7 +56,9 @@ class IndexOnlyOfUv(HostError):
     """pip would build in place of uv, without uv's private index."""
 
 
-def finished(command: list[str], environment: Mapping[str, str], folder: Path | None = None) -> subprocess.CompletedProcess[str]:
+def finished(
+    command: list[str], environment: Mapping[str, str], folder: Path | None = None, **account: Any
+) -> subprocess.CompletedProcess[str]:
     """Run a command without input to its end, in a folder; return its exit code and what it printed."""
     return subprocess.run(  # noqa: S603
         command,
@@ -67,6 +69,7 @@ def finished(command: list[str], environment: Mapping[str, str], folder: Path | 
         errors="replace",
         stdin=subprocess.DEVNULL,
         check=False,
+        **account,
     )
 
 
@@ -316,6 +319,18 @@ class Release:
             return finished(confined, {"PATH": os.environ["PATH"], "LC_ALL": "C.UTF-8"})
         return finished(command, self.environment, self.path)
 
+    def query_interpreter(self, code: str) -> str:
+        """Run code with the base interpreter, and return its output. Root does not run it, because another account may own it.
+
+        Raises:
+            HostError: if it fails.
+        """
+        account = self.sandbox.account() if self.sandbox else {}
+        completed = finished([self.python, "-I", "-c", code], self.environment, Path("/"), **account)
+        if completed.returncode:
+            raise HostError(f"{self.python} failed with exit status {completed.returncode}: {self.masked(completed).strip()[-500:]}")
+        return completed.stdout
+
     def masked(self, completed: subprocess.CompletedProcess[str]) -> str:
         """Return all output of a command, without logins and tokens."""
         output = without_logins(completed.stdout + completed.stderr)
@@ -403,7 +418,7 @@ class Release:
             re.sub(r" \(from versions: .*\)$", "", line) for line in output.splitlines() if not line.startswith(("WARNING", "  WARNING"))
         ]
         lines = [line for line in lines if line.strip() and "Ignored the following" not in line]
-        version = finished([self.python, "-c", "import platform; print(platform.python_version())"], self.environment).stdout.strip()
+        version = self.query_interpreter("import platform; print(platform.python_version())").strip()
         python = f"Python {version} ({platform.machine()})"
         missing = re.search(r"No matching distribution found for (\S+)", output)
         other = re.search(r"Package '?([^'\s]+)'? requires a different Python", output)
@@ -457,7 +472,7 @@ def exclusively(path: Path, archive: Path, steps: Callable[..., list[str]], warn
     `steps` returns the warnings. Its argument takes names of Debian packages, and returns a context in which they are installed.
     """
     os.umask(0o022)
-    path.parent.mkdir(parents=True, exist_ok=True)
+    safe_paths.make_directory(path.parent)
     # A run whose controller was killed may go on here.
     with (path.parent / ".building").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)

@@ -43,7 +43,7 @@ class RecordedRelease(release_builder.Release):
         """Unpack the archive, and compute the key."""
         super().unpack(archive)
         self.inputs = Inputs(self.path)
-        interpreter = release_builder.finished([self.python, "-I", "-c", INTERPRETER], self.environment).stdout
+        interpreter = self.query_interpreter(INTERPRETER)
         self.key = self.inputs.key({**self.settings, "interpreter": interpreter})
 
     def install_packages(self, install_source: bool) -> None:

@@ -9,6 +9,7 @@ import os
 from collections.abc import Iterator
 from contextlib import contextmanager
 
+from . import safe_paths
 from .ownership import CONTAINERS, UNITS, container_of, contains, links_to_revision, remove_if_empty
 from .systemd_units import Systemd, digest, remove_files, replace_link
 
@@ -47,7 +48,7 @@ def identity(folder: str, paths: list[str]) -> str:
         if os.path.islink(full):
             parts.append(os.readlink(full))
         else:
-            with open(full, "rb") as file:
+            with safe_paths.open_file(full) as file:
                 parts += [f"{os.fstat(file.fileno()).st_mode:o}", file.read()]
     return digest(*parts)
 

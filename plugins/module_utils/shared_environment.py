@@ -19,6 +19,7 @@ from dataclasses import asdict, dataclass
 from importlib.metadata import PathDistribution
 from pathlib import Path
 
+from . import safe_paths
 from .requirements_file import SOURCE, project_name
 
 #: The file in a release that holds its `Dependencies`.
@@ -54,12 +55,15 @@ class Dependencies:
 
     def changed_file(self, release: Path) -> str:
         """Return the first file that is missing from a release's environment or was modified; an empty string if there is none."""
+        for directory in sorted({os.path.dirname(name) for name in self.files}):
+            if not safe_paths.has_no_links(release, f"venv/{directory}"):
+                return directory or "."
         for name, expected in self.files.items():
             try:
                 found = os.lstat(f"{release}/venv/{name}")
             except OSError:
                 return name
-            if [found.st_size, found.st_mtime_ns] != expected:
+            if not stat.S_ISREG(found.st_mode) or [found.st_size, found.st_mtime_ns] != expected:
                 return name
         return ""
 
@@ -176,7 +180,12 @@ def _contains(path: str, text: bytes) -> bool:
 
 
 def _installed(release: Path) -> list[Path]:
-    return sorted(release.glob("venv/lib/*/site-packages/*.*-info"))
+    """Return the metadata directories. Raises UnsafePath if reading them would follow a link or open a special file."""
+    found = sorted(release.glob("venv/lib/*/site-packages/*.*-info"))
+    for path in (path for metadata in found for path in (metadata, *metadata.glob("*"))):
+        if not safe_paths.has_no_links(release, path.relative_to(release)) or not (path.is_file() or path.is_dir()):
+            raise safe_paths.UnsafePath(f"a package installed a link or a special file as its metadata: {str(path)!a}")
+    return found
 
 
 def _files_of(metadata: Path, top: Path) -> set[str]:

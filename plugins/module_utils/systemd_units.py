@@ -11,7 +11,6 @@ import glob
 import hashlib
 import os
 import re
-import shutil
 import socket
 import time
 from collections.abc import Callable, Sequence
@@ -19,6 +18,7 @@ from typing import Any
 
 from ansible.module_utils.basic import AnsibleModule
 
+from . import safe_paths
 from .ownership import (
     SERVICE_DROP_IN,
     UNITS,
@@ -97,8 +97,7 @@ def digest_of(paths: list[str]) -> str:
         if os.path.isdir(path) and not os.path.islink(path):
             parts.append(digest_of([os.path.join(path, name) for name in sorted(os.listdir(path)) if name != "__pycache__"]))
         elif os.path.isfile(path):
-            with open(path, "rb") as file:
-                parts.append(file.read())
+            parts.append(safe_paths.read_bytes(path))
     return digest(*parts)
 
 
@@ -126,10 +125,7 @@ def kind_of(unit: str) -> str:
 def remove_files(*paths: str) -> None:
     """Remove files, links and folders with all that is in them, if they are there."""
     for path in paths:
-        if os.path.isdir(path) and not os.path.islink(path):
-            shutil.rmtree(path)
-        elif os.path.lexists(path):
-            os.unlink(path)
+        safe_paths.remove(path)
 
 
 def replace_file(path: str, content: str, mode: int = 0o644) -> bool:
@@ -139,18 +135,17 @@ def replace_file(path: str, content: str, mode: int = 0o644) -> bool:
         OSError: if it cannot be written.
     """
     try:
-        with open(path) as file:
-            if file.read() == content:
-                return False
+        if safe_paths.read_text(path) == content:
+            return False
     except FileNotFoundError:
-        os.makedirs(os.path.dirname(path), mode=0o755, exist_ok=True)
+        safe_paths.make_directory(os.path.dirname(path))
     partial = f"{path}.new"
-    with open(partial, "w") as file:
+    with safe_paths.create_file(partial) as file:
         os.fchmod(file.fileno(), mode)
-        file.write(content)
+        file.write(content.encode())
         file.flush()
         os.fsync(file.fileno())
-    os.rename(partial, path)
+    safe_paths.rename(partial, path)
     return True
 
 
@@ -162,12 +157,12 @@ def replace_link(path: str, target: str) -> bool:
     """
     if os.path.islink(path) and os.readlink(path) == target:
         return False
-    os.makedirs(os.path.dirname(path), mode=0o755, exist_ok=True)
+    safe_paths.make_directory(os.path.dirname(path))
     partial = f"{path}.new"
-    if os.path.lexists(partial):
-        os.unlink(partial)
-    os.symlink(target, partial)
-    os.rename(partial, path)
+    with safe_paths.entry(partial) as alias:
+        alias.unlink(missing_ok=True)
+        alias.symlink_to(target)
+    safe_paths.rename(partial, path)
     return True
 
 

@@ -10,12 +10,14 @@ import shutil
 from pathlib import Path
 from urllib.parse import quote, unquote
 
+from . import safe_paths
+
 #: One directory for each open transaction. Only root can enter it, because saved files contain secrets.
 TRANSACTIONS = "/var/lib/celery-platform/transactions"
 
 
 def _sync(path: Path) -> None:
-    descriptor = os.open(path, os.O_RDONLY)
+    descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
     try:
         os.fsync(descriptor)
     finally:
@@ -24,24 +26,8 @@ def _sync(path: Path) -> None:
 
 def _copy(source: Path, partial: Path, target: Path) -> None:
     """Copy a file or link atomically, with its owner, mode and modification time."""
-    partial.unlink(missing_ok=True)
-    status = source.lstat()
-    if source.is_symlink():
-        partial.symlink_to(os.readlink(source))
-        os.chown(partial, status.st_uid, status.st_gid, follow_symlinks=False)
-    else:
-        # A service's account may own either directory, so neither path is followed if it becomes a link.
-        with (
-            open(os.open(source, os.O_RDONLY | os.O_NOFOLLOW), "rb") as old,
-            open(os.open(partial, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "wb") as new,
-        ):
-            shutil.copyfileobj(old, new)
-            new.flush()
-            os.fchown(new.fileno(), status.st_uid, status.st_gid)
-            os.fchmod(new.fileno(), status.st_mode & 0o7777)
-            os.utime(new.fileno(), ns=(status.st_atime_ns, status.st_mtime_ns))
-            os.fsync(new.fileno())
-    partial.rename(target)
+    safe_paths.copy(source, partial)
+    safe_paths.rename(partial, target)
     _sync(target.parent)
 
 
@@ -85,9 +71,10 @@ class Transaction:
         for path in paths:
             target, saved = Path(path), self._replaced / quote(path, safe="")
             if os.path.lexists(saved):
-                target.parent.mkdir(parents=True, exist_ok=True)
+                safe_paths.make_directory(target.parent)
                 _copy(saved, target.with_name(f".{target.name}.dpkg-new"), target)
-            else:
-                target.unlink(missing_ok=True)
+            elif os.path.lexists(target):
+                with safe_paths.entry(target) as alias:
+                    alias.unlink()
         self.commit()
         return paths

@@ -125,7 +125,7 @@ def prepare(module: AnsibleModule, top: str, release: str) -> None:
         for name in names:
             path = os.path.join(folder, name)
             # What names the image: units, and the script that runs it.
-            if folder.endswith("/units") or name == "run":
+            if folder == f"{partial}/units" or path == f"{partial}/run":
                 with open(path, "r+", encoding="utf-8") as file:
                     text = file.read().replace(before, after)
                     file.seek(0)

@@ -152,6 +152,7 @@ from typing import Any
 
 from ansible.module_utils.basic import AnsibleModule
 
+from ..module_utils import safe_paths
 from ..module_utils.application_removal import remove_others, remove_producers
 from ..module_utils.legacy_layout import LegacyLayout
 from ..module_utils.ownership import UNITS
@@ -221,23 +222,25 @@ def copy(source: str, paths: list[str], target: str) -> None:
     os.makedirs(partial, mode=0o755)
     with closed_to_others():
         for path in paths:
-            folder = os.path.dirname(path)
-            while folder and not os.path.isdir(os.path.join(partial, folder)):
-                os.makedirs(os.path.join(partial, folder))
-                shutil.copystat(os.path.join(source, folder), os.path.join(partial, folder))
-                copy_owner(os.path.join(source, folder), os.path.join(partial, folder))
-            shutil.copy2(os.path.join(source, path), os.path.join(partial, path), follow_symlinks=False)
-            copy_owner(os.path.join(source, path), os.path.join(partial, path))
+            os.makedirs(os.path.join(partial, os.path.dirname(path)), exist_ok=True)
+            safe_paths.copy(os.path.join(source, path), os.path.join(partial, path))
+    # Last, and from the inside out: a container's account owns its credentials directory.
+    for folder in sorted({os.path.dirname(path) for path in paths} - {""}, reverse=True):
+        shutil.copystat(os.path.join(source, folder), os.path.join(partial, folder))
+        copy_owner(os.path.join(source, folder), os.path.join(partial, folder))
     os.sync()
     os.rename(partial, target)
 
 
 def other_python(release: str) -> list[str]:
     """Return a line for each file of an application's source that names another Python than the one its release runs on."""
+    if not safe_paths.has_no_links(release, "venv/pyvenv.cfg"):
+        return []
     used = "".join(matches_of(os.path.join(release, "venv", "pyvenv.cfg"), r"^version = (3\.\d+)")[:1])
     return [
         f"The application's {name} requires Python {wanted}, but this host uses {used}. Set celery_app_python to a matching interpreter."
         for name, pattern in PYTHONS.items()
+        if safe_paths.has_no_links(release, f"app/{name}")
         for wanted in matches_of(os.path.join(release, "app", name), pattern)[:1]
         if used and wanted != used
     ]
@@ -271,7 +274,7 @@ class Site:
         #: What an earlier run wrote, and this one does not want.
         self.stale = sorted(set(contents_of(self._next, ["*"])) - set(self._paths)) if module.params["state"] == "checked" else []
         for path in [] if module.check_mode else self.stale:
-            os.unlink(os.path.join(self._next, path))
+            safe_paths.remove(os.path.join(self._next, path))
         self.wanted = identity(self._next, self._paths)
 
     def folder(self, revision: str) -> str:
@@ -503,6 +506,7 @@ def work(module: AnsibleModule, systemd: Systemd) -> dict[str, Any]:
     if state == "checked":
         if not module.check_mode:
             if legacy.is_here():
+                legacy.check_directories(site.application)
                 legacy.open_directories()
             # No revision protects the running release of the legacy layout from pruning.
             if legacy.is_here() or module.params["rollback"] or not module.params["releases"]:

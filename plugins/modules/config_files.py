@@ -13,6 +13,7 @@ description:
     atomically, so an interrupted run leaves no partially written file.
   - Missing parent directories are created with owner root and mode 0755.
   - File contents never appear in process arguments or logs. The contents of a C(secret) file are also hidden from diffs.
+  - The module fails if a path passes through a symbolic link with which another account could redirect root.
   - Removed paths are named in a warning.
 options:
   transaction:
@@ -100,13 +101,14 @@ import json
 import os
 import pwd
 import shlex
-import shutil
 import stat
 import zlib
+from contextlib import suppress
 from typing import Any
 
 from ansible.module_utils.basic import AnsibleModule
 
+from ..module_utils import safe_paths
 from ..module_utils.ownership import contains, report_removed
 from ..module_utils.transactions import Transaction
 
@@ -151,6 +153,9 @@ class Changes:
             OSError: if it cannot be written.
         """
         path, state = entry["path"], entry["state"]
+        # Refuse an untrusted link before any file is replaced, and in check mode.
+        with suppress(FileNotFoundError, NotADirectoryError), safe_paths.pinned(path if state == "directory" else os.path.dirname(path)):
+            pass
         present = os.path.lexists(path)
         if state != "absent" and present and os.path.isdir(path) and not os.path.islink(path) and state != "directory":
             raise Refused(f"{path} is a directory")
@@ -169,8 +174,7 @@ class Changes:
                 self.paths[path] = "created"
                 if not self._check:
                     # Now, since what is prepared next may be in it.
-                    self._make_parents(path)
-                    os.mkdir(path, 0o700)
+                    safe_paths.make_directory(path, 0o700)
                     self._set_attributes(entry, path)
             if entry["only"] and present:
                 # New files of the folder are written under their partial names before others are removed.
@@ -191,22 +195,20 @@ class Changes:
         folder, name = os.path.split(path)
         partial = os.path.join(folder, partial_name(name))
         if os.path.lexists(partial) and not self._check:
-            os.unlink(partial)
+            safe_paths.remove(partial)
         regular = present and stat.S_ISREG(os.lstat(path).st_mode)
         before = b""
         if regular:
-            with open(path, "rb") as file:
-                before = file.read()
+            before = safe_paths.read_bytes(path)
             if before == content:
                 return
         self.paths[path] = "changed" if present else "created"
         self._tell(entry, before.decode(errors="replace"), entry["content"])
         if self._check:
             return
-        self._make_parents(path)
+        safe_paths.make_directory(os.path.dirname(path))
         self._partial[partial] = path
-        descriptor = os.open(partial, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW, 0o600)
-        with os.fdopen(descriptor, "wb") as file:
+        with safe_paths.create_file(partial) as file:
             file.write(content)
             file.flush()
             os.fsync(file.fileno())
@@ -228,23 +230,23 @@ class Changes:
         found = self.paths.get(path)
         if state == "absent":
             if found and not self._check:
-                shutil.rmtree(path) if os.path.isdir(path) and not os.path.islink(path) else os.unlink(path)
+                safe_paths.remove(path)
             return
         if not self._check:
             if state == "link" and found:
-                self._make_parents(path)
+                safe_paths.make_directory(os.path.dirname(path))
                 partial = os.path.join(os.path.dirname(path), partial_name(os.path.basename(path)))
-                if os.path.lexists(partial):
-                    os.unlink(partial)
-                os.symlink(entry["target"], partial)
-                os.rename(partial, path)
+                safe_paths.remove(partial)
+                with safe_paths.entry(partial) as alias:
+                    alias.symlink_to(entry["target"])
+                safe_paths.rename(partial, path)
             elif state == "directory":
                 for name in os.listdir(path) if entry["only"] else ():
                     if self.paths.get(other := os.path.join(path, name)) == "removed":
-                        shutil.rmtree(other) if os.path.isdir(other) and not os.path.islink(other) else os.unlink(other)
+                        safe_paths.remove(other)
             elif found:
                 partial = next(partial for partial, of in self._partial.items() if of == path)
-                os.rename(partial, path)
+                safe_paths.rename(partial, path)
                 del self._partial[partial]
         if state == "link" or (self._check and (found or not os.path.lexists(path))):
             return
@@ -261,7 +263,9 @@ class Changes:
                 return True
             raise Refused(f"{entry['path']}: {error.args[0]}") from error
         # Whoever owns the folder could put a link in a file's place, and would be given what it points to.
-        descriptor = os.open(path, os.O_RDONLY | (os.O_DIRECTORY if entry["state"] == "directory" else os.O_NOFOLLOW))
+        is_directory = entry["state"] == "directory"
+        with (safe_paths.pinned if is_directory else safe_paths.entry)(path) as alias:
+            descriptor = os.open(alias, os.O_RDONLY | os.O_NONBLOCK | (os.O_DIRECTORY if is_directory else os.O_NOFOLLOW))
         try:
             there = os.fstat(descriptor)
             if (there.st_uid, there.st_gid, stat.S_IMODE(there.st_mode)) == wanted:
@@ -275,13 +279,6 @@ class Changes:
         finally:
             os.close(descriptor)
 
-    def _make_parents(self, path: str) -> None:
-        folder = os.path.dirname(path)
-        if not os.path.isdir(folder):
-            self._make_parents(folder)
-            os.mkdir(folder, 0o755)
-            os.chmod(folder, 0o755)  # noqa: S103 Debian's own mode for folders, whatever the umask
-
     def _tell(self, entry: dict[str, Any], before: str, after: str) -> None:
         if not entry["secret"]:
             self.diff.append({"before_header": entry["path"], "after_header": entry["path"], "before": before, "after": after})
@@ -289,8 +286,7 @@ class Changes:
     def clean_up(self) -> None:
         """Remove partial files that did not take their place."""
         for partial in self._partial:
-            if os.path.lexists(partial):
-                os.unlink(partial)
+            safe_paths.remove(partial)
 
 
 def take_turn() -> None:

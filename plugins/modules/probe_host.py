@@ -101,6 +101,7 @@ from typing import Any
 
 from ansible.module_utils.basic import AnsibleModule
 
+from ..module_utils import safe_paths
 from ..module_utils.listeners import LISTEN, sockets_in
 
 #: dpkg's list of packages (dpkg(1)).
@@ -196,8 +197,11 @@ def python_of(shown: str) -> str:
         return ""
     if Path(found[1]).name.startswith("python"):
         return found[1]
-    with open(found[1], "rb") as program:
-        first = re.match(rb"#!\s*(/\S*/python[\d.]*)\s", program.readline(4096))
+    try:
+        with safe_paths.open_file(found[1]) as program:
+            first = re.match(rb"#!\s*(/\S*/python[\d.]*)\s", program.readline(4096))
+    except safe_paths.UnsafePath:
+        return ""
     return os.fsdecode(first[1]) if first else ""
 
 
@@ -225,6 +229,8 @@ def lacking(module: AnsibleModule, found: dict[str, Any], needed: list[str], fol
         environ_update={"PYTHONPATH": ":".join([*found["python_path"], *folders])},
         cwd="/",
     )
+    if status:
+        module.warn(f"Cannot check the Python packages of {found['name']}: {found['python']!a} ended with exit status {status}.")
     lost = output.split() if status == 0 else []
     return [] if needed[0] in lost else lost
 

@@ -102,7 +102,7 @@ from typing import Any
 
 from ansible.module_utils.basic import AnsibleModule
 
-from ..module_utils import ownership
+from ..module_utils import ownership, safe_paths
 from ..module_utils.deployed_revision import APPLICATIONS, current_revisions
 from ..module_utils.legacy_layout import LegacyLayout
 from ..module_utils.listeners import Listeners
@@ -133,7 +133,10 @@ def edited_configuration(packages: list[str]) -> Iterator[str]:
     for entry in STATUS.read_text(errors="replace").split("\n\n"):
         if entry.partition("\n")[0].removeprefix("Package: ") in packages:
             for path, checksum in re.findall(r"^ (/\S+) ([0-9a-f]{32})$", entry, re.MULTILINE):
-                if os.path.isfile(path) and hashlib.md5(Path(path).read_bytes(), usedforsecurity=False).hexdigest() != checksum:
+                try:
+                    if os.path.isfile(path) and hashlib.md5(safe_paths.read_bytes(path), usedforsecurity=False).hexdigest() != checksum:
+                        yield path
+                except safe_paths.UnsafePath:
                     yield path
 
 

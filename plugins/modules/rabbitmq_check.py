@@ -261,10 +261,10 @@ class Settings:
         """
         own_file, own_plugins = f"{self.host.etc}/{ADOPTED_SETTINGS}", f"{self.host.etc}/{ADOPTED_PLUGINS}"
         files = [file for file in self.files if file != own_file]
-        existing = {name: value for file in files for name, value in parse(read(file)).items()}
+        existing = {name: value for file in files for name, value in parse(self.host.read_configured(file)).items()}
         plugins_file = self.host.variable("ENABLED_PLUGINS_FILE", own_plugins)
         if plugins_file != own_plugins or self.host.variable("ENABLED_PLUGINS"):
-            enabled = parse_plugins(self.host.variable("ENABLED_PLUGINS") or read(plugins_file))
+            enabled = parse_plugins(self.host.variable("ENABLED_PLUGINS") or self.host.read_configured(plugins_file))
             if missing := sorted(self.plugins - enabled):
                 found = f"that an environment variable selects the existing RabbitMQ's plugins and omits {', '.join(missing)}"
                 raise Problem("rabbitmq_plugins", found, "plugins that the existing RabbitMQ has enabled. Enable them there first")
@@ -384,7 +384,10 @@ def main() -> None:
         supports_check_mode=True,
     )
     _, shown, _ = module.run_command(["systemctl", "show", SERVICE, "--property=Environment,EnvironmentFiles"])
-    result = check(module, Installation(unit_environment(shown)))
+    try:
+        result = check(module, Installation(unit_environment(shown)))
+    except OSError as error:
+        module.fail_json(msg=f"Cannot check the RabbitMQ configuration: {error}")
     message = "\n".join("{variable} has {found}.\nAllowed: {allowed}".format(**problem) for problem in result["problems"].values())
     module.exit_json(changed=False, msg=message, **result)
 

@@ -65,6 +65,7 @@ from pathlib import Path
 
 from ansible.module_utils.basic import AnsibleModule
 
+from ..module_utils import safe_paths
 from ..module_utils.rabbitmq_cli import Rabbit, registered_names
 
 
@@ -91,7 +92,10 @@ def main() -> None:
     if arguments["package"]:
         result |= versions(module, arguments["package"])
     if arguments["cookie_file"] and (cookie := Path(arguments["cookie_file"])).exists():
-        result["cookie_differs"] = cookie.read_text().strip() != arguments["cookie"]
+        try:
+            result["cookie_differs"] = safe_paths.read_text(cookie).strip() != arguments["cookie"]
+        except OSError as error:
+            module.fail_json(msg=f"Cannot read the Erlang cookie: {error}")
     if registered_names() and (status := Rabbit(module, arguments["node"]).status()):
         result |= status | {"running": True}
     module.exit_json(changed=False, **result)

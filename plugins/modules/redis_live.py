@@ -69,6 +69,7 @@ import ssl
 
 from ansible.module_utils.basic import AnsibleModule
 
+from ..module_utils import safe_paths
 from ..module_utils.redis_acl import Record, users_in
 from ..module_utils.redis_client import SERVER, Client, RedisError, connect, lines_of, plain, speaks_tls, strangers, wait_for
 from ..module_utils.systemd_units import Systemd, UnitError
@@ -153,8 +154,7 @@ class Live:
         self.strangers = sorted(strangers(self.client, name, self.arguments["sentinel"]["known"]))
         present = self.client.pairs("SENTINEL", "MASTER", name)
         # What it does not show, it writes down, without quotes.
-        with open(state) as file:
-            lines = [line.split() for line in file]
+        lines = [line.split() for line in safe_paths.read_text(state).split("\n")]
         hidden = {words[1]: words[3] for words in lines if words[:1] == ["sentinel"] and words[2:3] == [name] and len(words) == 4}
         common = self.client.pairs("SENTINEL", "CONFIG", "GET", "*")
         wanted = [["quorum", name, str(quorum)]]

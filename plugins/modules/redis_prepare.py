@@ -53,6 +53,7 @@ from typing import Any
 
 from ansible.module_utils.basic import AnsibleModule
 
+from ..module_utils import safe_paths
 from ..module_utils.redis_acl import Record, Users, divide, generated, is_own, live_users, parse_users, render, users_in
 from ..module_utils.redis_client import (
     SERVER,
@@ -210,7 +211,7 @@ class Preparation:
         if os.path.exists(state) and not watched and not self.running:
             self.changed = self.state_removed = True
             if not self.check:
-                os.rename(state, f"{state}.damaged")
+                safe_paths.rename(state, f"{state}.damaged")
             self.module.warn(f"Moved the damaged {state} to {state}.damaged. Sentinel asks the other hosts for the master.")
 
     def take_over(self, warnings: list[str]) -> None:

@@ -45,11 +45,11 @@ import os
 import pwd
 import stat
 import struct
-from collections.abc import Iterator
-from contextlib import contextmanager
 from pathlib import Path
 
 from ansible.module_utils.basic import AnsibleModule
+
+from ..module_utils import safe_paths
 
 DEFAULT_ACL = "system.posix_acl_default"
 #: user::rwx, group::---, other::--- in the kernel's format (linux/posix_acl_xattr.h). A default ACL takes the place of the umask.
@@ -72,21 +72,6 @@ def default_acl(path: Path) -> bytes | None:
         if error.errno != errno.ENODATA:
             raise
         return None
-
-
-@contextmanager
-def acting_as(user: pwd.struct_passwd, gid: int) -> Iterator[None]:
-    """Drop root's privileges, so that a symlink that a task has created cannot redirect a change to another user's file."""
-    groups, egid = os.getgroups(), os.getegid()
-    os.setgroups([gid])
-    os.setegid(user.pw_gid)
-    os.seteuid(user.pw_uid)
-    try:
-        yield
-    finally:
-        os.seteuid(0)
-        os.setegid(egid)
-        os.setgroups(groups)
 
 
 class State:
@@ -113,7 +98,7 @@ class State:
         wanted = {path for leaf in shared + directories for path in (leaf, *leaf.parents) if path.is_relative_to(self.root)}
         opened = {path for path in wanted if any(map(path.is_relative_to, shared))}
         parents = {path for path in wanted - opened if any(leaf.is_relative_to(path) for leaf in shared)}
-        with acting_as(self.user, self.gid):
+        with safe_paths.acting_as(self.user, [self.gid]):
             for path in sorted(wanted):
                 if not path.exists() and self.change(path):
                     path.mkdir(mode=0o700)
@@ -130,15 +115,9 @@ class State:
         """Create the state directory, or transfer it from its previous owner."""
         if not self.root.exists():
             if self.change(self.root):
-                self.root.parent.mkdir(mode=0o755, exist_ok=True)
-                self.root.mkdir(mode=0o700)
-                os.chown(self.root, self.user.pw_uid, self.user.pw_gid)
+                safe_paths.make_directory(self.root, 0o700, (self.user.pw_uid, self.user.pw_gid))
         elif (previous := self.root.stat().st_uid) != self.user.pw_uid and self.change(self.root):
-            for _, folders, files, descriptor in os.fwalk(self.root.resolve()):
-                for name in folders + files:
-                    if os.lstat(name, dir_fd=descriptor).st_uid == previous:
-                        os.chown(name, self.user.pw_uid, -1, dir_fd=descriptor, follow_symlinks=False)
-            os.chown(self.root, self.user.pw_uid, -1)
+            safe_paths.transfer(self.root, (previous, -1), (self.user.pw_uid, -1))
 
     def protect_entries(self, parent: Path, exempt: set[Path]) -> None:
         """Make a directory's present and future entries private."""

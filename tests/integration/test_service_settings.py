@@ -113,6 +113,8 @@ def test_services_are_ordered_after_their_dependencies(tmp_path):
         assert [line for line in unit.splitlines() if line.startswith(("Wants=", "Requires="))] == ["Wants=network-online.target"]
     assert "web.service" in ordered_after(worker) - ordered_after(producer)
     assert "\nRequiresMountsFor=/opt/celery/orders /srv/media\n" in worker
+    for unit in (worker, beat):
+        assert "ExecStartPre=-/bin/mkdir -p -m 0700 /var/lib/celery/orders/tmp" in unit.replace('"', "").splitlines()
 
 
 def test_ordering_cycle_is_found_through_other_units():

@@ -17,7 +17,7 @@ def test_default_sandbox_is_strict(tmp_path):
 
     assert {"UMask=0077", "PrivateUsers=yes", "RestrictSUIDSGID=yes", "RestrictNamespaces=yes", "StateDirectoryMode=0700"} <= lines
     assert {line for line in lines if line.startswith("SystemCallFilter=") and "~" not in line} == {"SystemCallFilter=@system-service"}
-    assert "StateDirectory=celery/orders celery/orders/tmp" in lines
+    assert [line for line in lines if line.startswith("StateDirectory=")] == ["StateDirectory=celery/orders"]
 
 
 @pytest.mark.slow

@@ -135,8 +135,8 @@ def test_unreadable_pauses_do_not_pass(releases):
     assert "the pauses cannot be read" in text
 
 
-@pytest.mark.parametrize(("commit", "pauses"), [("33998d3", False), ("ce70bec", False), ("601b4d3", True), (None, True)])
-def test_every_runtime_version_is_described(releases, commit, pauses):
+@pytest.mark.parametrize(("commit", "pauses"), [("ce70bec", False), ("601b4d3", True), (None, True)])
+def test_runtime_versions_are_described(releases, commit, pauses):
     releases.pause("batch")
     if commit:
         releases.use_runtime(commit)
@@ -145,6 +145,13 @@ def test_every_runtime_version_is_described(releases, commit, pauses):
     assert "application/json" in code["content_types"]
     assert (code["pauses"], len(code["priorities"]), code["backend"]) == (pauses, 10 if pauses else 4, "")
     assert releases.query("pauses") == (["batch"] if pauses else [])
+
+
+def test_first_runtime_has_no_pauses(releases):
+    # Describing its code would need pydantic, which is no longer a dependency.
+    releases.pause("batch")
+    releases.use_runtime("33998d3")
+    assert releases.query("pauses") == []
 
 
 @pytest.mark.parametrize("commit", ["601b4d3", "HEAD"])

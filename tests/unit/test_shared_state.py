@@ -6,13 +6,12 @@ import os
 import pwd
 import shutil
 import subprocess
-import sys
 import tempfile
 from pathlib import Path
 
 import pytest
 
-from helpers import REPOSITORY
+from helpers.modules import module_command
 
 pytestmark = [pytest.mark.slow, pytest.mark.skipif(os.geteuid() != 0, reason="changes owners")]
 OWNER = pwd.getpwnam("daemon")
@@ -30,8 +29,7 @@ def state():
 def run(state, **arguments):
     defaults = {"path": str(state), "user": "daemon", "group": "www-data", "umask": "0027", "shared": [f"{state}/app/media/"]}
     request = json.dumps({"ANSIBLE_MODULE_ARGS": defaults | {"directories": [f"{state}/app", f"{state}/tmp"]} | arguments})
-    module = REPOSITORY / "plugins/modules/shared_state.py"
-    return json.loads(subprocess.run([sys.executable, module], input=request, capture_output=True, text=True).stdout)
+    return json.loads(subprocess.run(module_command("shared_state"), input=request, capture_output=True, text=True).stdout)
 
 
 def shell(user, script, state):

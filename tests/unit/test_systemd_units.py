@@ -73,15 +73,15 @@ def test_a_copy_can_be_read_by_nobody_else_while_it_is_made(tree: Path, tmp_path
     """A file in a folder that others can enter gets its mode only when it is complete."""
     (tree / "secret.env").write_text("A=1")
     (tree / "secret.env").chmod(0o600)
-    seen, copystat = {}, shutil.copystat
+    seen, copyfileobj = [], shutil.copyfileobj
 
-    def noted(source: str, target: str, **options: bool) -> None:
-        seen[os.path.basename(target)] = os.stat(target).st_mode & 0o077
-        copystat(source, target, **options)
+    def noted(source, target) -> None:
+        copyfileobj(source, target)
+        seen.append(os.fstat(target.fileno()).st_mode & 0o077)
 
-    monkeypatch.setattr(shutil, "copystat", noted)
+    monkeypatch.setattr(shutil, "copyfileobj", noted)
     copy(str(tree), ["celery.env", "credentials/password", "secret.env"], str(tmp_path / "one"))
-    assert seen == {"celery.env": 0, "credentials": 0, "password": 0, "secret.env": 0}
+    assert seen == [0, 0, 0]
     assert (tmp_path / "one").stat().st_mode & 0o777 == 0o755
     assert (tmp_path / "one/celery.env").stat().st_mode & 0o777 == 0o644
     assert (tmp_path / "one/secret.env").stat().st_mode & 0o777 == 0o600

@@ -1,9 +1,10 @@
 ---
 - name: Create missing writable directories
-  ansible.builtin.command:
-    argv: [install, --directory, --mode=0750, --owner, "{{ celery_app_user }}", --group, "{{ celery_app_user }}", "{{ item }}"]
-    creates: "{{ item }}"
-  loop: "{{ celery_app_writable_paths }}"
+  celery_platform.stack._application_directories:
+    user: "{{ celery_app_user }}"
+    writable: "{{ celery_app_writable_paths }}"
+    state: "{{ site_app_state }}"
+    private: "{{ [site_app_state ~ '/tmp'] + ([] if __celery_app_shares_state else site_app_state_folders) }}"
 
 # Those that systemd creates for other services: here it does not know whose they are.
 - name: Create directories for containerized services

@@ -15,7 +15,7 @@ __image_sources: "{{ '.' | celery_platform.stack.collection_path }}"
 # What builds the release, as on a host.
 __image_builder:
   [apt_packages, build_errors, build_home, build_packages, build_sandbox, host_configuration, logins, private_environment, release_builder,
-   requirements_file]
+   requirements_file, safe_paths]
 __image_builder_texts: "{{ query('ansible.builtin.file', *(__image_builder
   | map('regex_replace', '^(.*)$', __image_sources ~ '/plugins/module_utils/\\1.py')), rstrip=false) }}"
 __image_files:
