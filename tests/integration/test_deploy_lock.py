@@ -117,7 +117,7 @@ def test_overlapping_run_is_refused_on_all_hosts_and_the_next_one_is_not(site):
     assert (site.keepers(), site.outcomes()) == (set(), [("ci", "succeeded")])
     assert site.run("ops", [LOCK, LOCK, {"fail": None}])[0] == 2
 
-    code, output = site.run("eve", "operations/history.yml", "-e", "history_format=json")
+    code, output = site.run("auditor", "operations/history.yml", "-e", "history_format=json")
     assert [(run["user"], run["outcome"], run["limit"], run["hosts"]) for run in json.loads(output)] == [
         ("ci", "succeeded", "one", ["one"]),
         ("ops", "failed", "", ["one", "two"]),
@@ -195,8 +195,8 @@ def test_emergency_operation_and_check_mode_pass_a_held_lock(site):
     record = {"celery_platform.stack.audit_record": {"operation": "pause"}}
 
     assert site.run("ops", [record, CHANGE])[0] == 0
-    assert site.run("eve", [LOCK, record], "--check")[0] == 0
-    assert "Would remove the deploy lock" in site.run("eve", "operations/unlock.yml", "--check")[1]
+    assert site.run("auditor", [LOCK, record], "--check")[0] == 0
+    assert "Would remove the deploy lock" in site.run("auditor", "operations/unlock.yml", "--check")[1]
     assert site.outcomes() == [("ci", "running"), ("ops", "succeeded")]
 
 

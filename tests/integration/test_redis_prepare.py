@@ -100,9 +100,9 @@ def host(tmp_path, monkeypatch):
 @pytest.mark.parametrize("running", [True, False], ids=["running", "stopped"])
 @pytest.mark.parametrize("kind", ["directives", "aclfile", "aof"])
 def test_takeover_keeps_keys_users_and_files(host, kind, running):
-    theirs, alice = host.folder / "users.acl", "user alice on >wonder ~* +@all"
-    theirs.write_text(f"user default on >old ~* &* +@all\n{alice}\n")
-    lines = {"directives": ["requirepass old", alice], "aclfile": [f"aclfile {theirs}"], "aof": [f"aclfile {theirs}", "appendonly yes"]}
+    theirs, reports = host.folder / "users.acl", "user reports on >first ~* +@all"
+    theirs.write_text(f"user default on >old ~* &* +@all\n{reports}\n")
+    lines = {"directives": ["requirepass old", reports], "aclfile": [f"aclfile {theirs}"], "aof": [f"aclfile {theirs}", "appendonly yes"]}
     # The test kills the server. With the default, everysec, Redis postpones a write while a slow disk is syncing.
     host.write("dbfilename theirs.rdb", "databases 32", "appendfsync always", *lines[kind])
     before = host.base.read_bytes(), theirs.read_bytes()
@@ -110,7 +110,7 @@ def test_takeover_keeps_keys_users_and_files(host, kind, running):
     for db in (0, 31):
         host.client(password="old", db=db).set("key", db)
     if running:
-        host.client(password="old").execute_command("ACL SETUSER bob on >builder (~key +get)")
+        host.client(password="old").execute_command("ACL SETUSER billing on >second (~key +get)")
     else:
         if kind != "aof":
             host.client(password="old").save()
@@ -122,12 +122,12 @@ def test_takeover_keeps_keys_users_and_files(host, kind, running):
 
     for _ in range(2):
         host.deploy()
-        assert [host.client("alice", "wonder", db).get("key") for db in (0, 31)] == ["0", "31"]
+        assert [host.client("reports", "first", db).get("key") for db in (0, 31)] == ["0", "31"]
         assert host.client(password="old").ping()
-        assert not running or host.client("bob", "builder").get("key") == "0"
+        assert not running or host.client("billing", "second").get("key") == "0"
     assert not host.prepare()
     assert (host.base.read_bytes(), theirs.read_bytes()) == before
-    assert "wonder" not in host.acl.read_text()
+    assert "first" not in host.acl.read_text()
 
 
 def test_stale_append_only_file_does_not_replace_the_snapshot(host):
@@ -156,18 +156,18 @@ def test_restricted_or_unwanted_default_password_is_dropped(host, rules, keep):
 
 def test_only_managed_users_are_deleted(host):
     host.deploy()
-    host.client().execute_command("ACL SETUSER bob on >builder +ping")
+    host.client().execute_command("ACL SETUSER billing on >second +ping")
     host.client().execute_command("ACL SAVE")
-    with pytest.raises(redis_prepare.Refused, match=r"did not create, .*: bob"):
-        host.prepare(users=SHOP.replace("shop", "bob"))
+    with pytest.raises(redis_prepare.Refused, match=r"did not create, .*: billing"):
+        host.prepare(users=SHOP.replace("shop", "billing"))
 
     host.prepare(users="")
-    assert host.client().acl_users() == ["bob", "default"]
+    assert host.client().acl_users() == ["billing", "default"]
     assert host.warnings == ["Removed users of redis-server.service that are no longer in the inventory: shop"]
     host.deploy(users="")
-    assert host.client().acl_users() == ["bob", "default"]
+    assert host.client().acl_users() == ["billing", "default"]
 
-    host.client().acl_deluser("bob")
+    host.client().acl_deluser("billing")
     host.deploy(users="")
     assert host.client().acl_users() == ["default"]
 
@@ -177,12 +177,12 @@ def test_users_of_a_release_without_a_record_are_recognized(host, tmp_path):
     inventory = site(tmp_path / "site", redis_users=[{"name": name, "purpose": name, "password": SECRET} for name in purposes])
     text = inventory.render("redis/templates/users.acl.j2").replace(" +client|setinfo", "")
     assert generated(parse_users(inventory.render("redis_sentinel/templates/sentinel-users.acl.j2"))) >= set(purposes) - {"replication"}
-    host.acl.write_text(f"{text}user bob on #{HASH} ~* +@all\n")
+    host.acl.write_text(f"{text}user billing on #{HASH} ~* +@all\n")
     host.config.write_text(f"aclfile {host.acl}\n")
     host.managed = True
     host.start()
     host.prepare(users="")
-    assert host.client().acl_users() == ["bob", "default"]
+    assert host.client().acl_users() == ["billing", "default"]
 
 
 @pytest.mark.parametrize(

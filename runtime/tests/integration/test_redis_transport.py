@@ -186,7 +186,7 @@ def test_a_record_is_as_kombu_writes_it(redis_url: str, server: redis.Redis) -> 
     records = []
     for transport in OURS, KOMBUS:
         with connect(redis_url, transport) as connection:
-            send(connection, {"to": "Zoë/\x06\u2028"}, headers={"empty": [], "none": None, "big": 2**53 - 1, "float": 0.1}, priority=5)
+            send(connection, {"to": "Café/\x06\u2028"}, headers={"empty": [], "none": None, "big": 2**53 - 1, "float": 0.1}, priority=5)
             before = time.time()
             taker = Taker(connection, ack=False)
             taker.take(1)
