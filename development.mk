@@ -1,5 +1,5 @@
 # Targets for developers of Celery Platform. The Makefile includes this file.
-.PHONY: lab-snapshot lab-restore check check-unit check-python test parts test-runtime test-vm redises packages debian-packages lint unit coverage molecule test-all drills bench bench-converge bench-scale docs docs-site
+.PHONY: lab-snapshot lab-restore check check-unit check-python test parts test-runtime test-vm redises packages debian-packages lint unit coverage molecule test-all drills bench bench-converge bench-scale docs docs-site collection
 
 ##@ Develop
 lab-snapshot: $(VENV)/controller ## Take a snapshot of the lab hosts
@@ -111,12 +111,16 @@ bench-code-deploy: $(VENV)/test ## Time a deploy of one changed line, without a 
 bench-scale: packages ## Time runs on 2, 12 and 40 hosts with workers (half an hour)
 	@$(BIN)/python bench/scale.py
 
-docs: $(VENV)/test ## Generate the tables of variables and settings, and the dashboards
+docs: $(VENV)/test ## Generate the tables of variables and settings, the dashboards and galaxy.yml's patterns
 	@for role in roles/*/; do $(BIN)/aar-doc --output-template docs/role-variables.md.j2 $$role markdown; done
 	@PYTHONPATH=collections $(BIN)/python docs/runtime_settings.py
 	@$(BIN)/python docs/all_settings.py
 	@PYTHONPATH=runtime/src $(BIN)/python docs/generate_reference.py
 	@$(BIN)/python roles/dashboards/dashboards.py
+	@$(BIN)/python scripts/build_ignore.py
+
+collection: $(VENV)/controller ## Build the collection's tarball from the last commit
+	@$(BIN)/python scripts/build_collection.py $(ARGS)
 
 docs-site: $(VENV)/test ## Build the manual as a searchable site in .lab/site
 	@$(BIN)/mkdocs build

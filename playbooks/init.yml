@@ -1,6 +1,6 @@
 ---
-# Starts a project in the current directory: ansible.cfg, the controller's Python requirements and an example inventory with its secrets.
-# Nothing that exists is changed.
+# Starts a project in the current directory: ansible.cfg, .gitignore, the controller's Python requirements and an example inventory with
+# its secrets. Nothing that exists is changed.
 #   -e init_inventory=<directory>   where to create the inventory (default: inventory)
 - name: Create the project files
   hosts: localhost
@@ -13,9 +13,11 @@
     __directory: "{{ '.' | realpath }}"
     __inventory: "{{ init_inventory | default('inventory') }}"
     __inventory_path: "{{ [__directory, __inventory | expanduser] | path_join }}"
+    __relative_inventory: "{{ __inventory_path | relpath(__directory) }}"
     __pins: "{{ lookup('ansible.builtin.file', 'requirements.txt' | celery_platform.stack.collection_path) }}"
     __files:
       ansible.cfg: "{{ lookup('ansible.builtin.template', 'files/project/ansible.cfg.j2') }}"
+      .gitignore: "{{ lookup('ansible.builtin.template', 'files/project/gitignore.j2') }}"
       # The user chose a version of Ansible before installing the collection.
       requirements.txt: "ansible-core>=2.19\n{{ __pins.splitlines() | reject('match', '#|ansible') | join('\n') }}\n"
   tasks:
@@ -23,7 +25,7 @@
       ansible.builtin.import_role:
         name: celery_platform.stack.site
 
-    - name: Create ansible.cfg and requirements.txt
+    - name: Create ansible.cfg, .gitignore and requirements.txt
       ansible.builtin.copy:
         content: "{{ __files[item] }}"
         dest: "{{ __directory }}/{{ item }}"
@@ -66,6 +68,9 @@
         __steps: |-
           {% if 'ansible.cfg' in __kept %}
           ansible.cfg exists and was not changed. Compare it with the recommended settings in docs/installation.md.
+          {% endif %}
+          {% if '.gitignore' in __kept %}
+          .gitignore exists and was not changed. Make sure that it covers your vault password file, private keys and .vault.yml.*
           {% endif %}
           {% if 'requirements.txt' in __kept %}
           requirements.txt exists and was not changed. The controller needs: {{ __files['requirements.txt'].split() | join(' ') }}

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import json
 import re
+import runpy
 import shutil
 import subprocess
 import sys
 import tarfile
+from fnmatch import fnmatchcase
 
 import pytest
 import yaml
@@ -34,17 +37,49 @@ PRIVATE = [
     "roles/team/files/server.key",
     "roles/team/vars/vault.yml",
     "examples/orders/.env",
+    *("SECRETS.txt", "README.md.orig", "controller_ed25519", "doc", "playground/hosts.yml", "roles.tar", "runtime/token", "meta/team.yml"),
+    *("playbooks/team.yml", "playbooks/site.yml.bak", "playbooks/operations/token", "examples/orders/orders/local.py", "docs/logins.txt"),
+    *("roles/redis2/tasks/main.yml", "roles/redis/vars/production.yml", "roles/pki/files/client.p12", "roles/lab/files/deploy_key"),
+    *("plugins/lookup/account.json", "runtime/src/celery_platform/production.env"),
 ]
+#: New source files, which need no change to galaxy.yml. Only Git can tell them from an operator's files.
+LIKE_SOURCE = ["docs/new.md", "playbooks/_new.yml", "playbooks/operations/new.yml", "plugins/module_utils/a/b.py", "roles/pki/tasks/a.yml"]
+BUILD_IGNORE = runpy.run_path(str(REPOSITORY / "scripts/build_ignore.py"))
+
+
+def git(folder, *arguments):
+    identity = ["-c", "user.name=operator", "-c", "user.email=operator@example.org", "-c", "commit.gpgsign=false"]
+    return subprocess.check_output(["git", *identity, *arguments], cwd=folder, text=True).splitlines()
+
+
+def files_in(tarball):
+    with tarfile.open(tarball) as archive:
+        return {member.name for member in archive if not member.isdir()} - {"MANIFEST.json", "FILES.json"}
 
 
 @pytest.fixture(scope="module")
-def tarball(tmp_path_factory):
-    folder = tmp_path_factory.mktemp("build")
-    names = subprocess.check_output(["git", "ls-files", "-z", "--cached", "--others", "--exclude-standard"], cwd=REPOSITORY, text=True)
-    for name in [*filter(None, names.split("\0")), *PRIVATE]:
-        (copy := folder / "checkout" / name).parent.mkdir(parents=True, exist_ok=True)
-        copy.write_text("private") if name in PRIVATE else shutil.copy(REPOSITORY / name, copy, follow_symlinks=False)
-    return Project(folder).build(folder / "checkout")
+def checkout(tmp_path_factory):
+    """A repository in which the working tree's files are committed, and the operator's files are untracked."""
+    folder = tmp_path_factory.mktemp("checkout")
+    for name in git(REPOSITORY, "ls-files", "--cached", "--others", "--exclude-standard"):
+        (folder / name).parent.mkdir(parents=True, exist_ok=True)
+        shutil.copy(REPOSITORY / name, folder / name, follow_symlinks=False)
+    for command in ("init --quiet", "add --all", "commit --quiet --message=Release"):
+        git(folder, *command.split())
+    for name in PRIVATE + LIKE_SOURCE:
+        (folder / name).parent.mkdir(parents=True, exist_ok=True)
+        (folder / name).write_text("private")
+    return folder
+
+
+@pytest.fixture(scope="module")
+def product(checkout):
+    return set(BUILD_IGNORE["shipped"](git(checkout, "ls-files")))
+
+
+@pytest.fixture(scope="module")
+def tarball(checkout, tmp_path_factory):
+    return Project(tmp_path_factory.mktemp("build")).build(checkout)
 
 
 @pytest.fixture(scope="module")
@@ -68,14 +103,55 @@ def test_metadata_agree_with_the_runtime_and_the_requirements():
     assert galaxy["dependencies"] == {entry["name"]: entry["version"] for entry in requirements}
 
 
-def test_tarball_has_the_product_and_no_test_inventory_or_secret(tarball):
-    with tarfile.open(tarball) as archive:
-        names = set(archive.getnames())
-    folders = ("containers", "docs/runbooks", "meta", "playbooks", "plugins", "roles", "runtime/src")
-    product = subprocess.check_output(["git", "ls-files", *folders], cwd=REPOSITORY, text=True).splitlines()
+def test_execution_environment_has_the_controllers_packages_without_pins():
+    files = yaml.safe_load((REPOSITORY / "meta/execution-environment.yml").read_text())["dependencies"]
+    listed = {kind: set(re.findall(r"(?m)^\w\S*", (REPOSITORY / name).read_text())) for kind, name in files.items()}
+    pinned = set(re.findall(r"(?m)^([\w-]+)==", (REPOSITORY / "requirements.txt").read_text()))
 
-    assert [name for name in product if name not in names and "/tests/" not in name] == []
-    assert names & set(PRIVATE) == set()
+    assert listed["python"] == pinned - {"ansible", "ansible-core", "podman-compose"}
+    assert "age" in listed["system"]
+
+
+def test_generated_patterns_reject_every_near_miss_of_a_name():
+    names = {"examples/a-z.py", "examples/a.py", "examples/a_z", "examples/a"}
+    patterns = BUILD_IGNORE["patterns"](names)
+    edits = {name[:at] + text + name[at + cut :] for name in names for at in range(16) for text in ("", *"az.-_") for cut in (0, 1, 16)}
+    allowed = {name for name in edits if not any(fnmatchcase(name, pattern) for pattern in patterns)}
+
+    assert allowed - {"", "examples", "examples/"} == names
+
+
+def test_release_build_has_only_committed_files_and_the_publishers_url(checkout, product, tmp_path):
+    url = "https://git.example.org/team/stack"
+    Project(tmp_path).run(sys.executable, checkout / "scripts/build_collection.py", "--repository", url, "--output-path", tmp_path)
+
+    (tarball,) = tmp_path.glob("*.tar.gz")
+    assert files_in(tarball) == product
+    with tarfile.open(tarball) as archive:
+        assert json.load(archive.extractfile("MANIFEST.json"))["collection_info"]["repository"] == url
+
+
+@pytest.mark.parametrize("url", ["https://ci:hidden@example.org/a", "https://example.org/a?token=hidden", "git@example.org:a", "http://["])
+def test_release_build_refuses_an_unpublishable_url(checkout, tmp_path, url):
+    status, output = Project(tmp_path).attempt(sys.executable, checkout / "scripts/build_collection.py", "--repository", url)
+
+    assert (status, "without a login" in output, "hidden" in output) == (2, True, False)
+
+
+def test_git_url_installs_without_distlib(checkout, product, tmp_path):
+    project = Project(tmp_path)
+    project.write({"distlib.py": "raise ImportError"})
+
+    project.run("ansible-galaxy", "collection", "install", "--no-deps", f"git+file://{checkout}", PYTHONPATH=str(project.folder))
+
+    assert [name for name in product if not (project.collection / name).exists()] == []
+
+
+def test_tarball_has_the_product_and_no_test_inventory_or_secret(tarball, product):
+    names = files_in(tarball)
+
+    assert product - names == set(), "galaxy.yml excludes these files. Add them to Git, and run `make docs`."
+    assert names - product == set(LIKE_SOURCE)
     assert [name for name in names if re.search(r"(^|/)(tests|molecule|inventories|collections)(/|$)", name)] == []
 
 
@@ -94,8 +170,19 @@ def test_init_creates_a_project_whose_messages_name_the_collections_commands(pro
     assert "Run `ansible-playbook -i inventory celery_platform.stack.operations.generate_secrets`" in output
 
 
+def test_init_ignores_private_files_but_not_the_vault_or_the_ca(project):
+    inventory = "sites/shop[1]"
+    project.play("celery_platform.stack.init", "-e", f"init_inventory={inventory}")
+    private = {".vault_pass", "vault-password.txt", "backup.key", ".venv/bin/python", ".lab/id", "backups/shop/redis.age"}
+    private |= {f"{inventory}/{name}" for name in ("lab.yml", "vendor/a.whl", "group_vars/all/.vault.yml.new")}
+    project.write(dict.fromkeys([*private, f"{inventory}/pki/ca.key", "lab.yml", "vendor/library.py"], ""))
+    git(project.folder, "init", "--quiet")
+
+    assert set(git(project.folder, "ls-files", "--others", "--ignored", "--exclude-standard")) == private
+
+
 def test_init_overwrites_nothing(project):
-    files = {"ansible.cfg": "[defaults]\n", "requirements.txt": "boto3\n", "inventory/hosts": "web1\n"}
+    files = {".gitignore": "*.log\n", "ansible.cfg": "[defaults]\n", "requirements.txt": "boto3\n", "inventory/hosts": "web1\n"}
     project.write(files)
 
     assert project.play("celery_platform.stack.init") == []

@@ -41,7 +41,7 @@ def filters() -> dict[str, Callable[..., Any]]:
 
 def defined(kind: str) -> set[str]:
     if kind == "module":
-        return (names_in("modules") | names_in("action")) - {WRAPPER}
+        return names_in("modules") | names_in("action")
     return set(filters()) if kind == "filter" else names_in(kind)
 
 
@@ -105,6 +105,8 @@ def test_module_options_match_the_argument_spec() -> None:
 
 def test_module_examples_are_tasks_with_valid_options() -> None:
     for name, entry in documented("module").items():
+        if name == WRAPPER:
+            continue
         calls = [task[f"{COLLECTION}.{name}"] or {} for task in yaml.safe_load(entry["examples"] or "[]") if f"{COLLECTION}.{name}" in task]
         assert calls, name
         for arguments in calls:

@@ -1,0 +1,5 @@
+---
+# Without this file, ansible-builder would impose the exact versions in requirements.txt on the other collections of an image.
+dependencies:
+  python: meta/requirements.txt
+  system: meta/bindep.txt
