@@ -58,6 +58,7 @@ class ReleasedSite:
         self.head = run("git", "rev-parse", "HEAD", cwd=self.clone).strip()
         self.inventory = self.clone / "inventories" / ENVIRONMENT
         self.groups = groups
+        self.hosts = sorted(set().union(*groups.values()))
         # Installing Ansible takes longer than most playbook runs. The clone's Makefile does it only if a pinned version differs.
         self._borrows_ansible = pins(release) <= pins(self.head)
         self.check_out(release)
@@ -80,8 +81,7 @@ class ReleasedSite:
         shutil.copytree(self.clone / "inventories" / example, self.inventory)
         (self.inventory / "group_vars/all/overrides.yml").write_text(yaml.safe_dump(variables))
         children = {group: {"hosts": dict.fromkeys(hosts)} for group, hosts in self.groups.items()}
-        hosts = sorted(set().union(*self.groups.values()))
-        children["lab"] = {"hosts": {host: {"lab_host_number": number} for number, host in enumerate(hosts, 11)}}
+        children["lab"] = {"hosts": {host: {"lab_host_number": number} for number, host in enumerate(self.hosts, 11)}}
         (self.inventory / "hosts.yml").write_text(yaml.safe_dump({"all": {"children": children}}))
 
     def check_out(self, commit: str) -> None:
@@ -99,9 +99,16 @@ class ReleasedSite:
         """Start or remove the hosts with the current lab role. The released roles cannot boot a host under AppArmor."""
         run(BIN / "ansible", "localhost", "-i", self.inventory, "-m", "include_role", "-a", "name=lab", "-e", f"lab_state={state}")
 
-    def make(self, target: str) -> str:
+    def refuse_terminals(self) -> None:
+        """Make sshd close each connection that requests a terminal, as on the hosts that the lab role of 0.1.0 started."""
+        folder = "/etc/systemd/system/ssh.service.d"
+        command = f"mkdir -p {folder} && cat > {folder}/no-audit.conf && systemctl daemon-reload && systemctl restart ssh"
+        for host in self.hosts:
+            self.ssh(command, host, "[Service]\nCapabilityBoundingSet=~CAP_AUDIT_WRITE\n")
+
+    def make(self, target: str, *options: str) -> str:
         """Run a make target in the clone, and return its output."""
-        return self._timed(f"make {target}", "make", target, f"ENV={ENVIRONMENT}")
+        return self._timed(f"make {target}", "make", target, f"ENV={ENVIRONMENT}", *options)
 
     def deploy(self, *options: str) -> dict[str, int]:
         """Run site.yml, and return the number of changed tasks by host. The output stays in `last_output`."""

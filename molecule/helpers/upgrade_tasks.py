@@ -8,7 +8,7 @@ from pathlib import Path
 import celery_platform
 from orders.app import app
 
-#: Identifies the runtime package by its code, because both released commits have the same version number.
+#: Identifies the runtime package by its code, because the first two released commits have the same version number.
 RUNTIME = hashlib.sha256(b"".join(map(Path.read_bytes, sorted(Path(celery_platform.__file__).parent.rglob("*.py"))))).hexdigest()
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 import time
 import uuid
 from dataclasses import dataclass, field
@@ -35,13 +36,33 @@ class Case:
     broker: str = "redis"
     redbeat: bool = False
 
+    @property
+    def has_on_call(self):
+        return self.release not in ("33998d3", "ce70bec")
+
 
 CASES = {
     "33998d3-redis": Case("33998d3", "celery-worker@batch"),
     "ce70bec-redis": Case("ce70bec", "celery-orders-worker@batch"),
     # The lab example turns on TLS, encryption and the firewall.
     "ce70bec-sentinel-rabbitmq": Case("ce70bec", "celery-orders-worker@batch", "lab", THREE_HOSTS, "rabbitmq", redbeat=True),
+    "601b4d3-redis": Case("601b4d3", "celery-orders-worker@batch"),
+    "601b4d3-sentinel-rabbitmq": Case("601b4d3", "celery-orders-worker@batch", "lab", THREE_HOSTS, "rabbitmq", redbeat=True),
 }
+
+
+@dataclass(frozen=True)
+class OnCall:
+    """The state that versions since 0.3.0 also store."""
+
+    pauses: dict
+    #: The output of `backlog list`.
+    backlog: dict
+    #: The ids of the tasks in the paused queue, and of those that are set aside.
+    paused: list
+    set_aside: list
+    weekly_success: str
+    history: dict
 
 
 @dataclass(frozen=True)
@@ -56,6 +77,7 @@ class Stored:
     queued: list
     #: The time when each is due, by id.
     countdowns: dict
+    on_call: OnCall | None
 
 
 @pytest.fixture(params=CASES.values(), ids=CASES.keys())
@@ -70,6 +92,8 @@ def site(case, tmp_path):
     site = ReleasedSite(tmp_path, case.release, case.example, case.groups, variables)
     try:
         site.set_lab("started")
+        if case.release == "33998d3":
+            site.refuse_terminals()
         yield site
     finally:
         site.set_lab("absent")
@@ -88,6 +112,7 @@ def test_released_deployment_upgrades(case, site):
     assert site.offers_backup == (case.release != "33998d3")
     if site.offers_backup:
         site.make("backup")
+        (backup,) = site.clone.glob("backups/*/*.age")
 
     # The steps of docs/upgrading.md.
     site.check_out(site.head)
@@ -97,6 +122,7 @@ def test_released_deployment_upgrades(case, site):
     assert not finished_before.keys() & stored.queued
     site.deploy()
     upgraded = time.time()
+    deployment = deployment_id(site)
 
     assert site.deploy() == dict.fromkeys(case.groups["redis"], 0), site.last_output
     assert site.ssh("systemctl show --property=DropInPaths --value celery-orders-report") == ""
@@ -116,11 +142,44 @@ def test_released_deployment_upgrades(case, site):
         f"{len(waiting - on_time)} brought forward)",
     )
 
-    check_pause(case, site)
+    if stored.on_call:
+        check_held_tasks(site, stored.on_call)
+        assert weekly_success(site) == stored.on_call.weekly_success
+        check_history(site, stored.on_call, deployment)
     if site.offers_backup:
-        check_restore(case, site, stored)
+        check_restore(case, site, stored, backup)
     site.make("status")
+    check_pause(case, site, stored)
+    assert deployment_id(site) == deployment
     assert site.inventory_digests() == inventory
+
+
+def deployment_id(site):
+    """Return the ID that all hosts must agree on."""
+    found = {host: site.ssh("head -n 1 /etc/celery-platform-deployment", host) for host in site.hosts}
+    first = found[site.hosts[0]]
+    assert re.fullmatch("[0-9a-f]{12}", first), found
+    assert set(found.values()) == {first}, found
+    return first
+
+
+def cli(site, arguments):
+    return json.loads(site.ssh(f"celery-exec celery-platform {arguments} --json"))
+
+
+def pauses(site):
+    return {queue["name"]: queue["paused"] for queue in cli(site, "queues")["queues"] if queue["paused"]}
+
+
+def history(site):
+    return {run["id"]: run for run in json.loads(site.make("history", "FORMAT=json"))}
+
+
+def weekly_success(site):
+    def read():
+        return {entry["entry"]: entry["last_success"] for entry in cli(site, "periodic list")["entries"]}.get("weekly")
+
+    return wait_for("beat to report the weekly entry's success", read, seconds=90, every=POLL)
 
 
 def new_ids(count):
@@ -145,7 +204,7 @@ def assert_values(results):
 
 
 def dead_letters(site):
-    letters = json.loads(site.ssh("celery-exec celery-platform dead-letters list --arguments --json"))
+    letters = cli(site, "dead-letters list --arguments")
     return {letter["id"]: letter for letter in letters}
 
 
@@ -173,13 +232,45 @@ def store(case, site):
     schedule = schedule_after_run(case, site, 0)
     assert schedule.keys() >= {"weekly", *(["leap-day"] if case.redbeat else [])}
 
+    on_call = store_on_call(case, site) if case.has_on_call else None
+
     # The upgrade starts this worker again. The countdowns go to a running worker, because version 0.1.0 holds them in its memory.
     site.ssh(f"systemctl stop {case.batch_worker}")
     site.client("send", dict.fromkeys(queued), "batch")
     runtime, letters = site.client("runtime"), dead_letters(site)
     countdowns = {str(uuid.uuid4()): time.time() + seconds for seconds in COUNTDOWNS}
     site.client("send", countdowns, "default")
-    return Stored(runtime, results, letters, schedule, queued, countdowns)
+    return Stored(runtime, results, letters, schedule, queued, countdowns, on_call)
+
+
+def store_on_call(case, site):
+    cli(site, "periodic run weekly")
+    assert cli(site, "pause critical --reason=maintenance --by=operator")["ignored_by"] == []
+    paused, set_aside = new_ids(5), new_ids(5 if case.broker == "redis" else 0)
+    if set_aside:
+        site.client("send", dict.fromkeys(set_aside), "critical")
+        assert cli(site, "backlog set-aside orders.upgrade.echo --queue=critical --yes")["count"] == len(set_aside)
+    site.client("send", dict.fromkeys(paused), "critical")
+    return OnCall(pauses(site), cli(site, "backlog list"), paused, set_aside, weekly_success(site), history(site))
+
+
+def check_held_tasks(site, on_call):
+    """Check that paused and set-aside tasks still wait, and that they run once they are released."""
+    assert list(on_call.pauses) == ["critical"]
+    assert (pauses(site), cli(site, "backlog list")) == (on_call.pauses, on_call.backlog)
+    assert site.client("results", on_call.paused + on_call.set_aside) == {}
+    cli(site, "resume critical")
+    assert_values(finished(site, on_call.paused))
+    if on_call.set_aside:
+        assert cli(site, "backlog replay orders.upgrade.echo --yes")["count"] == len(on_call.set_aside)
+        assert_values(finished(site, on_call.set_aside))
+
+
+def check_history(site, on_call, deployment):
+    runs = history(site)
+    assert [run["operation"] for run in on_call.history.values()] == ["deploy"]
+    assert {name: runs[name] for name in on_call.history} == {name: run | {"deployment": ""} for name, run in on_call.history.items()}
+    assert list(runs.values())[-1]["deployment"] == deployment
 
 
 def check_queued(site, stored):
@@ -238,22 +329,28 @@ def check_schedule(case, site, stored):
     assert schedule == stored.schedule | {FREQUENT: stored.schedule[FREQUENT] | advanced}
 
 
-def check_pause(case, site):
+def check_pause(case, site, stored):
     """The upgraded brokers must allow a pause, and a rollback must not start workers that ignore it."""
-    assert json.loads(site.ssh("celery-exec celery-platform pause batch --json"))["ignored_by"] == []
+    assert cli(site, "pause batch")["ignored_by"] == []
+    site.client("send", dict.fromkeys(ids := new_ids(3)), "batch")
+    if case.has_on_call:
+        site.make("rollback")
     # Version 0.1.0 kept no release to roll back to.
-    if case.release != "33998d3":
+    elif case.release != "33998d3":
         with pytest.raises(AssertionError, match="the pause of the queue batch"):
             site.make("rollback")
-    site.ssh("celery-exec celery-platform resume batch")
+    assert site.client("results", ids) == {}
+    cli(site, "resume batch")
+    assert {result["result"]["runtime"] == stored.runtime for result in finished(site, ids).values()} == {case.has_on_call}
 
 
-def check_restore(case, site, stored):
+def check_restore(case, site, stored, backup):
     """Erase Redis and restore the old version's backup, which holds neither RabbitMQ's messages nor beat's schedule file."""
     site.ssh("systemctl stop 'celery-orders-worker@*' celery-orders-beat")
     site.erase_redis()
     assert site.client("results", [*stored.results, *stored.queued, *stored.countdowns]) == {}
-    site.make("restore")
+    # The backup names no deployment, so it must be selected explicitly.
+    site.make("restore", f"FILE={backup}")
 
     assert site.client("results", list(stored.results)) == stored.results
     counts = [f"{len(stored.results)} results"]
@@ -261,6 +358,8 @@ def check_restore(case, site, stored):
         check_queued(site, stored)
         run_remaining_countdowns(case, site, stored)
         check_dead_letters(site, stored)
+        if stored.on_call:
+            check_held_tasks(site, stored.on_call)
         counts += [f"{len(stored.queued)} queued tasks, {len(stored.dead_letters)} dead letters, {len(stored.countdowns)} countdowns"]
     if case.redbeat:
         check_schedule(case, site, stored)
