@@ -10,6 +10,7 @@ DOCUMENTATION:
     _input:
       description: The C(operation), the inventory C(group) that runs it, and the options C(application), C(format), C(queue), C(reason),
         C(do) and C(sure). C(check) is true in check mode, and C(stray) has the words that Ansible has split off an option.
+        C(awx_user_name) replaces the local account as the author of a pause.
       type: dict
       required: true
     applications:

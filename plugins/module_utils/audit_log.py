@@ -23,7 +23,10 @@ LOG = "audit.log"
 LOG_SIZE = 1024**2
 #: Seconds after its last renewal at which a lease expires.
 LEASE_SECONDS = 120
-FIELDS = ("id", "started", "ended", "operation", "details", "user", "machine", "job", "revision", "limit", "tags", "outcome", "process")
+FIELDS = (
+    *("id", "deployment", "started", "ended", "operation", "details"),
+    *("user", "machine", "job", "revision", "limit", "tags", "outcome", "process"),
+)
 LONGEST_VALUE = 200
 
 Record = dict[str, Any]

@@ -37,9 +37,10 @@ def _raise_timeout(*_: object) -> None:
 
 
 def record_of_run(task_vars: Mapping[str, Any], arguments: Mapping[str, Any]) -> audit_log.Record:
-    """Return the run's record, with a task's `operation` and `details`."""
+    """Return the run's record, with the host's deployment ID and a task's `operation` and `details`."""
     pid = (multiprocessing.parent_process() or multiprocessing.current_process()).pid or os.getpid()
-    record = run_state.shared_record(lambda: run_record.describe(pid, task_vars.get("inventory_dir")))
+    record = run_state.shared_record(lambda: run_record.describe(pid, task_vars))
+    record["deployment"] = (task_vars.get("__site_deployment") or {}).get("id")
     return audit_log.cleaned(record | {name: arguments[name] for name in ("operation", "details") if arguments.get(name)})
 
 

@@ -1,4 +1,4 @@
-"""Describes the current run for the deploy lock and the audit log. Extra variables are never read, because they may hold secrets."""
+"""Describes the current run for the deploy lock and the audit log. Extra variables may hold secrets, so only AWX's are read."""
 
 from __future__ import annotations
 
@@ -7,17 +7,18 @@ import os
 import re
 import socket
 import subprocess
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
+import yaml
 from ansible import context
 
 from ..module_utils.audit_log import Record, cleaned
 from .commands import TARGETS
-from .paths import PLAYBOOKS, project_directory
-from .scope import is_own_file, requested_playbooks
+from .paths import COLLECTION, PLAYBOOKS, ROOT, project_directory
+from .scope import _playbook_file, is_own_file, requested_playbooks
 
 #: Environment variables with the person behind a CI job or sudo.
 USERS = ("GITHUB_TRIGGERING_ACTOR", "GITHUB_ACTOR", "GITLAB_USER_LOGIN", "SUDO_USER")
@@ -30,19 +31,35 @@ def now() -> str:
     return datetime.now(UTC).isoformat(timespec="milliseconds").replace("+00:00", "Z")
 
 
-def user() -> str:
-    """Return the name of the person who started the run."""
+def _awx(variables: Mapping[str, Any], name: str) -> str:
+    """Return an extra variable that AWX or Automation Controller passes to a job, or ''."""
+    return str(variables.get(f"awx_{name}") or variables.get(f"tower_{name}") or "")
+
+
+def user(variables: Mapping[str, Any] = {}) -> str:
+    """Return the name of the person or AWX schedule that started the run. `variables` are those of a task."""
+    if name := _awx(variables, "user_name"):
+        return name
+    if name := _awx(variables, "schedule_name") or _awx(variables, "parent_job_schedule_name"):
+        return f"schedule {name}"
     try:
         return next(filter(None, map(os.environ.get, USERS)), "") or getpass.getuser()
     except (KeyError, OSError):
         return f"uid {os.getuid()}"
 
 
-def job(environment: Mapping[str, str]) -> str:
-    """Return the URL of the CI job without credentials and query, or '' outside CI."""
+def job(environment: Mapping[str, str], variables: Mapping[str, Any] = {}) -> str:
+    """Return the URL of the CI or AWX job without credentials and query, or '' outside CI."""
+    if number := _awx(variables, "job_id"):
+        server = _without_secrets(environment.get("AWX_HOST", "")).rstrip("/")
+        return f"{server}/#/jobs/playbook/{number}" if server else f"AWX job {number}"
     url = next(filter(None, map(environment.get, JOBS)), "")
     if run := environment.get("GITHUB_RUN_ID"):
         url = f"{environment.get('GITHUB_SERVER_URL', '')}/{environment.get('GITHUB_REPOSITORY', '')}/actions/runs/{run}"
+    return _without_secrets(url)
+
+
+def _without_secrets(url: str) -> str:
     return re.sub(r"(?<=//).*@|[?#].*", "", url)
 
 
@@ -62,11 +79,28 @@ def revision(*directories: Path) -> dict[str, Any]:
 
 
 def operation(playbook: Path) -> str:
-    """Return the make target that runs a playbook, or else the playbook's file name."""
-    targets = {PLAYBOOKS / f"{name.replace('.', '/')}.yml": target for target, name in TARGETS.items()}
-    if not is_own_file(playbook):
-        return playbook.name
-    return "deploy" if playbook.name == "site.yml" else targets.get(playbook, playbook.name)
+    """Return the make targets of a playbook or of those that it imports, or else the playbook's file name."""
+    targets = {PLAYBOOKS / f"{name.replace('.', '/')}.yml": target for target, name in TARGETS.items()} | {ROOT / "site.yml": "deploy"}
+    return ", ".join(targets[path] for path in _own_playbooks(playbook, set()) if path in targets) or playbook.name
+
+
+def _own_playbooks(playbook: Path, seen: set[Path]) -> Iterator[Path]:
+    """Yield the collection's playbooks that a playbook is or imports by a literal name. Ansible's parsed plays forget their importers."""
+    if playbook in seen:
+        return
+    seen.add(playbook)
+    if is_own_file(playbook):
+        yield playbook
+        return
+    try:
+        # The base loader builds only strings, lists and dicts, and accepts tags such as !vault.
+        plays = yaml.load(playbook.read_bytes(), yaml.BaseLoader) if playbook.is_file() else None  # noqa: S506
+    except (OSError, yaml.YAMLError):
+        return
+    for play in plays if isinstance(plays, list) else ():
+        for key, name in play.items() if isinstance(play, dict) else ():
+            if key.rpartition(".")[2] == "import_playbook" and isinstance(name, str):
+                yield from _own_playbooks(_playbook_file(name if name.startswith(f"{COLLECTION}.") else str(playbook.parent / name)), seen)
 
 
 def _process_space() -> str:
@@ -111,21 +145,24 @@ def has_died(name: str) -> bool:
     return found is not None and found[1] == _process_space() and not is_running(name)
 
 
-def describe(pid: int, inventory: str | None) -> Record:
-    """Return a new record for the ansible-playbook process `pid`, which uses the inventory directory `inventory`."""
-    options = context.CLIARGS
+def describe(pid: int, variables: Mapping[str, Any]) -> Record:
+    """Return a new record for the ansible-playbook process `pid`. `variables` are those of a task."""
+    options, inventory = context.CLIARGS, variables.get("inventory_dir")
     tags = [tag for tag in sorted(options.get("tags") or ()) if tag != "all"]
     record = {
         "id": os.urandom(8).hex(),
         "started": now(),
         "operation": ", ".join(map(operation, requested_playbooks())),
-        "user": user(),
+        "user": user(variables),
         "machine": socket.gethostname(),
-        "job": job(os.environ),
+        "job": job(os.environ, variables),
         "limit": options.get("subset"),
         "tags": ",".join([*tags, *(f"!{tag}" for tag in sorted(options.get("skip_tags") or ()))]),
         "process": process_name(pid),
     }
+    # AWX may copy a project without its Git directory.
+    if commit := _awx(variables, "project_revision"):
+        return cleaned(record | {"revision": commit})
     return cleaned(record | revision(*([Path(inventory)] if inventory else []), project_directory()))
 
 

@@ -121,11 +121,11 @@ def test_history_shows_each_run_once_with_its_own_outcome():
 
 
 def test_text_from_a_host_is_bounded_and_escaped():
-    record = run("01", user="\x1b[2Jann\nforged", details="x" * 10**6, revision="0123456789", dirty=True, limit=["a"])
+    record = run("01", user="\x1b[2Jops\nforged", details="x" * 10**6, revision="0123456789", dirty=True, limit=["a"])
 
     _, row = history_table(merged_history({"a": [record]}, 5)).splitlines()
 
-    assert row.split()[3:5] == ["?[2Jann?forged@laptop", "01234567-dirty"]
+    assert row.split()[3:5] == ["?[2Jops?forged@laptop", "01234567-dirty"]
     assert len(row) < 400
     assert run_record.holder(record).isprintable()
 
@@ -143,6 +143,36 @@ def test_text_from_a_host_is_bounded_and_escaped():
 )
 def test_ci_job_is_named_without_credentials(environment, url):
     assert run_record.job(environment) == url
+
+
+def test_scheduled_awx_job_is_named_without_a_user_or_a_server():
+    variables = {"tower_job_id": 7, "tower_schedule_name": "nightly"}
+
+    assert (run_record.user(variables), run_record.job({}, variables)) == ("schedule nightly", "AWX job 7")
+
+
+@pytest.mark.parametrize(
+    ("imports", "operation"),
+    [
+        (["celery_platform.stack.operations.rotate_secrets"], "rotate"),
+        (["steps/backup.yml", str(REPOSITORY / "site.yml")], "backup, deploy"),
+        (["{{ chosen }}", "job.yml", "celery_platform.stack.hosts"], "job.yml"),
+    ],
+)
+def test_operation_is_found_through_imports(tmp_path, imports, operation):
+    (tmp_path / "steps").mkdir()
+    (tmp_path / "steps/backup.yml").write_text("- {import_playbook: celery_platform.stack.operations.backup, vars: {key: !vault text}}")
+    (tmp_path / "job.yml").write_text(json.dumps([{"ansible.builtin.import_playbook": name} for name in imports]))
+
+    assert run_record.operation(tmp_path / "job.yml") == operation
+
+
+def test_records_without_a_deployment_are_still_read(tmp_path):
+    (tmp_path / "audit.log").write_text(json.dumps(run("01")) + "\n")
+    (tmp_path / "02.lease").write_text(json.dumps(run("02", seconds=120)))
+    (store := audit_log.Store(str(tmp_path))).append(run("03", deployment="0123456789ab"))
+
+    assert [record["deployment"] for record in merged_history({"a": store.history(5)}, 5)] == ["", "", "0123456789ab"]
 
 
 def test_revision_comes_from_the_first_repository_and_notes_uncommitted_files(tmp_path):

@@ -8,7 +8,10 @@
       | celery_platform.stack.on_call_plan(site_applications, groups[__on_call_request.group] | default([])) }}"
   vars:
     # Ansible splits -e name=value at spaces, and puts the remaining words into _raw_params.
-    __common: {check: "{{ ansible_check_mode }}", stray: "{{ _raw_params | default('') }}"}
+    __common:
+      stray: "{{ _raw_params | default('') }}"
+      check: "{{ ansible_check_mode }}"
+      awx_user_name: "{{ awx_user_name | default('') }}"
   run_once: true
 
 - name: Check the options

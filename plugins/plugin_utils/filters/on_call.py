@@ -57,7 +57,7 @@ def _command(options: Mapping[str, str]) -> dict[str, Any]:
     elif operation in ("pause", "resume"):
         if not queue:
             raise InvalidRequestError("Name the queue, as in QUEUE=default.")
-        arguments = [f"--reason={options.get('reason', '')}", f"--by={user()}"] if operation == "pause" else []
+        arguments = [f"--reason={options.get('reason', '')}", f"--by={user(options)}"] if operation == "pause" else []
         arguments += ["--", queue]
 
     name = " ".join(command)
