@@ -24,7 +24,7 @@ CONTENTS = (
 #: Tracked files that only developers need.
 DEVELOPMENT = ("*/.*", "*/tests", "docs/*.py")
 #: Common names of private files that the rules by file type would allow.
-PRIVATE = ("*/group_vars", "*/host_vars", "*/vault.yml", "*/secrets.yml", "*/id_rsa", "*/id_ecdsa", "*/id_ed25519")
+PRIVATE = ("*/group_vars", "*/host_vars", "*/vault.yml", "*/id_rsa", "*/id_ecdsa", "*/id_ed25519")
 #: Directories that are restricted by name, besides the top level.
 BY_NAME = ("containers", "examples", "examples/*", "meta", "playbooks", "plugins", "roles", "runtime", "runtime/src")
 #: Trees that may gain files with these suffixes. Any other entry needs the name of a tracked entry in the same tree.
