@@ -13,7 +13,7 @@
   any_errors_fatal: true
   vars:
     __recorded: "{{ __settings_record.content | b64decode | from_json }}"
-    __current: "{{ lookup('celery_platform.stack.settings_digests') }}"
+    __current: "{{ lookup('celery_platform.stack.settings_digests', __recorded) }}"
     __undeployed: "{{ (__recorded | dict2items | reject('in', __current | dict2items)
       + __current | dict2items | reject('in', __recorded | dict2items)) | map(attribute='key') | unique | sort }}"
   tasks:
@@ -35,7 +35,7 @@
           `{{ 'make deploy' | celery_platform.stack.commands }}` creates the record.
       when: __settings_record.content is not defined
 
-    # Settings that embed a secret differ while a rotation is unfinished.
+    # An interrupted rotation may need an edit, such as the removal of a dead host, and may refuse deploys until it is finished.
     - name: Check that the inventory has no undeployed changes
       ansible.builtin.assert:
         that: __undeployed | length == 0

@@ -1,5 +1,5 @@
 ---
-# Fills group_vars/all/vault.yml of an inventory with random values for every name in vault.yml.example that has no value there.
+# Fills the vault.yml of an inventory with random values for every name in vault.yml.example that has no value there.
 # What is there already stays, and an encrypted file stays encrypted. `make secrets` names the inventory itself, so that this
 # play, and not Ansible, opens its vault, and can say how.
 - name: Create missing secrets
@@ -17,7 +17,10 @@
 
     - name: Create random values for missing secrets
       celery_platform.stack.generate_secrets:
-        inventory: "{{ secrets_inventory | default(hostvars[groups['all'] | first]['inventory_dir'], true) }}"
+        inventory: "{{ __secrets_source | default(secrets_inventory) | default(omit, true) }}"
+        # Ansible's default inventory is unrelated to secrets_inventory. `make secrets` replaces it with localhost.
+        sources: "{{ ansible_inventory_sources if secrets_inventory | default('') == '' or 'localhost,' in ansible_inventory_sources
+          else [] }}"
       register: __secrets
 
     - name: Show why no secrets were generated
@@ -38,6 +41,9 @@
           {% else %}
           The file is in plain text. Before you commit or share it, run: {{ '.venv/bin/ansible-vault'
           | celery_platform.stack.commands }} encrypt {{ __file }}
+          {% endif %}
+          {% if site_disposable_controller | bool %}
+          This job's files do not last. Commit and push the file before you deploy, or set site_vault_save_command.
           {% endif %}
       when:
         - __secrets is changed

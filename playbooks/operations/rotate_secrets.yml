@@ -1,11 +1,13 @@
 ---
 # Gives the users of Redis, Sentinel, RabbitMQ, Flower and the proxy new passwords, and the application new keys, without downtime. The
-# vault holds both the new ones and those before them until all hosts have the new ones, so a run that was interrupted is finished by the
-# next one. The vault stays encrypted as it is.
+# vault holds the new and the old secrets until all hosts have revoked the old secrets. It therefore has every secret that is in use at any
+# point, and the next run finishes an interrupted rotation. An encrypted vault stays encrypted.
 #   -e rotate_names=<glob>,…   names in the vault; without, all that the services take
 #   -e rotate_pause=true       stop while the old secrets are still valid, to update clients that the inventory does not manage
 - name: Check that the inventory is deployed
   import_playbook: deployed.yml
+  vars:
+    __rotate_resumes: true
 
 - name: Create new secrets in the vault
   hosts: ~^celery_platform$
@@ -29,22 +31,32 @@
       no_log: true
       register: __rotate_known
 
+    - name: Read which vault supplies the secrets
+      celery_platform.stack._find_vault:
+        names: "{{ (rotate_names | default('*')).split(',') }}"
+        passwords: &passwords
+          "{{ ansible_play_hosts | map('extract', hostvars, ['__rotate_known', 'msg', 'passwords']) | flatten | unique | select }}"
+        keys: &keys "{{ ansible_play_hosts | map('extract', hostvars, ['__rotate_known', 'msg', 'keys']) | flatten | unique }}"
+      run_once: true
+      register: __rotate_vault
+
     - name: Create new secrets alongside the current secrets
       celery_platform.stack.generate_secrets:
-        inventory: "{{ inventory_dir }}"
+        vault: "{{ __rotate_vault.vault }}"
         rotation: begun
-        names: "{{ (rotate_names | default('*')).split(',') }}"
-        passwords: "{{ ansible_play_hosts | map('extract', hostvars, ['__rotate_known', 'msg', 'passwords']) | flatten | unique | select }}"
-        keys: "{{ ansible_play_hosts | map('extract', hostvars, ['__rotate_known', 'msg', 'keys']) | flatten | unique }}"
+        names: "{{ __rotate_vault.names }}"
+        passwords: *passwords
+        keys: *keys
       run_once: true
       register: __rotate_begun
 
-    - name: Check that at least one secret matches
-      ansible.builtin.assert:
-        that: __rotate_begun.under_way or __rotate_begun.names | length > 0
-        fail_msg: "No rotatable secret in group_vars/all/vault.yml matches {{ rotate_names
-          | default('*') }}. Check the value of {{ 'SECRETS' | celery_platform.stack.commands('rotate') }}."
-        quiet: true
+    # The first pass would bring back the secrets that an interrupted second pass has revoked.
+    - name: Read how far the rotation has come
+      ansible.builtin.set_fact:
+        __rotate_revoking: "{{ __revoking }}"
+        __rotate_pauses: "{{ rotate_pause | default(false) | bool and not __revoking }}"
+      vars:
+        __revoking: "{{ ansible_play_hosts | map('extract', hostvars, ['__common_secrets', 'revoking']) is any }}"
       run_once: true
 
     - name: Show the names of the rotated secrets
@@ -57,22 +69,25 @@
     - name: Read the new secrets
       ansible.builtin.set_fact:
         "{{ item.key }}": "{{ item.value }}"
-      loop: "{{ __rotate_begun.variables | dict2items }}"
+      loop: "{{ __rotate_begun.variables | dict2items | selectattr('key', 'in', __rotate_vault.read[inventory_hostname]) }}"
       no_log: true
 
 - name: Configure services to accept old and new secrets
   import_playbook: ../site.yml
   vars:
     site_keep_release: true
+  when: not __rotate_revoking | default(false)
 
 - name: Remove the old secrets
   hosts: ~^celery_platform$
   vars_files: "{{ lookup('celery_platform') }}"
   gather_facts: false
   any_errors_fatal: true
-  vars:
-    ansible_become: false
   tasks:
+    - name: Read the shared variables
+      ansible.builtin.import_role:
+        name: celery_platform.stack.site
+
     - name: Check that all hosts have the new secrets
       ansible.builtin.import_tasks: tasks/every_host.yml
       vars:
@@ -84,28 +99,55 @@
           Paused. The new secrets are in the vault, and the old secrets are still valid. Update your other clients, then run
           `{{ 'make rotate' | celery_platform.stack.commands }}` without {{ 'PAUSE' | celery_platform.stack.commands('rotate') }}.
           RabbitMQ accepts one password per user, so it switches to the new passwords only then.
-      when: rotate_pause | default(false) | bool
+      when: __rotate_pauses
       run_once: true
 
     - name: Stop before the old secrets are revoked
       ansible.builtin.meta: end_host
-      when: rotate_pause | default(false) | bool
+      when: __rotate_pauses
 
-    - name: Remove the previous secrets from the vault
-      celery_platform.stack.generate_secrets:
-        inventory: "{{ inventory_dir }}"
+    - name: Read the final content of the vault
+      celery_platform.stack.generate_secrets: &end
+        vault: "{{ __rotate_vault.vault }}"
         rotation: ended
+      check_mode: true
+      changed_when: false
       run_once: true
       register: __rotate_ended
 
-    - name: Read the updated vault
+    - name: Read the final secrets
       ansible.builtin.set_fact:
         "{{ item.key }}": "{{ item.value }}"
-      loop: "{{ __rotate_ended.variables | dict2items }}"
+      loop: "{{ __rotate_ended.variables | dict2items | selectattr('key', 'in', __rotate_vault.read[inventory_hostname]) }}"
       no_log: true
+
+    # Before any service drops them, so that the record is complete wherever the next pass stops.
+    - name: Create the record of the revoked secrets
+      celery_platform.stack._secret_history:
+        roles: "{{ site_roles }}"
+        record: true
+      become: true
 
 - name: Configure services to accept only the new secrets
   import_playbook: ../site.yml
   vars:
     site_keep_release: true
-  when: not rotate_pause | default(false) | bool
+  when: not __rotate_pauses | default(false)
+
+- name: Remove the old secrets from the vault
+  hosts: ~^celery_platform$
+  vars_files: "{{ lookup('celery_platform') }}"
+  gather_facts: false
+  any_errors_fatal: true
+  vars:
+    ansible_become: false
+  tasks:
+    - name: Check that all hosts have revoked the old secrets
+      ansible.builtin.import_tasks: tasks/every_host.yml
+      vars:
+        every_host_lacks: the revocation of the old secrets. The rotation is not finished
+
+    - name: Remove the old secrets from the vault
+      celery_platform.stack.generate_secrets: *end
+      when: not __rotate_pauses
+      run_once: true

@@ -17,6 +17,7 @@ from typing import Any, NamedTuple
 
 from ansible.parsing.vault import is_encrypted
 from ansible.plugins.action import ActionBase
+from ansible_collections.celery_platform.stack.plugins.plugin_utils import inventory_layout, vault_files
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.commands import adapted
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.paths import PLAYBOOKS, shown
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.variable_names import PREFIX, aliased, settings_among
@@ -107,7 +108,7 @@ class ActionModule(ActionBase):
             sources = ", ".join(shown(Path(source)) for source in variables["ansible_inventory_sources"])
             which = " in a group such as redis or celery_worker" if variables["groups"]["all"] else ""
             return result | {"failed": True, "msg": f"The inventory has no hosts{which}: {sources}. See docs/application.md."}
-        inventory = Path(variables.get("inventory_dir") or Path.cwd())
+        inventory = inventory_layout.environment(variables).path
         hosts = {host: variables["hostvars"].raw_get(host) for host in members}
         known = {name for values in hosts.values() for name in values}
         problems: set[tuple[Place, str]] = set()
@@ -124,7 +125,8 @@ class ActionModule(ActionBase):
         # Alone, they are for check_settings to report, with all else that is wrong with the settings.
         if problems and missing:
             text = f"These secrets are not set: {', '.join(sorted(missing))}. Run `make secrets` to generate them."
-            problems.add((Place(shown(inventory / "group_vars/all/vault.yml"), 0), text))
+            sources = inventory_layout.existing(variables.get("ansible_inventory_sources", ())) or (inventory,)
+            problems.add((Place(shown(vault_files.target(sources, self._loader).vault), 0), text))
         if not problems:
             return result
         # playbooks/hosts.yml has looked at the inventory's other hosts.

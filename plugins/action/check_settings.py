@@ -105,7 +105,7 @@ NEVER_TEXT = {"bool": ("true or false", "True"), "list": ("a list", '["a"]'), "d
 #: What Ansible's argument specs would convert, but roles use as it is.
 NEVER_CONVERTED = {"list": bool | int | float, "str": Mapping | list | tuple, "path": Mapping | list | tuple}
 #: What is set on the command line, where `-e name=true` is text. Roles read them as `name | bool`.
-SWITCHES = {"pki_next_ca", "pki_replace", "rabbitmq_upgrade"}
+SWITCHES = {"pki_next_ca", "pki_replace", "rabbitmq_upgrade", "site_disposable_controller", "site_reuse_secrets"}
 #: Stands for a value that cannot be told yet.
 UNKNOWN = object()
 #: Prefixes under which an unknown name is more likely a mistake than the team's own variable.

@@ -22,7 +22,14 @@ from ansible import constants
 from ansible.errors import AnsibleActionFail, AnsibleError
 from ansible.parsing.vault import VaultLib, is_encrypted, parse_vaulttext_envelope
 from ansible.plugins.action import ActionBase
-from ansible_collections.celery_platform.stack.plugins.plugin_utils import paths, text_files
+from ansible_collections.celery_platform.stack.plugins.plugin_utils import (
+    controller,
+    inventory_layout,
+    paths,
+    text_files,
+    unsaved_vaults,
+    vault_files,
+)
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.commands import adapted
 
 #: Length of a secret in characters. 40 letters and digits carry 238 bits.
@@ -179,7 +186,7 @@ def begun(present: Mapping[str, Any], passwords: Sequence[str], keys: Sequence[s
         if isinstance(value, str) and value in passwords:
             values[name] = random_secret()
             previous[values[name]] = value
-        elif isinstance(value, list) and value and set(value) <= set(keys):
+        elif isinstance(value, list) and value and all(key in keys for key in value):
             values[name] = [*value, random_key()]
             previous[values[name][-1]] = value[0]
     return values | ({PREVIOUS: previous} if previous else {})
@@ -187,21 +194,12 @@ def begun(present: Mapping[str, Any], passwords: Sequence[str], keys: Sequence[s
 
 def ended(present: Mapping[str, Any]) -> dict[str, Any]:
     """Return what a vault holds, besides what stays, when a rotation ends: the new keys of PREVIOUS are those that write."""
-    lists = {name: value for name, value in present.items() if isinstance(value, list) and value}
+    lists = {name: value for name, value in present.items() if isinstance(value, list) and value and isinstance(value[-1], str)}
     return {name: [value[-1], *value[:-1]] for name, value in lists.items() if value[-1] in present[PREVIOUS]}
 
 
 class ActionModule(ActionBase):
-    """Argument: `inventory`, the folder of an inventory with group_vars/all/vault.yml.example.
-
-    Names of it that neither vault.yml nor another file of the inventory sets are added to vault.yml: with the example's value,
-    or a random one where it has none. A new vault.yml begins as a copy of the example, and is encrypted if a vault password was
-    given.
-
-    With `rotation`, which is `begun` or `ended`, secrets that are there are replaced instead, in two steps: see the functions of
-    these names. `passwords`, `keys` and `names` are the arguments of `begun`. A rotation that has begun already goes on as it is. The
-    result has the `variables` of the vault that a run needs then, which this one has read before.
-    """
+    """plugins/modules/generate_secrets.py documents the options."""
 
     _requires_connection = False
     TRANSFERS_FILES = False
@@ -209,10 +207,11 @@ class ActionModule(ActionBase):
     def run(self, tmp: str | None = None, task_vars: dict[str, Any] | None = None) -> dict[str, Any]:
         """Add the secrets that are missing."""
         result: dict[str, Any] = super().run(tmp, task_vars)
-        folder = Path(self._task.args["inventory"])
-        vault, example = folder / "group_vars/all/vault.yml", folder / "group_vars/all/vault.yml.example"
-        if "rotation" in self._task.args:
-            return result | self._rotate(vault)
+        arguments, variables = self._task.args, task_vars or {}
+        if "rotation" in arguments:
+            return result | self._rotate(Path(arguments.get("vault") or self._target().vault), variables)
+        target = self._target()
+        vault, example = target.vault, target.example
         if not example.is_file():
             return result | {"changed": False, "missing": [], "encrypted": False, "vault": str(vault), "no_example": True}
 
@@ -228,18 +227,32 @@ class ActionModule(ActionBase):
             encrypt = self._secret_for_new_file(library.secrets)
 
         present = self._read(vault, content)
-        elsewhere = self._names_elsewhere(library, folder, vault)
+        elsewhere = {**target.inline, **self._variables_in(library, target.others)}
         missing = [name for name in wanted if present.get(name) is None and name not in elsewhere]
         if missing and not self._task.check_mode:
             values = {name: random_value(name) if wanted[name] is None else wanted[name] for name in missing}
             try:
-                content = text_files.encode_like(content, filled(text_files.decode(content), values))
+                text = filled(text_files.decode(content), values)
+                # An entry that is copied from the example would override the value in another file.
+                if not vault.exists() and (overriding := [name for name in wanted if name in elsewhere]):
+                    text = rewritten(text, {}, overriding)
+                content = text_files.encode_like(content, text)
             except ValueError as error:
                 raise AnsibleActionFail(f"{vault} {error}") from None
+            vault.parent.mkdir(parents=True, exist_ok=True)
+            # `make secrets` does not load the inventory's variables.
+            declared = {controller.SETTING: True} if elsewhere.get(controller.SETTING) is True else {}
+            unsaved_vaults.mark(vault, unsaved_vaults.GENERATED, variables | declared)
             replace(vault, library.encrypt(content, **encrypt) if encrypt else content)
         return result | {"changed": bool(missing), "missing": missing, "encrypted": encrypt is not None, "vault": str(vault)}
 
-    def _rotate(self, vault: Path) -> dict[str, Any]:
+    def _target(self) -> vault_files.Target:
+        named = [Path(os.path.abspath(self._task.args["inventory"]))] if self._task.args.get("inventory") else []
+        if not (sources := [*named, *inventory_layout.existing(self._task.args.get("sources", ()))]):
+            raise AnsibleActionFail("No inventory file or directory was given. Pass one with -i.")
+        return vault_files.target(sources, self._loader)
+
+    def _rotate(self, vault: Path, variables: Mapping[str, Any]) -> dict[str, Any]:
         if not vault.is_file():
             raise AnsibleActionFail(f"The vault file {vault} does not exist. Run `{adapted('make secrets')}` to create it.")
         library = VaultLib(self._loader._vault.secrets)
@@ -259,7 +272,10 @@ class ActionModule(ActionBase):
                 content = text_files.encode_like(content, rewritten(text_files.decode(content), values, gone))
             except ValueError as error:
                 raise AnsibleActionFail(f"{vault} {error}. Nothing was changed.") from None
+            unsaved_vaults.mark(vault, self._task.args["rotation"], variables)
             replace(vault, library.encrypt(content, **encrypt) if encrypt else content)
+        if not self._task.check_mode:
+            unsaved_vaults.require_saved(vault, self._templar, variables)
         names = sorted(set(values) - {PREVIOUS})
         told = {"changed": bool(values or gone), "under_way": under_way, "names": names}
         return told | {"variables": values | {name: {} for name in gone}, "_ansible_no_log": True}
@@ -300,15 +316,12 @@ class ActionModule(ActionBase):
         label, secret = chosen[0]
         return {"secret": secret, "vault_id": None if label == constants.DEFAULT_VAULT_IDENTITY else label}
 
-    def _names_elsewhere(self, library: VaultLib, folder: Path, vault: Path) -> set[str]:
-        """Return the names that other files of the inventory set."""
-        names: set[str] = set()
-        for path in sorted(path for part in ("group_vars", "host_vars") for path in (folder / part).rglob("*")):
-            if path.suffix not in (".yml", ".yaml", ".json", "") or path.name.startswith(".") or not path.is_file() or path == vault:
-                continue
+    def _variables_in(self, library: VaultLib, files: Iterable[Path]) -> dict[str, Any]:
+        """Return the variables that the files set."""
+        found: dict[str, Any] = {}
+        for path in files:
             content = path.read_bytes()
             if is_encrypted(content):
                 content, _ = self._decrypt(library, path, content)
-            found: Mapping[str, Any] = self._read(path, content)
-            names |= set(found)
-        return names
+            found |= self._read(path, content)
+        return found

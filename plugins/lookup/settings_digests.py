@@ -9,6 +9,11 @@ short_description: Return a digest of each setting that the inventory gives a ho
 description:
   - A deploy records the digests on the host. An operation compares them, so that it does not deploy changed settings as a side effect.
   - The members of each group count as a setting. Secrets, and variables that configure no running service, are left out.
+options:
+  _terms:
+    description: An earlier result. The digests then use its salt and format, so that the two can be compared.
+    type: list
+    elements: dict
 """
 
 EXAMPLES = r"""
@@ -19,20 +24,17 @@ EXAMPLES = r"""
 
 RETURN = r"""
 _raw:
-  description: One mapping from the names of settings to digests.
+  description: One mapping from the names of settings to digests, with the salt under C(the salt).
   type: list
   elements: dict
 """
 
-import hashlib
-import json
 import re
 from collections.abc import Mapping, Sequence
-from contextlib import suppress
 from typing import Any
 
-from ansible.errors import AnsibleError
 from ansible.plugins.lookup import LookupBase
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.settings_record import SALT, digests
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.variable_names import settings_among
 
 #: Variables that configure no running service: they describe how a release is built, belong to the controller, or apply to one run.
@@ -41,33 +43,16 @@ NOT_DEPLOYED = re.compile(
     r"|deploy_\w+|rollback_commands)|(lab|image|compose|site|redis_backup|redis_restore)_\w+|pki_(ca_directory|next_ca|replace)"
     r"|rabbitmq_(upgrade|earlier_clients|managed_consumer_timeout)"
 )
-#: Variables and keys that hold secrets. A rotation changes them, and a host must not learn digests of other hosts' secrets.
-SECRET = re.compile(r"(^|_)(password|requirepass|passphrase|cookie|keys|credentials|secret_environment|webhook|watchdog_url)$")
-
-
-def without_secrets(value: Any) -> Any:
-    """Return a value without the entries that hold secrets, at any depth."""
-    if isinstance(value, Mapping):
-        return {str(key): without_secrets(item) for key, item in value.items() if not SECRET.search(str(key))}
-    return [without_secrets(item) for item in value] if isinstance(value, list | tuple) else value
-
-
-def digest(value: Any) -> str:
-    """Return a digest of a setting's value."""
-    return hashlib.sha256(json.dumps(without_secrets(value), sort_keys=True, default=str).encode()).hexdigest()[:16]
 
 
 class LookupModule(LookupBase):
     """Run `settings_digests`."""
 
-    def run(self, terms: Sequence[str], variables: dict[str, Any] | None = None, **_: Any) -> list[dict[str, str]]:
+    def run(self, terms: Sequence[Mapping[str, str]], variables: dict[str, Any] | None = None, **_: Any) -> list[dict[str, str]]:
         """Return the digests of this host's settings."""
         known = variables or {}
-        groups = {group: known["groups"].get(group) for group in self._templar.template(known["site_groups"])}
-        digests = {f"the group {group}": digest(sorted(members)) for group, members in groups.items() if members}
-        for name in settings_among(known["hostvars"].raw_get(known["inventory_hostname"])):
-            if not NOT_DEPLOYED.fullmatch(name) and not SECRET.search(name):
-                # The preflight has validated every variable that this host uses. Others may be undefined here.
-                with suppress(AnsibleError):
-                    digests[name] = digest(self._templar.template(known[name]))
-        return [digests]
+        host = known["inventory_hostname"]
+        # A random salt would change the record in every deploy.
+        salt = terms[0].get(SALT) if terms else f"{host} {known.get('ansible_facts', {}).get('machine_id', '')}"
+        names = {name for name in settings_among(known["hostvars"].raw_get(host)) if not NOT_DEPLOYED.fullmatch(name)}
+        return [dict(sorted(digests(names, self._templar, known, salt).items()))]

@@ -6,14 +6,23 @@ DOCUMENTATION = r"""
 module: generate_secrets
 short_description: Generate or rotate the secrets in an inventory's vault
 description:
-  - Runs on the controller. Adds the variables of C(group_vars/all/vault.yml.example) that the inventory does not set to C(vault.yml),
+  - Runs on the controller. Adds the variables of C(vault.yml.example) that the inventory does not set to C(vault.yml),
     with the example's value, or a random value if it has none.
+  - Both files are in the C(group_vars) of a group that contains all hosts of the deployment. A vault that no other environment reads is
+    preferred.
+  - On a disposable controller, a rotation fails unless C(site_vault_save_command) saves the edited file.
   - An encrypted file stays encrypted under its vault ID. A new file is encrypted if the run has a vault password.
 options:
   inventory:
-    description: The inventory directory.
+    description: The inventory directory or file. Required without O(sources) and O(vault).
     type: path
-    required: true
+  sources:
+    description: Further inventory sources of the same environment.
+    type: list
+    elements: str
+  vault:
+    description: The file to edit with O(rotation), instead of the inventory's C(vault.yml).
+    type: path
   rotation:
     description:
       - Rotates existing secrets instead of adding missing secrets. The result is then hidden from logs.

@@ -2,7 +2,12 @@
 
 from __future__ import annotations
 
+import json
+import shutil
+from pathlib import Path
+
 import pytest
+import yaml
 from redis.exceptions import AuthenticationError
 
 from helpers.nodes import Node
@@ -23,3 +28,26 @@ def test_all_passwords_are_rotated(node: Node) -> None:
             node.redis(user, node.secrets[name]).ping()
     shown, code = node.type_make("demo")
     assert code == 0, shown
+
+
+@only_in_test_all
+def test_job_saves_the_vault_and_outdated_copies_are_refused(node: Node, tmp_path: Path) -> None:
+    def rotate(script: str) -> int:
+        settings = {"site_disposable_controller": True, "site_vault_save_command": ["sh", "-c", script]}
+        return node.run_playbook("-e", json.dumps(settings), playbook="playbooks/operations/rotate_secrets.yml").returncode
+
+    vault, saved = node.inventory / "group_vars/all/vault.yml", tmp_path / "saved"
+    before = vault.read_text()
+    save = f'cp "$VAULT_FILE" {saved}'
+    # The job fails to save its last edit, and its files are lost.
+    assert rotate(f"test ! -e {saved} && {save}") != 0
+    shutil.rmtree(vault.with_name(".unsaved"))
+    password = yaml.safe_load(saved.read_text())["vault_redis_requirepass"]
+    assert node.redis("default", password).ping()
+    for outdated in (before, saved.read_text()):
+        vault.write_text(outdated)
+        assert "The vault is outdated" in node.run_playbook().stdout
+
+    assert rotate(save) == 0
+    assert "site_previous_secrets" not in saved.read_text()
+    assert node.redis("default", password).ping()

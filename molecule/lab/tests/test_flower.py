@@ -140,14 +140,15 @@ except OSError as error:
 @only_in_test_all
 def test_a_new_password_holds_at_once_and_the_old_one_no_longer(flower: Flower) -> None:
     tags = "--tags=celery_flower,monitoring_proxy"
-    users = {"monitoring_proxy_users": [{"name": "operator", "password": OTHER_PASSWORD}]}
+    users = {"monitoring_proxy_users": [{"name": "operator", "password": OTHER_PASSWORD}], "site_reuse_secrets": True}
     proxy = pid(flower.node, "nginx")
     try:
         flower.node.converge(tags, "--limit=ops1", "-e", json.dumps(users))
         assert flower.ask("/flower/api/workers", password=OTHER_PASSWORD)[0] == 200
         assert flower.ask("/flower/api/workers")[0] == 401
+        assert "The vault is outdated" in flower.node.run_playbook(tags, "--limit=ops1").stdout
     finally:
-        flower.node.converge(tags, "--limit=ops1")
+        flower.node.converge(tags, "--limit=ops1", "-e", "site_reuse_secrets=true")
     assert flower.ask("/flower/api/workers")[0] == 200
     assert pid(flower.node, "nginx") == proxy
 

@@ -168,7 +168,7 @@ def test_passwords_change_and_redis_restarts_while_tasks_flow(cluster: Cluster) 
     finally:
         # Back: the old ones are now the new ones, and Redis restarts once more.
         both = [{"name": user, "previous_password": new[name]} for user, name in PASSWORDS.items()]
-        back = {"redis_users": both, "redis_previous_requirepass": new["redis_requirepass"]}
+        back = {"redis_users": both, "redis_previous_requirepass": new["redis_requirepass"], "site_reuse_secrets": True}
         cluster.application.converge("-e", json.dumps(back))
     cluster.replicas_follow()
 

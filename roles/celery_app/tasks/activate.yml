@@ -20,6 +20,11 @@
       and __celery_app_checked.new_release | default(false) }}"
     __celery_app_earlier_commands: An earlier run executed the deploy commands of this release, and their changes were not reverted.
 
+# A rollback keeps the host's secrets, whatever the vault says.
+- name: Create the record of the secrets
+  celery_platform.stack._secret_history: {roles: [celery_app], record: true}
+  when: __celery_app_rollback is not defined and 'celery_app' not in __common_secrets.unchanged | default([])
+
 # Again, because systemd closes the state directory whenever it starts a process of a revision that shares nothing.
 - name: Configure the state directory
   ansible.builtin.import_tasks: share.yml

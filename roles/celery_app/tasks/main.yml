@@ -10,6 +10,12 @@
   when: __common_packages is not defined or 'celery_app' not in __common_probe.roles
   tags: [celery_app, celery_app_preflight, celery_app_install]
 
+# Tags can skip the preflight.
+- name: Check for revoked secrets
+  celery_platform.stack._secret_history: {roles: [celery_app]}
+  when: "'celery_app' not in __common_secrets.unchanged | default([])"
+  tags: [celery_app, celery_app_configure]
+
 # Not again, where the preflight of this run has.
 - name: Create the application archive
   ansible.builtin.include_tasks:

@@ -10,6 +10,12 @@
   when: __common_packages is not defined or 'celery_flower' not in __common_probe.roles
   tags: [celery_flower, celery_flower_preflight, celery_flower_install]
 
+# Tags can skip the preflight.
+- name: Check for revoked secrets
+  celery_platform.stack._secret_history: {roles: [celery_flower]}
+  when: "'celery_flower' not in __common_secrets.unchanged | default([])"
+  tags: [celery_flower, celery_flower_configure]
+
 # A check on a bare host ends here: what follows needs celery_monitor.
 - name: Start Flower
   when: not ansible_check_mode or site_monitor_deployed
@@ -25,3 +31,8 @@
         transaction: [celery_monitor]
         units: "{{ query('celery_platform.stack.for_applications', '__celery_flower_unit') + __celery_flower_gone }}"
       tags: [celery_flower_start]
+
+- name: Create the record of the secrets
+  celery_platform.stack._secret_history: {roles: [celery_flower], record: true}
+  when: "'celery_flower' not in __common_secrets.unchanged | default([])"
+  tags: [celery_flower, celery_flower_configure]

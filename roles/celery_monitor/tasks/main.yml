@@ -10,6 +10,12 @@
   when: __common_packages is not defined or 'celery_monitor' not in __common_probe.roles
   tags: [celery_monitor, celery_monitor_preflight, celery_monitor_install]
 
+# Tags can skip the preflight.
+- name: Check for revoked secrets
+  celery_platform.stack._secret_history: {roles: [celery_monitor]}
+  when: "'celery_monitor' not in __common_secrets.unchanged | default([])"
+  tags: [celery_monitor, celery_monitor_configure]
+
 - name: Install the monitoring prerequisites
   ansible.builtin.import_tasks: install.yml
   tags: [celery_monitor, celery_monitor_install]
@@ -26,3 +32,8 @@
     - name: Configure the shared settings of Flower and the exporter
       ansible.builtin.import_tasks: configure.yml
       tags: [celery_monitor_configure]
+
+- name: Create the record of the secrets
+  celery_platform.stack._secret_history: {roles: [celery_monitor], record: true}
+  when: "'celery_monitor' not in __common_secrets.unchanged | default([])"
+  tags: [celery_monitor, celery_monitor_configure]

@@ -10,6 +10,12 @@
   when: __common_packages is not defined or 'celery_producer' not in __common_probe.roles
   tags: [celery_producer, celery_producer_preflight]
 
+# Tags can skip the preflight.
+- name: Check for revoked secrets
+  celery_platform.stack._secret_history: {roles: [celery_producer]}
+  when: "'celery_producer' not in __common_secrets.unchanged | default([])"
+  tags: [celery_producer]
+
 # systemd reads what is secret as root, before a service has its user.
 - name: Configure producer services
   celery_platform.stack.config_files:
@@ -27,3 +33,8 @@
     - name: Restart the services of this host
       ansible.builtin.include_tasks: restart.yml
       loop: ["{{ inventory_hostname }}"]
+
+- name: Create the record of the secrets
+  celery_platform.stack._secret_history: {roles: [celery_producer], record: true}
+  when: "'celery_producer' not in __common_secrets.unchanged | default([])"
+  tags: [celery_producer]

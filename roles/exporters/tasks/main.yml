@@ -10,6 +10,12 @@
   when: __common_packages is not defined or 'exporters' not in __common_probe.roles
   tags: [exporters, exporters_preflight, exporters_install]
 
+# Tags can skip the preflight.
+- name: Check for revoked secrets
+  celery_platform.stack._secret_history: {roles: [exporters]}
+  when: "'exporters' not in __common_secrets.unchanged | default([])"
+  tags: [exporters, exporters_configure]
+
 # A check on a bare host ends here: what follows needs the packages' user and units.
 - name: Configure and run the exporters
   when: not ansible_check_mode or 'prometheus-node-exporter' not in __common_probe.host.missing_packages
@@ -38,3 +44,8 @@
         # One may run since its package is there for another; of one that ran before, files are left.
         __exporters_others: "{{ __exporters_known | rejectattr('here') | map(attribute='unit') }}"
       tags: [exporters_start]
+
+- name: Create the record of the secrets
+  celery_platform.stack._secret_history: {roles: [exporters], record: true}
+  when: "'exporters' not in __common_secrets.unchanged | default([])"
+  tags: [exporters, exporters_configure]

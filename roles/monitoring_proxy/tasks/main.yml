@@ -10,6 +10,12 @@
   when: __common_packages is not defined or 'monitoring_proxy' not in __common_probe.roles
   tags: [monitoring_proxy, monitoring_proxy_preflight, monitoring_proxy_install]
 
+# Tags can skip the preflight.
+- name: Check for revoked secrets
+  celery_platform.stack._secret_history: {roles: [monitoring_proxy]}
+  when: "'monitoring_proxy' not in __common_secrets.unchanged | default([])"
+  tags: [monitoring_proxy, monitoring_proxy_configure]
+
 # A check on a bare host ends here: what follows needs the package's folders.
 - name: Configure and run the proxy
   when: not ansible_check_mode or __monitoring_proxy_package not in __common_probe.host.missing_packages
@@ -52,3 +58,8 @@
             reload_files: "{{ [__monitoring_proxy_config] + ([pki_certificate_file, pki_key_file] if monitoring_proxy_tls else []) }}"
             ready: {host: "{{ __monitoring_proxy_local_address }}", port: "{{ monitoring_proxy_port }}", timeout: 15}
       tags: [monitoring_proxy_start]
+
+- name: Create the record of the secrets
+  celery_platform.stack._secret_history: {roles: [monitoring_proxy], record: true}
+  when: "'monitoring_proxy' not in __common_secrets.unchanged | default([])"
+  tags: [monitoring_proxy, monitoring_proxy_configure]

@@ -10,6 +10,12 @@
   when: __common_packages is not defined or 'rabbitmq' not in __common_probe.roles
   tags: [rabbitmq, rabbitmq_preflight, rabbitmq_install]
 
+# Tags can skip the preflight.
+- name: Check for revoked secrets
+  celery_platform.stack._secret_history: {roles: [rabbitmq]}
+  when: "'rabbitmq' not in __common_secrets.unchanged | default([])"
+  tags: [rabbitmq, rabbitmq_configure, rabbitmq_start, rabbitmq_cluster, rabbitmq_definitions]
+
 # A check on a bare host ends here: what follows needs the package's user and folders.
 - name: Configure and run RabbitMQ
   when: not ansible_check_mode or __rabbitmq_package not in __common_probe.host.missing_packages
@@ -83,3 +89,8 @@
       ansible.builtin.import_tasks: rebalance.yml
       when: __rabbitmq_leaders_affected or 'rabbitmq_rebalance' in ansible_run_tags
       tags: [rabbitmq_start, rabbitmq_cluster, rabbitmq_definitions, rabbitmq_rebalance]
+
+- name: Create the record of the secrets
+  celery_platform.stack._secret_history: {roles: [rabbitmq], record: true}
+  when: "'rabbitmq' not in __common_secrets.unchanged | default([])"
+  tags: [rabbitmq, rabbitmq_definitions]

@@ -10,6 +10,12 @@
   when: __common_packages is not defined or 'redis' not in __common_probe.roles
   tags: [redis, redis_preflight, redis_install]
 
+# Tags can skip the preflight.
+- name: Check for revoked secrets
+  celery_platform.stack._secret_history: {roles: [redis]}
+  when: "'redis' not in __common_secrets.unchanged | default([])"
+  tags: [redis, redis_configure, redis_start]
+
 # A check on a bare host ends here: what follows needs the package's user and folders.
 - name: Configure and run Redis
   when: not ansible_check_mode or site_redis_server not in __common_probe.host.missing_packages
@@ -51,4 +57,9 @@
     max_age: "{{ redis_backup_max_age if redis_backup_recipients else 0 }}"
     inherited: "{{ __redis_backups | first | default('') | celery_platform.stack.backup_time if redis_backup_recipients else 0 }}"
   when: redis_backup_recipients | length > 0 or __redis_backup_record in __common_probe.host.paths
+  tags: [redis, redis_configure]
+
+- name: Create the record of the secrets
+  celery_platform.stack._secret_history: {roles: [redis], record: true}
+  when: "'redis' not in __common_secrets.unchanged | default([])"
   tags: [redis, redis_configure]

@@ -10,6 +10,12 @@
   when: __common_packages is not defined or 'redis_sentinel' not in __common_probe.roles
   tags: [redis_sentinel, redis_sentinel_preflight, redis_sentinel_install]
 
+# Tags can skip the preflight.
+- name: Check for revoked secrets
+  celery_platform.stack._secret_history: {roles: [redis_sentinel]}
+  when: "'redis_sentinel' not in __common_secrets.unchanged | default([])"
+  tags: [redis_sentinel, redis_sentinel_configure, redis_sentinel_start]
+
 # A check on a bare host ends here: what follows needs the package's user and folders.
 - name: Configure and run Sentinel
   when: not ansible_check_mode or site_redis_sentinel not in __common_probe.host.missing_packages
@@ -53,3 +59,8 @@
         reason: "{{ __redis_sentinel_failure }}"
       when: __redis_sentinel_failure is defined
       tags: [redis_sentinel_configure, redis_sentinel_start]
+
+- name: Create the record of the secrets
+  celery_platform.stack._secret_history: {roles: [redis_sentinel], record: true}
+  when: "'redis_sentinel' not in __common_secrets.unchanged | default([])"
+  tags: [redis_sentinel, redis_sentinel_configure]

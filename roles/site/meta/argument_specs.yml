@@ -39,6 +39,19 @@ argument_specs:
           Whether the controller loses its files after the run. New secrets, CA keys and backups must then be saved elsewhere before hosts
           rely on them. True by default in a CI or AWX job.
         type: bool
+      site_vault_save_command:
+        description: >-
+          Arguments of a command that saves an edited vault outside a disposable controller, for example by pushing it. The file's path is
+          in the environment variable C(VAULT_FILE). Without a command, the run stops until the file is pushed.
+        type: list
+        elements: str
+        default: []
+      site_reuse_secrets:
+        description: >-
+          Whether a run may bring back passwords and keys that the hosts have replaced or revoked. Set this for one run, not in the
+          inventory.
+        type: bool
+        default: false
       site_previous_secrets:
         description: >-
           Maps each new password to the password that it replaces during a rotation. C(make rotate) adds this variable to the vault and

@@ -10,6 +10,10 @@ site_keep_release: false
 site_abandon_data: []
 # Whether the controller loses its files after the run, as a CI or AWX job does.
 site_disposable_controller: "{{ lookup('celery_platform.stack._runs_in_job') }}"
+# The arguments of a command that saves the file $VAULT_FILE outside a disposable controller.
+site_vault_save_command: []
+# Whether a run may bring back passwords and keys that the hosts have replaced. Set it for one run.
+site_reuse_secrets: false
 # While passwords are rotated, the one before each new one, by the new one: `make rotate` writes it into the vault, and removes it.
 site_previous_secrets: {}
 # The roles of a host in the order in which they are judged, by its groups. An alias has only those of its application.
