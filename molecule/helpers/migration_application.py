@@ -1,6 +1,7 @@
 """An application that runs on plain Celery and on the platform, and records each run. As a script, it is a producer with the old settings.
 
 OLD names a JSON file with plain Celery's settings. RECORDS names the directory for the files `ran` and `accepted`.
+FAULT makes the application fail on the platform, at its `import` or at a worker's `start`.
 """
 
 import json
@@ -9,7 +10,7 @@ import sys
 import time
 from pathlib import Path
 
-from celery import Celery, chord
+from celery import Celery, chord, signals
 from kombu.exceptions import OperationalError
 
 RECORDS = Path(os.environ.get("RECORDS", "/var/lib/celery/shop"))
@@ -17,6 +18,16 @@ RECORDS = Path(os.environ.get("RECORDS", "/var/lib/celery/shop"))
 app = Celery("shop")
 if "OLD" in os.environ:
     app.conf.update(json.loads(Path(os.environ["OLD"]).read_text()))
+elif os.environ.get("FAULT") == "import":
+    raise KeyError("SECRET_KEY")
+elif os.environ.get("FAULT") == "start":
+    signals.celeryd_after_setup.connect(lambda **_: os._exit(78), weak=False)
+
+
+@signals.worker_shutting_down.connect
+def note_shutdown(**_):
+    if "OLD" in os.environ:
+        (RECORDS / "stopping").touch()
 
 
 def record(name, text):
@@ -39,6 +50,7 @@ def total(self, numbers):
 @app.task(name="shop.hold", bind=True)
 def hold(self, path):
     """Run until five seconds after a file appears."""
+    record("held", self.request.id)
     while not os.path.exists(path):
         time.sleep(0.2)
     time.sleep(5)
@@ -74,6 +86,18 @@ def send_backlog():
 def send_hold(path):
     record("accepted", id := hold.delay(path).id)
     return id
+
+
+def send_revoked(queue):
+    """Send a task that must never run, and return its ID."""
+    id = note.apply_async(queue=queue).id
+    assert app.control.revoke(id, reply=True, limit=1, timeout=60)
+    return id
+
+
+def revoked():
+    """Return the IDs that a worker has on its list of revoked tasks."""
+    return next(iter(app.control.inspect(limit=1, timeout=60).revoked().values()))
 
 
 def keep_sending(stop_file, countdown):

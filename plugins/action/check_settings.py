@@ -59,6 +59,8 @@ SECRET_NAME = re.compile(r"(^|_)(password|requirepass|passphrase|cookie)$")
 #: Variables with secrets that others have chosen, such as a provider, and that are as long as they are. Those of our own brokers are
 #: judged by the names that they have there.
 OF_OTHERS = {
+    "migrate_broker_password",
+    "migrate_result_backend_password",
     "alertmanager_global",
     "alertmanager_receivers",
     "celery_app_broker_password",
@@ -105,7 +107,11 @@ NEVER_TEXT = {"bool": ("true or false", "True"), "list": ("a list", '["a"]'), "d
 #: What Ansible's argument specs would convert, but roles use as it is.
 NEVER_CONVERTED = {"list": bool | int | float, "str": Mapping | list | tuple, "path": Mapping | list | tuple}
 #: What is set on the command line, where `-e name=true` is text. Roles read them as `name | bool`.
-SWITCHES = {"pki_next_ca", "pki_replace", "rabbitmq_upgrade", "site_disposable_controller", "site_reuse_secrets"}
+SWITCHES = {"pki_next_ca", "pki_replace", "rabbitmq_upgrade", "site_disposable_controller", "site_reuse_secrets", "migrate_sure"}
+#: Lists that are only passed to modules, which split text at commas.
+COMMA_SEPARATED = {"migrate_units", "migrate_ignore_units", "migrate_queues", "migrate_ignore_queues"}
+#: Variables for which null means the empty string.
+NULLABLE = re.compile(r"migrate_(result_backend|\w+_password|\w*key_prefix)")
 #: Stands for a value that cannot be told yet.
 UNKNOWN = object()
 #: Prefixes under which an unknown name is more likely a mistake than the team's own variable.
@@ -353,6 +359,8 @@ class ActionModule(ActionBase):
                     self._unfit.add(name)
                     yield self._unreadable(name, error)
                 continue
+            if value is None and NULLABLE.fullmatch(name):
+                continue
             if value is None:
                 self._unfit.add(name)
                 default = "" if all_options()[name].get("required") else ". Remove the line to use the default"
@@ -363,6 +371,7 @@ class ActionModule(ActionBase):
     def _misfit(self, name: str, value: Any) -> Iterator[str]:
         """Yield what is wrong with the type of a value, or with its characters."""
         option = all_options()[name]
+        value = value.split(",") if isinstance(value, str) and name in COMMA_SEPARATED else value
         if isinstance(value, str) and option["type"] in NEVER_TEXT and name not in SWITCHES and not is_single_queue(name, value):
             kind, example = NEVER_TEXT[option["type"]]
             allowed = f"{self._allowed(name).rstrip('.')}. In an INI inventory, use Python syntax ({example}). With -e, use JSON"

@@ -1,4 +1,4 @@
-"""A minimal AMQP 0-9-1 client that inspects queues. A host has no AMQP library before its first deploy.
+"""A minimal AMQP 0-9-1 client that inspects queues and workers. A host has no AMQP library before its first deploy.
 
 Methods raise OSError if the server does not answer, and AmqpError if it refuses a request.
 """
@@ -12,11 +12,15 @@ import struct
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 
-METHOD_FRAME, HEARTBEAT_FRAME, FRAME_END = 1, 8, b"\xce"
+METHOD_FRAME, HEADER_FRAME, BODY_FRAME, HEARTBEAT_FRAME, FRAME_END = 1, 2, 3, 8, b"\xce"
 #: Class and method IDs. The ID of a reply is the next number.
 START, TUNE, OPEN, CLOSE = (10, 10), (10, 30), (10, 40), (10, 50)
 CHANNEL_OPEN, CHANNEL_CLOSE, QUEUE_DECLARE, GET, GET_EMPTY = (20, 10), (20, 40), (50, 10), (60, 70), (60, 72)
-PASSIVE, DURABLE, HAS_CONTENT_TYPE = b"\x01", b"\x02", 0x8000
+EXCHANGE_DECLARE, PUBLISH = (40, 10), (60, 40)
+PASSIVE, DURABLE, EXCLUSIVE, NO_ACK = b"\x01", b"\x02", b"\x04", b"\x01"
+HAS_CONTENT_TYPE, HAS_ENCODING, HAS_HEADERS = 0x8000, 0x4000, 0x2000
+#: The payload that fits into the smallest frame size that a server may choose.
+BODY_SIZE = 4088
 NOT_FOUND, RESOURCE_LOCKED = 404, 405
 #: Seconds for one reply.
 TIMEOUT = 30
@@ -71,7 +75,10 @@ class AmqpClient:
         self._socket.close()
 
     def _send(self, channel: int, method: Method, arguments: bytes = b"") -> None:
-        self._socket.sendall(struct.pack(">BH", METHOD_FRAME, channel) + _long(struct.pack(">HH", *method) + arguments) + FRAME_END)
+        self._send_frame(METHOD_FRAME, channel, struct.pack(">HH", *method) + arguments)
+
+    def _send_frame(self, kind: int, channel: int, payload: bytes) -> None:
+        self._socket.sendall(struct.pack(">BH", kind, channel) + _long(payload) + FRAME_END)
 
     def _frame(self) -> bytes:
         while True:
@@ -106,6 +113,30 @@ class AmqpClient:
     def _declare(self, queue: str, flags: bytes, arguments: bytes = b"") -> bytes:
         with self._channel():
             return self._call(1, QUEUE_DECLARE, b"\0\0" + _short(queue) + flags + _long(arguments))[1]
+
+    def declare_exclusive(self, queue: str) -> None:
+        """Create a queue that is deleted when this connection closes."""
+        self._declare(queue, EXCLUSIVE)
+
+    def publish(self, exchange: str, body: bytes) -> None:
+        """Publish JSON to an existing fanout exchange."""
+        with self._channel():
+            self._call(1, EXCHANGE_DECLARE, b"\0\0" + _short(exchange) + _short("fanout") + PASSIVE + _long(b""))
+            self._send(1, PUBLISH, b"\0\0" + _short(exchange) + _short("") + b"\0")
+            header = struct.pack(">HHQH", PUBLISH[0], 0, len(body), HAS_CONTENT_TYPE | HAS_ENCODING | HAS_HEADERS)
+            self._send_frame(HEADER_FRAME, 1, header + _short("application/json") + _short("utf-8") + _long(b""))
+            for start in range(0, len(body), BODY_SIZE):
+                self._send_frame(BODY_FRAME, 1, body[start : start + BODY_SIZE])
+
+    def take(self, queue: str) -> bytes | None:
+        """Remove a queue's first message and return its body, or None if the queue is empty."""
+        with self._channel():
+            if self._call(1, GET, b"\0\0" + _short(queue) + NO_ACK)[0] == GET_EMPTY:
+                return None
+            size, body = int.from_bytes(self._frame()[4:12], "big"), b""
+            while len(body) < size:
+                body += self._frame()
+            return body
 
     def counts(self, queue: str) -> tuple[int, int] | None:
         """Return a queue's numbers of ready messages and of consumers, or None if it does not exist or is exclusive."""

@@ -27,6 +27,8 @@ PICKLE = "application/x-python-serialize"
 CONTROL_QUEUE = re.compile(r"celeryev\..*|.*\.pidbox|amq\..*|[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 #: Clients choose names freely, so their length and their number in one message are limited.
 LONGEST_NAME, MOST_NAMES = 100, 20
+#: A client consumes from the old database or vhost, is only connected to it, or uses another one.
+CONSUMER, CONNECTED, ELSEWHERE = "consumer", "connected", "elsewhere"
 
 
 def shown(name: object) -> str:
@@ -34,10 +36,10 @@ def shown(name: object) -> str:
     return "".join(character if character.isprintable() else "?" for character in str(name)[:LONGEST_NAME])
 
 
-def listed(names: Iterable[object]) -> str:
+def listed(names: Iterable[object], most: int = MOST_NAMES) -> str:
     """Return some names for a message."""
     ordered = sorted(map(shown, names))
-    return ", ".join(ordered[:MOST_NAMES]) + (f" and {len(ordered) - MOST_NAMES} more" if len(ordered) > MOST_NAMES else "")
+    return ", ".join(ordered[:most]) + (f" and {len(ordered) - most} more" if len(ordered) > most else "")
 
 
 def counted(number: int, noun: str) -> str:
@@ -76,6 +78,10 @@ class Source:
         if malformed or (self.is_redis and not self.database.isdigit()):
             raise invalid
 
+    def amqp_login(self) -> tuple[str, str, str]:
+        """Return the user, the password and the vhost, with RabbitMQ's defaults."""
+        return self.user or "guest", self.password or "guest", self.database
+
     def addresses(self) -> set[str]:
         """Return the server's IP addresses. Raises OSError if its name is unknown."""
         return {str(found[4][0]) for found in socket.getaddrinfo(self.host, self.port)}
@@ -108,6 +114,11 @@ class Contents:
     workers: int = 0
     #: The key prefixes of other Celery applications in the same Redis database.
     other_prefixes: set[str] = field(default_factory=set)
+    #: CONSUMER, CONNECTED or ELSEWHERE for each client's endpoint. Empty if the server does not list its clients.
+    clients: dict[str, str] = field(default_factory=dict)
+    #: The server's port, and the inventory hosts on which it is known to run.
+    port: int = 0
+    hosts: list[str] = field(default_factory=list)
 
     def waiting(self) -> Counter[str]:
         """Return the number of queued and unacknowledged tasks."""

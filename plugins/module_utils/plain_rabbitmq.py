@@ -10,7 +10,8 @@ from typing import Any
 from ansible.module_utils.basic import AnsibleModule
 
 from .amqp_client import AmqpClient
-from .plain_celery import CONTROL_QUEUE, PICKLE, Contents, Source
+from .plain_celery import CONSUMER, CONTROL_QUEUE, ELSEWHERE, PICKLE, Contents, Source
+from .plain_processes import endpoint
 from .rabbitmq_cli import COMMAND_TIME, RabbitError
 from .rabbitmq_survey import DELAY_LEVELS, DELAY_QUEUE
 
@@ -33,6 +34,16 @@ def _local_queues(module: AnsibleModule, source: Source) -> dict[str, Any]:
     return {queue["name"]: queue for queue in json.loads(out or "[]")}
 
 
+def client_uses(module: AnsibleModule, source: Source) -> dict[str, str]:
+    """Return the value for `Contents.clients`. Only a node on this host lists its connections, and each counts as a consumer."""
+    if not (source.is_local() and module.get_bin_path("rabbitmqctl")):
+        return {}
+    command = ["rabbitmqctl", "--silent", f"--timeout={COMMAND_TIME}", "list_connections", "name", "vhost", "--formatter=json"]
+    code, out, _ = module.run_command(command, environ_update={"LC_ALL": "C.UTF-8"})
+    vhosts = {} if code else {found["name"].partition(" ")[0]: found["vhost"] for found in json.loads(out or "[]")}
+    return {endpoint(*peer.rpartition(":")[::2]): CONSUMER if vhost == source.database else ELSEWHERE for peer, vhost in vhosts.items()}
+
+
 def survey(module: AnsibleModule, source: Source, names: Collection[str], moved: Collection[str], inspect: bool) -> Contents:
     """Return the tasks in a vhost.
 
@@ -48,9 +59,8 @@ def survey(module: AnsibleModule, source: Source, names: Collection[str], moved:
         AmqpError: if it refuses the login or a request.
         RabbitError: if the queues cannot be listed.
     """
-    login = source.user or "guest", source.password or "guest", source.database
     contents = Contents()
-    with closing(AmqpClient(source.host, source.port, source.tls, *login)) as client:
+    with closing(AmqpClient(source.host, source.port, source.tls, *source.amqp_login())) as client:
         local = {} if names else _local_queues(module, source)
         delays = [f"celery_delayed_{level}" for level in range(DELAY_LEVELS)]
         for queue in sorted({*local, *names, *moved, *(delays if names and client.counts(delays[0]) else ())}):

@@ -13,8 +13,9 @@ from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from typing import Any
 
-from .plain_celery import CONTROL_QUEUE, PICKLE, Contents, Source
-from .redis_client import Client
+from .plain_celery import CONNECTED, CONSUMER, CONTROL_QUEUE, ELSEWHERE, PICKLE, Contents, Source
+from .plain_processes import endpoint
+from .redis_client import Client, RedisError
 from .redis_survey import PAGE, SCAN_COUNT, TIMEOUT
 from .stored_items import MALFORMED
 
@@ -33,6 +34,27 @@ def log_in(source: Source) -> Client:
     passwords = [source.password] if source.password or source.user else []
     tls = {"ca": None, "certificate": None} if source.tls else {}
     return Client(source.host, source.port, {"login": source.user or "default", "passwords": passwords, "tls": tls}, TIMEOUT)
+
+
+def other_clients(client: Client) -> list[dict[str, str]]:
+    """Return the fields of CLIENT LIST for all other connections, with normalised endpoints."""
+    own = str(client("CLIENT", "ID"))
+    clients = [dict(word.partition("=")[::2] for word in line.split()) for line in client("CLIENT", "LIST").splitlines()]
+    return [
+        found | {name: endpoint(*found.get(name, "").rpartition(":")[::2]) for name in ("addr", "laddr")}
+        for found in clients
+        if found["id"] != own
+    ]
+
+
+def client_uses(source: Source) -> dict[str, str]:
+    """Return the value for `Contents.clients`."""
+    uses = {}
+    with suppress(RedisError):
+        for found in other_clients(log_in(source)):
+            consumes = found.get("cmd") == "brpop" or found.get("psub", "0") != "0"
+            uses[found["addr"]] = ELSEWHERE if int(found["db"]) != int(source.database) else CONSUMER if consumes else CONNECTED
+    return uses
 
 
 def _escaped(text: str) -> str:
@@ -89,9 +111,12 @@ class PlainRedis:
 
         Redis only reveals the subscribers of a pattern by delivering a message, so this publishes a ping that is addressed to no worker.
         """
-        ping: dict[str, Any] = {"method": "ping", "arguments": {}, "destination": ["celery-platform"], "pattern": None, "matcher": None}
+        return self.broadcast({"method": "ping", "arguments": {}, "destination": ["celery-platform"]})
+
+    def broadcast(self, command: dict[str, Any]) -> int:
+        """Publish a remote control command, and return the number of workers that received it."""
         properties = {"delivery_info": {"exchange": "celery.pidbox", "routing_key": ""}, "delivery_tag": "celery-platform"}
-        message = {"body": json.dumps(ping), "content-type": "application/json", "content-encoding": "utf-8", "headers": {}}
+        message = {"body": json.dumps(command), "content-type": "application/json", "content-encoding": "utf-8", "headers": {}}
         channel = f"{self._prefix}/{self._database}.celery.pidbox"
         return int(self._client("PUBLISH", channel, json.dumps(message | {"properties": properties})))
 

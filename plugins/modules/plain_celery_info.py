@@ -8,8 +8,8 @@ module: plain_celery_info
 short_description: Report the tasks, workers and results of a plain Celery deployment
 description:
   - Needs only Python on the host, so it works before the first deploy.
-  - Removes no message and writes no key. Messages that it reads from a classic RabbitMQ queue are marked as redelivered. To count the
-    workers on Redis, it publishes a ping that is addressed to none of them.
+  - Removes no message and changes no existing key. Messages that it reads from a classic RabbitMQ queue are marked as redelivered. It
+    uses remote control to count the workers and their revoked tasks.
   - A server that cannot be read is returned as a problem, never as empty.
 options:
   broker:
@@ -39,6 +39,7 @@ options:
     elements: str
     default: []
   ignore_queues: {description: The queues of other applications., type: list, elements: str, default: []}
+  ignore_units: {description: The services of other deployments., type: list, elements: str, default: []}
   other_workers: {description: The number of workers that may stay connected., type: int, default: 0}
   units:
     description: The old units of all hosts, as M(celery_platform.stack.plain_celery_units) returns them.
@@ -51,6 +52,11 @@ options:
     default: {}
     suboptions:
       application: {description: The application's name., type: str, default: ""}
+      module: {description: The import path of its Celery instance., type: str, default: ""}
+      variables: {description: The names of its environment variables., type: list, elements: str, default: []}
+      has_beat: {description: Whether it runs beat., type: bool, default: true}
+      host: {description: This machine's name in the inventory., type: str, default: ""}
+      redis_hosts: {description: The names of the inventory's Redis hosts., type: list, elements: str, default: []}
       broker_url: {description: Its broker URL., type: str, default: ""}
       result_backend: {description: Its result backend URL., type: str, default: ""}
       encryption: {description: Its setting C(encryption)., type: str, default: "off"}
@@ -82,6 +88,11 @@ problems:
   returned: always
   type: list
   elements: str
+selected:
+  description: The positions in I(units) of the services that the migration stops.
+  returned: always
+  type: list
+  elements: int
 unread:
   description: The waiting tasks by queue, such as C(3 tasks in mail). Empty if there are none, or if an old worker is connected.
   returned: always
@@ -98,10 +109,10 @@ from typing import Any
 
 from ansible.module_utils.basic import AnsibleModule
 
-from ..module_utils import plain_rabbitmq
-from ..module_utils.amqp_client import AmqpError
+from ..module_utils import plain_control, plain_rabbitmq
 from ..module_utils.plain_celery import MOST_NAMES, SOURCE, Contents, Source, counted, listed, shown
-from ..module_utils.plain_redis import PlainRedis, log_in
+from ..module_utils.plain_redis import PlainRedis, client_uses, log_in, other_clients
+from ..module_utils.plain_selection import Selection
 from ..module_utils.rabbitmq_cli import RabbitError
 from ..module_utils.redis_acl import live_users
 from ..module_utils.redis_client import RedisError
@@ -109,7 +120,7 @@ from ..module_utils.redis_survey import PAGE
 from ..module_utils.redis_takeover import administrator_passwords
 from ..module_utils.storage_rules import BROKERS, ENCRYPTION
 
-FAILURES = (OSError, RedisError, AmqpError, RabbitError)
+FAILURES = (*plain_control.FAILURES, RabbitError)
 GUIDE = "See docs/migration.md"
 
 
@@ -121,12 +132,11 @@ class Inspection:
         self.report: list[str] = []
         self.problems: list[str] = []
         self.unread = self.database = ""
+        self._selection = self._select(Contents())
 
     def run(self) -> dict[str, Any]:
         """Return the module's result."""
         migrated = self.options["stage"] == "migrated"
-        if not migrated:
-            self._check_units()
         steps = [("broker", "migrate_broker_url", self._inspect_broker)]
         if self.options["results"]["url"] and not migrated:
             steps.append(("results", "migrate_result_backend", self._inspect_results))
@@ -143,19 +153,36 @@ class Inspection:
             except FAILURES as error:
                 reason = "".join(filter(str.isprintable, " ".join(str(error).split())[:400])) or type(error).__name__
                 self.problems.append(f"The server in {variable} ({source.url}) cannot be read: {reason.rstrip('.')}.")
-        return {"report": self.report, "problems": list(dict.fromkeys(self.problems)), "unread": self.unread, "database": self.database}
+        if self.options["stage"] == "running":
+            self.report = [*self._selection.report(), *self.report, *self._selection.warnings(self.target)]
+            self.problems += self._selection.problems()
+        return {
+            "report": self.report,
+            "problems": list(dict.fromkeys(self.problems)),
+            "selected": [index for index, unit in enumerate(self.options["units"]) if unit in self._selection.selected],
+            "unread": self.unread,
+            "database": self.database,
+        }
 
-    def _check_units(self) -> None:
-        units = self.options["units"]
-        for unit in units:
-            if unit["state"] != "missing":
-                note = "" if unit["named"] else " (not in migrate_units, so it keeps running)"
-                enabled = "enabled" if unit["enabled"] else "not enabled"
-                self.report.append(f"Unit {shown(unit['name'])} on {unit['host']}: {unit['state']}, {enabled}{note}")
-        if missing := {unit["name"] for unit in units} - {unit["name"] for unit in units if unit["state"] != "missing"}:
-            self.problems.append(
-                f"migrate_units names {listed(missing)}, which no host has. Correct the name, or add its host to the group plain_celery."
-            )
+    def _select(self, contents: Contents) -> Selection:
+        prefixes = contents.other_prefixes - {f"{self.target['application']}:"}
+        shared = bool(prefixes or self.options["other_workers"] or self.options["ignore_queues"])
+        return Selection(self.options["units"], self.options["ignore_units"], self.target["module"], contents, shared)
+
+    def _inspect_workers(self, source: Source, contents: Contents) -> None:
+        if any(unit.get("processes") for unit in self.options["units"]):
+            contents.clients = client_uses(source) if source.is_redis else plain_rabbitmq.client_uses(self.module, source)
+        contents.port = source.port
+        if source.is_local():
+            contents.hosts = [self.target["host"]]
+        elif self._is_inventory_redis(source):
+            contents.hosts = self.target["redis_hosts"]
+        self._selection = self._select(contents)
+        replies = plain_control.ask(source, "revoked") if contents.workers else []
+        if ids := plain_control.revoked_ids(replies):
+            self.report.append(f"  {counted(len(ids), 'revoked task ID')} will be carried over: {listed(ids, 5)}")
+        if (silent := contents.workers - len(replies)) > 0:
+            self.report.append(f"  {counted(silent, 'worker')} did not reply. Revoked IDs that no other worker knows are not carried over.")
 
     def _is_inventory_redis(self, source: Source) -> bool:
         if not source.is_redis or source.port != self.target["redis_port"]:
@@ -183,6 +210,8 @@ class Inspection:
             self.unread = ", ".join(places + ([f"{counted(contents.delayed, 'task')} in delay queues"] if contents.delayed else []))
         if not migrated:
             self.report += self._describe(source, contents)
+            if self.options["stage"] == "running":
+                self._inspect_workers(source, contents)
             self.problems += [*self._unmovable(contents, waiting), *self._connected_workers(contents)]
 
     def _describe(self, source: Source, contents: Contents) -> Iterator[str]:
@@ -218,13 +247,12 @@ class Inspection:
             yield "With `encryption: on`, workers reject the old tasks. Set `encryption: migrate` in celery_app_settings."
 
     def _connected_workers(self, contents: Contents) -> Iterator[str]:
-        can_stop = self.options["stage"] == "running" and any(
-            unit["named"] and unit["state"] == "running" for unit in self.options["units"]
-        )
-        if contents.workers > self.options["other_workers"] and not can_stop:
+        remaining = int(max(0, contents.workers - (self._selection.workers() if self.options["stage"] == "running" else 0)))
+        if remaining > self.options["other_workers"]:
             yield (
-                f"The old broker has {counted(contents.workers, 'connected worker')} outside migrate_units, whose tasks could run twice. "
-                "Add each worker's unit to migrate_units, or stop the worker. If it serves another application, set migrate_other_workers."
+                f"The old broker has {counted(remaining, 'connected worker')} outside migrate_units, whose tasks could run twice. "
+                "Add each worker's service to migrate_units and its host to the group plain_celery, or stop the worker. "
+                "If it serves another application, set migrate_other_workers."
             )
 
     def _inspect_results(self, source: Source) -> None:
@@ -258,24 +286,23 @@ class Inspection:
         loses_login, addresses = as_default, set()
         with suppress(RedisError):
             loses_login = not administrator_passwords(live_users(client)["default"])
-            client("CLIENT", "SETNAME", "celery-platform")
-            clients = [dict(word.partition("=")[::2] for word in line.split()) for line in client("CLIENT", "LIST").splitlines()]
-            addresses = {
-                found["addr"].rpartition(":")[0]
-                for found in clients
-                if (found["user"], found["db"]) == ("default", source.database) and found["name"] != "celery-platform"
-            }
-        fix = f"Create a Redis user for the old deployment, and use it in the producers and in {variable}. {GUIDE}."
+            clients = [found for found in other_clients(client) if (found["user"], found["db"]) == ("default", source.database)]
+            addresses = {found["addr"].rpartition(":")[0] for found in clients}
+        fix = f"Create a Redis user for the old deployment, and use it in the producers, in the workers and in {variable}. {GUIDE}."
         if loses_login and as_default:
             yield f"The deploy sets a new password for Redis' user default, so the old producers could no longer log in. {fix}"
-        elif loses_login and addresses and self.options["stage"] == "stopped":
-            yield f"Clients at {listed(addresses)} still use database {source.database} as the user default, and would be locked out. {fix}"
+        elif loses_login and addresses and (self._selection.selected or self.options["stage"] == "stopped"):
+            text = f"Clients at {listed(addresses)} still use database {source.database} as the user default, and would be locked out."
+            yield f"{text} {fix}"
 
 
 def argument_spec() -> dict[str, Any]:
     """Return the module's argument spec."""
     names = {"type": "list", "elements": "str", "default": []}
-    target = {name: {"type": "str", "default": ""} for name in ("application", "broker_url", "result_backend")} | {
+    target = {name: {"type": "str", "default": ""} for name in ("application", "module", "host", "broker_url", "result_backend")} | {
+        "variables": names,
+        "has_beat": {"type": "bool", "default": True},
+        "redis_hosts": names,
         "encryption": {"type": "str", "default": "off"},
         "redis_addresses": names,
         "redis_is_local": {"type": "bool", "default": False},
@@ -289,6 +316,7 @@ def argument_spec() -> dict[str, Any]:
         "queues": {"type": "list", "elements": "str", "required": True},
         "old_queues": names,
         "ignore_queues": names,
+        "ignore_units": names,
         "other_workers": {"type": "int", "default": 0},
         "units": {"type": "list", "elements": "dict", "default": []},
         "target": {"type": "dict", "default": {}, "options": target},

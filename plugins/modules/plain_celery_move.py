@@ -8,6 +8,7 @@ module: plain_celery_move
 short_description: Move the tasks and results of plain Celery to a deployed application
 description:
   - Runs C(celery-platform move-tasks --plain) in the application's active release, and passes the passwords on standard input.
+  - The new workers first receive the revoked task IDs that the migration has saved on this host.
   - Stop the old workers first. The module is skipped in check mode.
 options:
   application: {description: The name of the deployed application., type: str, required: true}
@@ -24,6 +25,7 @@ options:
     type: dict
     required: true
     suboptions: *source
+  queues: {description: The application's queues. They are held back until the IDs are revoked., type: list, elements: str, default: []}
   ignore_queues: {description: The queues of other applications., type: list, elements: str, default: []}
   follow:
     description: Seconds to keep moving new tasks, and to store the results of moved tasks in the old result backend.
@@ -49,14 +51,37 @@ moved:
   sample: ["mail: 20", "results copied: 3"]
 """
 
+import json
 import re
 
 from ansible.module_utils.basic import AnsibleModule
 
+from ..module_utils import plain_control
 from ..module_utils.plain_celery import SOURCE
 
 #: Lines of the command's error output that a failure shows.
 ERROR_LINES = 25
+#: `celery control revoke` takes IDs only as arguments, and 50,000 of them exceed the limit of a command line.
+REVOKE = """
+import json, sys
+from celery_platform.worker import app
+workers = len(app.control.ping(timeout=5))
+for ids in json.load(sys.stdin):
+    if not workers or len(app.control.revoke(ids, reply=True, limit=workers, timeout=60)) < workers:
+        sys.exit("The new workers did not confirm the revoked task IDs, so no task was moved. Undrain any drained host.")
+"""
+
+
+def run(module: AnsibleModule, command: list[str], stdin: str, moved: list[str]) -> None:
+    """Run a command in the active release, and add the counts that it prints to `moved`. The module fails if the command does."""
+    command = ["celery-exec", "--application", module.params["application"], *command]
+    code, out, errors = module.run_command(command, data=stdin, expand_user_and_vars=False)
+    # The application may print while it is imported.
+    moved += re.findall(r"(?m)^(?:[\w.-]+|results \w+): \d+$", out)
+    if code:
+        reason = "\n".join("".join(filter(str.isprintable, line[:300])) for line in errors.strip().splitlines()[-ERROR_LINES:])
+        fix = "Deploy this version of Celery Platform" if "No such option" in reason else "Correct the cause"
+        module.fail_json(msg=f"{reason}\nNo task was lost. {fix}, then run the migration again.", changed=bool(moved), moved=moved)
 
 
 def main() -> None:
@@ -66,22 +91,25 @@ def main() -> None:
             "application": {"type": "str", "required": True},
             "broker": SOURCE,
             "results": SOURCE,
+            "queues": {"type": "list", "elements": "str", "default": []},
             "ignore_queues": {"type": "list", "elements": "str", "default": []},
             "follow": {"type": "int", "default": 0},
         }
     )
     broker, results = module.params["broker"], module.params["results"]
-    command = ["celery-exec", "--application", module.params["application"], "celery-platform", "move-tasks", "--plain"]
-    command += [f"--from={broker['url']}", f"--key-prefix={broker['key_prefix']}", f"--follow={module.params['follow']}"]
+    command = ["celery-platform", "move-tasks", "--plain", f"--from={broker['url']}", f"--key-prefix={broker['key_prefix']}"]
     command += [f"--results={results['url']}", f"--results-key-prefix={results['key_prefix']}"]
     command += [f"--ignore-queue={queue}" for queue in module.params["ignore_queues"]]
-    code, out, errors = module.run_command(command, data=f"{broker['password']}\n{results['password']}", expand_user_and_vars=False)
-    # The application may print while it is imported.
-    moved = re.findall(r"(?m)^(?:[\w.-]+|results \w+): \d+$", out)
-    if code:
-        reason = "\n".join("".join(filter(str.isprintable, line[:300])) for line in errors.strip().splitlines()[-ERROR_LINES:])
-        fix = "Deploy this version of Celery Platform" if "No such option" in reason else "Correct the cause"
-        module.fail_json(msg=f"{reason}\nNo task was lost. {fix}, then run the migration again.", changed=bool(moved), moved=moved)
+    passwords = f"{broker['password']}\n{results['password']}"
+    moved: list[str] = []
+    if ids := plain_control.saved_ids(module.params["application"]):
+        # Workers store REVOKED for an ID without a result, which would hide the result of a task that was revoked too late.
+        if results["url"] and module.params["queues"]:
+            run(module, [*command, *(f"--ignore-queue={queue}" for queue in module.params["queues"])], passwords, moved)
+        run(module, ["python", "-c", REVOKE], json.dumps(plain_control.batches(ids)), moved)
+        plain_control.revoked_file(module.params["application"]).unlink()
+        moved.append(f"revoked IDs: {len(ids)}")
+    run(module, [*command, f"--follow={module.params['follow']}"], passwords, moved)
     module.exit_json(changed=bool(moved), moved=moved)
 
 

@@ -8,14 +8,12 @@ from types import SimpleNamespace
 import amqp
 import pytest
 import redis
-import yaml
 from ansible.module_utils.common.arg_spec import ArgumentSpecValidator
 from ansible_collections.celery_platform.stack.plugins.module_utils.redis_client import Client
 from ansible_collections.celery_platform.stack.plugins.modules import plain_celery_info, stored_data, unprefixed_tasks
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.filters import stored_data as filters
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.filters.unmigrated_tasks import unmigrated_tasks
 
-from helpers import REPOSITORY
 from helpers.brokers import lasting_redis, rabbitmq, rabbitmq_node
 from helpers.plain_celery import PlainCelery
 from helpers.sites import free_port
@@ -186,13 +184,3 @@ def test_discard_spares_plain_celery_keys_that_have_the_applications_prefix(tmp_
     (found,) = filters.unread_data(hostvars, groups, ["app"], surveys, [stored_data.answer(module, survey) for survey in surveys])
     assert found["text"].startswith("shop has 1 queued task in Redis database 3")
     assert found["rows"] == []
-
-
-def test_migration_runs_every_step_of_a_deploy_and_stops_the_old_units_before_the_brokers_change():
-    def steps(path):
-        return [play.get("import_playbook", play["name"]).removeprefix("../") for play in yaml.safe_load((REPOSITORY / path).read_text())]
-
-    site, migration = steps("playbooks/site.yml"), steps("playbooks/operations/migrate.yml")
-    site.remove("firewall.yml")
-    built = site.index("prepare.yml") + 1
-    assert migration[2:-1] == [*site[:built], "Stop the old deployment", "firewall.yml", *site[built:]]

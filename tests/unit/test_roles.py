@@ -44,6 +44,8 @@ def test_defaults_and_argument_specs_agree(role: str) -> None:
         else:
             assert options[name].get("required") or name in (
                 "lab_host_number",
+                "migrate_broker_url",
+                "migrate_result_backend",
                 "pki_ca_passphrase",
                 "redis_replication_password",
                 "redis_sentinel_password",

@@ -14,7 +14,7 @@ FAILED = 2
 
 
 class CallbackModule(CallbackBase):
-    """Prints nothing unless the run has a problem with the lock."""
+    """Prints nothing unless the run has a problem with the lock, or fails after it has set the fact `__site_failure_note`."""
 
     CALLBACK_VERSION = 2.0
     CALLBACK_TYPE = "aggregate"
@@ -22,9 +22,11 @@ class CallbackModule(CallbackBase):
     CALLBACK_NEEDS_ENABLED = False
 
     _only_checks = False
+    _failure_note = ""
 
     def v2_playbook_on_start(self, playbook: Any) -> None:
         """Forget the outcome of the previous playbook."""
+        self._failure_note = ""
         run_state.write(run_state.WATCHED)
         run_state.write(run_state.OUTCOME)
 
@@ -48,10 +50,17 @@ class CallbackModule(CallbackBase):
         """Treat a handler like a task."""
         self.v2_playbook_on_task_start(task, False)
 
+    def v2_runner_on_ok(self, result: Any) -> None:
+        """Keep the playbook's description of the state that a failure would leave. No task can show it after a failed play."""
+        if result.task.action == "ansible.builtin.set_fact":
+            self._failure_note = result.result.get("ansible_facts", {}).get("__site_failure_note", self._failure_note)
+
     def v2_playbook_on_stats(self, stats: Any) -> None:
         """Note the outcome."""
         failed, unreachable = any(stats.failures.values()), any(stats.dark.values())
         run_state.write(run_state.OUTCOME, "failed" if failed else "incomplete" if unreachable else "succeeded")
+        if self._failure_note and (failed or unreachable):
+            self._display.error(self._failure_note)
 
 
 def _await_renewal(keeper: Path) -> None:

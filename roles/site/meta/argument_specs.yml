@@ -7,6 +7,7 @@ argument_specs:
       - Loads the defaults and variables of all other roles, so that every role can read their names, ports and users in any play.
       - All roles depend on this role, which has no tasks. An inventory sets only C(site_allow_untested_releases) and C(site_takeover).
         C(site_keep_release) and C(site_abandon_data) apply to one run, and C(make rotate) writes C(site_previous_secrets).
+      - The C(migrate_) variables describe the plain Celery deployment that C(make migrate) replaces.
     options:
       site_allow_untested_releases:
         description: >-
@@ -74,3 +75,71 @@ argument_specs:
         description: >-
           Inbound connections that the firewall allows, keyed by the variable that declares them. Collected from the roles of all hosts.
         type: dict
+      migrate_broker_url:
+        description: >-
+          The old broker, without its password. Required for a migration. For Sentinel, give the master's address. C(rediss://) and
+          C(amqps://) use the host's CA certificates, and no client certificate.
+        type: str
+      migrate_broker_password:
+        description: The password of the old broker.
+        type: str
+        default: ""
+      migrate_key_prefix:
+        description: The C(global_keyprefix) in the old C(broker_transport_options).
+        type: str
+        default: ""
+      migrate_result_backend:
+        description: >-
+          The old Redis result backend, without its password. Required for a migration. An empty string leaves the results behind, and
+          unfinished chords then never complete.
+        type: str
+      migrate_result_backend_password:
+        description: The password of the old result backend. Defaults to the password of an old Redis broker.
+        type: str
+      migrate_result_key_prefix:
+        description: The text before C(celery-task-meta-) in the old result keys. The dry run lists the prefixes that it finds.
+        type: str
+        default: ""
+      migrate_units:
+        description: >-
+          The old workers and beat, as systemd units or as C(supervisor:NAME) for a supervisord program or group. Each is stopped on every
+          host that has it. By default, the services are selected from the running processes.
+        type: list
+        elements: str
+        default: []
+      migrate_ignore_units:
+        description: Services that look like the old deployment but belong to another one, by their names in the dry run.
+        type: list
+        elements: str
+        default: []
+      migrate_stop_timeout:
+        description: Seconds to wait for the old workers' running tasks. After that the migration fails, and the tasks continue.
+        type: int
+        default: 3600
+      migrate_queues:
+        description: >-
+          The task queues of an old RabbitMQ broker. Required unless it runs on the first worker host, because AMQP cannot list queues.
+        type: list
+        elements: str
+        default: []
+      migrate_ignore_queues:
+        description: Queues of other applications in the old database or vhost.
+        type: list
+        elements: str
+        default: []
+      migrate_other_workers:
+        description: The number of other applications' workers that share the old Redis database and key prefix.
+        type: int
+        default: 0
+      migrate_follow:
+        description: Seconds to keep forwarding the tasks of old producers, and returning their results.
+        type: int
+        default: 0
+      migrate_application:
+        description: The application to migrate. Required if the inventory has several.
+        type: str
+        default: ""
+      migrate_sure:
+        description: Whether to migrate (C(make migrate SURE=yes)) instead of doing a dry run. Set this for one run, not in the inventory.
+        type: bool
+        default: false

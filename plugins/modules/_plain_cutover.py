@@ -1,0 +1,108 @@
+#!/usr/bin/python
+"""Ansible module `_plain_cutover`: stop the services of plain Celery in a transaction."""
+
+from __future__ import annotations
+
+DOCUMENTATION = r"""
+module: _plain_cutover
+short_description: Stop the services of plain Celery, then disable or restart them (internal)
+description:
+  - Internal to the migration playbook. It is skipped in check mode.
+  - If the run's deploy lock is released or expires before the commit, a watchdog process on the host rolls back.
+options:
+  step:
+    description:
+      - C(begin) saves the revoked task IDs and starts the watchdog. C(stop) gives the old services a warm shutdown.
+      - C(commit) disables them. C(rollback) restarts them and removes the new units, and C(verify) then waits for their replies.
+    type: str
+    choices: [begin, stop, commit, rollback, verify]
+    required: true
+  application: {description: The name of the new application., type: str, required: true}
+  host: {description: The host's name in the inventory., type: str, required: true}
+  services:
+    description: The selected services of all hosts, as M(celery_platform.stack.plain_celery_units) returns them.
+    type: list
+    elements: dict
+    default: []
+  broker:
+    description: For C(begin) on one host, the old broker.
+    type: dict
+    suboptions:
+      url: {description: "The URL of one Redis or RabbitMQ server, without its password.", type: str, required: true}
+      password: {description: The password for the URL., type: str, default: ""}
+      key_prefix: {description: The text that precedes Celery's key names in Redis., type: str, default: ""}
+  timeout: {description: "Seconds that C(stop) waits for running tasks, or C(verify) for replies.", type: int, default: 90}
+author: Celery Platform
+"""
+
+EXAMPLES = r"""
+- name: Restart the old services
+  celery_platform.stack._plain_cutover: {step: rollback, application: shop, host: app1}
+"""
+
+RETURN = r"""
+report:
+  description: The state of the old and the new services, as sentences.
+  returned: for rollback and verify
+  type: list
+  elements: str
+stopping:
+  description: Whether an old service is still finishing its tasks.
+  returned: for rollback
+  type: bool
+"""
+
+from typing import Any
+
+from ansible.module_utils.basic import AnsibleModule
+
+from ..module_utils import audit_log
+from ..module_utils.plain_celery import SOURCE
+from ..module_utils.plain_control import FAILURES
+from ..module_utils.plain_cutover import Cutover
+from ..module_utils.plain_processes import BEAT, MONITOR, ServiceError
+from ..module_utils.systemd_units import Systemd
+
+
+def run_step(module: AnsibleModule) -> dict[str, Any]:
+    """Run the requested step, and return the module's result."""
+    options = module.params
+    cutover = Cutover(Systemd(module), options["application"], options["host"])
+    own = [entry for entry in options["services"] if entry["host"] == options["host"]]
+    if options["step"] == "begin":
+        kinds = [{process["kind"] for process in entry["processes"]} for entry in options["services"] if entry["state"] == "running"]
+        has_workers = any(not found or found - {BEAT, MONITOR} for found in kinds)
+        cutover.begin([entry["address"] for entry in own], options["broker"], has_workers, audit_log.DIRECTORY)
+        return {}
+    if options["step"] == "stop":
+        return {"changed": cutover.stop(options["timeout"])}
+    if options["step"] == "commit":
+        for warning in cutover.commit():
+            module.warn(warning)
+        return {"changed": any(entry["enabled"] for entry in own)}
+    if options["step"] == "rollback":
+        report = cutover.roll_back()
+        return {"changed": bool(report), "report": report, "stopping": cutover.is_stopping()}
+    return {"report": [cutover.verify(options["timeout"])[1]]}
+
+
+def main() -> None:
+    """Run the module."""
+    module = AnsibleModule(
+        {
+            "step": {"type": "str", "choices": ["begin", "stop", "commit", "rollback", "verify"], "required": True},
+            "application": {"type": "str", "required": True},
+            "host": {"type": "str", "required": True},
+            "services": {"type": "list", "elements": "dict", "default": []},
+            "broker": SOURCE | {"required": False},
+            "timeout": {"type": "int", "default": 90},
+        }
+    )
+    try:
+        module.exit_json(**run_step(module))
+    except (ServiceError, *FAILURES) as error:
+        module.fail_json(msg=f"{error}.")
+
+
+if __name__ == "__main__":
+    main()
