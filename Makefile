@@ -39,16 +39,24 @@ endif
 # The inventory's folder, relative to this one where realpath can tell, as roles/lab names it.
 FOLDER := $(shell folder=$(call quote,$(INVENTORY)); [ ! -f "$$folder" ] || folder=$$(dirname -- "$$folder"); \
   realpath --canonicalize-missing --no-symlinks --relative-to=. -- "$$folder" 2>/dev/null || printf %s "$$folder")
+# The name of an inventory file that may share its folder with other environments.
+NAMED := $(shell file=$(call quote,$(INVENTORY)); [ ! -f "$$file" ] || basename -- "$$file" | grep -Ev '^(hosts|inventory)(\.(ya?ml|ini|json|toml|py|sh))?$$')
 # A lab's addresses are in a file of their own, which Ansible does not read if it is given only the hosts file.
-LAB_HOSTS = $(shell [ -f $(call quote,$(INVENTORY)) ] && grep -ls '^. Written by .make deploy. ' $(call quote,$(FOLDER)/lab.yml))
+FILE_LAB   = $(if $(NAMED),$(shell ls -- $(call quote,$(FOLDER)/.$(NAMED).lab.yml) 2>/dev/null))
+# The folder's lab may belong to another environment.
+FOLDER_LAB = $(shell file=$(call quote,$(INVENTORY)); lab=$(call quote,$(FOLDER)/lab.yml); owner=$$(sed -n 's/^. Inventory: //p' "$$lab" 2>/dev/null); \
+  [ -f "$$file" ] $(if $(NAMED),&& { [ "$$owner" = $(call quote,$(NAMED)) ] || { [ -z "$$owner" ] && grep -qw lab "$$file"; }; }) && \
+  grep -ls '^. Written by .make deploy. ' "$$lab")
+LAB_HOSTS  = $(or $(FILE_LAB),$(FOLDER_LAB))
 SOURCES = -i $(call quote,$(INVENTORY))$(if $(LAB_HOSTS), -i $(call quote,$(LAB_HOSTS)))
 PYTHON ?= python3
 VENV   := .venv
 BIN    := $(VENV)/bin
 PLAY    = $(BIN)/ansible-playbook $(SOURCES)
-LAB    := $(call quote,.lab/$(subst /,-,$(FOLDER)))
-LOG    := $(LAB)/deploy.log
-SSH    := ssh -F $(LAB)/ssh_config
+STATE  := $(call quote,.lab/$(subst /,-,$(if $(NAMED),$(if $(filter .,$(FOLDER)),,$(FOLDER)/)$(NAMED),$(FOLDER))))
+LAB     = $(if $(and $(NAMED),$(if $(FILE_LAB),,$(FOLDER_LAB))),$(call quote,.lab/$(subst /,-,$(FOLDER))),$(STATE))
+LOG    := $(STATE)/deploy.log
+SSH     = ssh -F $(LAB)/ssh_config
 # Listing hosts reads no variables, so it must not ask for the vault password.
 WORKER  = $(shell ANSIBLE_ASK_VAULT_PASS=false $(BIN)/ansible $(SOURCES) --list-hosts 'celery_worker[0]' | awk 'END {print $$1}')
 export ANSIBLE_CONFIG := $(CURDIR)/ansible.cfg
@@ -90,11 +98,12 @@ environment: $(VENV)/controller ## Create inventories/<ENV> from an example (FRO
 
 secrets: $(VENV)/controller ## Generate missing secrets for ENV
 	@$(BIN)/ansible-playbook -i localhost, playbooks/operations/generate_secrets.yml \
-	  $(call extra,secrets_inventory,$(call absolute,$(FOLDER))) $(ARGS)
+	  $(call extra,secrets_inventory,$(call absolute,$(FOLDER))) $(call extra,__secrets_source,$(call absolute,$(INVENTORY))) $(ARGS)
 
 # A target of its own, so that LAB_HOSTS is evaluated again afterwards.
+lab-hosts: LAB_HOSTS = $(if $(NAMED),$(FILE_LAB),$(FOLDER_LAB))
 lab-hosts: $(VENV)/controller
-	@umask 077 && mkdir -p $(LAB) && : > $(LOG)
+	@umask 077 && mkdir -p $(STATE) && : > $(LOG)
 	@$(DEPLOY) playbooks/lab.yml $(call switch,site_keep_release,KEEP_RELEASE) $(ARGS)
 
 # A deploy runs several playbooks, and each would ask for the passwords again. The script asks once, then repeats this target.
@@ -139,7 +148,7 @@ vendor: $(VENV)/controller ## Download packages for hosts without internet acces
 
 destroy: $(VENV)/controller ## Remove the lab hosts of ENV
 	@$(SHOW) $(BIN)/ansible-playbook -i localhost, playbooks/lab.yml \
-	  -e lab_state=absent $(call extra,lab_inventory,$(call absolute,$(FOLDER))) $(ARGS)
+	  -e lab_state=absent $(call extra,lab_inventory,$(call absolute,$(FOLDER)$(if $(NAMED),/$(NAMED)))) $(ARGS)
 
 ##@ Operate
 status: $(VENV)/controller ## Show services, queues and problems; fail if there are any (FORMAT=json)

@@ -10,7 +10,7 @@
     - name: Check that this machine can run a lab
       ansible.builtin.fail:
         msg: >-
-          The environment {{ hostvars[groups['all'] | first]['inventory_dir'] | basename }} runs its hosts as local containers,
+          The environment {{ lookup('celery_platform.stack._environment').name }} runs its hosts as local containers,
           which requires root on a Debian machine. To deploy to your own hosts instead, run: {{ 'make environment ENV=shop'
           | celery_platform.stack.commands }}
       when:
@@ -33,7 +33,7 @@
     - name: Read the generated secrets
       ansible.builtin.include_vars: "{{ __vault }}"
       vars:
-        __vault: "{{ inventory_dir }}/group_vars/all/vault.yml"
+        __vault: "{{ hostvars['localhost'].__secrets.vault | default('') }}"
       no_log: true
       when:
         - lab_state | default('started') == 'started'

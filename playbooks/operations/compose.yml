@@ -4,13 +4,14 @@
   import_playbook: generate_secrets.yml
 
 - name: Configure facts for the containers
-  hosts: all
+  hosts: "{{ groups | celery_platform.stack.assigned_hosts or '!all' }}"
   vars_files: "{{ lookup('celery_platform') }}"
   gather_facts: false
   tasks:
     - name: Read the generated secrets
-      ansible.builtin.include_vars: "{{ inventory_dir }}/group_vars/all/vault.yml"
+      ansible.builtin.include_vars: "{{ hostvars['localhost'].__secrets.vault }}"
       no_log: true
+      when: hostvars['localhost'].__secrets.vault | default('') is file
 
     - name: Configure facts for the containers
       ansible.builtin.set_fact:

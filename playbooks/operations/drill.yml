@@ -13,10 +13,13 @@
   gather_facts: false
   any_errors_fatal: true
   vars:
-    __drill_site: "{{ inventory_dir | basename }}"
+    __drill_site: "{{ __site_environment.name }}"
+    __drill_directory: "{{ drill_directory | default('drills' | celery_platform.stack.output_path ~ '/' ~ __drill_site) }}"
     __drill_broker: "{{ 'rabbitmq-server' if site_app_uses_rabbitmq else site_redis_server }}"
     __drill_data: "{{ site_rabbitmq_data if site_app_uses_rabbitmq else site_redis_data }}"
-    __drill_in_lab: "{{ groups['lab'] | default([]) | length > 0 }}"
+    # The group lab may hold unrelated hosts.
+    __drill_machines: "{{ site_assigned_hosts | reject('in', groups['celery_alias'] | default([])) }}"
+    __drill_lab_machines: "{{ __drill_machines | select('in', groups['lab'] | default([])) }}"
     __drill_workers: "celery-{{ celery_app_name | default('') }}-worker@*"
     # All but ssh and what the host tells itself, for so many seconds.
     __drill_cut: >-
@@ -56,7 +59,7 @@
 
     - name: Check that the drill was confirmed for this environment
       ansible.builtin.assert:
-        that: __drill_in_lab or drill_sure | default('') == __drill_site
+        that: __drill_lab_machines == __drill_machines or drill_sure | default('') == __drill_site
         fail_msg: "{{ __drill_site }} is not a lab, and the drill causes a real failure. To confirm, add {{ ('SURE=' ~ __drill_site)
           | celery_platform.stack.commands('drill') }}"
         quiet: true
@@ -64,7 +67,7 @@
 
     - name: Check that the fault does not affect the controller
       ansible.builtin.assert:
-        that: not __drill_in_lab or __drill_fault != 'broker_disk_full'
+        that: __drill_lab_machines | length == 0 or __drill_fault != 'broker_disk_full'
         fail_msg: >-
           {{ 'FAULT=broker_disk_full' | celery_platform.stack.commands('drill') }} cannot run in a lab, because it would fill this
           machine's disk. Choose another fault.
@@ -75,6 +78,12 @@
       celery_platform.stack.deploy_lock:
         details: "{{ __drill_fault }}"
       tags: [always]
+
+    - name: Create the report directory
+      celery_platform.stack._ignored_directory:
+        path: "{{ __drill_directory }}"
+        generated: ["????-??-??T??????Z-*"]
+      run_once: true
 
     - name: Read the replication roles
       celery_platform.stack.redis_dump:
@@ -120,8 +129,7 @@
         title: "{{ __drill_fault | replace('_', ' ') | capitalize }} on {{ __drill_on }} ({{ __drill_site }})"
         begun: "{{ hostvars[__drill_on].__drill_broken.stdout_lines | first }}"
         ended: "{{ hostvars[__drill_on].__drill_broken.stdout_lines | last }}"
-        dest: "{{ drill_directory | default('drills' | celery_platform.stack.output_path ~ '/' ~ __drill_site) }}/{{
-          now(utc=true, fmt='%Y-%m-%dT%H%M%SZ') }}-{{ __drill_fault }}"
+        dest: "{{ __drill_directory }}/{{ now(utc=true, fmt='%Y-%m-%dT%H%M%SZ') }}-{{ __drill_fault }}"
       delegate_to: localhost
       become: false
       run_once: true

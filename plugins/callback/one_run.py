@@ -8,7 +8,7 @@ author: Celery Platform
 type: aggregate
 short_description: Prevent concurrent runs against the same environment
 description:
-  - The collection's playbooks and roles lock the inventory directory. A second run that would change the same environment reports which
+  - The collection's playbooks and roles lock the inventory. A second run that would change the same environment reports which
     process holds the lock, and exits. Enable this plugin to take the same lock in your own playbooks.
   - It also adds the outcome of your own playbooks to the hosts' audit log, if they use the collection's roles.
   - Read-only operations and runs with C(--check) take no lock.
@@ -38,5 +38,5 @@ class CallbackModule(celery_platform_lock.CallbackModule):
 
     def v2_playbook_on_start(self, playbook: Any) -> None:
         """Lock the inventory, or end the run."""
-        run_lock.acquire()
+        run_lock.acquire(own_plays=True)
         super().v2_playbook_on_start(playbook)

@@ -59,6 +59,13 @@ def adapted(text: str, target: str = "") -> str:
     return _OPTION.sub(lambda found: _option(target, found[1], found[2]), text) if target else text
 
 
+def make_option(source: Path) -> str:
+    """Return the option of make that selects an inventory source."""
+    if source.parent == paths.ROOT / "inventories" and source.is_dir():
+        return f"ENV={shlex.quote(source.name)}"
+    return f"INVENTORY={shlex.quote(paths.shown(source))}"
+
+
 def _command(found: re.Match[str]) -> str:
     target = found[1]
     sources = [] if target == "environment" else context.CLIARGS.get("inventory") or ()

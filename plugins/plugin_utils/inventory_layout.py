@@ -7,12 +7,13 @@ from __future__ import annotations
 
 import functools
 import os
+import re
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from .inventory_sources import GROUPS, files_of, groups_of, is_dynamic, is_environment, stem
+from .inventory_sources import GROUPS, files_of, groups_of, is_dynamic, is_environment, lists_hosts, stem
 from .paths import user_directory
 
 #: Names of files and directories that do not tell environments apart.
@@ -29,6 +30,8 @@ class Environment:
     name: str
     #: The environment's inventory file if the directory is meant for several environments; otherwise the directory.
     path: Path
+    #: The inventory source, a file or a directory, that defines the deployment.
+    source: Path
     #: The inventory files of other environments in the directory.
     siblings: tuple[Path, ...] = ()
 
@@ -54,15 +57,22 @@ def existing(sources: Iterable[str]) -> tuple[Path, ...]:
 @functools.cache
 def from_sources(sources: tuple[Path, ...], origin: Path | None = None) -> Environment:
     """Return the environment of one or more inventory sources. `origin` is the file that first lists one of the deployment's hosts."""
+    if origin is None and len(sources) > 1:
+        origin = next((file for source in reversed(sources) for file in files_of(source) if lists_hosts(file)), None)
     source = max(reversed(sources), key=lambda source: _relevance(source, origin)) if len(sources) > 1 else sources[0]
     directory = _directory(source)
     if directory in sources:
-        return Environment(directory, _directory_name(directory), directory)
+        return Environment(directory, _directory_name(directory), directory, directory)
     used = {path.resolve() for path in sources}
     siblings = tuple(path for path in files_of(directory) if path.resolve() not in used and is_environment(path, like=source))
     if stem(source) not in GENERIC and (siblings or directory.name in ("inventories", "environments", "envs")):
-        return Environment(directory, stem(source), source, siblings)
-    return Environment(directory, _directory_name(directory), directory, siblings)
+        return Environment(directory, _label(stem(source)), source, source, siblings)
+    return Environment(directory, _directory_name(directory), directory, source, siblings)
+
+
+def _label(name: str) -> str:
+    """Return a name that is valid as prometheus_site. Escaping keeps different names distinct."""
+    return re.sub(r"[^A-Za-z0-9_.-]", lambda found: f"_{ord(found[0]):x}", name)
 
 
 def _directory(source: Path) -> Path:
@@ -89,4 +99,4 @@ def _directory_name(directory: Path) -> str:
     namesakes = [path for other in top.iterdir() if os.path.isdir(path := other / directory.name) and path.resolve() != directory.resolve()]
     if not any(groups_of(file) or is_dynamic(file) for path in namesakes for file in files_of(path)):
         return directory.name
-    return directory.parent.name if directory.name in GENERIC else f"{directory.parent.name}-{directory.name}"
+    return _label(directory.parent.name if directory.name in GENERIC else f"{directory.parent.name}-{directory.name}")

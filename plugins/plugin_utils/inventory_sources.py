@@ -39,12 +39,17 @@ def is_dynamic(file: Path) -> bool:
 def is_environment(file: Path, like: Path) -> bool:
     """Return whether a file appears to be the inventory of a deployment. `like` is a file that is known to be an inventory."""
     kind = _kind(file)
-    if groups_of(file) or (kind == "script" and "--list" in _text(file)):
+    if groups_of(file) or (kind == "script" and "--list" in text_of(file)):
         return True
     if kind == "static":
         # Another source, or the user's own play, assigns the roles.
-        return _kind(like) == kind and not groups_of(like) and any(filled for name, filled in _groups(file) if name != "lab")
+        return _kind(like) == kind and not groups_of(like) and lists_hosts(file)
     return kind == _kind(like) and (file.suffix == like.suffix or kind == "plugin")
+
+
+def lists_hosts(file: Path) -> bool:
+    """Return whether a file supplies hosts. The generated addresses of a lab do not count."""
+    return is_dynamic(file) or any(filled for name, filled in _groups(file) if name != "lab")
 
 
 def groups_of(file: Path) -> dict[str, bool]:
@@ -52,7 +57,8 @@ def groups_of(file: Path) -> dict[str, bool]:
     return {name: filled for name, filled in sorted(_groups(file)) if name in GROUPS}
 
 
-def _text(file: Path) -> str:
+def text_of(file: Path) -> str:
+    """Return up to 4 MiB of a file's text; '' if it cannot be read."""
     try:
         with file.open("rb") as stream:
             return stream.read(_MAX_BYTES).decode("utf-8-sig", "replace")
@@ -61,7 +67,7 @@ def _text(file: Path) -> str:
 
 
 def _kind(file: Path) -> str:
-    text = _text(file)
+    text = text_of(file)
     if text.startswith("#!") and os.access(file, os.X_OK):
         return "script"
     return "encrypted" if text.startswith("$ANSIBLE_VAULT") else "plugin" if re.search(r"(?m)^plugin:", text) else "static"
@@ -70,7 +76,7 @@ def _kind(file: Path) -> str:
 def _groups(file: Path) -> list[tuple[str, bool]]:
     if (kind := _kind(file)) in ("script", "encrypted"):
         return []
-    text = _text(file)
+    text = text_of(file)
     try:
         # Nodes need no constructors for tags such as !vault.
         if document := _mapping(yaml.compose(text, getattr(yaml, "CSafeLoader", yaml.SafeLoader))):

@@ -4,8 +4,11 @@ from __future__ import annotations
 
 import functools
 import multiprocessing
+import re
+from collections.abc import Iterator
 from pathlib import Path
 
+import yaml
 from ansible import context
 
 from .paths import COLLECTION, PLAYBOOKS, ROLES, ROOT
@@ -17,10 +20,31 @@ def requested_playbooks() -> list[Path]:
     return [_playbook_file(name) for name in names or ()]
 
 
-def _playbook_file(name: str) -> Path:
+def contents(playbook: Path, importers: tuple[Path, ...] = ()) -> Iterator[Path | str]:
+    """Yield the collection's playbooks that a playbook is or imports, and the user's plays as YAML.
+
+    A playbook that cannot be read, for example because its name is a template, is yielded as its path.
+    """
+    try:
+        # BaseLoader returns only strings, lists and dictionaries, and accepts tags such as !vault.
+        entries = None if is_own_file(playbook) or playbook in importers else yaml.load(playbook.read_bytes(), yaml.BaseLoader)  # noqa: S506
+    except (OSError, yaml.YAMLError):
+        entries = None
+    if not isinstance(entries, list) or not all(isinstance(entry, dict) for entry in entries):
+        yield playbook
+        return
+    for entry in entries:
+        if name := next((str(value) for key, value in entry.items() if key.rpartition(".")[2] == "import_playbook"), ""):
+            name = re.sub(r"^\{\{ *playbook_dir *\}\}/", "", name)
+            yield from contents(_playbook_file(name, playbook.parent), (*importers, playbook))
+        else:
+            yield yaml.safe_dump(entry)
+
+
+def _playbook_file(name: str, directory: Path = Path()) -> Path:
     if name.startswith(f"{COLLECTION}."):
         return PLAYBOOKS.joinpath(*name.removeprefix(f"{COLLECTION}.").removesuffix(".yml").split(".")).with_suffix(".yml")
-    return Path(name).resolve()
+    return (directory / name).resolve()
 
 
 def is_own_file(path: Path) -> bool:

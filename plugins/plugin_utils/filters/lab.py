@@ -37,7 +37,7 @@ def stale_lab_containers(containers: Iterable[Container], inventory: str) -> lis
         confined = (container.get("AppArmorProfile") or "").startswith("containers-default")
         never_booted = container["State"]["Status"] == "created" or (confined and not container["State"]["Running"])
         # A host of another lab may be about to start.
-        if owner and (not Path(owner).is_dir() or (owner == inventory and never_booted)):
+        if owner and (not Path(owner).exists() or (owner == inventory and never_booted)):
             stale.append(container)
     return stale
 

@@ -6,7 +6,8 @@ compose_monitoring: false
 # Name that containers and volumes begin with.
 compose_name: "{{ celery_app_name }}"
 # Folder on this machine for what Compose reads.
-compose_directory: "{{ '.lab/compose' | celery_platform.stack.output_path }}/{{ inventory_dir | basename }}"
+compose_directory: "{{ __site_environment.source
+  | celery_platform.stack._compose_directory('.lab/compose' | celery_platform.stack.output_path, compose_name | default('')) }}"
 # Containers of each worker.
 compose_replicas: 3
 # Ports on 127.0.0.1 for Flower and Prometheus.

@@ -18,6 +18,17 @@
         signatures: "{{ __compose_signatures }}"
         setting: compose_directory
 
+    - name: Configure Git to ignore the project
+      celery_platform.stack._ignored_directory:
+        path: "{{ compose_directory }}"
+        generated: "{{ __compose_generated + ['.celery-platform'] }}"
+
+    - name: Configure Git to ignore the projects of other environments
+      celery_platform.stack._ignored_directory:
+        path: "{{ '.lab' | celery_platform.stack.output_path }}"
+        generated: ["*"]
+      when: ('.lab/compose' | celery_platform.stack.output_path) is directory
+
     - name: Create the application image
       ansible.builtin.import_role: {name: celery_platform.stack.image, rolespec_validate: false}
 

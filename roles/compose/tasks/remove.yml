@@ -18,4 +18,4 @@
     path: "{{ compose_directory }}"
     state: absent
     signatures: "{{ __compose_signatures }}"
-    files: [compose, compose.yml, flowerconfig.py, prometheus.yml, rabbitmq, redis, secrets]
+    files: "{{ __compose_generated }}"

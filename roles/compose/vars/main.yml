@@ -1,6 +1,7 @@
 ---
 __compose_exporter_port: 9808
 __compose_volumes: [redis, rabbitmq, prometheus, state]
+__compose_generated: [compose, compose.yml, flowerconfig.py, inventory-source, prometheus.yml, rabbitmq, redis, secrets]
 # Texts from the templates that identify a project's folder, also if an earlier version wrote it.
 __compose_signatures: {compose.yml: "# Secrets are files beside this one.\nname: "}
 __compose_written: "{{ lookup('ansible.builtin.file', compose_directory ~ '/compose.yml')
@@ -42,6 +43,7 @@ __compose_roles: "{{ role_path | dirname }}"
 __compose_sources: "{{ '.' | celery_platform.stack.collection_path }}"
 __compose_files:
   - {path: "{{ compose_directory }}", state: directory, mode: "0700"}
+  - {path: "{{ compose_directory }}/inventory-source", content: "{{ __site_environment.source }}\n"}
   - {path: "{{ compose_directory }}/compose.yml", template: compose.yml.j2}
   - {path: "{{ compose_directory }}/compose", template: compose.j2, mode: "0755"}
   - {path: "{{ compose_directory }}/secrets", contents: "{{ __compose_secret_files }}", only: true, secret: true}

@@ -12,9 +12,9 @@ lab_preloaded_packages:
   [logrotate, nginx, prometheus, prometheus-alertmanager, prometheus-blackbox-exporter, prometheus-node-exporter,
    prometheus-redis-exporter, python3-cryptography, python3-packaging, python3-venv, rabbitmq-server, redis-sentinel, redis-server]
 # Whether the hosts run containers themselves, which takes a right and a disk of their own.
-lab_nested: "{{ groups['all'] | map('extract', hostvars) | selectattr('celery_app_runtime', 'defined')
-  | selectattr('celery_app_runtime', 'equalto', 'container') | length > 0 }}"
+lab_nested: "{{ groups | celery_platform.stack.assigned_hosts | map('extract', hostvars)
+  | selectattr('celery_app_runtime', 'defined') | selectattr('celery_app_runtime', 'equalto', 'container') | length > 0 }}"
 # Folder for what a lab keeps on the controller: ssh key, known hosts, pip's cache.
 lab_directory: "{{ '.lab' | celery_platform.stack.output_path }}"
-# Folder of the inventory that the lab serves; its path is what tells one lab from another.
-lab_inventory: "{{ hostvars[groups['all'] | first]['inventory_dir'] }}"
+# Directory or file of the lab's inventory. Its path identifies the lab.
+lab_inventory: "{{ lookup('celery_platform.stack._environment').path }}"

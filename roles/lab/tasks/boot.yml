@@ -25,7 +25,7 @@
       The host did not boot: {{ item.item.stderr or item.item.stdout or 'timed out' }}
       Last lines of its console output (podman logs {{ __lab_name }}-{{ item.item.item }}):
       {{ (item.stdout ~ item.stderr) | regex_replace(__lab_terminal_codes, '') or '(empty)' }}
-      To delete the lab and its data, and start again: {{ ('make destroy INVENTORY=' ~ lab_inventory | quote)
+      To delete the lab and its data, and start again: {{ ('make destroy ' ~ __lab_environment.option)
       | celery_platform.stack.commands }}
   loop: "{{ __lab_consoles.results }}"
   loop_control:

@@ -15,7 +15,11 @@
     state: directory
     # Who builds releases on the hosts must find his way to his cache.
     mode: "{{ '0755' if item is search('pip-cache') else '0700' }}"
-  loop:
-    - "{{ __lab_files }}"
-    - "{{ lab_directory }}/pip-cache"
-    - "{{ lab_directory }}/image"
+  loop: "{{ __lab_directories }}"
+
+# A custom lab_directory may hold the user's files too.
+- name: Configure Git to ignore the lab state
+  celery_platform.stack._ignored_directory:
+    path: "{{ item }}"
+    generated: ["*"]
+  loop: "{{ [lab_directory] if lab_directory | basename == '.lab' else __lab_directories }}"

@@ -9,6 +9,9 @@
       content: |
         ---
         {{ __lab_connections_header }}
+        {% if __lab_environment.source is file %}
+        # Inventory: {{ __lab_environment.source | basename }}
+        {% endif %}
         lab:
           vars:
             ansible_user: root

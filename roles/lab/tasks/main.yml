@@ -2,9 +2,9 @@
 - name: Read the lab's host and resource names
   ansible.builtin.set_fact:
     __lab_hosts: "{{ ['lab'] | celery_platform.stack.machines(groups) }}"
-    __lab_name: "celery-lab-{{ lab_inventory | celery_platform.stack.lab_id }}"
-    __lab_snapshot: "localhost/celery-lab-snapshot:{{ lab_inventory | celery_platform.stack.lab_id }}"
-    __lab_files: "{{ lab_directory }}/{{ lab_inventory | relpath('.' | celery_platform.stack.output_path) | replace('/', '-') }}"
+    __lab_name: "celery-lab-{{ __lab_inventory | celery_platform.stack.lab_id }}"
+    __lab_snapshot: "localhost/celery-lab-snapshot:{{ __lab_inventory | celery_platform.stack.lab_id }}"
+    __lab_files: "{{ lab_directory }}/{{ __lab_inventory | relpath('.' | celery_platform.stack.output_path) | replace('/', '-') }}"
 
 - name: Check that the inventory has no custom lab.yml
   ansible.builtin.assert:

@@ -6,7 +6,7 @@
 - name: Remove stale hosts
   ansible.builtin.import_tasks: remove_hosts.yml
   vars:
-    __lab_unwanted: "{{ __lab_all.containers | celery_platform.stack.stale_lab_containers(lab_inventory) }}"
+    __lab_unwanted: "{{ __lab_all.containers | celery_platform.stack.stale_lab_containers(__lab_inventory) }}"
     __lab_reason: never booted, or the inventory no longer exists
 
 - name: Read the remaining containers

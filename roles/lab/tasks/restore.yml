@@ -7,7 +7,7 @@
 - name: Check that there is a snapshot
   ansible.builtin.assert:
     that: __lab_saved.images | length == __lab_hosts | length
-    fail_msg: "The lab {{ lab_inventory }} has no snapshot. Create one first: {{ ('make lab-snapshot ENV=' ~ lab_inventory | basename)
+    fail_msg: "The lab {{ __lab_inventory }} has no snapshot. Create one first: {{ ('make lab-snapshot ' ~ __lab_environment.option)
       | celery_platform.stack.commands }}"
     quiet: true
 
@@ -20,5 +20,5 @@
 - name: Remove the current hosts
   ansible.builtin.import_tasks: remove_hosts.yml
   vars:
-    __lab_unwanted: "{{ __lab_found.containers | celery_platform.stack.lab_containers(lab_inventory) }}"
+    __lab_unwanted: "{{ __lab_found.containers | celery_platform.stack.lab_containers(__lab_inventory) }}"
     __lab_reason: replaced by the snapshot

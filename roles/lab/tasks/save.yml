@@ -6,9 +6,9 @@
 
 - name: Check that all lab hosts exist
   ansible.builtin.assert:
-    that: __lab_found.containers | celery_platform.stack.lab_containers(lab_inventory) | length == __lab_hosts | length
-    fail_msg: "The lab {{ lab_inventory }} is not running on this machine. Start it first: {{ ('make deploy ENV=' ~ lab_inventory
-      | basename) | celery_platform.stack.commands }}"
+    that: __lab_found.containers | celery_platform.stack.lab_containers(__lab_inventory) | length == __lab_hosts | length
+    fail_msg: "The lab {{ __lab_inventory }} is not running on this machine. Start it first: {{ ('make deploy '
+      ~ __lab_environment.option) | celery_platform.stack.commands }}"
     quiet: true
 
 # As a host that is shut down leaves it: services have ended by themselves, and nothing is half written.

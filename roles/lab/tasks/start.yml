@@ -21,7 +21,7 @@
 - name: Read the existing hosts
   ansible.builtin.set_fact:
     __lab_address_prefix: "{{ __lab_network.networks[0].subnets[0].subnet | regex_replace('\\.\\d+/\\d+$', '') }}"
-    __lab_standing: "{{ __lab_all.containers | celery_platform.stack.lab_containers(lab_inventory) }}"
+    __lab_standing: "{{ __lab_all.containers | celery_platform.stack.lab_containers(__lab_inventory) }}"
 
 - name: Read which hosts are missing
   ansible.builtin.set_fact:
@@ -41,15 +41,15 @@
     that: lab_mixed or __lab_standing
       | rejectattr('ImageName', 'match', 'localhost/celery-lab(:' ~ lab_release ~ '|-snapshot:)') | length == 0
     fail_msg: >-
-      The lab {{ lab_inventory }} already runs a Debian release other than lab_release={{ lab_release }}.
-      Remove it first: {{ ('make destroy ENV=' ~ lab_inventory | basename) | celery_platform.stack.commands }}
+      The lab {{ __lab_inventory }} already runs a Debian release other than lab_release={{ lab_release }}.
+      Remove it first: {{ ('make destroy ' ~ __lab_environment.option) | celery_platform.stack.commands }}
     quiet: true
 
 - name: Show a warning for outdated lab hosts
   ansible.builtin.debug:
     msg: >-
       `make ssh` does not work on these lab hosts because an earlier version created them. To recreate them, which deletes
-      their data, run: make destroy ENV={{ lab_inventory | basename }} && make deploy ENV={{ lab_inventory | basename }}
+      their data, run: make destroy {{ __lab_environment.option }} && make deploy {{ __lab_environment.option }}
   when: __lab_standing | rejectattr('EffectiveCaps', 'contains', 'CAP_AUDIT_WRITE') | length > 0
 
 - name: Start the hosts that were stopped
@@ -92,7 +92,7 @@
     volume: "{{ [lab_directory ~ '/pip-cache:/var/cache/celery-build']
       + ([__lab_files ~ '/containers-' ~ item ~ ':/var/lib/containers'] if lab_nested else []) }}"
     label:
-      celery-lab: "{{ lab_inventory }}"
+      celery-lab: "{{ __lab_inventory }}"
     state: started
   loop: "{{ __lab_missing }}"
 

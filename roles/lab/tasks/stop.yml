@@ -13,14 +13,14 @@
 
     - name: Read the existing snapshots
       ansible.builtin.command: >-
-        podman images --format {{ '{{.Repository}}:{{.Tag}}' | quote }} --filter {{ ('label=celery-lab=' ~ lab_inventory) | quote }}
+        podman images --format {{ '{{.Repository}}:{{.Tag}}' | quote }} --filter {{ ('label=celery-lab=' ~ __lab_inventory) | quote }}
       register: __lab_saved
       changed_when: false
 
     - name: Remove the hosts
       ansible.builtin.import_tasks: remove_hosts.yml
       vars:
-        __lab_unwanted: "{{ __lab_all.containers | celery_platform.stack.lab_containers(lab_inventory) }}"
+        __lab_unwanted: "{{ __lab_all.containers | celery_platform.stack.lab_containers(__lab_inventory) }}"
         __lab_reason: the hosts of this lab
 
     # Without --force, Podman keeps an image or network that another container uses, and exits with 2. With 1, it does not exist.

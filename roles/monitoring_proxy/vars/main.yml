@@ -30,7 +30,7 @@ __monitoring_proxy_of_monitoring:
 __monitoring_proxy_local_address: "{{ monitoring_proxy_bind | celery_platform.stack.local_address }}"
 __monitoring_proxy_applications: "{{ site_monitored | map(attribute='name') | join(', ') }}"
 # Name of the site, as alerts have it.
-__monitoring_proxy_site: "{{ prometheus_site | default(inventory_dir | basename) }}"
+__monitoring_proxy_site: "{{ prometheus_site | default(__site_environment.name) }}"
 # What nginx itself shows, by file name: the start page, and the style that the runbooks share with it.
 __monitoring_proxy_pages:
   index.html: "{{ lookup('ansible.builtin.template', 'index.html.j2') }}"

@@ -3,7 +3,7 @@
 - name: Read the list of installed packages
   ansible.builtin.fetch:
     src: /var/lib/dpkg/status
-    dest: "{{ __packages_cache }}/status/{{ inventory_hostname }}"
+    dest: "{{ __packages_status }}"
     flat: true
   changed_when: false
 
@@ -14,14 +14,20 @@
   changed_when: false
   when: packages_sources | length == 0
 
+# vendor/ itself is a common name for the user's own files.
+- name: Configure Git to ignore the packages
+  celery_platform.stack._ignored_directory:
+    path: "{{ __packages_destination | dirname }}"
+    generated: ["*.tar", "*.txt"]
+
 - name: Copy the host's missing packages to the controller
   celery_platform.stack.gather_packages:
     names: "{{ __packages_missing }}"
-    status: "{{ __packages_cache }}/status/{{ inventory_hostname }}"
+    status: "{{ __packages_status }}"
     # The host's own with no options: they have to be signed by keys that this machine trusts.
     sources: "{{ packages_sources or __packages_own.stdout_lines | select('match', '^deb https?://') | unique }}"
     cache: "{{ __packages_cache }}"
-    dest: "{{ __packages_gathered }}"
+    dest: "{{ __packages_destination }}"
   delegate_to: localhost
   become: false
   throttle: 1

@@ -1,7 +1,15 @@
 ---
 # Where a host's packages are on this machine: <path>.tar, and the names of their files in <path>.txt. Of what a host says of itself,
 # only letters and digits become part of it.
-__packages_gathered: "{{ inventory_dir }}/vendor/{{ __packages_system | regex_replace('[^\\w-]', '') }}/{{ site_machine }}"
+__packages_vendor: "vendor/{{ __packages_system | regex_replace('[^\\w-]', '') }}"
+# Environments that share a directory may use the same host names.
+__packages_destination: "{{ __site_environment.directory }}/{{ __packages_vendor }}/{{
+  __site_environment.name ~ '@' if __site_environment.path is file else '' }}{{ site_machine }}"
+# The location before 0.4.0.
+__packages_earlier: "{{ inventory_dir }}/{{ __packages_vendor }}/{{ site_machine }}"
+__packages_gathered: "{{ __packages_earlier if (__packages_earlier ~ '.tar') is file and (__packages_destination ~ '.tar') is not file
+  else __packages_destination }}"
+__packages_status: "{{ __packages_cache }}/status/{{ inventory_hostname }}-{{ (__site_environment.path | hash('sha1'))[:8] }}"
 __packages_system: "{{ ansible_facts['distribution'] | lower }}{{ ansible_facts['distribution_major_version'] }}-{{
   ansible_facts['architecture'] }}"
 __packages_wanted: "{{ __common_probe.host.missing_packages | default([]) }}"

@@ -1,6 +1,6 @@
 ---
 # What the site is called in alerts.
-prometheus_site: "{{ inventory_dir | basename }}"
+prometheus_site: "{{ __site_environment.name }}"
 # TCP port, on 127.0.0.1 only: people come through monitoring_proxy.
 prometheus_port: 9090
 # What it collects of itself; see exporters_targets.

@@ -7,7 +7,7 @@ argument_specs:
         alerts are sent to Alertmanager.
     options:
       prometheus_site:
-        description: Name of the deployment in the C(site) label of alerts. Defaults to the name of the inventory directory.
+        description: Name of the deployment in the C(site) label of alerts. Defaults to the name of the environment.
         type: str
       prometheus_port:
         description: TCP port of Prometheus. It listens only on 127.0.0.1; users connect through the monitoring proxy.

@@ -1,0 +1,30 @@
+"""Documentation of the action plugin `_ignored_directory`."""
+
+DOCUMENTATION = r"""
+module: _ignored_directory
+author: Celery Platform
+short_description: Create a directory on the controller that Git ignores
+description:
+  - Private to the collection. An existing C(.gitignore) is never changed.
+options:
+  path: {description: The directory., type: path, required: true}
+  generated:
+    description: Globs of the generated names in O(path). If the directory holds other files, only these names are ignored.
+    type: list
+    elements: str
+    required: true
+"""
+
+EXAMPLES = r"""
+- name: Create the report directory
+  celery_platform.stack._ignored_directory:
+    path: /srv/shop/reports
+    generated: ["*.html"]
+"""
+
+RETURN = r"""
+changed:
+  description: Whether the directory had no C(.gitignore).
+  returned: always
+  type: bool
+"""
