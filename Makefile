@@ -3,7 +3,7 @@ ENV  ?= quickstart
 ARGS ?=
 
 # Make would expand a $ in these values. They are used as typed.
-$(foreach name,ABANDON AGAIN ARGS APP DO FAULT FILE FORMAT FROM HOST KEEP_RELEASE MERGE PAUSE QUEUE REASON SECRETS SURE TO,$(eval override $(name) := $$(value $(name))))
+$(foreach name,ABANDON AGAIN ARGS APP DO FAULT FILE FORMAT FROM HOST KEEP_RELEASE MERGE NEXT PAUSE QUEUE REASON SECRETS SURE TO,$(eval override $(name) := $$(value $(name))))
 space := $() $()
 tab   := $()	$()
 comma := ,
@@ -74,14 +74,14 @@ STARTED := $(shell date +%s)
 part    = printf '%-52s %10s s\n' '$(1)' $$(($$(date +%s) - $(2)))
 
 .DEFAULT_GOAL := help
-.PHONY: help inventory lab-hosts deploy demo status dead-letters pause resume backlog periodic limits history unlock discard releases rollback drain undrain backup restore rotate replace-ca upgrade drill compose ssh environment secrets vendor destroy migrate clean
+.PHONY: help inventory lab-hosts deploy demo status dead-letters pause resume backlog periodic limits history unlock discard releases rollback drain undrain backup restore rotate create-ca replace-ca upgrade drill compose ssh environment secrets vendor destroy migrate clean
 
 help: ## List the targets
 	@awk -F ':.*## ' '/^##@ / {print "\n" substr($$0, 5)} /^[a-z-]+:.*## / {printf "  make %-15s%s\n", $$1, $$2}' $(MAKEFILE_LIST)
 	@printf '\nENV=<name> selects inventories/<name>. INVENTORY=<path> selects any directory or hosts file (current: %s).\n' $(call quote,$(INVENTORY))
 	@echo 'ARGS=… is passed to ansible-playbook.'
 
-secrets lab-hosts demo compose vendor status dead-letters discard releases rollback drain undrain backup restore rotate replace-ca upgrade drill migrate \
+secrets lab-hosts demo compose vendor status dead-letters discard releases rollback drain undrain backup restore rotate create-ca replace-ca upgrade drill migrate \
   pause resume backlog periodic limits history unlock lab-snapshot lab-restore ssh destroy: inventory
 # A lab can be destroyed after its inventory was deleted.
 inventory:
@@ -99,6 +99,9 @@ environment: $(VENV)/controller ## Create inventories/<ENV> from an example (FRO
 secrets: $(VENV)/controller ## Generate missing secrets for ENV
 	@$(BIN)/ansible-playbook -i localhost, playbooks/operations/generate_secrets.yml \
 	  $(call extra,secrets_inventory,$(call absolute,$(FOLDER))) $(call extra,__secrets_source,$(call absolute,$(INVENTORY))) $(ARGS)
+
+create-ca: $(VENV)/controller ## Create the private CA in advance, for deploys from CI (NEXT=yes before replace-ca)
+	@$(ASK) playbooks/operations/create_ca.yml $(call switch,pki_next_ca,NEXT) $(ARGS)
 
 # A target of its own, so that LAB_HOSTS is evaluated again afterwards.
 lab-hosts: LAB_HOSTS = $(if $(NAMED),$(FILE_LAB),$(FOLDER_LAB))

@@ -10,12 +10,11 @@
   gather_facts: false
   any_errors_fatal: true
   tasks:
-    - name: Replace the signing CA
+    - name: Read the state of the CA
       ansible.builtin.import_role:
         name: celery_platform.stack.pki
-        tasks_from: replace_ca.yml
+        tasks_from: prepare_replacement.yml
         rolespec_validate: false
-      when: (pki_ca_directory ~ '/old.crt') is file
 
 - name: Check that the inventory is deployed
   import_playbook: deployed.yml
@@ -72,3 +71,20 @@
   import_playbook: ../site.yml
   vars:
     site_keep_release: true
+
+- name: Show how to save the new CA
+  hosts: ~^celery_platform$
+  vars_files: "{{ lookup('celery_platform') }}"
+  gather_facts: false
+  tasks:
+    - name: Read the shared variables
+      ansible.builtin.import_role:
+        name: celery_platform.stack.site
+
+    - name: Show how to save the new CA
+      ansible.builtin.debug:
+        msg: >-
+          The hosts use the new CA, which the repository still holds as next.crt. Before the next deploy, run
+          `{{ __pki_replacement.promotion }}` in your checkout, then commit and push.
+      run_once: true
+      when: not ansible_check_mode and __pki_replacement.promotion != ''

@@ -31,9 +31,12 @@ paths:
   description: The files that exist and belong to someone else.
   returned: always
   type: list
+trusted:
+  description: The SHA-256 digests of the public keys in I(ca), the signing CA first. Empty if the role did not write the file.
+  returned: always
+  type: list
 """
 
-import base64
 import re
 import ssl
 from collections.abc import Sequence
@@ -41,45 +44,12 @@ from pathlib import Path
 
 from ansible.module_utils.basic import AnsibleModule
 
+from ..module_utils.certificate_fields import ISSUER, SUBJECT, field_of, first_block, key_ids
+
 #: The common name of a CA that roles/pki/tasks/ca.yml creates, in any version.
 CA_NAME = re.compile(rb"Celery Platform .* \d{4}-\d\d-\d\d \d\d:\d\d:\d\d$")
 #: The curve of the role's keys, secp256r1, as an object identifier in DER (RFC 5480, 2.1.1.1).
 CURVE = bytes.fromhex("06082a8648ce3d030107")
-#: Positions in a certificate, after its optional version (RFC 5280, 4.1).
-ISSUER = 2
-SUBJECT = 4
-VERSION_TAG = 0xA0
-
-
-def first_block(text: str, label: str) -> bytes:
-    """Return the content of the first PEM block with a label; empty if there is none, or it is damaged."""
-    found = re.search(rf"-----BEGIN {label}-----(.*?)-----END", text, re.DOTALL)
-    try:
-        return base64.b64decode(found[1]) if found else b""
-    except ValueError:
-        return b""
-
-
-def elements(der: bytes) -> list[tuple[int, bytes]]:
-    """Return tag and content of consecutive DER elements. Raises IndexError if they are cut off."""
-    found = []
-    while der:
-        start, length = 2, der[1]
-        if length & 0x80:
-            start += length & 0x7F
-            length = int.from_bytes(der[2:start], "big")
-        found.append((der[0], der[start : start + length]))
-        der = der[start + length :]
-    return found
-
-
-def name_in(text: str, position: int) -> bytes:
-    """Return the issuer or subject of the first certificate in a text, in DER; empty if there is none."""
-    try:
-        signed = elements(elements(first_block(text, "CERTIFICATE"))[0][1])[0][1]
-        return [content for tag, content in elements(signed) if tag != VERSION_TAG][position]
-    except IndexError:
-        return b""
 
 
 def read(path: Path) -> str:
@@ -98,10 +68,10 @@ def is_pair(certificate: Path, key: Path) -> bool:
 
 def foreign_files(ca: Path, pairs: Sequence[tuple[Path, Path]], authorities: Sequence[str]) -> list[Path]:
     """Return those of the CA file and the certificates and keys that have content which the role did not write."""
-    signers = {name_in(text, SUBJECT) for text in authorities} - {b""}
+    signers = {field_of(text, SUBJECT) for text in authorities} - {b""}
 
     def is_own(path: Path, position: int) -> bool:
-        name = name_in(read(path), position)
+        name = field_of(read(path), position)
         return name in signers or bool(CA_NAME.search(name))
 
     # The role writes the signing CA first.
@@ -128,9 +98,9 @@ def main() -> None:
         supports_check_mode=True,
     )
     pairs = [(Path(certificate), Path(key)) for certificate, key in zip(module.params["certificates"], module.params["keys"], strict=True)]
-    module.exit_json(
-        changed=False, paths=[str(path) for path in foreign_files(Path(module.params["ca"]), pairs, module.params["authorities"])]
-    )
+    ca = Path(module.params["ca"])
+    foreign = foreign_files(ca, pairs, module.params["authorities"])
+    module.exit_json(changed=False, paths=[*map(str, foreign)], trusted=[] if ca in foreign else key_ids(read(ca)))
 
 
 if __name__ == "__main__":

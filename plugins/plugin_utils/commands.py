@@ -27,8 +27,8 @@ TARGETS = {
 }
 #: The targets that are named like their playbook.
 _OPERATIONS = """
-    backlog backup compose dead-letters demo discard drain drill history limits migrate pause periodic releases replace-ca restore resume
-    rollback status unlock upgrade vendor
+    backlog backup compose create-ca dead-letters demo discard drain drill history limits migrate pause periodic releases replace-ca
+    restore resume rollback status unlock upgrade vendor
 """
 TARGETS |= {target: "operations." + target.replace("-", "_") for target in _OPERATIONS.split()}
 #: The variable that each option of make sets.
@@ -39,6 +39,7 @@ OPTIONS = {
     "FILE": "redis_restore_file",
     "KEEP_RELEASE": "site_keep_release",
     "MERGE": "redis_restore_merge",
+    "NEXT": "pki_next_ca",
     "PAUSE": "rotate_pause",
     "SECRETS": "rotate_names",
     "TO": "rollback_to",

@@ -206,4 +206,10 @@ def test_every_operation_takes_the_lock_or_is_listed_as_not_needing_it():
 
     operations = set(REPOSITORY.glob("playbooks/operations/*.yml")) - run_lock.UNLOCKED - run_state.CHECKS
 
-    assert {path.stem for path in operations if not locks(path)} == {"backup", "create_environment", "generate_secrets", "remove_compose"}
+    assert {path.stem for path in operations if not locks(path)} == {
+        "backup",
+        "create_ca",
+        "create_environment",
+        "generate_secrets",
+        "remove_compose",
+    }

@@ -195,3 +195,14 @@ def test_unusable_inventory_is_refused(checkout, arguments, environment, message
 
     assert (done.returncode, done.stdout) == (2, "")
     assert message in done.stderr
+
+
+def test_inventory_file_is_joined_only_by_its_own_lab(checkout):
+    files = {"a.yml": "lab:", "b.yml": "lab:", "c.yml": "lab:", ".b.yml.lab.yml": ""}
+    for name, text in (files | {"lab.yml": "# Written by `make deploy` for\n# Inventory: a.yml\n"}).items():
+        (checkout / "inventories" / name).write_text(text)
+
+    added = [json.loads(make(checkout, "status", f"INVENTORY=inventories/{name}.yml").stdout)[3:-1] for name in "abc"]
+
+    assert added == [["inventories/lab.yml"], ["inventories/.b.yml.lab.yml"], []]
+    assert extra_variable(checkout, "lab_inventory", "destroy", "INVENTORY=inventories/b.yml") == str(checkout / "inventories/b.yml")

@@ -42,5 +42,5 @@ argument_specs:
         description: Directory on the controller for the lab's state. Defaults to C(.lab) in the checkout.
         type: path
       lab_inventory:
-        description: Directory of the lab's inventory, or its file if environments share the directory. This path uniquely identifies the lab.
+        description: Directory of the lab's inventory, or its file if environments share the directory. This path identifies the lab.
         type: path

@@ -15,9 +15,8 @@ pki_client_group: "{{ 'ssl-client' if pki_private_ca else pki_group }}"
 
 # Whether a private CA on the controller signs the certificates. If not, the role only checks the site's own.
 pki_private_ca: true
-# Folder of the CA on the controller: ca.key, ca.crt, and other CAs (*.crt) that hosts shall trust as well. One for all hosts, also with
-# several inventories.
-pki_ca_directory: "{{ hostvars[groups['all'] | first]['inventory_dir'] }}/pki"
+# Directory of the CA on the controller: ca.key, ca.crt, and other CAs (*.crt) that hosts trust. The README describes the default.
+pki_ca_directory: "{{ lookup('celery_platform.stack._private_ca', 'directory') }}"
 # What the CA's key is encrypted with. No default: the vault sets it.
 # pki_ca_passphrase:
 # Days that a certificate is valid, and how many are left when a run renews it.

@@ -88,6 +88,10 @@ rules:
     allowed: >-
       the directory with the ca.crt and ca.key from the first run. Restore them from Git or a backup. If they are lost, run with -e
       pki_replace=true to create a new CA, then restart the services
+  - variable: pki_ca_directory
+    that: not pki_private_ca or check_settings_without_hosts | default(false) or not __pki_finding
+    problem: "{{ __pki_finding.problem }}"
+    allowed: "{{ __pki_finding.allowed }}"
   - variable: pki_ca_passphrase
     that: not pki_private_ca or __pki_ca_file is not file or __pki_ca_key is not file or __pki_ca_public_key == __pki_ca.public_key
     problem: is correct, but ca.key and ca.crt belong to different CAs

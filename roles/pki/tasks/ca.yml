@@ -8,6 +8,12 @@
     ansible_become: false
     ansible_python_interpreter: "{{ ansible_playbook_python }}"
   block:
+    # These tasks also run without the preflight.
+    - name: Check that the CA can be used
+      ansible.builtin.fail:
+        msg: "pki_ca_directory {{ __pki_finding.problem }}. Allowed: {{ __pki_finding.allowed | celery_platform.stack.commands }}."
+      when: __pki_finding | length > 0
+
     - name: Create the CA directory
       ansible.builtin.file:
         path: "{{ pki_ca_directory }}"
@@ -32,7 +38,7 @@
         privatekey_path: "{{ pki_ca_directory }}/{{ item }}.key"
         privatekey_passphrase: "{{ pki_ca_passphrase }}"
         # Each CA has its own name, since a host may trust several; of at most 64 characters.
-        common_name: Celery Platform {{ (inventory_dir | basename)[:28] }} {{ now(utc=true).strftime('%Y-%m-%d %H:%M:%S') }}
+        common_name: Celery Platform {{ __site_environment.name[:28] }} {{ now(utc=true).strftime('%Y-%m-%d %H:%M:%S') }}
         use_common_name_for_san: false
         basic_constraints: ["CA:TRUE", "pathlen:0"]
         basic_constraints_critical: true

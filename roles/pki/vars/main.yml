@@ -23,6 +23,8 @@ __pki_wrong_path: "{{ __pki_paths | dict2items | rejectattr('value', 'match', '^
 __pki_ca_file: "{{ pki_ca_directory }}/ca.crt"
 __pki_signing_ca_files: "{{ [pki_ca_directory] | product(['ca.crt', 'next.crt', 'old.crt']) | map('path_join') | select('file') }}"
 __pki_foreign_files: "{{ __common_probe.pki_foreign_files.paths | default([]) }}"
+__pki_finding: "{{ lookup('celery_platform.stack._private_ca', 'finding') }}"
+__pki_replacement: "{{ lookup('celery_platform.stack._private_ca', 'replacement') }}"
 __pki_ca_key: "{{ pki_ca_directory }}/ca.key"
 __pki_ca: "{{ lookup('ansible.builtin.file', __pki_ca_file) | community.crypto.x509_certificate_info }}"
 __pki_ca_public_key: "{{ (lookup('ansible.builtin.file', __pki_ca_key)

@@ -1,0 +1,1 @@
+"""The private CA on the controller: its files, its location, and the checks before it signs."""
