@@ -1,0 +1,79 @@
+"""replace_ca.yml with hosts that are directories. Its deploys are reduced to the role pki."""
+
+import json
+import shutil
+import sys
+
+import pytest
+
+from helpers import REPOSITORY
+from helpers.collection import Project
+from helpers.preflight import SECRET
+
+pytestmark = pytest.mark.slow
+
+SITE = """
+- hosts: pki
+  gather_facts: false
+  tasks:
+    - import_role: {name: celery_platform.stack.site}
+    - {celery_platform.stack.probe_roles: {roles: [pki]}, vars: {common_roles: [pki]}, register: __common_probe}
+    - import_role: {name: celery_platform.stack.pki, tasks_from: ca.yml}
+    - import_role: {name: celery_platform.stack.pki, tasks_from: certificate.yml}
+"""
+
+
+@pytest.fixture
+def project(tmp_path):
+    project = Project(tmp_path)
+    for name in ("meta", "playbooks", "plugins", "roles", "runtime/src"):
+        shutil.copytree(REPOSITORY / name, project.collection / name, symlinks=True)
+    (project.collection / "playbooks/site.yml").write_text(SITE)
+    (project.collection / "playbooks/operations/deployed.yml").write_text("- {hosts: pki, gather_facts: false}")
+    project.environment |= {"ANSIBLE_PIPELINING": "1", "ANSIBLE_ERROR_ON_MISSING_HANDLER": "0"}
+    for name in ("production", "staging"):
+        host = {"ansible_connection": "local", "ansible_become": False, "ansible_python_interpreter": sys.executable}
+        host |= {"pki_ca_passphrase": SECRET, "pki_group": "root", "pki_client_group": "daemon"}
+        host |= {"pki_directory": f"{project.folder}/{name}", "__lock_directory": f"{tmp_path}/{name}"}
+        project.write({f"inventories/{name}.yml": json.dumps({"pki": {"hosts": {name: host}}})})
+    return project
+
+
+def command(playbook, name, *options):
+    return ["ansible-playbook", f"celery_platform.stack.{playbook}", "-i", f"inventories/{name}.yml", *options]
+
+
+def test_replacing_a_shared_ca_leaves_the_other_environment_alone(project):
+    pki = project.folder / "inventories/pki"
+    for name in ("production", "staging"):
+        project.run(*command("site", name, "-e", f"pki_ca_directory={pki}"))
+    shared = {path: path.read_text() for path in pki.iterdir()}
+
+    project.run(*command("operations.replace_ca", "staging"))
+
+    assert {path: path.read_text() for path in pki.glob("*.*")} == shared
+    assert (pki / "staging/ca.crt").read_text() != shared[pki / "ca.crt"]
+    project.run("openssl", "verify", "-CAfile", pki / "staging/ca.crt", "staging/host.crt")
+    assert project.play(*command("site", "production")[1:]) == []
+
+
+def test_ca_is_replaced_by_jobs_that_lose_their_files(project):
+    def job(playbook):
+        shutil.copytree(pki, saved := project.folder / "saved")
+        status, output = project.attempt(*command(playbook, "staging"), CI="true")
+        shutil.rmtree(pki)
+        saved.rename(pki)
+        return status, " ".join(output.split())
+
+    pki = project.folder / "inventories/pki/staging"
+    project.run(*command("operations.create_ca", "staging"))
+    assert job("site")[0] == 0
+    assert "make create-ca NEXT=yes" in job("operations.replace_ca")[1]
+    project.run(*command("operations.create_ca", "staging", "-e", "pki_next_ca=true"))
+
+    # The second job resumes, because the hosts already use the next CA.
+    for _ in range(2):
+        status, output = job("operations.replace_ca")
+        assert (status, "git mv -f next.key ca.key" in output) == (0, True), output
+        assert (project.folder / "staging/ca.crt").read_text().split() == (pki / "next.crt").read_text().split()
+    assert "already use next.crt" in job("site")[1]
