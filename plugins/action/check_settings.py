@@ -30,7 +30,7 @@ from ansible.plugins.action import ActionBase
 from ansible.template import trust_as_template
 from ansible.utils.vars import load_extra_vars
 from ansible_collections.celery_platform.stack.plugins.module_utils.application_variables import of_applications
-from ansible_collections.celery_platform.stack.plugins.plugin_utils import run_lock, startup
+from ansible_collections.celery_platform.stack.plugins.plugin_utils import inventory_layout, run_lock, startup
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.commands import adapted
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.paths import ROLES, ROOT, shown
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.queues import is_single_queue
@@ -689,7 +689,7 @@ class ActionModule(ActionBase):
             # Or whatever the site calls it.
             file = shown(Path(self._vars["inventory_file"]))
         elif file:
-            file = file if file.startswith("none, ") else shown(Path(self._vars["inventory_dir"]) / file)
+            file = file if file.startswith("none, ") else shown(inventory_layout.environment(self._vars).directory / file)
         else:
             # Each -i.
             given = [path for path in map(Path, context.CLIARGS.get("inventory") or []) if path.exists()]

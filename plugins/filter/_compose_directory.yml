@@ -5,7 +5,7 @@ DOCUMENTATION:
   short_description: Find the directory of an environment's Compose project
   description:
     - Private to the collection. An existing project keeps its directory, and two environments never get the same directory.
-  positional: parent, project
+  positional: _input, parent, project
   options:
     _input:
       description: The absolute path of an inventory directory or file.

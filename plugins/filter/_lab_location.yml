@@ -5,6 +5,7 @@ DOCUMENTATION:
   short_description: Find the lab of an inventory
   description:
     - Private to the collection. An inventory file has its own lab if other environments share its directory.
+  positional: _input
   options:
     _input:
       description: The absolute path of an inventory directory or file.

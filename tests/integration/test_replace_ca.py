@@ -33,7 +33,7 @@ def project(tmp_path):
     project.environment |= {"ANSIBLE_PIPELINING": "1", "ANSIBLE_ERROR_ON_MISSING_HANDLER": "0"}
     for name in ("production", "staging"):
         host = {"ansible_connection": "local", "ansible_become": False, "ansible_python_interpreter": sys.executable}
-        host |= {"pki_ca_passphrase": SECRET, "pki_group": "root", "pki_client_group": "daemon"}
+        host |= {"pki_ca_passphrase": SECRET, "pki_group": "root", "pki_client_group": "root"}
         host |= {"pki_directory": f"{project.folder}/{name}", "__lock_directory": f"{tmp_path}/{name}"}
         project.write({f"inventories/{name}.yml": json.dumps({"pki": {"hosts": {name: host}}})})
     return project
