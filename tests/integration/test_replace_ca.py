@@ -3,6 +3,8 @@
 import json
 import shutil
 import sys
+import tempfile
+from pathlib import Path
 
 import pytest
 
@@ -24,8 +26,16 @@ SITE = """
 
 
 @pytest.fixture
-def project(tmp_path):
-    project = Project(tmp_path)
+def folder():
+    """Unlike tmp_path, a directory that the group of the keys can enter."""
+    with tempfile.TemporaryDirectory() as name:
+        Path(name).chmod(0o755)
+        yield Path(name)
+
+
+@pytest.fixture
+def project(folder):
+    project = Project(folder)
     for name in ("meta", "playbooks", "plugins", "roles", "runtime/src"):
         shutil.copytree(REPOSITORY / name, project.collection / name, symlinks=True)
     (project.collection / "playbooks/site.yml").write_text(SITE)
@@ -34,7 +44,7 @@ def project(tmp_path):
     for name in ("production", "staging"):
         host = {"ansible_connection": "local", "ansible_become": False, "ansible_python_interpreter": sys.executable}
         host |= {"pki_ca_passphrase": SECRET, "pki_group": "root", "pki_client_group": "root"}
-        host |= {"pki_directory": f"{project.folder}/{name}", "__lock_directory": f"{tmp_path}/{name}"}
+        host |= {"pki_directory": f"{project.folder}/{name}", "__lock_directory": f"{folder}/{name}"}
         project.write({f"inventories/{name}.yml": json.dumps({"pki": {"hosts": {name: host}}})})
     return project
 
