@@ -7,18 +7,17 @@ import os
 import re
 import socket
 import subprocess
-from collections.abc import Iterator, Mapping
+from collections.abc import Mapping
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
-import yaml
 from ansible import context
 
 from ..module_utils.audit_log import Record, cleaned
 from .commands import TARGETS
-from .paths import COLLECTION, PLAYBOOKS, ROOT, project_directory
-from .scope import _playbook_file, is_own_file, requested_playbooks
+from .paths import PLAYBOOKS, ROOT, project_directory
+from .scope import contents, requested_playbooks
 
 #: Environment variables with the person behind a CI job or sudo.
 USERS = ("GITHUB_TRIGGERING_ACTOR", "GITHUB_ACTOR", "GITLAB_USER_LOGIN", "SUDO_USER")
@@ -81,26 +80,7 @@ def revision(*directories: Path) -> dict[str, Any]:
 def operation(playbook: Path) -> str:
     """Return the make targets of a playbook or of those that it imports, or else the playbook's file name."""
     targets = {PLAYBOOKS / f"{name.replace('.', '/')}.yml": target for target, name in TARGETS.items()} | {ROOT / "site.yml": "deploy"}
-    return ", ".join(targets[path] for path in _own_playbooks(playbook, set()) if path in targets) or playbook.name
-
-
-def _own_playbooks(playbook: Path, seen: set[Path]) -> Iterator[Path]:
-    """Yield the collection's playbooks that a playbook is or imports by a literal name. Ansible's parsed plays forget their importers."""
-    if playbook in seen:
-        return
-    seen.add(playbook)
-    if is_own_file(playbook):
-        yield playbook
-        return
-    try:
-        # The base loader builds only strings, lists and dicts, and accepts tags such as !vault.
-        plays = yaml.load(playbook.read_bytes(), yaml.BaseLoader) if playbook.is_file() else None  # noqa: S506
-    except (OSError, yaml.YAMLError):
-        return
-    for play in plays if isinstance(plays, list) else ():
-        for key, name in play.items() if isinstance(play, dict) else ():
-            if key.rpartition(".")[2] == "import_playbook" and isinstance(name, str):
-                yield from _own_playbooks(_playbook_file(name if name.startswith(f"{COLLECTION}.") else str(playbook.parent / name)), seen)
+    return ", ".join(targets[path] for path in contents(playbook) if isinstance(path, Path) and path in targets) or playbook.name
 
 
 def _process_space() -> str:
