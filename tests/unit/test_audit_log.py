@@ -204,7 +204,8 @@ def test_every_operation_takes_the_lock_or_is_listed_as_not_needing_it():
         imported = [(path.parent / play["import_playbook"]).resolve() for play in yaml.safe_load(path.read_text()) if "hosts" not in play]
         return "stack.deploy_lock:" in path.read_text() or path.name == "preflight.yml" or any(map(locks, imported))
 
-    operations = set(REPOSITORY.glob("playbooks/operations/*.yml")) - run_lock.UNLOCKED - run_state.CHECKS
+    # A private playbook runs under the lock of the operation that imports it.
+    operations = set(REPOSITORY.glob("playbooks/operations/[!_]*.yml")) - run_lock.UNLOCKED - run_state.CHECKS
 
     assert {path.stem for path in operations if not locks(path)} == {
         "backup",
