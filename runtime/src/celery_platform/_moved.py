@@ -218,6 +218,7 @@ MOVED: dict[str, dict[str, str]] = {
         "_core.messages": "UNREADABLE=UNREADABLE_CONTENT_TYPE",
         "_deprecated": "CLAIM_SHA",
     },
+    "refusals": {"exceptions": "TooLarge"},
     "remote_control": {
         "_control.authorization": "HARMLESS=MONITOR_COMMANDS MONITORS=MONITOR_NAMESPACE Mailboxes NOT_HARMLESS=UNSAFE_INSPECT_COMMANDS "
         "OF_CELERY=BUILT_IN_COMMANDS install of_monitors=monitor_mailbox refused=refusal_reason",

@@ -6,6 +6,9 @@ where they are raised, because the Ansible controller imports this module withou
 
 from __future__ import annotations
 
+import pkgutil
+from typing import TYPE_CHECKING
+
 
 class PlatformError(Exception):
     """Base class of every exception that this package defines."""
@@ -44,3 +47,14 @@ class TaskDeferred(PlatformError):
     def __init__(self, countdown: int, reason: str, turn: float | None = None) -> None:
         super().__init__(reason)
         self.countdown, self.reason, self.turn = countdown, reason, turn
+
+
+if TYPE_CHECKING:
+    from celery_platform._brokers.errors import TooLarge as TooLarge
+else:
+
+    def __getattr__(name: str) -> type[PlatformError]:
+        """Import `TooLarge` on first use, because it derives from an exception of kombu."""
+        if name != "TooLarge":
+            raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+        return pkgutil.resolve_name("celery_platform._brokers.errors:TooLarge")
