@@ -182,7 +182,16 @@ CALL_HANDLERS = Patch(
     "Copies a record to the log file if the application's own handlers did not. A handler for that would disable `logging.basicConfig`, "
     "and a later `dictConfig` would remove it.",
 )
-STREAM_EMIT = Patch("logging:StreamHandler.emit", "Records where a record was written, so that it reaches the journal and the file once.")
+STREAM_EMIT = Patch("logging:StreamHandler.emit", "Captures a handler's output, so that a copy reveals no more than the handler did.")
+LOG_HANDLER = Patch(
+    "logging:Logger.handlers",
+    "Makes Celery's handler write to the journal as well. A second handler would miss filters and formatters that are set later.",
+    per_instance=True,
+)
+FORMAT_RECORD = Patch(
+    "logging:Formatter.format", "Masks secrets in a traceback. Setting `exc_text` in advance would skip the application's own redaction."
+)
+FORMAT_EXCEPTION = Patch("logging:Formatter.formatException", "Does the same for formatters that replace `format`, as JSON formatters do.")
 PROCESS_DOWN = Patch(
     "celery.concurrency.asynpool:AsynPool.on_process_down",
     "Sends an alert when a pool process dies. Celery has no signal for that in the main process.",

@@ -1,20 +1,24 @@
 """Sends the log to both the journal and Celery's log file, once each, however the application configures logging.
 
-The handlers that Celery creates are replaced after the application's signal receivers have run, so the receivers see what they would see
-on plain Celery. The application's own handlers are never touched. Where they take the place of Celery's (`setup_logging`,
-`worker_hijack_root_logger = False`, a logger that does not propagate), records are also copied to the file. The copy needs no handler on a
-logger, which would disable `logging.basicConfig`, and which a later `dictConfig` would remove.
+Celery's handlers are extended in place after the application's signal receivers have run. A filter or formatter that the application gives
+them, at any time, therefore applies to both destinations. The application's own handlers are never changed. Where they take the place of
+Celery's (`setup_logging`, `worker_hijack_root_logger = False`, a logger that does not propagate), their output is copied to the file. The
+copy needs no handler on a logger, which would disable `logging.basicConfig`, and which a later `dictConfig` would remove.
 """
 
 from __future__ import annotations
 
+import contextlib
 import functools
 import inspect
+import io
 import logging
 import os
 import sys
 from collections.abc import Callable, Iterator
 from contextvars import ContextVar
+from dataclasses import dataclass, field
+from logging.handlers import MemoryHandler, QueueHandler, WatchedFileHandler
 from typing import Any
 
 from celery import Celery
@@ -26,33 +30,84 @@ from celery_platform._compat import extensions
 from celery_platform._compat.conf import is_set
 from celery_platform._core import patches, sd_notify
 from celery_platform._core.masking import masker
-from celery_platform._observability.logs import formatters
+from celery_platform._observability.logs import disclosure, formatters
 from celery_platform._observability.logs.handlers import File, Journal
 from celery_platform.settings import Settings
 
 TASK_LOGGER = "celery.task"
-CONSOLE = "<console>"
-#: The destinations to which the current record has been written so far: CONSOLE and file paths.
-_written: ContextVar[set[str] | None] = ContextVar("written", default=None)
+
+
+@dataclass
+class _Dispatch:
+    """A record on its way through a logger's handlers."""
+
+    record: logging.LogRecord
+    loggers: list[logging.Logger]
+    #: The record as the application's handlers wrote it to the console, and to files.
+    on_console: list[logging.LogRecord] = field(default_factory=list)
+    in_files: list[logging.LogRecord] = field(default_factory=list)
+    in_journal: bool = False
+    in_log_file: bool = False
+
+    @property
+    def handlers(self) -> list[logging.Handler]:
+        return [handler for logger in self.loggers for handler in logger.handlers if type(handler) is not logging.NullHandler]
+
+
+_dispatch: ContextVar[_Dispatch | None] = ContextVar("dispatch", default=None)
 #: Set by `install`. Logging is process-wide.
 _destinations: Destinations
 
 
+def _dispatch_of(record: logging.LogRecord) -> _Dispatch:
+    """Return the current dispatch, or a new dispatch for a record that comes from a queue listener or a buffer."""
+    current = _dispatch.get()
+    # A filter or a handler may pass on a copy of the record.
+    if current and (current.record.created, current.record.name) == (record.created, record.name):
+        return current
+    logger = logging.root.manager.loggerDict.get(record.name)
+    return _Dispatch(record, list(_chain(logger if isinstance(logger, logging.Logger) else logging.root)))
+
+
 class _Journal(Journal):
     def emit(self, record: logging.LogRecord) -> None:
-        # Standard output and standard error both lead to the journal.
-        if CONSOLE not in (_written.get() or ()):
+        dispatch = _dispatch_of(record)
+        if not dispatch.in_journal:
+            dispatch.in_journal = True
             super().emit(record)
 
 
-class _File(File):
+class _FileAndJournal(File):
+    journal_adds_time: bool
+
     def emit(self, record: logging.LogRecord) -> None:
-        if self.baseFilename not in (_written.get() or ()):
+        dispatch = _dispatch_of(record)
+        if not dispatch.in_log_file:
+            dispatch.in_log_file = True
             super().emit(record)
 
+    def handleError(self, record: logging.LogRecord) -> None:
+        if isinstance(sys.exception(), OSError):
+            # If the file cannot be reopened, the record has not been formatted yet.
+            self.copy_to_journal(record, self.format(record))
+        super().handleError(record)
 
-def _file(path: str, delay: bool = False) -> _File:
-    return _File(path, encoding="utf-8", errors="backslashreplace", delay=delay)
+    def copy_to_journal(self, record: logging.LogRecord, text: str) -> None:
+        dispatch = _dispatch_of(record)
+        if not dispatch.in_journal and not _console_may_redact(dispatch.handlers):
+            dispatch.in_journal = True
+            text = formatters.without_time(record, text) if self.journal_adds_time else text
+            with contextlib.suppress(OSError, RuntimeError, ValueError):
+                print(f"{text}\n", end="", file=sys.__stderr__, flush=True)
+
+
+class _Copy(File):
+    def format(self, record: logging.LogRecord) -> str:
+        try:
+            return super().format(record)
+        except ValueError:
+            # The application's `worker_log_format` names an extra field that the copy omits.
+            return formatters.TextFormatter(_destinations.mask).format(record)
 
 
 def _chain(logger: logging.Logger | None) -> Iterator[logging.Logger]:
@@ -61,13 +116,21 @@ def _chain(logger: logging.Logger | None) -> Iterator[logging.Logger]:
         logger = logger.parent if logger.propagate else None
 
 
-def _application_opened(path: str) -> bool:
-    """Return whether the application has a handler for a file. It may belong to a queue listener rather than to a logger."""
+def _open_handlers() -> list[logging.Handler]:
+    """Return all handlers, including those that belong to a queue listener rather than to a logger."""
     handlers = [reference() for reference in vars(logging)["_handlerList"]]
-    return any(
-        getattr(handler, "baseFilename", None) == path and not isinstance(handler, File) and not getattr(handler, "_closed", False)
-        for handler in handlers
-    )
+    return [handler for handler in handlers if handler is not None and not getattr(handler, "_closed", False)]
+
+
+def _is_console(handler: logging.Handler) -> bool:
+    # Standard output and standard error both lead to the journal.
+    return not isinstance(handler, Journal) and getattr(handler, "stream", False) in (sys.__stderr__, sys.__stdout__)
+
+
+def _console_may_redact(handlers: list[logging.Handler]) -> bool:
+    if any(isinstance(handler, QueueHandler | MemoryHandler) for handler in handlers):
+        handlers = [handler for handler in handlers + _open_handlers() if handler is not logging.lastResort]
+    return any(_is_console(handler) and disclosure.may_redact(handler) for handler in handlers)
 
 
 class Destinations:
@@ -95,46 +158,54 @@ class Destinations:
         return formatters.TextFormatter(self.mask, with_time=not (for_journal and sd_notify.stderr_is_journal()))
 
     def set_up(self, app: Celery, path: str | None, level: int) -> None:
-        """Replace Celery's handlers, and start copying records to the file at the absolute `path`, if there is one."""
-        for logger, old, original in self.created:
-            if old in logger.handlers and (path or getattr(old, "stream", None) is sys.__stderr__):
-                self._replace(app, logger, old, original, path)
+        """Extend Celery's handlers, and start copying records to the file at the absolute `path`, if there is one."""
+        for logger, handler, original in self.created:
+            is_stock = type(handler) is WatchedFileHandler if path else type(handler) is logging.StreamHandler and _is_console(handler)
+            if is_stock and handler in logger.handlers:
+                self._set_formatter(app, handler, original, for_tasks=logger.name == TASK_LOGGER, for_journal=not path)
+                patches.LOG_HANDLER.set_class(handler, _FileAndJournal if path else _Journal)
+                if isinstance(handler, _FileAndJournal):
+                    handler.journal_adds_time = sd_notify.stderr_is_journal()
+                    handler.errors = "backslashreplace"
+                    if handler.stream:
+                        handler.stream.reconfigure(errors=handler.errors)
         self.created.clear()
         self.level, self.copies = level, {}
-        if path and not _application_opened(path):
+        if path:
             for for_tasks in (False, True):
-                self.copies[for_tasks] = _file(path, delay=True)
+                self.copies[for_tasks] = _Copy(path, encoding="utf-8", errors="backslashreplace", delay=True)
                 self.copies[for_tasks].setFormatter(self.formatter(app, for_tasks=for_tasks))
 
-    def _replace(
-        self, app: Celery, logger: logging.Logger, old: logging.Handler, original: logging.Formatter | None, path: str | None
-    ) -> None:
-        logger.removeHandler(old)
-        old.close()
-        is_default = old.formatter is original and type(original) in (ColorFormatter, TaskFormatter)
-        overridden = "log_format" in self.settings.given and isinstance(old.formatter, ColorFormatter)
-        chosen = None if is_default or overridden else old.formatter
-        handlers: list[logging.Handler] = [_Journal(), *([_file(path)] if path else [])]
-        for handler in handlers:
-            for_journal = isinstance(handler, _Journal)
-            handler.setFormatter(chosen or self.formatter(app, for_tasks=logger.name == TASK_LOGGER, for_journal=for_journal))
-            handler.setLevel(old.level)
-            handler.filters = list(old.filters)
-            logger.addHandler(handler)
+    def _set_formatter(self, app: Celery, handler: logging.Handler, original: logging.Formatter | None, **purpose: bool) -> None:
+        current = handler.formatter
+        overridden = "log_format" in self.settings.given and isinstance(current, ColorFormatter)
+        if disclosure.formats_everything(current) and (overridden or current is original):
+            handler.setFormatter(self.formatter(app, **purpose))
+        elif current and overridden:
+            handler.setFormatter(disclosure.Reformatter(current, self.formatter(app, **purpose)))
 
-    def copy(self, logger: logging.Logger, record: logging.LogRecord, written: set[str]) -> None:
-        """Write a record to the file if it belongs there, and no handler was responsible for that."""
-        if not self.copies or self.copies[False].baseFilename in written:
+    def copy(self, dispatch: _Dispatch) -> None:
+        """Write a record to the file, as far as the application's handlers show it, unless a handler is responsible for the file."""
+        handlers = dispatch.handlers
+        if not self.copies or dispatch.in_log_file or any(isinstance(handler, File) for handler in handlers):
             return
-        chain = list(_chain(logger))
-        handlers = [handler for link in chain for handler in link.handlers if not isinstance(handler, logging.NullHandler)]
-        if any(isinstance(handler, File) for handler in handlers):
-            # Its level or its filters have rejected the record.
-            return
+        file = self.copies[any(logger.name == TASK_LOGGER for logger in dispatch.loggers)]
+        others = [handler for handler in handlers + _open_handlers() if not isinstance(handler, File)]
+        if all(getattr(handler, "baseFilename", None) != file.baseFilename for handler in others) and (record := self._shown(dispatch)):
+            file.handle(record)
+
+    def _shown(self, dispatch: _Dispatch) -> logging.LogRecord | None:
+        if dispatch.on_console:
+            return dispatch.on_console[0]
+        handlers, last = dispatch.handlers, dispatch.loggers[-1]
         # Other loggers that do not propagate are silenced, or have a destination of their own, such as an audit log.
-        belongs = chain[-1] is logging.root or (handlers and chain[-1].name.partition(".")[0] == "celery")
-        if CONSOLE in written or (belongs and record.levelno >= self.level):
-            self.copies[any(link.name == TASK_LOGGER for link in chain)].handle(record)
+        belongs = last is logging.root or (handlers and last.name.partition(".")[0] == "celery")
+        if not belongs or dispatch.record.levelno < self.level:
+            return None
+        if not any(map(disclosure.may_redact, handlers)):
+            return disclosure.without_extras(dispatch.record)
+        # Each of several handlers may hide a different part.
+        return dispatch.in_files[0] if len(handlers) == len(dispatch.in_files) == 1 else None
 
 
 class _SharedLogging(Logging):
@@ -163,13 +234,39 @@ class _SharedLogging(Logging):
         return receivers
 
 
-def _noting_destination(emit: Callable[..., Any]) -> Callable[..., Any]:
+class _Tap:
+    """Stands in for a handler during `emit`, and keeps the text. Formatting a record a second time might not redact it again."""
+
+    def __init__(self, handler: logging.Handler) -> None:
+        self.handler = handler
+        self.text: str | None = None
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self.handler, name)
+
+    def format(self, record: logging.LogRecord) -> str:
+        self.text = self.handler.format(record)
+        return self.text
+
+
+def _noting_output(emit: Callable[..., Any]) -> Callable[..., Any]:
     @functools.wraps(emit)
     def emit_and_note(self: logging.StreamHandler[Any], record: logging.LogRecord) -> None:
-        emit(self, record)
-        if (written := _written.get()) is not None:
-            is_console = self.stream is sys.__stderr__ or self.stream is sys.__stdout__
-            written.add(CONSOLE if is_console else getattr(self, "baseFilename", ""))
+        tap = _Tap(self)
+        emit(tap, record)
+        if not isinstance(tap.text, str) or isinstance(self, _Copy | Journal):
+            return
+        if isinstance(self, _FileAndJournal):
+            self.copy_to_journal(record, tap.text)
+            return
+        dispatch = _dispatch_of(record)
+        if _is_console(self):
+            dispatch.in_journal = True
+            dispatch.on_console.append(disclosure.as_shown(record, self.formatter, tap.text))
+            if dispatch is not _dispatch.get():
+                _destinations.copy(dispatch)
+        elif isinstance(self, logging.FileHandler) and type(self.stream) is io.TextIOWrapper and self in dispatch.handlers:
+            dispatch.in_files.append(disclosure.as_shown(record, self.formatter, tap.text))
 
     return emit_and_note
 
@@ -177,13 +274,13 @@ def _noting_destination(emit: Callable[..., Any]) -> Callable[..., Any]:
 def _copying_to_file(call_handlers: Callable[..., Any]) -> Callable[..., Any]:
     @functools.wraps(call_handlers)
     def call_and_copy(self: logging.Logger, record: logging.LogRecord) -> None:
-        written: set[str] = set()
-        token = _written.set(written)
+        dispatch = _Dispatch(record, list(_chain(self)))
+        token = _dispatch.set(dispatch)
         try:
             call_handlers(self, record)
-            _destinations.copy(self, record, written)
+            _destinations.copy(dispatch)
         finally:
-            _written.reset(token)
+            _dispatch.reset(token)
 
     return call_and_copy
 
@@ -194,4 +291,4 @@ def install(app: Celery, settings: Settings) -> None:
     _destinations = Destinations(settings)
     extensions.extend_logging(app, _SharedLogging)
     patches.CALL_HANDLERS.apply(_copying_to_file)
-    patches.STREAM_EMIT.apply(_noting_destination)
+    patches.STREAM_EMIT.apply(_noting_output)

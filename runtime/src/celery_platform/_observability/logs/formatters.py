@@ -9,18 +9,26 @@ import traceback
 from collections.abc import Mapping
 from datetime import UTC, datetime
 
+from celery.app.task import Context
+
 from celery_platform._core.masking import Mask
-from celery_platform._observability.logs.records import EXTRA, Record
+from celery_platform._observability.logs.records import EXTRA, Record, task_fields
 
 #: Characters that terminals interpret, or that some readers treat as a line break. Tabs and newlines are excluded.
 CONTROL_CHARACTERS = dict.fromkeys((*range(9), *range(11, 32), *range(127, 160), 0x2028, 0x2029), "\N{REPLACEMENT CHARACTER}")
 
 #: The attributes that every record has, and those that formatters add.
 STANDARD_ATTRIBUTES = frozenset(logging.makeLogRecord({}).__dict__) | {"message", "asctime", "taskName"}
+TASK_FIELDS = frozenset(task_fields("", Context()))
 
 
 def _time(record: logging.LogRecord) -> str:
     return datetime.fromtimestamp(record.created, UTC).isoformat(timespec="milliseconds").replace("+00:00", "Z")
+
+
+def without_time(record: logging.LogRecord, text: str) -> str:
+    """Remove the time from a line of `TextFormatter`. Other lines are returned unchanged."""
+    return text.removeprefix(f"{_time(record)} ")
 
 
 class TextFormatter(logging.Formatter):
@@ -65,6 +73,9 @@ class JsonFormatter(logging.Formatter):
         line: dict[str, object] = {
             name: value for name, value in record.__dict__.items() if name not in excluded and not name.startswith("_")
         }
+        if isinstance(record, Record) and record.is_rewritten():
+            # The filter was written for formats without extra fields, which may repeat the text that it has removed.
+            line = {name: value for name, value in line.items() if name in TASK_FIELDS}
         line |= {
             "timestamp": _time(record),
             "level": record.levelname,
@@ -79,7 +90,12 @@ class JsonFormatter(logging.Formatter):
             kind, value, _ = record.exc_info
             text = record.exc_text or self.formatException(record.exc_info)
             summary = "".join(traceback.format_exception_only(kind, value)).strip()
+            if self.mask(summary) not in self.mask(text):
+                # A filter has redacted the traceback, or it shows an exception group.
+                summary = next((part for part in reversed(text.splitlines()) if kind.__name__ in part), "").strip(" |")
             line["exception"] = {"type": kind.__qualname__, "message": summary, "traceback": text}
+        elif record.exc_text:
+            line["exception"] = {"type": "", "message": "", "traceback": record.exc_text}
         if record.stack_info:
             line["stack"] = record.stack_info
         return json.dumps(self._to_json(line), ensure_ascii=False)

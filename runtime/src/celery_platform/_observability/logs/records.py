@@ -74,6 +74,10 @@ class Record(logging.LogRecord):
 
     mask: ClassVar[Mask]
     show_arguments: ClassVar[bool]
+    #: Whether the format shows extra fields, and so needs `is_rewritten`.
+    detects_rewrites: ClassVar[bool] = False
+    #: The hash of the original message and traceback. A formatter that lists all attributes would reveal the text itself.
+    _digest: int | None = None
     _fields: Mapping[str, Any] = MappingProxyType({})
 
     def enter(self) -> None:
@@ -81,6 +85,16 @@ class Record(logging.LogRecord):
         self._fields = self._find_task_fields()
         if self.name.startswith("celery.") and not self.show_arguments:
             self._hide_arguments()
+        if self.detects_rewrites:
+            self._digest = self._content_digest()
+
+    def _content_digest(self) -> int:
+        trace = self.exc_text or ("".join(traceback.format_exception(*self.exc_info)) if self.exc_info else "")
+        return hash((self._masked_message(), type(self).mask(trace).rstrip("\n")))
+
+    def is_rewritten(self) -> bool:
+        """Return whether the message or the traceback has changed since the record was created, usually in a filter."""
+        return self._digest is not None and self._digest != self._content_digest()
 
     @property
     def repeats_itself(self) -> bool:
@@ -117,16 +131,14 @@ class Record(logging.LogRecord):
             self.__dict__[EXTRA] = {**data, **dict.fromkeys(ARGUMENT_KEYS & data.keys(), MASK)}
 
     def getMessage(self) -> str:
-        """Return the masked message. Also add the task fields, and mask the traceback and stack, for the calling handler."""
+        """Return the masked message. Also add the task fields, and mask the stack, for the calling handler."""
         for name, value in self._fields.items():
             self.__dict__.setdefault(name, value)
-        if self.exc_info and not self.exc_text:
-            # A formatter uses `exc_text` instead of formatting the exception itself, so it is set only if something was masked.
-            text = "".join(traceback.format_exception(*self.exc_info)).rstrip("\n")
-            masked = type(self).mask(text)
-            self.exc_text = masked if masked != text else None
         if self.stack_info:
             self.stack_info = type(self).mask(self.stack_info)
+        return self._masked_message()
+
+    def _masked_message(self) -> str:
         try:
             message = super().getMessage()
         except Exception:
@@ -194,6 +206,18 @@ def _containing_errors(handle: Callable[..., Any], component: str) -> Callable[.
     return handle_safely
 
 
+def _masking_traceback(format_record: Callable[..., str]) -> Callable[..., str]:
+    @functools.wraps(format_record)
+    def format_and_mask(self: logging.Formatter, record: logging.LogRecord) -> str:
+        text = format_record(self, record)
+        if not isinstance(record.exc_text, str):
+            return text
+        record.exc_text = Record.mask(record.exc_text)
+        return Record.mask(text)
+
+    return format_and_mask
+
+
 def _suppress_banner(instance: Worker, **_: object) -> None:
     instance.quiet = True
 
@@ -203,6 +227,9 @@ def install(app: Celery, settings: Settings) -> None:
     Record.mask = staticmethod(masker(settings))
     Record.show_arguments = settings.log_arguments and settings.encryption == "off"
     logging.setLogRecordFactory(functools.partial(_make_record, logging.getLogRecordFactory()))
+    Record.detects_rewrites = settings.log_format == "json"
     _contain_handler_errors()
+    patches.FORMAT_RECORD.apply(_masking_traceback)
+    patches.FORMAT_EXCEPTION.apply(lambda original: functools.wraps(original)(lambda self, ei: Record.mask(original(self, ei))))
     if settings.log_format == "json":
         signals.celeryd_init.connect(_suppress_banner, weak=False)
