@@ -56,8 +56,8 @@ def without_extras(record: logging.LogRecord, formatter: logging.Formatter | Non
             setattr(copy, name, value)
     copy.msg, copy.args = message, ()
     if getattr(copy, "task_id", None) == "???":
-        # TaskFormatter's placeholder outside a task.
-        vars(copy).update(task_id=None, task_name=None)
+        # TaskFormatter's placeholder outside a task, where a queue listener also runs.
+        vars(copy).update({"task_id": None, "task_name": None, **getattr(record, "_fields", {})})
     return copy
 
 
