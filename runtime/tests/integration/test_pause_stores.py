@@ -16,6 +16,8 @@ from celery_platform._brokers.pauses import rabbitmq_store
 from celery_platform._brokers.pauses.model import MAX_TEXT_LENGTH, Pause, PauseFailed, PauseStore
 from celery_platform._brokers.pauses.rabbitmq_store import RabbitPauses
 from celery_platform._brokers.pauses.redis_store import RedisPauses
+from celery_platform._brokers.rabbitmq.channel import Channel
+from celery_platform._exporter.pauses import PauseCollector
 from celery_platform.settings import Settings
 from helpers import permissions
 from helpers.sentinels import MASTER, Servers
@@ -160,3 +162,25 @@ def test_monitors_and_producers_cannot_resume(shop: Site, store: PauseStore, use
         other.default_channel.queue_purge("paused:default")
     wait_for("the log entry", rabbitmq_log.denials)
     assert store.get("default") == PAUSE
+
+
+@on_rabbitmq
+def test_exporter_asks_workers_if_passive_declarations_are_refused(
+    shop: Site, store: PauseStore, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    store.add("default", PAUSE)
+    declare = Channel.queue_declare
+
+    def as_from_4_2_6(channel: Channel, queue: str = "", **options: Any) -> Any:
+        if options.get("passive") and queue.startswith("paused:"):
+            raise AccessRefused(f"access to queue '{queue}' refused")
+        return declare(channel, queue, **options)
+
+    monkeypatch.setattr(Channel, "queue_declare", as_from_4_2_6)
+    collector = PauseCollector(shop.producer(), Settings(application="shop:app", broker_url="amqp://"))
+    with shop.worker("--queues=default"), closing(collector.store):
+        wait_for("the pause", lambda: [sample.value for sample in next(collector.collect()).samples] == [PAUSE.since])
+        monkeypatch.setattr(Channel, "queue_declare", declare)
+        store.remove("default")
+        wait_for("the end of the pause", lambda: not next(collector.collect()).samples)
+    assert caplog.text.count("Cannot read whether queue default is paused") == 1

@@ -66,19 +66,29 @@ class PauseCollector:
 
     def _poll(self) -> None:
         paused = self.store.flagged([queue.name for queue in self.settings.queues])
+        exact: dict[str, float] = {}
+        if self.store.refused:
+            reported = self._ask_workers()
+            # Without a reply, the previous state stands.
+            paused |= self.store.refused & (self.times if reported is None else reported).keys()
+            exact = {queue: since for queue, since in (reported or {}).items() if since}
         self._estimated = paused & (self._estimated | paused - self.times.keys())
         times = {queue: self.times.get(queue, time.time()) for queue in sorted(paused)}
-        exact: dict[str, float] = {}
         try:
             if self.settings.uses_redis_broker:
-                exact = {queue: pause.since for queue, pause in read_pauses(self.store, paused).items() if pause.since}
-            elif self._estimated:
-                exact = self._ask_workers()
+                exact |= {queue: pause.since for queue, pause in read_pauses(self.store, paused).items() if pause.since}
+            elif self._estimated and not self.store.refused:
+                exact = {queue: since for queue, since in (self._ask_workers() or {}).items() if since}
         finally:
             self._estimated -= exact.keys()
             self.times = {queue: exact.get(queue, since) for queue, since in times.items()}
 
-    def _ask_workers(self) -> dict[str, float]:
-        """Return the times that workers have read. On RabbitMQ, permission to read a pause would also let a monitor remove it."""
-        replies = self.app.control.inspect(timeout=REPLY_TIMEOUT).stats() or {}
-        return {queue: since for stats in replies.values() for queue, since in stats.get(STATS_KEY, ()) if is_number(since)}
+    def _ask_workers(self) -> dict[str, float] | None:
+        """Return the pauses that workers have read, each with its Unix time or 0, or None if no worker replies.
+
+        On RabbitMQ, permission to read a pause would also let a monitor remove it.
+        """
+        if not (replies := self.app.control.inspect(timeout=REPLY_TIMEOUT).stats()):
+            return None
+        pauses = [(queue, since if is_number(since) else 0) for stats in replies.values() for queue, since in stats.get(STATS_KEY, ())]
+        return dict(sorted(pauses))

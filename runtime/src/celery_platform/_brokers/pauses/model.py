@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import logging
 from collections.abc import Iterable, Sequence
 from dataclasses import asdict, dataclass
 from datetime import UTC, datetime
@@ -12,6 +13,8 @@ from kombu.exceptions import OperationalError
 
 from celery_platform._core.messages import MALFORMED_ERRORS
 from celery_platform.exceptions import PlatformError
+
+logger = logging.getLogger("celery_platform.pauses")
 
 #: Characters of a pause's reason, and of the operator's name.
 MAX_TEXT_LENGTH = 200
@@ -62,11 +65,25 @@ class Pause:
         return f"paused{since}{self.by and f' by {self.by}'}{self.reason and f': {self.reason}'}"
 
 
+class Refusals(set[str]):
+    """The queues whose pause the broker does not let this user read."""
+
+    def note(self, queue: str, error: Exception | None) -> None:
+        """Record the outcome of a read, and warn about a new refusal."""
+        if error is None:
+            self.discard(queue)
+        elif queue not in self:
+            self.add(queue)
+            logger.warning("Cannot read whether queue %s is paused. Give this user access to %s: %s", queue, storage_name(queue), error)
+
+
 class PauseStore(Protocol):
     """The pauses in a broker. Methods raise the errors of redis-py, kombu or py-amqp if the broker is unavailable.
 
-    To a broker user without access to the pauses, no queue is paused.
+    To a broker user without access to the pauses, no queue is paused. `refused` then lists the queues.
     """
+
+    refused: Refusals
 
     def flagged(self, queues: Sequence[str]) -> set[str]:
         """Return the queues that are paused. This is cheap and needs no write permission, but it can miss a pause during a failover."""

@@ -1,7 +1,8 @@
 """Stores each pause in RabbitMQ as a message in a dedicated quorum queue.
 
-A passive declaration shows whether the message exists, so polling delivers nothing and monitors need no permission. To read the details,
-a client fetches the message and requeues it. RabbitMQ counts that client as a consumer meanwhile, so others still see the pause.
+A passive declaration shows whether the message exists, so polling delivers nothing. From RabbitMQ 4.2.6, it needs a permission on the
+queue, which a monitor may lack. To read the details, a client fetches the message and requeues it. RabbitMQ counts that client as a
+consumer meanwhile, so others still see the pause.
 
 A declaration also reports an empty queue if the leader does not answer within 250 ms (rabbit_quorum_queue.erl, stat). A fetch needs a
 quorum, so only a fetch proves that a queue is not paused.
@@ -20,7 +21,7 @@ from celery import Celery
 from kombu.entity import Exchange, Queue
 from kombu.messaging import Producer
 
-from celery_platform._brokers.pauses.model import READ_TIMEOUT, Pause, PauseFailed, storage_name
+from celery_platform._brokers.pauses.model import READ_TIMEOUT, Pause, PauseFailed, Refusals, storage_name
 
 logger = logging.getLogger("celery_platform.pauses")
 
@@ -52,6 +53,7 @@ class RabbitPauses:
         self.app = app
         self.declare = declare
         self.reply_timeout = reply_timeout
+        self.refused = Refusals()
         self._connection: Any = None
         self._declared: set[str] = set()
         self._unavailable_until: dict[str, float] = {}
@@ -87,10 +89,12 @@ class RabbitPauses:
             # RabbitMQ also answers 404 for a queue that is down.
             if isinstance(error, NotFound) and "no queue" not in str(error):
                 raise
+            self.refused.note(queue, error if isinstance(error, AccessRefused) else None)
             logger.debug("Cannot look for a pause of queue %s: %s", queue, error)
             self._unavailable_until[queue] = time.monotonic() + UNAVAILABLE_INTERVAL
             self._declared.discard(queue)
             return None
+        self.refused.note(queue, None)
         return bool(ready or held)
 
     def flagged(self, queues: Sequence[str]) -> set[str]:

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from redis import Redis, exceptions
 
 from celery_platform._brokers.connections import redis_client
-from celery_platform._brokers.pauses.model import READ_TIMEOUT, Pause, PauseFailed, storage_name
+from celery_platform._brokers.pauses.model import READ_TIMEOUT, Pause, PauseFailed, Refusals, storage_name
 from celery_platform._brokers.redis.lua import Script
 from celery_platform.settings import Settings
 
@@ -19,6 +19,7 @@ class RedisPauses:
 
     def __init__(self, settings: Settings) -> None:
         self.settings = settings
+        self.refused = Refusals()
         self.client = self._client(READ_TIMEOUT)
 
     def _client(self, timeout: float) -> Redis:
@@ -34,6 +35,7 @@ class RedisPauses:
             replies = pipe.execute(raise_on_error=False)
         pauses = {}
         for queue, reply in zip(queues, replies, strict=True):
+            self.refused.note(queue, reply if isinstance(reply, exceptions.NoPermissionError) else None)
             if isinstance(reply, Exception):
                 # A key of another type belongs to someone else.
                 if not isinstance(reply, exceptions.NoPermissionError) and "WRONGTYPE" not in str(reply):
