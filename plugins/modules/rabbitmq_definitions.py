@@ -139,7 +139,8 @@ CREATOR = {
 #: The exchange from which delayed tasks reach their queues.
 DELAYED = "celery_delayed_delivery"
 #: The queue in which workers leave the successes of periodic tasks for beat. It expires if beat does not read it.
-PERIODIC_SUCCESSES = "celeryev.periodic-successes"
+#: The second name is that of 0.3.0.
+PERIODIC_SUCCESSES = ("celeryev:periodic-successes", "celeryev.periodic-successes")
 #: How many items one command is for.
 BATCH = 200
 #: How many names one message lists.
@@ -249,7 +250,7 @@ def strays(
     """
     lasting = {kind: {key for key, item in by_key(found, kind).items() if key[0] == vhost and item["durable"]} for kind in FIXED}
     unwanted = {kind: lasting[kind] - by_key(definitions, kind).keys() for kind in FIXED}
-    unwanted["queues"].discard((vhost, PERIODIC_SUCCESSES))
+    unwanted["queues"] -= {(vhost, name) for name in PERIODIC_SUCCESSES}
     defined = task_routes(vhost, definitions, found)
     ends = {"queues": {(vhost, key[4]) for key in defined if key[3] == "queue"}, "exchanges": {key[:2] for key in defined}}
     unwanted = {kind: unwanted[kind] & ends[kind] | declared(kind, unwanted[kind] - ends[kind]) for kind in FIXED}
@@ -312,7 +313,7 @@ class Difference:
             self.left += left
         #: Queues with messages in the vhosts of applications that were renamed or removed.
         abandoned = {key for key in by_key(found, "queues") if key[0] in own - vhosts}
-        abandoned -= {key for key in abandoned if key[1].startswith("paused:") or key[1] == PERIODIC_SUCCESSES}
+        abandoned -= {key for key in abandoned if key[1].startswith("paused:") or key[1] in PERIODIC_SUCCESSES}
         self.stranded = ["/".join(key) for key, queue in cluster.queues("", abandoned).items() if not queue["empty"]]
 
     def _compare(self, kind: str, wanted: dict[Key, Item], found: dict[Key, Item]) -> None:

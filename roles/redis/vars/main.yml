@@ -150,10 +150,12 @@ __redis_purposes:
   monitoring: >-
     resetkeys ~{prefix}_kombu.binding.celeryev ~{prefix}_kombu.binding.*inspect.pidbox ~{prefix}_kombu.binding_deadlines
     ~{prefix}_kombu.binding_permanent.celeryev ~{prefix}_kombu.binding_permanent.*inspect.pidbox
+    ~{prefix}_kombu.binding.celeryev:periodic ~{prefix}_kombu.binding_permanent.celeryev:periodic
     ~{prefix}celeryev.* ~{prefix}*.reply.inspect.pidbox* resetchannels &{prefix}/{database}.inspect.pidbox
     -@all +select +info +time +sadd +srem +zadd +zrem +zrangebyscore +exists +del +llen +rpop +brpop +bzpopmin
     +multi +exec +script|load +script|exists +publish
-    (%R~{prefix}* +llen +hlen +zrange +zcount) (~{prefix}* +evalsha) (&{prefix}/{database}.celeryev/* +psubscribe +punsubscribe)
+    (%R~{prefix}* +llen +hlen +zrange +zcount) (~{prefix}* +evalsha)
+    (&{prefix}/{database}.celeryev/* &{prefix}/{database}.celeryev:periodic/* +psubscribe +punsubscribe)
   # Looks at everything but passwords, and ends connections; changes neither settings nor users.
   operator: >-
     %R~* resetchannels -@all +@read +@connection -@dangerous +info +role +dbsize +scan +slowlog +latency +memory|usage

@@ -189,10 +189,12 @@ def test_exporter_keeps_a_success_that_beat_has_not_reported_yet():
 def test_exporter_discards_the_report_when_beat_ticks_without_reporting(monkeypatch):
     collector = PeriodicCollector()
     deliver(collector, REPORT_EVENT, failing_report())
-    deliver(collector, "beat-tick")
+    collector.record_untrusted({"type": "beat-tick"}, has_older_workers=lambda: True)
     assert gauges(collector)[1]
     monkeypatch.setattr(periodic, "REPORT_TIMEOUT", -1)
-    deliver(collector, "beat-tick")
+    collector.record_untrusted({"type": "beat-tick"}, has_older_workers=lambda: False)
+    assert gauges(collector)[1]
+    collector.record_untrusted({"type": "beat-tick"}, has_older_workers=lambda: True)
     assert gauges(collector) == [{}, {}]
 
 

@@ -10,12 +10,13 @@ import json
 import logging
 import os
 from collections.abc import Collection, Iterator, Mapping
+from dataclasses import asdict
 from pathlib import Path
 from typing import Any
 from urllib.parse import quote
 
+from amqp.exceptions import NotFound
 from celery import Celery
-from celery.events import get_exchange
 from kombu.connection import Connection
 from kombu.messaging import Producer
 from kombu.transport import pyamqp
@@ -24,6 +25,7 @@ from celery_platform._brokers import connections
 from celery_platform._core.constants import RETRY_ONCE
 from celery_platform._core.messages import MALFORMED_ERRORS
 from celery_platform._observability.event_validation import read_events
+from celery_platform._observability.periodic_channel import ReleaseSurvey, periodic_exchange
 from celery_platform._observability.periodic_report import EVENT_FIELD, SUCCESS_EVENT, Report, parse_successes
 from celery_platform.settings import Settings
 
@@ -33,8 +35,12 @@ logger = logging.getLogger("celery_platform.periodic")
 TIMEOUT = 2
 #: Seconds after which Redis deletes a report, and a success. Beat copies successes into its report, and one-off entries may be numerous.
 REPORT_LIFETIME, SUCCESS_LIFETIME = 30 * 86400, 86400
-#: The queue of successes. The application's user may declare names with this prefix, and a deploy keeps this queue.
-QUEUE = "celeryev.periodic-successes"
+#: The queue of successes. Only the application's user has access to it, and a deploy keeps it.
+QUEUE = "celeryev:periodic-successes"
+#: The queue of 0.3.0, which monitors and producers can change. Beat reads it only while it takes over from that release.
+OLD_QUEUE = "celeryev.periodic-successes"
+#: The key in the report's file that marks the end of that takeover. Version 0.3.0 drops it when it rewrites the file.
+MIGRATED = "migrated"
 #: Seconds after which RabbitMQ deletes that queue if beat does not read it. The role's policy allows no more.
 QUEUE_LIFETIME = 600
 #: Maximum messages to read from that queue at once.
@@ -114,6 +120,7 @@ class FileStore(ReportStore):
 
     def __init__(self, app: Celery, settings: Settings) -> None:
         self.app, self.filename = app, f".periodic-{quote(settings.application, safe='')}.json"
+        self.survey, self.is_migrating = ReleaseSurvey(app), False
 
     @property
     def path(self) -> Path:
@@ -121,13 +128,16 @@ class FileStore(ReportStore):
         return Path.home() / self.filename
 
     def _read(self) -> bytes | None:
-        return self.path.read_bytes() if self.path.exists() else None
+        text = self.path.read_bytes() if self.path.exists() else None
+        with contextlib.suppress(*MALFORMED_ERRORS):
+            self.is_migrating = text is not None and not json.loads(text).get(MIGRATED)
+        return text
 
     def save(self, report: Report) -> None:
         """Replace the file atomically."""
         draft = self.path.with_suffix(".new")
         with open(os.open(draft, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600), "w", encoding="utf-8") as file:
-            file.write(report.to_json())
+            json.dump(asdict(report) | {MIGRATED: not self.is_migrating}, file)
             file.flush()
             os.fsync(file.fileno())
         draft.replace(self.path)
@@ -140,26 +150,42 @@ class FileStore(ReportStore):
     def take_successes(self, ids: Collection[str], connection: Connection) -> Iterator[dict[str, float]]:
         """Read the queue, and acknowledge its messages after the block."""
         channel = self._declare(connection)
+        # Before reading, so that no older worker can add a success between the last read and the deletion.
+        is_last = self.is_migrating and not self.survey.has_older_workers()
         messages: list[Any] = []
+        # First, because the error for a missing queue reopens the channel.
+        with contextlib.suppress(NotFound):
+            messages += _fetch(channel, OLD_QUEUE) if self.is_migrating else []
+        is_last = is_last and len(messages) < MAX_MESSAGES
+        messages += _fetch(channel, QUEUE)
         found: dict[str, float] = {}
-        while len(messages) < MAX_MESSAGES and (raw := channel.basic_get(QUEUE)):
-            messages.append(channel.message_to_python(raw))
-            messages[-1].accept = {"application/json"}
-            for event in read_events(messages[-1]):
+        for message in messages:
+            message.accept = {"application/json"}
+            for event in read_events(message):
                 with contextlib.suppress(*MALFORMED_ERRORS):
                     found |= {id: max(time, found.get(id, 0)) for id, time in parse_successes(event[EVENT_FIELD]).items()}
         yield found
         for message in messages:
             message.ack()
+        if is_last:
+            channel.queue_delete(OLD_QUEUE)
+            self.is_migrating = False
 
     def _declare(self, connection: Connection) -> Any:
         channel: Any = connection.default_channel
-        exchange = get_exchange(connection, name=self.app.conf.event_exchange)
+        exchange = periodic_exchange(connection)
         exchange(channel).declare()
-        # This package's channel only checks durable queues, but the application's user may declare any queue for events.
+        # This package's channel only checks durable queues, but the application's user may declare this queue.
         pyamqp.Channel.queue_declare(channel, QUEUE, durable=True, auto_delete=False, arguments={"x-expires": QUEUE_LIFETIME * 1000})
         pyamqp.Channel.queue_bind(channel, QUEUE, exchange.name, SUCCESS_EVENT.replace("-", "."))
         return channel
+
+
+def _fetch(channel: Any, queue: str) -> list[Any]:
+    messages: list[Any] = []
+    while len(messages) < MAX_MESSAGES and (raw := channel.basic_get(queue)):
+        messages.append(channel.message_to_python(raw))
+    return messages
 
 
 def store_for(app: Celery, settings: Settings) -> ReportStore | None:
@@ -176,4 +202,5 @@ def publish_event(app: Celery, connection: Connection, hostname: str, kind: str,
         Exception: any error of the broker.
     """
     events = app.events.Dispatcher(connection, hostname=hostname, enabled=False, buffer_while_offline=False)
+    events.exchange = periodic_exchange(connection)
     events.publish(kind, {EVENT_FIELD: text}, Producer(connection, auto_declare=False), retry=True, retry_policy=RETRY_ONCE)

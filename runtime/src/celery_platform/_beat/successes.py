@@ -26,6 +26,7 @@ from celery.worker.request import Request
 from celery_platform._beat.entries import entry_id
 from celery_platform._beat.report_store import ReportStore, publish_event
 from celery_platform._compat import extensions
+from celery_platform._observability.periodic_channel import PeriodicAnnouncement
 from celery_platform._observability.periodic_report import MAX_ENTRIES, SUCCESS_EVENT
 
 logger = logging.getLogger("celery_platform.periodic")
@@ -165,6 +166,7 @@ class _MarkedRequest(Request):
 def install(app: Celery, store: ReportStore) -> None:
     """Make an application's workers report the successes of marked tasks."""
     reporter = vars(app)[_REPORTER] = Reporter(app, store)
+    app.steps["worker"].add(PeriodicAnnouncement)
     extensions.add("request", _MarkedRequest, app)
     # Not the `worker_shutdown` signal, which a cold shutdown does not send.
     signals.worker_init.connect(lambda **_: atexit.register(reporter.finish, os.getpid()), weak=False)

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import logging
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from typing import Any
 
 from prometheus_client.metrics_core import GaugeMetricFamily, Metric
@@ -29,8 +29,18 @@ class PeriodicCollector:
         #: The time (time.monotonic) of the first tick since the last report.
         self.first_tick: float | None = None
 
+    def record_untrusted(self, event: dict[str, Any], has_older_workers: Callable[[], bool]) -> None:
+        """Record an event from Celery's event exchange, which a producer can forge, only while an older release depends on that."""
+        kind = event["type"]
+        if kind == "beat-tick" and self.report:
+            self.first_tick = self.first_tick or time.monotonic()
+            if time.monotonic() - self.first_tick > REPORT_TIMEOUT and has_older_workers():
+                self.report = None
+        elif kind in (REPORT_EVENT, SUCCESS_EVENT) and has_older_workers():
+            self.record(event)
+
     def record(self, event: dict[str, Any]) -> None:
-        """Record a validated event. Unrelated and malformed events are ignored."""
+        """Record a validated event from beat or a worker. Unrelated and malformed events are ignored."""
         kind = event["type"]
         try:
             if kind == REPORT_EVENT:
@@ -39,10 +49,6 @@ class PeriodicCollector:
                 self.report, self.first_tick = Report.from_json(event[EVENT_FIELD]).with_successes(known, time.time()), None
             elif kind == SUCCESS_EVENT and self.report:
                 self.report = self.report.with_successes(parse_successes(event[EVENT_FIELD]), time.time())
-            elif kind == "beat-tick":
-                self.first_tick = self.first_tick or time.monotonic()
-                if time.monotonic() - self.first_tick > REPORT_TIMEOUT:
-                    self.report = None
         except MALFORMED_ERRORS as error:
             logger.debug("Ignored a malformed event: %s", error)
 

@@ -32,6 +32,7 @@ from celery_platform._exporter.pauses import PauseCollector
 from celery_platform._exporter.periodic import PeriodicCollector
 from celery_platform._exporter.receiver import receive
 from celery_platform._exporter.set_aside import SetAsideCollector
+from celery_platform._observability.periodic_channel import ReleaseSurvey
 from celery_platform.settings import Settings
 
 logger = logging.getLogger("celery_platform.exporter")
@@ -139,16 +140,17 @@ def serve(
     concurrency, periodic = ConcurrencyCollector(), PeriodicCollector()
     for collector in (concurrency, periodic, PauseCollector(app, settings), SetAsideCollector(settings)):
         registry.register(collector)
+    survey = ReleaseSurvey(app)
 
     def record(event: dict[str, Any]) -> None:
         events.record(event)
         concurrency.record(event)
-        periodic.record(event)
+        periodic.record_untrusted(event, survey.has_older_workers)
 
     with Server(address, registry, tls) as server:
         for number in (signal.SIGTERM, signal.SIGINT):
             signal.signal(number, lambda *_: stop.set())
-        receiver = threading.Thread(target=receive, args=(app, record, stop), daemon=True, name="events")
+        receiver = threading.Thread(target=receive, args=(app, record, stop, periodic.record), daemon=True, name="events")
         receiver.start()
         threading.Thread(target=server.serve_forever, daemon=True, name="server").start()
         notify("READY=1")
