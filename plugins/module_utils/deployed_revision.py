@@ -49,13 +49,32 @@ class Revision:
         path = self.directory / name
         return safe_paths.read_text(path) if path.exists() else ""
 
-    def settings(self) -> dict[str, str]:
-        """Return the runtime package's settings by name."""
-        variables = {
+    def _variables(self) -> dict[str, str]:
+        return {
             name: re.sub(r"\\([\s\S])", r"\1", double) or single or bare
             for name, double, single, bare in ASSIGNMENT.findall(self.text("celery.env"))
         }
-        return {name.removeprefix(PREFIX).lower(): value for name, value in variables.items() if name.startswith(PREFIX)}
+
+    def settings(self) -> dict[str, str]:
+        """Return the runtime package's settings by name."""
+        return {name.removeprefix(PREFIX).lower(): value for name, value in self._variables().items() if name.startswith(PREFIX)}
+
+    def redis_tls(self, url: str) -> dict[str, Any]:
+        """Return the TLS files for a Redis URL as the revision's services choose them (celery_platform/_brokers/tls.py); {} without TLS."""
+        settings, nodes = self.settings(), [urlsplit(node) for node in url.split(";")]
+        files: dict[str, Any] = {"ca": settings.get("tls_ca_file")}
+        files |= {"certificate": settings.get("tls_cert_file"), "key": settings.get("tls_key_file")}
+        if nodes[0].scheme != "rediss" and not (nodes[0].scheme == "sentinel" and files["ca"]):
+            return {}
+        own = json.loads(self._variables().get(f"_{PREFIX}OWN_SERVERS", "null"))
+        if own is None:
+            # Released versions do not name their own servers, and their services also trust the system's CAs.
+            return files | {"system": True}
+        addresses = {(node.hostname, node.port or (26379 if node.scheme == "sentinel" else 6379)) for node in nodes}
+        if any((server.hostname, server.port) in addresses for server in (urlsplit(f"//{name}") for name in own["endpoints"])):
+            return files | {"ca": own["ca_file"]}
+        ca = None if own["exclusive"] and files["ca"] == own["ca_file"] else files["ca"]
+        return {"ca": ca, "certificate": None, "key": None, "system": True}
 
     def credential(self, name: str) -> str:
         """Return a credential; '' if it does not exist."""

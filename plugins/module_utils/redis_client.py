@@ -99,6 +99,8 @@ class Client:
         self.encrypted = bool(server["tls"])
         if files := server["tls"]:
             context = ssl.create_default_context(cafile=files["ca"])
+            if files.get("system"):
+                context.load_default_certs()
             if files["certificate"]:
                 context.load_cert_chain(files["certificate"], files["key"])
             connection = context.wrap_socket(connection, server_hostname=address)

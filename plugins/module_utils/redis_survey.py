@@ -37,8 +37,7 @@ def connect_as_application(revision: Revision, setting: str) -> Client:
     """
     settings = revision.settings()
     urls = [urlsplit(url) for url in settings[setting].split(";")]
-    files = {"ca": settings.get("tls_ca_file"), "certificate": settings.get("tls_cert_file"), "key": settings.get("tls_key_file")}
-    tls = files if urls[0].scheme == "rediss" or (urls[0].scheme == "sentinel" and files["ca"]) else {}
+    tls = revision.redis_tls(settings[setting])
 
     def client(host: str | None, port: int, user: str | None, credential: str) -> Client:
         password = revision.credential(credential)

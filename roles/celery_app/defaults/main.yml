@@ -64,9 +64,11 @@ celery_app_result_backend_password: "{{ celery_app_redis_password }}"
 # redis_sentinel_master.
 celery_app_sentinel_user: ""
 # celery_app_sentinel_password:
-# File on the hosts with the CAs that sign the certificates of brokers and result backend: the site's own, or else, empty, the
-# system's. Where only one of the two is this inventory's, a file with both. Sentinels of others are spoken to by TLS if it is named.
+# CA bundle on the hosts for a managed broker or result backend. By default, the system's CAs verify these servers. The inventory's own
+# servers are always verified against pki_ca_file alone. Connections to external Sentinels use TLS if this is not empty.
 celery_app_tls_ca_file: "{{ pki_ca_file if site_app_uses_own else '' }}"
+# Further addresses (host:port) of the inventory's own brokers, such as a DNS alias or a load balancer in a custom URL.
+celery_app_tls_own_servers: []
 # All queues: a name, or {name, priority}. A task sent to any other is an error for its sender.
 celery_app_queues: [default]
 # Queue of the tasks that have no route. This and what follows with no value: the application's own, or else the runtime

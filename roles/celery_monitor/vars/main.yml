@@ -3,6 +3,8 @@ __celery_monitor_packages: [python3-packaging, python3-venv]
 __celery_monitor_uses_sentinel: "{{ celery_monitor_broker_url.startswith('sentinel') }}"
 __celery_monitor_tls: "{{ celery_monitor_broker_url is match('(rediss|amqps)://') or (__celery_monitor_uses_sentinel
   and (redis_tls or not site_app_uses_own_sentinel)) }}"
+__celery_monitor_has_certificate: "{{ __celery_monitor_tls and site_app_has_certificate and (celery_app_broker_url in site_app_own_urls
+  or site_app_own_servers.endpoints | map('regex_replace', ':[0-9]+$', '') | select('in', celery_monitor_broker_url) | length > 0) }}"
 # The runtime package's settings by name, as those of celery_app: monitor.env, and what the preflight judges.
 __celery_monitor_runtime_settings:
   application: celery_platform.monitor:bare
@@ -19,9 +21,10 @@ __celery_monitor_runtime_connections:
   sentinel_master: "{{ redis_sentinel_master if __celery_monitor_uses_sentinel else none }}"
   sentinel_user: "{{ none if not __celery_monitor_uses_sentinel else celery_monitor_user if site_app_uses_own_sentinel
     else celery_app_sentinel_user or none }}"
-  tls_ca_file: "{{ celery_app_tls_ca_file or none if __celery_monitor_tls else none }}"
-  tls_cert_file: "{{ pki_client_certificate_file if __celery_monitor_tls and site_app_uses_own else none }}"
-  tls_key_file: "{{ pki_client_key_file if __celery_monitor_tls and site_app_uses_own else none }}"
+  tls_ca_file: "{{ celery_app_tls_ca_file or none if __celery_monitor_tls
+    and (__celery_monitor_has_certificate or site_app_other_ca_file or __celery_monitor_uses_sentinel) else none }}"
+  tls_cert_file: "{{ pki_client_certificate_file if __celery_monitor_has_certificate else none }}"
+  tls_key_file: "{{ pki_client_key_file if __celery_monitor_has_certificate else none }}"
   tls_server_name: "{{ rabbitmq_tls_name or none if site_app_uses_rabbitmq and __celery_monitor_tls else none }}"
   declare_queues: "{{ false if site_monitor_uses_rabbitmq else none }}"
   redis_transport: "{{ none if site_monitor_uses_rabbitmq else celery_app_settings.redis_transport | default(none) }}"

@@ -98,7 +98,8 @@ __site_app_podman_sandbox:
    | celery_platform.stack.release_search_path }}", "--user={{ celery_app_user }}", "--umask={{ celery_app_umask }}"]
 __site_app_volumes: "{{ ['/etc/passwd:ro', '/etc/group:ro', site_app_state, site_app_logs] + celery_app_writable_paths
   + __site_app_tls_files | map('dirname') | map('regex_replace', '$', ':ro') }}"
-__site_app_tls_files: "{{ ['tls_ca_file', 'tls_cert_file', 'tls_key_file'] | map('extract', site_runtime_connections) | select }}"
+__site_app_tls_files: "{{ ['tls_ca_file', 'tls_cert_file', 'tls_key_file'] | map('extract', site_runtime_connections) | select
+  + ([pki_ca_file] if site_app_has_certificate else []) }}"
 # The state directory of its services, and the folders in it that stand for some of its source.
 site_app_state: "/var/lib/celery/{{ celery_app_name }}"
 site_app_state_folders: "{{ (celery_app_state_folders + celery_app_state_files | map('dirname') | list)
@@ -143,6 +144,23 @@ site_app_own_urls:
   - "{{ __celery_app_default_result_backend }}"
 # Those of others have certificates that other CAs sign, and want none of the host.
 site_app_uses_own: "{{ [celery_app_broker_url, celery_app_result_backend] | select | select('in', site_app_own_urls) | length > 0 }}"
+__site_app_own_tls: "{{ [celery_app_broker_url, celery_app_result_backend] | select('in', site_app_own_urls)
+  | select('match', 'rediss|amqps|sentinel' if redis_tls else 'amqps') | length > 0 }}"
+# A broker move also connects to the deployment's other broker.
+__site_app_other_tls: "{{ site_app_uses_own and 'pki' in group_names
+  and ((redis_endpoints | length > 0 and redis_tls) or (rabbitmq_endpoints | length > 0 and rabbitmq_tls)) }}"
+site_app_has_certificate: "{{ __site_app_own_tls or __site_app_other_tls or celery_app_tls_own_servers | length > 0 }}"
+__site_app_exclusive_ca: "{{ site_app_uses_own and pki_private_ca }}"
+# A host that connects only to other servers with TLS may not have the private CA's file.
+site_app_other_ca_file: "{{ '' if __site_app_exclusive_ca and celery_app_tls_ca_file == pki_ca_file else celery_app_tls_ca_file }}"
+# The runtime chooses the CAs and the client certificate of each URL from this (settings/own_servers.py).
+site_app_own_servers:
+  endpoints: "{{ (__celery_app_redis_hosts + __celery_app_rabbitmq_hosts + (redis_sentinel_endpoints or redis_endpoints)
+    + rabbitmq_endpoints + celery_app_tls_own_servers) | unique | sort }}"
+  ca_file: "{{ pki_ca_file }}"
+  cert_file: "{{ pki_client_certificate_file }}"
+  exclusive: "{{ __site_app_exclusive_ca }}"
+  rabbitmq_name: "{{ rabbitmq_tls_name if rabbitmq_endpoints else '' }}"
 # Sentinels of others have a login of their own.
 site_app_uses_own_sentinel: "{{ [celery_app_broker_url, celery_app_result_backend] | select('in', site_app_own_urls)
   | select('match', 'sentinel://') | length > 0 }}"
@@ -184,9 +202,10 @@ site_runtime_settings:
 site_runtime_connections:
   sentinel_master: "{{ redis_sentinel_master if __celery_app_uses_sentinel else none }}"
   sentinel_user: "{{ celery_app_name if site_app_uses_own_sentinel else celery_app_sentinel_user or none }}"
-  tls_ca_file: "{{ celery_app_tls_ca_file or none if __celery_app_tls else none }}"
-  tls_cert_file: "{{ pki_client_certificate_file if __celery_app_tls and site_app_uses_own else none }}"
-  tls_key_file: "{{ pki_client_key_file if __celery_app_tls and site_app_uses_own else none }}"
+  tls_ca_file: "{{ celery_app_tls_ca_file or none
+    if __celery_app_tls and (site_app_has_certificate or site_app_other_ca_file or __celery_app_uses_sentinel) else none }}"
+  tls_cert_file: "{{ pki_client_certificate_file if site_app_has_certificate else none }}"
+  tls_key_file: "{{ pki_client_key_file if site_app_has_certificate else none }}"
   tls_server_name: "{{ rabbitmq_tls_name or none if site_app_uses_rabbitmq and __celery_app_tls else none }}"
   declare_queues: "{{ false if site_app_uses_rabbitmq else none }}"
 

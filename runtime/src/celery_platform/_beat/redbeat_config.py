@@ -8,9 +8,10 @@ restarts it. The arguments of entries are stored in plain text, even if encrypti
 from __future__ import annotations
 
 from typing import Any
-from urllib.parse import urlsplit
 
-from celery_platform._brokers.options import redis_tls, sentinel_options, socket_timeout
+from celery_platform._brokers.options import sentinel_options, socket_timeout
+from celery_platform._brokers.tls import redis_tls
+from celery_platform._core.urls import parse_nodes
 from celery_platform.settings import Settings
 
 #: Seconds without a tick after which another beat takes over. Beat ticks at least every `--max-interval` seconds.
@@ -34,13 +35,13 @@ def celery_config(settings: Settings) -> dict[str, Any]:
     }
     tls = redis_tls(settings, url)
     if url.startswith("sentinel"):
-        hosts = [urlsplit(address) for address in url.split(";")]
+        nodes = parse_nodes(url)
         options |= {
-            "sentinels": [(host.hostname, host.port or 26379) for host in hosts],
+            "sentinels": [node.address for node in nodes],
             "service_name": settings.sentinel_master,
-            "sentinel_kwargs": sentinel_options(settings),
-            "username": hosts[0].username,
-            "db": int(hosts[0].path.strip("/") or 0),
+            "sentinel_kwargs": sentinel_options(settings, url),
+            "username": nodes[0].user,
+            "db": nodes[0].database,
         }
         url = "redis-sentinel://"
     return {

@@ -5,7 +5,6 @@ from __future__ import annotations
 import time
 from collections.abc import Callable
 from typing import Any, ClassVar
-from urllib.parse import unquote, urlsplit
 
 import redis
 from celery import Celery
@@ -14,7 +13,9 @@ from redis.backoff import NoBackoff
 from redis.retry import Retry
 from redis.sentinel import Sentinel
 
-from celery_platform._brokers.options import CONNECT_TIMEOUT, RECONNECT_BACKOFF, redis_tls, sentinel_options, with_password
+from celery_platform._brokers.options import CONNECT_TIMEOUT, RECONNECT_BACKOFF, sentinel_options, with_password
+from celery_platform._brokers.tls import redis_tls
+from celery_platform._core.urls import parse_nodes
 from celery_platform.settings import SecretStr, Settings
 
 #: Seconds for which a RabbitMQ node that timed out is tried only after the other nodes.
@@ -56,19 +57,19 @@ def redis_client(settings: Settings, url: str, password: SecretStr | None, timeo
 
     The client waits `timeout` seconds for a connection or a reply, and does not retry.
     """
-    hosts = [urlsplit(part) for part in with_password(url, password).split(";")]
+    nodes = parse_nodes(with_password(url, password))
     timeouts = {"socket_timeout": timeout, "socket_connect_timeout": timeout, "retry": Retry(NoBackoff(), 0)}
     options: dict[str, Any] = timeouts | {
-        "username": hosts[0].username or None,
-        "password": unquote(hosts[0].password) if hosts[0].password else None,
-        "db": int(hosts[0].path.strip("/") or 0),
+        "username": nodes[0].user,
+        "password": nodes[0].password,
+        "db": nodes[0].database,
     }
     if tls := redis_tls(settings, url):
         options |= {"ssl": True} | tls
     if not url.startswith("sentinel"):
-        return redis.Redis(host=hosts[0].hostname or "127.0.0.1", port=hosts[0].port or 6379, **options)
-    sentinels = [(host.hostname or "127.0.0.1", host.port or 26379) for host in hosts]
-    sentinel: Any = Sentinel(sentinels, sentinel_kwargs=sentinel_options(settings) | timeouts)  # type: ignore[no-untyped-call]
+        return redis.Redis(host=nodes[0].host, port=nodes[0].port, **options)
+    sentinels = [node.address for node in nodes]
+    sentinel: Any = Sentinel(sentinels, sentinel_kwargs=sentinel_options(settings, url) | timeouts)  # type: ignore[no-untyped-call]
     master: redis.Redis = sentinel.master_for(settings.sentinel_master, **options)
     return master
 

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import os
-import ssl
 from typing import Any
 from urllib.parse import quote, urlsplit, urlunsplit
 
 from celery_platform._brokers import routing
+from celery_platform._brokers.tls import rabbitmq_tls, redis_tls
 from celery_platform.settings import SecretStr, Settings
 
 #: Seconds that a Redis command may take. By default, kombu waits indefinitely on a half-open connection.
@@ -100,7 +100,7 @@ def celery_config(settings: Settings) -> dict[str, Any]:
             "write_timeout": RABBITMQ_TIMEOUT,
         }
         if settings.broker_url.startswith("amqps"):
-            config["broker_use_ssl"] = _rabbitmq_tls(settings)
+            config["broker_use_ssl"] = rabbitmq_tls(settings, settings.broker_url)
     config |= _result_config(settings)
     return config
 
@@ -140,12 +140,14 @@ def _redis_options(settings: Settings, url: str) -> dict[str, Any]:
         "health_check_interval": _health_check_interval(url),
     }
     if url.startswith("sentinel"):
-        options |= {"master_name": settings.sentinel_master, "sentinel_kwargs": sentinel_options(settings)}
+        options |= {"master_name": settings.sentinel_master, "sentinel_kwargs": sentinel_options(settings, url)}
     return options
 
 
-def sentinel_options(settings: Settings) -> dict[str, Any]:
-    """Return redis-py's options for connections to the Sentinels: user, password, TLS and timeouts."""
+def sentinel_options(settings: Settings, url: str = "") -> dict[str, Any]:
+    """Return redis-py's options for the Sentinels of a URL, by default the first configured: user, password, TLS and timeouts."""
+    configured = (settings.broker_url, settings.result_backend or "", "sentinel://")
+    url = url or next(candidate for candidate in configured if candidate.startswith("sentinel"))
     # With explicit options, redis-py does not inherit a timeout for these connections. It would also try each Sentinel eleven times
     # before the next one, which takes more than a minute if that Sentinel is unreachable.
     options: dict[str, Any] = {"socket_timeout": SENTINEL_TIMEOUT, "socket_connect_timeout": SENTINEL_TIMEOUT, "retry": None}
@@ -153,31 +155,6 @@ def sentinel_options(settings: Settings) -> dict[str, Any]:
         options["password"] = settings.sentinel_password.get_secret_value()
         if settings.sentinel_user:
             options["username"] = settings.sentinel_user
-    if tls := redis_tls(settings, "sentinel"):
+    if tls := redis_tls(settings, url):
         options |= {"ssl": True} | tls
     return options
-
-
-def redis_tls(settings: Settings, url: str) -> dict[str, Any] | None:
-    """Return redis-py's TLS options for a Redis URL, or None if the connection does not use TLS."""
-    if not url.startswith("rediss") and not (url.startswith("sentinel") and settings.tls_ca_file):
-        return None
-    return {
-        "ssl_cert_reqs": ssl.CERT_REQUIRED,
-        "ssl_check_hostname": True,
-        # None selects the system's CA certificates.
-        "ssl_ca_certs": str(settings.tls_ca_file) if settings.tls_ca_file else None,
-        "ssl_certfile": str(settings.tls_cert_file) if settings.tls_cert_file else None,
-        "ssl_keyfile": str(settings.tls_key_file) if settings.tls_key_file else None,
-    }
-
-
-def _rabbitmq_tls(settings: Settings) -> dict[str, Any]:
-    return {
-        "cert_reqs": ssl.CERT_REQUIRED,
-        "ca_certs": str(settings.tls_ca_file) if settings.tls_ca_file else None,
-        "certfile": str(settings.tls_cert_file) if settings.tls_cert_file else None,
-        "keyfile": str(settings.tls_key_file) if settings.tls_key_file else None,
-        # None verifies each host against its own name (rabbitmq/transport.py). Without this key, py-amqp verifies no name.
-        "server_hostname": settings.tls_server_name,
-    }

@@ -96,6 +96,11 @@ REDIS_CONNECT = Patch(
     "kombu.transport.redis:Transport.establish_connection",
     "Fails while the endpoint still leads to a replica, so that kombu backs off before it reconnects.",
 )
+REDIS_TLS = Patch(
+    "redis.connection:SSLConnection._connect",
+    "redis-py always trusts the system's CAs as well as a CA file. The deployment's own servers are verified against its CA alone.",
+)
+REDIS_ASYNC_TLS = Patch("redis.asyncio.connection:RedisSSLContext.get", "Does the same for the asynchronous client, which Flower uses.")
 REDIS_BUSY = Patch(
     "redis._parsers.base:BaseParser.EXCEPTION_CLASSES",
     "redis-py treats LOADING as a temporary error, but not BUSY (a long script) or MISCONF (a full disk). Either ends every worker.",

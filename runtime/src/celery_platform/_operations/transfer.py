@@ -13,7 +13,6 @@ from collections import Counter, deque
 from collections.abc import Iterator
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any
-from urllib.parse import urlsplit
 
 from celery import Celery
 from celery.utils.time import maybe_iso8601, maybe_make_aware
@@ -28,6 +27,7 @@ from celery_platform._brokers.redis import transport as redis_transport
 from celery_platform._brokers.redis.priorities import PRIORITIES
 from celery_platform._compat.delayed_delivery import DELAY_PREFIX, MAX_NUMBER_OF_BITS_TO_USE, level_name
 from celery_platform._core.messages import storable
+from celery_platform._core.urls import parse_nodes
 from celery_platform._dead_letters.model import PARKED_HEADER, REJECTED, RUNS_HEADER, UNREADABLE_ERRORS, Original, unreadable_letter
 from celery_platform._dead_letters.selection import store_for
 from celery_platform._dead_letters.store import Store
@@ -123,8 +123,7 @@ def waiting_messages(source: Celery, settings: Settings, unfinished: list[str]) 
 
 def endpoints(url: str) -> set[tuple[str | None, int, str]]:
     """Return the host, port and database or vhost of each server in a broker URL. The user is ignored."""
-    ports = {"redis": 6379, "rediss": 6379, "sentinel": 26379, "amqp": 5672, "pyamqp": 5672, "amqps": 5671}
-    return {(part.hostname, part.port or ports.get(part.scheme, 0), part.path.strip("/") or "0") for part in map(urlsplit, url.split(";"))}
+    return {(*node.address, node.path.strip("/") or "0") for node in parse_nodes(url)}
 
 
 def source_app(settings: Settings, url: str, password: str) -> tuple[Celery, Settings]:

@@ -7,7 +7,6 @@ import time
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from typing import Any, NamedTuple
-from urllib.parse import urlsplit
 from uuid import uuid4
 
 import redis
@@ -15,6 +14,7 @@ import redis
 from celery_platform._brokers import connections
 from celery_platform._brokers.redis.lua import Script
 from celery_platform._core.messages import MAX_NAME_LENGTH, is_number, storable
+from celery_platform._core.urls import parse_nodes
 from celery_platform.exceptions import BadSettings, SlotsUnavailable
 from celery_platform.settings import Settings
 
@@ -55,9 +55,8 @@ def _bounded(value: object) -> str:
     return storable(str(value)[:MAX_NAME_LENGTH])
 
 
-def _server(url: str) -> tuple[str | None, int | None]:
-    parts = urlsplit(url.partition(";")[0])
-    return parts.hostname, parts.port
+def _server(url: str) -> tuple[str, int]:
+    return parse_nodes(url)[0].address
 
 
 class Attempt(NamedTuple):

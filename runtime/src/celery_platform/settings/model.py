@@ -10,6 +10,7 @@ from typing import Annotated, Any, Literal, get_type_hints
 
 from celery_platform.exceptions import BadSettings
 from celery_platform.settings.conflicts import Conflict, find_conflicts
+from celery_platform.settings.own_servers import OwnServers
 from celery_platform.settings.parsing import InvalidValue, parse_value
 from celery_platform.settings.values import (
     MASK,
@@ -73,7 +74,7 @@ class Settings:
     sentinel_password: SecretStr | None = None
     """Password for logging in to Sentinel."""
     tls_ca_file: Path | None = None
-    """CA bundle that verifies the certificates of the broker and the result backend. Defaults to the system CAs."""
+    """CA bundle that verifies the certificates of the broker and the result backend, in place of the system CAs."""
     tls_cert_file: Path | None = None
     """Client certificate that the service presents to the broker and the result backend."""
     tls_key_file: Path | None = None
@@ -250,6 +251,8 @@ class Settings:
     given: frozenset[str] = frozenset()
     #: The application's own time limits and `task_track_started`, by their Celery names, unless they are overridden.
     own: Mapping[str, Any] = field(default_factory=dict)
+    #: The servers to which the deployment's CA and client certificate are limited, if the roles have named them.
+    _own_servers: OwnServers | None = None
 
     def __post_init__(self) -> None:
         """Convert each value to the type of its field."""
@@ -291,7 +294,7 @@ class Settings:
 
 #: The type of each setting, by name.
 FIELDS: dict[str, Any] = {
-    name: kind for name, kind in get_type_hints(Settings, include_extras=True).items() if name not in ("given", "own")
+    name: kind for name, kind in get_type_hints(Settings, include_extras=True).items() if name not in ("given", "own", "_own_servers")
 }
 
 

@@ -12,6 +12,7 @@ from typing import Any, get_origin
 
 from celery_platform.exceptions import BadSettings
 from celery_platform.settings.model import FIELDS, Settings, describe_invalid, is_secret
+from celery_platform.settings.own_servers import read_own_servers
 from celery_platform.settings.parsing import InvalidValue, parse_value
 from celery_platform.settings.values import PREFIX
 
@@ -29,7 +30,7 @@ def load_settings() -> Settings:
     if problems := _problems(os.environ, secrets, check_files=True):
         raise BadSettings("\n".join(problems))
     values = _values(os.environ) | secrets
-    return Settings(**values, given=frozenset(values))
+    return Settings(**values, given=frozenset(values), _own_servers=read_own_servers(os.environ))
 
 
 def planned_problems(environment: Mapping[str, str], secrets: Mapping[str, str], unknown: Collection[str] = ()) -> list[str]:

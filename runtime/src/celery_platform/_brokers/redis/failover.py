@@ -12,7 +12,6 @@ import re
 from collections.abc import Callable
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any
-from urllib.parse import urlsplit
 
 from celery import Celery
 from redis import exceptions
@@ -21,6 +20,7 @@ from redis.retry import Retry
 
 from celery_platform._compat.conf import put
 from celery_platform._core import patches
+from celery_platform._core.urls import parse_nodes
 from celery_platform.exceptions import PlatformError
 from celery_platform.settings import Settings
 
@@ -48,9 +48,8 @@ class Demoted(exceptions.ConnectionError, PlatformError):
 
 def install(app: Celery, settings: Settings) -> None:
     """Make all connections of this process to the broker and the result backend follow a failover."""
-    for url in map(urlsplit, f"{settings.broker_url};{settings.result_backend or ''}".split(";")):
-        if url.scheme in ("redis", "rediss") and url.hostname:
-            _endpoints.add((url.hostname, url.port or 6379))
+    nodes = parse_nodes(f"{settings.broker_url};{settings.result_backend or ''}")
+    _endpoints.update(node.address for node in nodes if node.scheme in ("redis", "rediss"))
     if not _endpoints:
         return
     patches.REDIS_READ_RESPONSE.apply(_reading_from_primary)

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from contextlib import suppress
-from urllib.parse import urlsplit
 
 import click
 from redis import RedisError
 
+from celery_platform._core.urls import parse_nodes
 from celery_platform.cli import plain_celery
 from celery_platform.cli.console import open_deployment, read_password, read_settings
 from celery_platform.exceptions import BadSettings
@@ -73,7 +73,7 @@ def _unprefixed_tasks(url: str, password: str, settings: Settings) -> int:
         return False
 
     # The application's own user may only read keys with its prefix.
-    if settings.key_prefix and urlsplit(url).username != settings.key_prefix.removesuffix(":"):
+    if settings.key_prefix and parse_nodes(url)[0].user != settings.key_prefix.removesuffix(":"):
         with suppress(BadSettings, RedisError), connect_redis(url, password) as client:
             PlainRedis(client, "").drain(queues, count)
     return total

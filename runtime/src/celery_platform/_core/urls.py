@@ -1,0 +1,44 @@
+"""Parses the URLs of brokers and result backends, with the same percent-decoding as kombu."""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+from urllib.parse import unquote, urlsplit
+
+DEFAULT_PORTS = {"redis": 6379, "rediss": 6379, "sentinel": 26379, "amqp": 5672, "pyamqp": 5672, "amqps": 5671}
+
+
+class Node(NamedTuple):
+    """One server of a URL. `path` is the virtual host or the database, without its leading slash."""
+
+    scheme: str
+    host: str
+    port: int
+    user: str | None
+    password: str | None
+    path: str
+
+    @property
+    def address(self) -> tuple[str, int]:
+        """The host and the port."""
+        return self.host, self.port
+
+    @property
+    def database(self) -> int:
+        """The number of the Redis database."""
+        return int(self.path or 0)
+
+
+def parse_nodes(url: str) -> list[Node]:
+    """Return the servers of a `;`-separated list of URLs. Raises ValueError for an invalid host or port."""
+    return [
+        Node(
+            parts.scheme,
+            unquote(parts.hostname or "127.0.0.1"),
+            parts.port or DEFAULT_PORTS.get(parts.scheme, 0),
+            unquote(parts.username or "") or None,
+            unquote(parts.password or "") or None,
+            unquote(parts.path.removeprefix("/")),
+        )
+        for parts in map(urlsplit, url.split(";"))
+    ]
