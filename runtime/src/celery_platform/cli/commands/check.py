@@ -8,9 +8,10 @@ from collections.abc import Iterable, Mapping
 import click
 from celery import Celery
 
+from celery_platform._beat import entries, scheduler_mixins
 from celery_platform._bootstrap import diagnostics, preload
 from celery_platform._brokers.stats import REPLY_TIMEOUT
-from celery_platform._checks import brokers, signals
+from celery_platform._checks import brokers, commands, signals
 from celery_platform._checks.application import findings
 from celery_platform._core.constants import BUILT_IN_PREFIXES
 from celery_platform._core.masking import masker
@@ -52,7 +53,12 @@ def _worker_limits(_: click.Context, __: click.Parameter, values: tuple[str, ...
 @click.command()
 @click.option("--scheduler", help="Also load this beat scheduler. An empty value loads the application's own scheduler.")
 @click.option("--waiting", is_flag=True, help="Also fail if waiting tasks need a task name or queue that this release removes.")
-@click.option("--broker", "strict", is_flag=True, help="Also fail if the broker or the result backend cannot be checked.")
+@click.option(
+    "--broker",
+    "strict",
+    is_flag=True,
+    help="Also fail if the broker or the result backend cannot be checked, or refuses a required command.",
+)
 @click.option(
     "--allow-unchecked",
     type=click.Choice(["broker", "result-backend"]),
@@ -112,6 +118,12 @@ def check(
             preload.check_scheduler(app, scheduler)
     _report_differences(app, settings)
     unchecked += _report(brokers.check_rabbitmq(app, settings, consumer_timeout, worker_limits), required, settings)
+    is_redbeat = (
+        scheduler is not None and entries.kind_of(scheduler_mixins.resolve(scheduler or app.conf.beat_scheduler)) == entries.REDBEAT
+    )
+    # The inventory's own servers are exempt, because a deploy updates their users only after this check.
+    servers = {server.replace("-", " ") for server in required}
+    _report(commands.check_commands(settings, servers, commands.Beat(scheduler is not None, is_redbeat)), required, settings)
     if waiting:
         unchecked += _check_waiting(settings)
     for subject in unchecked:
