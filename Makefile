@@ -3,7 +3,7 @@ ENV  ?= quickstart
 ARGS ?=
 
 # Make would expand a $ in these values. They are used as typed.
-$(foreach name,ABANDON AGAIN ARGS APP DO FAULT FILE FORMAT FROM HOST KEEP_RELEASE MERGE NEXT PAUSE QUEUE REASON SECRETS SURE TO,$(eval override $(name) := $$(value $(name))))
+$(foreach name,ABANDON AGAIN ARGS APP DO FAULT FILE FORMAT FROM HOST KEEP_RELEASE MERGE NEXT ORIGIN PAUSE QUEUE REASON SECRETS SURE TO,$(eval override $(name) := $$(value $(name))))
 space := $() $()
 tab   := $()	$()
 comma := ,
@@ -202,9 +202,9 @@ undrain: $(VENV)/controller ## Let HOST accept tasks again
 backup: $(VENV)/controller ## Write an encrypted Redis backup to backups/<ENV>
 	@$(ASK) playbooks/operations/backup.yml $(ARGS)
 
-restore: $(VENV)/controller ## Restore the latest backup (FILE=; MERGE=yes if Redis already has tasks; AGAIN=yes)
+restore: $(VENV)/controller ## Restore the latest backup (FILE=; MERGE=yes if Redis already has tasks; AGAIN=yes; ORIGIN=<ID>)
 	@$(SHOW) $(PLAY) playbooks/operations/restore.yml $(call extra,redis_restore_file,$(call absolute,$(call path,$(FILE)))) \
-	  $(call switch,redis_restore_merge,MERGE) $(call switch,redis_restore_again,AGAIN) $(ARGS)
+	  $(call switch,redis_restore_merge,MERGE) $(call switch,redis_restore_again,AGAIN) $(call extra,redis_restore_origin,$(ORIGIN)) $(ARGS)
 
 rotate: $(VENV)/controller ## Replace passwords and keys without downtime (SECRETS=<glob>,…, PAUSE=yes)
 	@$(SHOW) $(PLAY) playbooks/operations/rotate_secrets.yml $(call extra,rotate_names,$(SECRETS)) $(call switch,rotate_pause,PAUSE) $(ARGS)

@@ -1,4 +1,7 @@
 ---
+- name: Read which hosts belong to the deployment
+  import_playbook: _identity.yml
+
 - name: Configure Flower and the proxy
   # The groups celery_flower and monitoring; neither need exist.
   hosts: ~^(celery_flower|monitoring)$

@@ -1,4 +1,7 @@
 ---
+- name: Read which hosts belong to the deployment
+  import_playbook: _identity.yml
+
 # Where the site has a host in the group monitoring, each of its hosts is measured.
 - name: Configure monitoring
   hosts: ~^(redis|redis_sentinel|rabbitmq|celery_worker|celery_beat|celery_producer|celery_flower|monitoring)$:!~^celery_alias$

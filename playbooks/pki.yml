@@ -1,4 +1,7 @@
 ---
+- name: Read which hosts belong to the deployment
+  import_playbook: _identity.yml
+
 - name: Create host certificates
   hosts: pki:!~^celery_alias$
   vars_files: "{{ lookup('celery_platform') }}"

@@ -1,8 +1,8 @@
 ---
 # Judges all settings of all hosts before the first change: a mistake stops the run here, in one message.
 # With check_settings_without_hosts, for a lab whose hosts are not there yet, what only they can tell is left out.
-- name: Read which hosts belong to the deployment
-  import_playbook: hosts.yml
+- name: Read the groups
+  import_playbook: _groups.yml
 
 - name: Check the inventory
   # Without any host, Ansible would skip every play and report success.
@@ -18,16 +18,24 @@
       run_once: true
       when: not check_settings_without_hosts | default(false)
 
+- name: Read which hosts belong to the deployment
+  import_playbook: hosts.yml
+  vars: {__site_assigns_id: true}
+
 - name: Check which hosts are reachable
   hosts: ~^celery_platform$
   vars_files: "{{ lookup('celery_platform') }}"
-  gather_facts: "{{ not check_settings_without_hosts | default(false) }}"
-  gather_subset: ["!all", "!min", distribution, dns, env, hardware, network, platform, python, virtual]
+  gather_facts: false
   tags: [always]
   vars:
-    # The environment of the connection, which sudo would drop, tells where this run comes from: roles/firewall.
     ansible_become: false
   tasks:
+    # The play's own gathering would keep the facts of an earlier play or of a cache, and contact no host.
+    - name: Read the facts
+      ansible.builtin.gather_facts:
+        gather_subset: ["!all", "!min", distribution, dns, env, hardware, network, platform, python, virtual]
+      when: not check_settings_without_hosts | default(false)
+
     - name: Show unreachable hosts
       ansible.builtin.debug:
         msg: |-
@@ -125,3 +133,10 @@
 
     - name: Check the stored data
       ansible.builtin.import_tasks: tasks/guard_stored_data.yml
+
+    # After all checks, so that a refused run claims no host.
+    - name: Create the deployment ID
+      celery_platform.stack._deployment:
+        step: claim
+      become: true
+      when: __lock_wanted | default(not check_settings_without_hosts | default(false))

@@ -1,4 +1,7 @@
 ---
+- name: Read which hosts belong to the deployment
+  import_playbook: _identity.yml
+
 # After the workers: nothing is sent to a queue that nobody consumes.
 - name: Configure producer services
   # The group need not exist.

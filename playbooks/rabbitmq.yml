@@ -1,4 +1,7 @@
 ---
+- name: Read which hosts belong to the deployment
+  import_playbook: _identity.yml
+
 - name: Configure RabbitMQ
   # The group rabbitmq need not exist.
   hosts: ~^rabbitmq$

@@ -1,4 +1,7 @@
 ---
+- name: Read which hosts belong to the deployment
+  import_playbook: _identity.yml
+
 # Neither of the groups need exist.
 - name: Configure Redis
   hosts: ~^redis$

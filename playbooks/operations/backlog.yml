@@ -6,7 +6,7 @@
 #   -e backlog_application=<name>
 #   -e backlog_format=json
 - name: Read which hosts belong to the deployment
-  import_playbook: ../hosts.yml
+  import_playbook: ../_identity.yml
 
 - name: Show or change the backlog
   # Not celery_worker: Ansible skips a play without hosts, and reports success.

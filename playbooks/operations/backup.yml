@@ -2,7 +2,8 @@
 # Saves what Redis holds, encrypted, into a folder on this machine: tasks that wait or are scheduled, dead letters, results. A replica is
 # asked, if there is one. What RabbitMQ holds cannot be read without taking it: its quorum queues keep each message on three hosts.
 - name: Read which hosts belong to the deployment
-  import_playbook: ../hosts.yml
+  import_playbook: ../_identity.yml
+  vars: {__site_assigns_id: true}
 
 - name: Check the inventory
   hosts: "{{ 'celery_platform' if groups['celery_platform'] | default([]) else 'localhost' }}"
@@ -44,23 +45,14 @@
         name: celery_platform.stack.redis
         tasks_from: backup.yml
         rolespec_validate: false
-
-    - name: Create the list of the keys that each backup needs
-      ansible.builtin.copy:
-        content: "{{ site_backup_keys | combine({__redis_stored.path | basename: __needed}) | to_nice_json }}"
-        dest: "{{ site_backup_index_file }}"
-        mode: "0644"
       vars:
-        ansible_become: false
-        __needed: "{{ __stored_answers | celery_platform.stack.backup_key_ids(__backup_encrypted
+        __redis_backup_key_ids: "{{ __stored_answers | celery_platform.stack.backup_key_ids(__backup_encrypted
           | map(attribute='celery_app_encryption_keys.0')) if __backup_applications else [] }}"
-      delegate_to: localhost
-      when: __redis_stored.path is defined
 
     # A site comes back from these and the backup: the vault, and the CA in pki/.
     - name: Check for uncommitted inventory files
       ansible.builtin.command:
-        argv: [git, -C, "{{ inventory_dir }}", ls-files, --others, --modified, --exclude-standard]
+        argv: [git, -C, "{{ __site_environment.directory }}", ls-files, --others, --modified, --exclude-standard]
         expand_argument_vars: false
       delegate_to: localhost
       vars: {ansible_become: false}

@@ -4,7 +4,7 @@
 #   -e dead_letters_application=<name>
 # Ansible cannot relay a confirmation prompt, so the command is confirmed here. Only `purge --all` requires an explicit --yes.
 - name: Read which hosts belong to the deployment
-  import_playbook: ../hosts.yml
+  import_playbook: ../_identity.yml
 
 - name: Check the dead letter command
   # Not celery_worker: Ansible skips a play without hosts, and reports success.

@@ -1,5 +1,8 @@
 ---
 # Sends tasks through all queues: the example's own, or, for any other application, one of the platform's for each queue.
+- name: Read which hosts belong to the deployment
+  import_playbook: ../_identity.yml
+
 - name: Run tasks in all queues
   hosts: celery_worker
   vars_files: "{{ lookup('celery_platform') }}"

@@ -1,6 +1,9 @@
 ---
 # Lets a host finish its tasks and take no more, also after a reboot or a deployment, until it is told otherwise: for work on the host, or
 # before it is taken away. `--limit` says which; with -e drain_state=active it takes tasks again.
+- name: Read which hosts belong to the deployment
+  import_playbook: ../_identity.yml
+
 - name: Drain or undrain a host
   hosts: celery_worker:celery_beat
   vars_files: "{{ lookup('celery_platform') }}"

@@ -3,7 +3,7 @@
 #   -e limits_application=<name>
 #   -e limits_format=json
 - name: Read which hosts belong to the deployment
-  import_playbook: ../hosts.yml
+  import_playbook: ../_identity.yml
 
 - name: Show the concurrency limits
   # Not celery_worker: Ansible skips a play without hosts, and reports success.

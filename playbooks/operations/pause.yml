@@ -5,7 +5,7 @@
 #   -e pause_application=<name>
 #   -e pause_format=json
 - name: Read which hosts belong to the deployment
-  import_playbook: ../hosts.yml
+  import_playbook: ../_identity.yml
 
 - name: Stop consuming the queue
   # Not celery_worker: Ansible skips a play without hosts, and reports success.

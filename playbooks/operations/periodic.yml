@@ -4,7 +4,7 @@
 #   -e periodic_application=<name>
 #   -e periodic_format=json
 - name: Read which hosts belong to the deployment
-  import_playbook: ../hosts.yml
+  import_playbook: ../_identity.yml
 
 - name: Show or run periodic tasks
   # Not celery_beat: Ansible skips a play without hosts, and reports success.

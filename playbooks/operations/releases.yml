@@ -1,5 +1,8 @@
 ---
 # Lists the releases of each application with their history. Hosts of one application that differ from its first host are listed too.
+- name: Read which hosts belong to the deployment
+  import_playbook: ../_identity.yml
+
 - name: Show the releases
   hosts: celery_worker:celery_beat
   vars_files: "{{ lookup('celery_platform') }}"

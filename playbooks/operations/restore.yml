@@ -1,10 +1,11 @@
 ---
 # Shows what a backup holds, and adds it to Redis while the workers are drained. The next run finishes an interrupted one.
-#   -e redis_restore_file=<path>   the backup; by default, the newest in redis_backup_directory
+#   -e redis_restore_file=<path>   the backup; by default, this deployment's newest
+#   -e redis_restore_origin=<id>   also if the backup belongs to the deployment with this ID
 #   -e redis_restore_merge=true    also if Redis already holds tasks
 #   -e redis_restore_again=true    also the tasks that an earlier restore of the same backup has added
 - name: Read which hosts belong to the deployment
-  import_playbook: ../hosts.yml
+  import_playbook: ../_identity.yml
 
 - name: Check the inventory
   hosts: "{{ 'celery_platform' if groups['celery_platform'] | default([]) else 'localhost' }}"

@@ -4,7 +4,7 @@
 #   -e resume_application=<name>
 #   -e resume_format=json
 - name: Read which hosts belong to the deployment
-  import_playbook: ../hosts.yml
+  import_playbook: ../_identity.yml
 
 - name: Start consuming the queue
   # Not celery_worker: Ansible skips a play without hosts, and reports success.

@@ -21,7 +21,7 @@
     __unmigrated_problems: "{{ ansible_play_hosts | map('extract', hostvars) | map(attribute='__unmigrated', default=[]) | flatten }}"
     __strict: "{{ status_strict | default(true) | bool }}"
     __problems: "{{ __blocking_problems + (__nonblocking_problems if __strict else []) }}"
-    __backups: "{{ __redis_backups | map('basename') if redis_backup_recipients else [] }}"
+    __backups: "{{ __redis_persistent_backups | map('basename') if redis_backup_recipients else [] }}"
   tasks:
     - name: Read the shared variables
       ansible.builtin.import_role:
@@ -99,12 +99,13 @@
 
     - name: Show the deployment status
       ansible.builtin.debug:
-        msg: "{{ __json if status_format | default('') == 'json' else __table ~ __last_backup }}"
+        msg: "{{ __json if status_format | default('') == 'json' else __table ~ __last_backup ~ __id }}"
       vars:
         __json: "{{ __status | combine({'problems': __blocking_problems + __nonblocking_problems,
-          'nonblocking_problems': __nonblocking_problems, 'backups': __backups}) | to_nice_json }}"
+          'nonblocking_problems': __nonblocking_problems, 'backups': __backups, 'deployment': __site_deployment.id}) | to_nice_json }}"
         __table: "{{ __status
           | celery_platform.stack.status_table(lookup('ansible.builtin.config', 'DEFAULT_STDOUT_CALLBACK') == 'progress') }}"
+        __id: "{{ '\n\nDeployment ID: ' ~ __site_deployment.id if __site_deployment.id else '' }}"
         __last_backup: "{{ '\n\n' ~ __redis_backup_status.summary if __redis_backup_status.summary else '' }}"
       run_once: true
 

@@ -7,6 +7,7 @@ from typing import Any
 
 from ansible.plugins.action import ActionBase
 from ansible_collections.celery_platform.stack.plugins.plugin_utils import lock_keeper
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.identity.run import Host
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.paths import COLLECTION
 
 
@@ -22,6 +23,7 @@ class ActionModule(ActionBase):
         _, arguments = self.validate_argument_spec({"operation": {"type": "str"}, "details": {"type": "str"}})
         if self._task.check_mode:
             return result
+        Host(self, task_vars or {}).recheck()
         record = lock_keeper.record_of_run(task_vars or {}, arguments)
         # One run can record several operations, and hold the lock as well.
         record["id"] += "-" + hashlib.sha256(f"{record['operation']}\n{record['details']}".encode()).hexdigest()[:8]

@@ -129,8 +129,7 @@ class ActionModule(ActionBase):
             problems.add((Place(shown(vault_files.target(sources, self._loader).vault), 0), text))
         if not problems:
             return result
-        # playbooks/hosts.yml has looked at the inventory's other hosts.
-        contact = ", and no host was contacted" if len(members) == len(variables["groups"]["all"]) else ""
+        contact = "" if "__site_deployment" in variables else ", and no host was contacted"
         message = [f"{shown(inventory)} is not ready. Nothing was changed{contact}."]
         file = ""
         for place, text in sorted(problems):

@@ -8,6 +8,7 @@ from typing import Any
 from ansible.plugins.action import ActionBase
 from ansible_collections.celery_platform.stack.plugins.plugin_utils import lock_keeper, run_record, run_state, startup
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.commands import adapted
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.identity.run import Host
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.paths import COLLECTION
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.scope import requested_playbooks
 
@@ -31,6 +32,7 @@ class ActionModule(ActionBase):
         self._variables = task_vars or {}
         self._keeper = lock_keeper.Keeper(self, self._variables, lock_keeper.record_of_run(self._variables, arguments), locks=True)
         try:
+            Host(self, self._variables).recheck()
             return result | (self._acquire() if arguments["state"] == "held" else self._unlock())
         finally:
             self._remove_tmp_path(self._connection._shell.tmpdir)

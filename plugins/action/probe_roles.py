@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
 from typing import Any
 
@@ -49,4 +50,13 @@ class ActionModule(ActionBase):
                     answer["msg"] = "sudo requires a terminal on this host (requiretty). Set ansible_pipelining: false for the host."
                 return result | dict(answer)
             result[name] = {key: value for key, value in answer.items() if key != "invocation"} if isinstance(answer, Mapping) else answer
+        if "firewall" in self._task.args["roles"]:
+            result["ansible_facts"] = {"celery_platform_connection": self._ssh_connection()}
         return result | {"changed": False, "unmade": unmade, "roles": list(self._task.args["roles"])}
+
+    def _ssh_connection(self) -> dict[str, Any]:
+        """Return the fields of SSH_CONNECTION. Gathered facts may be cached, or lack it because sudo resets the environment."""
+        output = self._low_level_execute_command('echo "connection=$SSH_CONNECTION"', sudoable=False)["stdout"]
+        found = re.search(r"connection=([\w.:%-]+) (\d+) ([\w.:%-]+) (\d+)", output)
+        uses_ssh = re.search("ssh|paramiko", self._connection.transport)
+        return {"fields": list(found.groups()) if found else [], "unknown": bool(uses_ssh and not found)}

@@ -4,7 +4,7 @@ DOCUMENTATION:
   author: Celery Platform
   short_description: Check whether a Redis backup is overdue
   description: Compares the hosts' backup records with the files on the controller.
-  positional: _input, directory, max_age, now
+  positional: _input, directory, max_age, now, files
   options:
     _input:
       description: The record of each reachable Redis host, from M(celery_platform.stack.redis_backup_record).
@@ -23,6 +23,10 @@ DOCUMENTATION:
       description: The current time, in seconds since the epoch.
       type: float
       required: true
+    files:
+      description: The backups that count, newest first. By default, all in the directory.
+      type: list
+      elements: str
 
 EXAMPLES: |
   - name: Check whether a Redis backup is overdue

@@ -4,12 +4,16 @@ DOCUMENTATION:
   author: Celery Platform
   short_description: Name a backup file after its time
   description: The name contains the time in UTC.
-  positional: _input
+  positional: _input, deployment
   options:
     _input:
       description: The time of the backup, in seconds since the epoch.
       type: float
       required: true
+    deployment:
+      description: The deployment ID to add to the name.
+      type: str
+      default: ""
 
 EXAMPLES: |
   - name: Name a backup file after its time

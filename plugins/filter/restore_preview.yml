@@ -4,7 +4,7 @@ DOCUMENTATION:
   author: Celery Platform
   short_description: Describe a backup before it is restored
   description: Also describes the running Redis if it holds tasks. If the backup holds none, lists the earlier backups.
-  positional: _input, path, index_name, now
+  positional: _input, path, index_name, now, files
   options:
     _input:
       description: The result of M(celery_platform.stack.redis_load) in check mode.
@@ -22,6 +22,10 @@ DOCUMENTATION:
       description: The current time, in seconds since the epoch.
       type: float
       required: true
+    files:
+      description: The backups to offer, newest first. By default, all in the backup's directory.
+      type: list
+      elements: str
 
 EXAMPLES: |
   - name: Describe a backup before it is restored

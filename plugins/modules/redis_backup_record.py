@@ -16,6 +16,7 @@ options:
   max_age: {description: Seconds after which a backup is overdue; 0 disables the alert., type: int}
   taken: {description: The time of a backup that was just completed., type: int}
   location: {description: Identifies the controller and directory that hold that backup., type: str, default: ""}
+  deployment: {description: The ID of the deployment that took that backup., type: str}
   inherited: {description: "The time of the newest backup on the controller, with which a new record starts.", type: int, default: 0}
 author: Celery Platform
 """
@@ -65,6 +66,8 @@ def work(arguments: dict[str, Any], check: bool = False) -> dict[str, Any]:
     deployed = min((os.path.getmtime(path) for path in arguments["deployed_files"] if os.path.exists(path)), default=time.time())
     record = before or {"deployed": int(deployed), "last": arguments["inherited"], "location": "", "max_age": 0}
     changes = {"last": arguments["taken"], "location": arguments["location"]} if arguments["taken"] else {}
+    if changes and arguments.get("deployment"):
+        changes["deployment"] = arguments["deployment"]
     if arguments["max_age"] is not None:
         changes["max_age"] = arguments["max_age"]
     record = record | changes
@@ -83,6 +86,7 @@ def main() -> None:
         "max_age": {"type": "int"},
         "taken": {"type": "int"},
         "location": {"type": "str", "default": ""},
+        "deployment": {"type": "str"},
         "inherited": {"type": "int", "default": 0},
     }
     module = AnsibleModule(arguments, supports_check_mode=True)

@@ -40,6 +40,7 @@ OPTIONS = {
     "KEEP_RELEASE": "site_keep_release",
     "MERGE": "redis_restore_merge",
     "NEXT": "pki_next_ca",
+    "ORIGIN": "redis_restore_origin",
     "PAUSE": "rotate_pause",
     "SECRETS": "rotate_names",
     "TO": "rollback_to",

@@ -20,7 +20,7 @@ from .commands import adapted
 from .paths import PLAYBOOKS
 
 #: Playbooks that change no host. A run that ends in one of them leaves no record.
-CHECKS = {PLAYBOOKS / name for name in ("hosts.yml", "preflight.yml", "operations/deployed.yml")}
+CHECKS = {PLAYBOOKS / name for name in ("_groups.yml", "_identity.yml", "hosts.yml", "preflight.yml", "operations/deployed.yml")}
 #: The callback is loaded. It writes BEGUN and OUTCOME, and acts on REFUSED and LOST.
 WATCHED = "watched"
 #: A task that may change a host has started under the lock.

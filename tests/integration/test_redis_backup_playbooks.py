@@ -3,6 +3,7 @@
 import json
 import os
 import pty
+import re
 import shutil
 import subprocess
 import sys
@@ -16,7 +17,7 @@ from helpers import REPOSITORY
 from helpers.sentinels import Servers
 from helpers.sites import free_port, wait_for
 
-pytestmark = [pytest.mark.slow, pytest.mark.skipif(os.geteuid() != 0 or not shutil.which("age"), reason="needs root and age")]
+pytestmark = [pytest.mark.skipif(os.geteuid() != 0 or not shutil.which("age"), reason="needs root and age")]
 
 PASSPHRASE = "correct horse $battery"
 
@@ -28,6 +29,7 @@ class Site:
         self.folder, self.key, self.backups = folder, folder / "key", folder / "backups"
         self.redis = redis.Redis(port=port, password="secret")
         self.drained = folder / "etc/celery/drained.prom"
+        self.record = folder / "etc/celery/celery-platform-redis-backup.prom"
         for name in ("etc/celery", "tmp", "inventory"):
             (folder / name).mkdir(parents=True)
         (folder / "work").mkdir()
@@ -82,10 +84,11 @@ def site(tmp_path):
         yield site
 
 
+@pytest.mark.slow
 def test_empty_backup_is_reported_and_an_earlier_one_merged(site):
     (earlier,) = site.backups.glob("redis-*")
     assert f"Kept {earlier}" in site.run("backup", redis_backup_keep=1)
-    assert "celery_redis_backup_last_timestamp_seconds 1" in (site.folder / "etc/celery/celery-platform-redis-backup.prom").read_text()
+    assert "celery_redis_backup_last_timestamp_seconds 1" in site.record.read_text()
     output = site.run("restore")
     assert f"no tasks and no dead letters. To restore an earlier backup, add FILE=<path>: {earlier} (1 tasks" in output
     assert "Nothing was restored" in output
@@ -103,6 +106,7 @@ def test_empty_backup_is_reported_and_an_earlier_one_merged(site):
     assert site.drained.exists()
 
 
+@pytest.mark.slow
 def test_failed_restore_undrains_the_workers(site):
     site.redis.config_set("maxmemory", 1)
     output = site.run("restore", fails=True)
@@ -115,6 +119,7 @@ def test_failed_restore_undrains_the_workers(site):
     assert not site.drained.exists()
 
 
+@pytest.mark.slow
 def test_unreachable_hosts_do_not_prevent_the_restore(site):
     hosts = {"redis": {"hosts": {"lost-data": None, "data": None}}, "celery_worker": {"hosts": {"lost-app": None, "app": None}}}
     (site.folder / "inventory/hosts.yml").write_text(json.dumps({"all": {"children": hosts}}))
@@ -127,12 +132,14 @@ def test_unreachable_hosts_do_not_prevent_the_restore(site):
     assert not site.drained.exists()
 
 
+@pytest.mark.slow
 def test_backup_without_a_reachable_redis_fails(site):
     assert "--limit excludes" in site.run("backup", "--limit=app", fails=True)
     assert "Cannot reach Redis" in site.run("backup", fails=True, redis_port=free_port())
 
 
 @pytest.mark.parametrize("kind", ["ssh", "age"])
+@pytest.mark.slow
 def test_passphrase_is_asked_for_once_and_only_in_a_terminal(site, kind):
     if kind == "ssh":
         subprocess.run(["ssh-keygen", "-q", "-p", "-P", "", "-N", PASSPHRASE, "-f", site.key], check=True)
@@ -159,3 +166,38 @@ def test_passphrase_is_asked_for_once_and_only_in_a_terminal(site, kind):
     assert "Restored 1 queued" in shown
     assert PASSPHRASE not in shown + (site.folder / "log").read_text()
     assert not site.drained.exists()
+
+
+def test_backup_that_vanishes_with_its_job_is_not_recorded(site):
+    before = site.record.read_text()
+
+    assert "do not count this backup" in site.run("backup", site_disposable_controller=True)
+    assert site.record.read_text() == before
+    assert (site.backups / ".gitignore").exists()
+
+
+@pytest.mark.slow
+def test_backup_of_a_job_is_recorded_after_its_upload(site):
+    before = site.record.read_text()
+    site.variables["site_disposable_controller"] = True
+    (site.folder / "inventory/replica.yml").write_text(json.dumps({"redis": {"hosts": {"second": None}}}))
+
+    site.run("backup", fails=True, redis_backup_upload_command=["false"])
+    assert site.record.read_text() == before
+
+    site.run("backup", "--limit=data", redis_backup_upload_command=["sh", "-c", 'cp "$BACKUP_FILE" ../uploaded'])
+    assert (site.folder / "uploaded").read_bytes() == max(site.backups.glob("redis-*")).read_bytes()
+    assert site.record.read_text() != before
+
+
+@pytest.mark.slow
+def test_backup_of_0_3_0_is_restored_by_default_and_never_pruned(site):
+    (backup,) = site.backups.glob("redis-*")
+    old = backup.rename(backup.with_name(re.sub(r"Z-\w+", "Z", backup.name)))
+    site.record.write_text(re.sub(r', "deployment": "\w+"', "", site.record.read_text()))
+    (unknown := site.backups / "redis-2099-01-01T000000Z.rdb.age").touch()
+
+    assert "Restored 1 queued" in site.run("restore")
+    site.run("backup", redis_backup_keep=1)
+    assert old.exists()
+    assert unknown.exists()

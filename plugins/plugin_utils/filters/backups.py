@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import hashlib
-import json
 import os
 import socket
 from collections.abc import Mapping, Sequence
@@ -12,8 +11,8 @@ from pathlib import Path
 from typing import Any
 
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.commands import adapted
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.identity.backups import Backup, backups_in, file_name
 
-NAME = "redis-%Y-%m-%dT%H%M%SZ.rdb.age"
 KINDS = {
     "queued": "queued",
     "scheduled": "scheduled",
@@ -31,22 +30,19 @@ CLOCK_SKEW = 3600
 Counts = Mapping[str, Mapping[str, int]]
 
 
-def backup_name(time: float) -> str:
-    """Return the file name of a backup that was taken at this time."""
-    return datetime.fromtimestamp(time, UTC).strftime(NAME)
+def backup_name(time: float, deployment: str = "") -> str:
+    """Return the file name of a deployment's backup that was taken at this time."""
+    return file_name(time, deployment)
 
 
 def backup_time(path: str) -> int:
     """Return the time in a backup's file name, or 0 if `make backup` did not name the file."""
-    try:
-        return int(datetime.strptime(os.path.basename(path), NAME).replace(tzinfo=UTC).timestamp())
-    except ValueError:
-        return 0
+    return Backup.at(Path(path)).time
 
 
 def backup_files(directory: str) -> list[str]:
     """Return the paths of the backups in a directory, newest first."""
-    return sorted((str(path) for path in Path(directory).glob("redis-*") if backup_time(path.name)), reverse=True)
+    return [str(backup.path) for backup in backups_in([Path(directory)])]
 
 
 def backup_location(directory: str) -> str:
@@ -71,7 +67,9 @@ def duration(seconds: float) -> str:
     return f"{max(int(seconds // size), 0)} {unit}"
 
 
-def backup_health(records: Sequence[Mapping[str, Any]], directory: str, max_age: int, now: float) -> dict[str, Any]:
+def backup_health(
+    records: Sequence[Mapping[str, Any]], directory: str, max_age: int, now: float, files: Sequence[str] | None = None
+) -> dict[str, Any]:
     """Return a `summary` line and the `problems` of the backups.
 
     Args:
@@ -79,14 +77,18 @@ def backup_health(records: Sequence[Mapping[str, Any]], directory: str, max_age:
         directory: the backup directory on this controller.
         max_age: seconds after which a backup is overdue; 0 for never.
         now: the current time.
+        files: the backups that count, newest first. By default, all in the directory.
     """
     record = max(records, key=lambda one: one["last"])
+    files = backup_files(directory) if files is None else files
+    recorded = backup_name(record["last"], record.get("deployment", ""))
     # A file that is dated in the future would hide every missed backup.
-    local = next((time for time in map(backup_time, backup_files(directory)) if time <= now + CLOCK_SKEW), 0)
+    newest = next((os.path.basename(file) for file in files if backup_time(file) <= now + CLOCK_SKEW), "")
+    local = backup_time(newest)
     # On the controller that took the last backup, only a file proves that it still exists.
     taken_here = record["location"] == backup_location(directory)
     last = local if taken_here else max(local, record["last"])
-    summary = f"Last backup: {backup_name(last)} ({duration(now - last)} old)" if last else "Last backup: none"
+    summary = f"Last backup: {recorded if last > local else newest} ({duration(now - last)} old)" if last else "Last backup: none"
     if last > local:
         summary += ", not in this controller's backup directory"
     # A new site has max_age for its first backup, even if the controller had older backups when the site was deployed.
@@ -97,7 +99,7 @@ def backup_health(records: Sequence[Mapping[str, Any]], directory: str, max_age:
     if last:
         problem = f"the last Redis backup is {duration(now - last)} old, and redis_backup_max_age is {duration(max_age)}"
     elif taken_here:
-        problem = f"the last Redis backup, {backup_name(record['last'])}, is missing from {directory}"
+        problem = f"the last Redis backup, {recorded}, is missing from {directory}"
     else:
         problem = f"Redis has never been backed up, and was deployed {duration(now - deployed)} ago"
     return {"summary": summary, "problems": [f"{problem}. Run `{adapted('make backup')}`, and check its cron job."]}
@@ -118,29 +120,25 @@ def backup_table(counts: Counts) -> str:
     return "\n".join(lines + ([f"… and {len(counts) - MOST_SHOWN} more applications"] if len(counts) > MOST_SHOWN else []))
 
 
-def _earlier_backups(path: str, index_name: str) -> list[str]:
+def _earlier_backups(path: str, index_name: str, files: Sequence[str] | None) -> list[str]:
     directory = os.path.dirname(path)
-    try:
-        index = dict(json.loads(Path(directory, index_name).read_text()))
-    except (OSError, ValueError, TypeError):
-        index = {}
     lines = []
-    for other in backup_files(directory):
+    for other in backup_files(directory) if files is None else files:
         if not backup_time(path) or backup_time(other) < backup_time(path):
-            known = index.get(os.path.basename(other))
+            known = Backup.at(Path(other)).entry(index_name)
             lines.append(f"  {other}" + (f" ({known['tasks']} tasks and dead letters, {known['results']} results)" if known else ""))
     if not lines:
         return [f"There is no earlier backup in {directory}."]
     return [f"To restore an earlier backup, add {adapted('FILE=<path>', 'restore')}:", *lines[:MOST_SHOWN]]
 
 
-def restore_preview(result: Mapping[str, Any], path: str, index_name: str, now: float) -> str:
-    """Describe a backup and the running Redis, from the result of `redis_load` in check mode."""
+def restore_preview(result: Mapping[str, Any], path: str, index_name: str, now: float, files: Sequence[str] | None = None) -> str:
+    """Describe a backup and the running Redis, from the result of `redis_load` in check mode. `files` are the alternatives."""
     taken = result["created"] or backup_time(path)
     age = f"{datetime.fromtimestamp(taken, UTC):%Y-%m-%d %H:%M} UTC, {duration(now - taken)} ago" if taken else "at an unknown time"
     lines = [f"Backup: {path}", f"Taken {age}. It contains:", backup_table(result["saved"])]
     if not has_tasks(result["saved"]):
-        lines += ["", "WARNING: This backup contains no tasks and no dead letters.", *_earlier_backups(path, index_name)]
+        lines += ["", "WARNING: This backup contains no tasks and no dead letters.", *_earlier_backups(path, index_name, files)]
     if has_tasks(result["live"]):
         lines += ["", "Redis now contains:", backup_table(result["live"])]
     return "\n".join(lines)

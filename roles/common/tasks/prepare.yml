@@ -7,5 +7,12 @@
 - name: Check the settings
   ansible.builtin.import_tasks: preflight.yml
 
+- name: Check and store the deployment ID
+  celery_platform.stack._deployment:
+    step: claim
+  become: true
+  any_errors_fatal: true
+  when: __lock_wanted | default(not check_settings_without_hosts | default(false))
+
 - name: Install the packages
   ansible.builtin.import_role: {name: celery_platform.stack.packages, rolespec_validate: false}

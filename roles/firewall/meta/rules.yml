@@ -40,6 +40,12 @@ rules:
     allowed: >-
       inventory groups, hosts, networks, or everywhere. The list must include {{ __firewall_connection | first | default('') }}, the address
       from which Ansible connects to {{ inventory_hostname }}
+  - variable: firewall_ssh_sources
+    that: >-
+      firewall_state == 'absent' or not ansible_facts.celery_platform_connection.unknown | default(false)
+      or ('everywhere' in firewall_ssh_sources and hostvars[inventory_hostname].ansible_port is defined)
+    problem: cannot be checked, because the SSH session on {{ inventory_hostname }} has no SSH_CONNECTION variable
+    allowed: a login that keeps SSH_CONNECTION. Otherwise use [everywhere], and set ansible_port to the port on which sshd listens
   - variable: firewall_connections
     that: 100 <= firewall_connections <= 65535
     allowed: a number from 100 to 65535

@@ -48,8 +48,10 @@ redis_min_replicas_max_lag: 5
 # Who can decrypt what `make backup` saves: public keys of age (age1…) or ssh (ssh-ed25519 …).
 redis_backup_recipients: []
 # Folder on the controller for it, and how many files are kept there.
-redis_backup_directory: "{{ __redis_backup_parent }}/backups/{{ inventory_dir | basename }}"
+redis_backup_directory: "{{ lookup('celery_platform.stack._backups') }}"
 redis_backup_keep: 14
+# Command that copies the backup directory to persistent storage after each backup, as a list of arguments.
+redis_backup_upload_command: []
 # Seconds after which a backup is overdue: a day, and two hours for the cron job to finish. 0 disables the check and the alert.
 redis_backup_max_age: 93600
 # The private key on the controller that `make restore` decrypts with.

@@ -156,6 +156,13 @@ argument_specs:
       redis_backup_directory:
         description: Directory on the controller for backups. Defaults to C(backups/) followed by the inventory name.
         type: path
+      redis_backup_upload_command:
+        description: >-
+          Command that copies a new backup to persistent storage, as a list of arguments. It runs on the controller, in the backup
+          directory, with the environment variables C(BACKUP_DIRECTORY) and C(BACKUP_FILE). The hosts record the backup only if it succeeds.
+        type: list
+        elements: str
+        default: []
       redis_backup_keep:
         description: >-
           Number of backup files to keep. If none of them holds tasks, the newest older backup that does is kept as well. The same applies

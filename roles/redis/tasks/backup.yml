@@ -4,7 +4,7 @@
     that: redis_backup_recipients | length > 0
     fail_msg: |-
       redis_backup_recipients is empty.
-          File: {{ inventory_dir }}/group_vars/all/main.yml
+          File: {{ __site_environment.directory }}/group_vars/all/main.yml
           Allowed: age (age1…) or SSH (ssh-ed25519 …) public keys to encrypt the backup with. Store the private keys separately
     quiet: true
   run_once: true
@@ -14,11 +14,18 @@
     server: "{{ __redis_server }}"
   register: __redis_dump
 
+# Hosts of an earlier version may be backed up before their next deploy.
+- name: Create the deployment ID
+  celery_platform.stack._deployment:
+    step: claim
+  when: __site_deployment is defined and __site_identity.record.id | default('') != __site_deployment.record.id
+
 # A fact, because the choice must not change when the chosen host fails.
 - name: Read which host to back up
   ansible.builtin.set_fact:
     __redis_source: "{{ __redis_roles | celery_platform.stack.backup_source }}"
     __redis_backup_time: "{{ now().timestamp() | int }}"
+    __redis_backup_origin: "{{ __site_deployment.record.id | default('') }}"
   run_once: true
 
 - name: Install age
@@ -49,26 +56,46 @@
         recipients: "{{ redis_backup_recipients }}"
       register: __redis_saved
 
+    - name: Create the backup directory
+      celery_platform.stack._ignored_directory:
+        path: "{{ __redis_backup_folder }}"
+        generated: "{{ __redis_backup_catalog.generated }}"
+
     # As itself: what root reads would come by way of memory.
     - name: Copy the backup to the controller
       ansible.builtin.fetch:
         src: "{{ __redis_backup }}"
-        dest: "{{ __redis_backup_folder }}/.partial"
+        dest: "{{ __redis_backup_catalog.files.partial }}"
         flat: true
       vars: {ansible_become: false}
 
     # A run that was interrupted leaves no file that looks like a backup.
     - name: Create the final backup file and remove old backups
       celery_platform.stack.redis_backup_store:
-        src: "{{ __redis_backup_folder }}/.partial"
-        dest: "{{ __redis_backup_folder }}/{{ __redis_backup_time | celery_platform.stack.backup_name }}"
+        src: "{{ __redis_backup_catalog.files.partial }}"
+        dest: "{{ __redis_backup_folder }}/{{ __redis_backup_time | celery_platform.stack.backup_name(__redis_backup_origin) }}"
         saved: "{{ __redis_saved.saved }}"
-        older: "{{ __redis_backups }}"
+        older: "{{ __redis_backup_catalog.prunable }}"
         keep: "{{ redis_backup_keep }}"
-        index: "{{ __redis_backup_folder }}/{{ __redis_backup_index }}"
+        index: "{{ __redis_backup_catalog.files.contents }}"
       delegate_to: localhost
       vars: {ansible_become: false}
       register: __redis_stored
+
+    # The record identifies the backup after the hosts are lost. A deploy refuses to remove a key that a kept backup needs.
+    - name: Create the deployment's record and the list of the keys that each backup needs
+      ansible.builtin.copy:
+        content: "{{ __contents[item] | to_nice_json }}"
+        dest: "{{ __redis_backup_catalog.files[item] }}"
+        mode: "{{ '0640' if item == 'record' else '0644' }}"
+      loop: [record, key_ids]
+      diff: false
+      delegate_to: localhost
+      vars:
+        ansible_become: false
+        __contents:
+          record: "{{ __site_deployment.record | default({}) }}"
+          key_ids: "{{ site_backup_keys | combine({__redis_stored.path | basename: __redis_backup_key_ids | default(none)}) }}"
 
     - name: Remove the backup file from the host
       ansible.builtin.file:
@@ -81,11 +108,36 @@
           Saved {{ __redis_saved.bytes | human_readable }} from Redis on {{ inventory_hostname }} to {{ __redis_stored.path }}
           {{ __redis_saved.saved | celery_platform.stack.backup_table }}
 
+    - name: Run redis_backup_upload_command
+      ansible.builtin.command:
+        argv: "{{ redis_backup_upload_command }}"
+        chdir: "{{ __redis_backup_folder }}"
+        expand_argument_vars: false
+      environment:
+        BACKUP_DIRECTORY: "{{ __redis_backup_folder }}"
+        BACKUP_FILE: "{{ __redis_stored.path }}"
+      delegate_to: localhost
+      vars: {ansible_become: false}
+      changed_when: true
+      when: redis_backup_upload_command | length > 0
+
+    # Not an error, because a later step of the job may save the file.
+    - name: Show that the backup will vanish with the job
+      ansible.builtin.debug:
+        msg: >-
+          WARNING: {{ __redis_backup_folder }} is deleted when this job ends, so the status and the alert do not count this backup. Set
+          redis_backup_upload_command, or set redis_backup_directory to a persistent volume.
+      when: not redis_backup_upload_command and not __redis_backup_catalog.persistent
+
 # On every host, so that the status and the alert do not depend on one host or on this controller.
 - name: Create the record of the backup
   celery_platform.stack.redis_backup_record:
     path: "{{ __redis_backup_record }}"
     deployed_files: "{{ __redis_backup_record_files }}"
     taken: "{{ __redis_backup_time }}"
-    location: "{{ __redis_backup_folder | celery_platform.stack.backup_location }}"
-  when: hostvars[__redis_source].__redis_stored.path is defined
+    location: "{{ __redis_backup_folder | celery_platform.stack.backup_location if __redis_backup_catalog.persistent else 'uploaded' }}"
+    deployment: "{{ __redis_backup_origin }}"
+  when:
+    # A host leaves the play when its backup or upload fails.
+    - __redis_source in ansible_play_hosts and not ansible_check_mode
+    - redis_backup_upload_command | length > 0 or __redis_backup_catalog.persistent

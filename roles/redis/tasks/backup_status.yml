@@ -14,8 +14,5 @@
 
     - name: Check the age of the last backup
       ansible.builtin.set_fact:
-        __redis_backup_health: "{{ __redis_records | celery_platform.stack.backup_health(__redis_backup_folder, redis_backup_max_age
-          | int, now().timestamp()) }}"
-      vars:
-        __redis_records: "{{ ansible_play_hosts | map('extract', hostvars) | map(attribute='__redis_recorded.record', default={})
-          | select }}"
+        __redis_backup_health: "{{ __redis_backup_catalog.recorded | celery_platform.stack.backup_health(__redis_backup_folder,
+          redis_backup_max_age | int, now().timestamp(), __redis_persistent_backups) }}"

@@ -55,7 +55,8 @@
     path: "{{ __redis_backup_record }}"
     deployed_files: "{{ __redis_backup_record_files }}"
     max_age: "{{ redis_backup_max_age if redis_backup_recipients else 0 }}"
-    inherited: "{{ __redis_backups | first | default('') | celery_platform.stack.backup_time if redis_backup_recipients else 0 }}"
+    inherited: "{{ __redis_persistent_backups | first | default('')
+      | celery_platform.stack.backup_time if redis_backup_recipients else 0 }}"
   when: redis_backup_recipients | length > 0 or __redis_backup_record in __common_probe.host.paths
   tags: [redis, redis_configure]
 

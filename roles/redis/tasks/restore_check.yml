@@ -30,11 +30,16 @@
           {%- endfor %}
         quiet: true
 
-    - name: Check that a backup exists
+    - name: Read the record of the last backup
+      celery_platform.stack.redis_backup_record:
+        path: "{{ __redis_backup_record }}"
+      register: __redis_recorded
+      when: redis_restore_file is not defined
+
+    - name: Check that the backup belongs to this deployment
       ansible.builtin.assert:
-        that: __redis_restore_file | length > 0
-        fail_msg: "There is no backup in {{ redis_backup_directory }}. Specify a backup with {{ 'FILE=<path>'
-          | celery_platform.stack.commands('restore') }}."
+        that: not __redis_backup_catalog.restore_refusal
+        fail_msg: "{{ __redis_backup_catalog.restore_refusal }}"
         quiet: true
 
     # Only a Redis server can read the file, so check mode needs the temporary copies too.
@@ -45,7 +50,7 @@
           celery_platform.stack.redis_backup_decrypt:
             src: "{{ __redis_restore_file }}"
             identity: "{{ redis_backup_identity }}"
-            owner: "{{ inventory_dir }} {{ __redis_restored }}"
+            owner: "{{ __site_environment.path }} {{ __redis_restored }}"
           register: __redis_decrypted
 
         - name: Create a directory for the backup on the host
@@ -93,7 +98,8 @@
 
     - name: Show the backup's age and contents
       ansible.builtin.debug:
-        msg: "{{ __redis_preview | celery_platform.stack.restore_preview(__redis_restore_file, __redis_backup_index, now().timestamp()) }}"
+        msg: "{{ __redis_preview | celery_platform.stack.restore_preview(__redis_restore_file, __redis_backup_index, now().timestamp(),
+          __redis_backup_catalog.kept) }}"
 
     - name: Check that Redis holds no tasks
       ansible.builtin.assert:

@@ -64,12 +64,15 @@ __redis_is_line: '^([^"''\s]|\s|"([^"\\]|\\.)*"(?=\s|$)|''([^''\\]|\\''|\\(?!'')
 __redis_backup: /var/lib/celery-platform-backup.rdb.age
 # Readable for root alone; a second server reads it from there. Check mode can run during a restore, so it has its own file.
 __redis_restored: "{{ site_redis_data }}-restored{{ '-check' if ansible_check_mode else '' }}/dump.rdb"
-# Two levels above an inventory is the checkout, but may be outside a team's own repository.
-__redis_backup_parent: "{{ '.' | celery_platform.stack.output_path if ('MANIFEST.json' | celery_platform.stack.collection_path) is file
-  else inventory_dir | dirname | dirname }}"
 __redis_backup_folder: "{{ redis_backup_directory | expanduser | realpath }}"
-# The newest first.
-__redis_backups: "{{ __redis_backup_folder | celery_platform.stack.backup_files }}"
+__redis_backup_catalog: "{{ lookup('celery_platform.stack._backups', __redis_backup_folder, recorded=__redis_backup_records,
+  file=redis_restore_file | default(''), origin=redis_restore_origin | default('')) }}"
+__redis_backup_records: "{{ groups['redis'] | default([]) | map('extract', hostvars) | map(attribute='__redis_recorded.record', default={})
+  | select }}"
+# The backups that a restore selects from, newest first.
+__redis_backups: "{{ __redis_backup_catalog.restorable }}"
+# The backups that count for the status. Files in a CI job's workspace vanish with the job.
+__redis_persistent_backups: "{{ __redis_backup_catalog.own if __redis_backup_catalog.persistent else [] }}"
 # What each backup holds, which cannot be read from the backup without the private key.
 __redis_backup_index: .contents.json
 # In the directory that the node exporter reads (roles/exporters).
@@ -78,7 +81,7 @@ __redis_backup_record_files: ["{{ __redis_config }}", "{{ site_redis_drop_in_fil
 # For the status: `summary` and `problems`, as tasks/backup_status.yml found them.
 __redis_backup_status: "{{ ansible_play_hosts | map('extract', hostvars) | map(attribute='__redis_backup_health', default={}) | select
   | first | default({'summary': '', 'problems': []}) }}"
-__redis_restore_file: "{{ redis_restore_file | default(__redis_backups | first | default('')) }}"
+__redis_restore_file: "{{ __redis_backup_catalog.restore_file }}"
 # The hosts of this play with the result of redis_dump, by name.
 __redis_roles: "{{ dict(ansible_play_hosts | zip(ansible_play_hosts | map('extract', hostvars)
   | map(attribute='__redis_dump', default={}))) }}"

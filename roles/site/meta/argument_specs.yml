@@ -22,6 +22,19 @@ argument_specs:
         type: list
         elements: str
         default: []
+      site_move_hosts:
+        description: >-
+          Hosts that a run may take from another deployment. They get this deployment's ID and services. Set this for one run, not in the
+          inventory.
+        type: list
+        elements: str
+        default: []
+      site_confirm_deployment:
+        description: >-
+          The ID of the deployment that this inventory describes, if its hosts do not recognise the inventory. It has no effect unless a
+          host in the groups already has this ID.
+        type: str
+        default: ""
       site_keep_release:
         description: >-
           Whether hosts keep the release that they run (C(make deploy KEEP_RELEASE=yes)). Settings are deployed, but C(celery_app_source) is

@@ -4,6 +4,10 @@
 site_allow_untested_releases: false
 # Services that are in use on a host and that a run may take over (vars/main/ownership.yml).
 site_takeover: []
+# Hosts that a run may take from another deployment. Set it for one run.
+site_move_hosts: []
+# The ID of the deployment that this inventory describes, if its hosts do not recognise the inventory.
+site_confirm_deployment: ""
 # Whether hosts keep the release that they run. Settings are deployed, but celery_app_source is not read and no deploy command runs.
 site_keep_release: false
 # Applications whose stored data a run may make unreachable or unreadable. Set it for one run.

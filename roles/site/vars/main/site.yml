@@ -286,10 +286,8 @@ site_redis_data: /var/lib/{{ redis_implementation }}
 # The one that is not chosen, whose data this one may be unable to read.
 site_redis_other: "{{ 'redis' if redis_implementation == 'valkey' else 'valkey' }}"
 # The ids of the encryption keys that each kept backup needs, by file name; none if they are not known.
-site_backup_keys: "{{ dict(__redis_backups | map('basename') | product([none]) | map('list'))
-  | combine(__site_backup_index | dict2items | selectattr('key', 'in', __redis_backups | map('basename')) | items2dict) }}"
-site_backup_index_file: "{{ __redis_backup_folder }}/.encryption-keys.json"
-__site_backup_index: "{{ lookup('ansible.builtin.file', site_backup_index_file) | from_json if site_backup_index_file is file else {} }}"
+site_backup_keys: "{{ __redis_backup_catalog.key_ids }}"
+site_backup_index_file: "{{ __redis_backup_catalog.files.key_ids }}"
 # How our modules reach it, and by whom.
 site_redis_tls_files: "{{ {'ca': pki_ca_file, 'certificate': pki_certificate_file, 'key': pki_key_file} if redis_tls else {} }}"
 site_redis_passwords: "{{ [redis_requirepass, redis_previous_requirepass] | unique }}"

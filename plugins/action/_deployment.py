@@ -1,0 +1,119 @@
+"""Action plugin `_deployment`: read, check and store the deployment ID."""
+
+from __future__ import annotations
+
+import shlex
+from dataclasses import asdict, replace
+from typing import Any
+
+from ansible.errors import AnsibleActionFail, AnsibleError
+from ansible.plugins.action import ActionBase
+from ansible_collections.celery_platform.stack.plugins.module_utils.deployment_record import Record
+from ansible_collections.celery_platform.stack.plugins.plugin_utils import lock_keeper, remote_shell, run_state
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.filters.topology import variables_of
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.identity.decision import new_record, shown
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.identity.run import Host, deployment_of, inventory_of, parsed
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.scope import requested_playbooks
+
+#: Every version before 0.4.0 leaves at least one of these on a host that has services. All are visible without root.
+TRACES = (
+    "/var/lib/celery-platform /etc/celery-producer /etc/celery-monitor /var/lib/log-forwarder /etc/systemd/system/nftables-celery.service "
+    "/etc/systemd/system/*.service.d/celery-platform.conf /etc/systemd/system/celery-*.service.d/platform.conf "
+    "/etc/apt/apt.conf.d/*celery-platform"
+)
+
+
+class ActionModule(ActionBase):
+    """plugins/modules/_deployment.py documents the options."""
+
+    TRANSFERS_FILES = False
+    _supports_check_mode = True
+
+    def run(self, tmp: str | None = None, task_vars: dict[str, Any] | None = None) -> dict[str, Any]:
+        """Run one step."""
+        result: dict[str, Any] = super().run(tmp, task_vars) | {"changed": False}
+        steps = {"read": self._read, "identify": self._identify, "inspect": self._inspect, "claim": self._claim}
+        _, arguments = self.validate_argument_spec({"step": {"required": True, "choices": list(steps)}})
+        self._variables = task_vars or {}
+        self._host = Host(self, self._variables)
+        try:
+            return result | steps[arguments["step"]]()
+        except AnsibleActionFail as error:
+            return result | {"failed": True, "msg": error.message}
+        finally:
+            self._remove_tmp_path(self._connection._shell.tmpdir)
+
+    def _read(self) -> dict[str, Any]:
+        try:
+            return self._host.call()
+        # Each operation has its own policy for unreachable hosts. `Host.recheck` covers a host that answers later.
+        except AnsibleError as error:
+            return {"msg": error.message}
+
+    def _identify(self) -> dict[str, Any]:
+        inventory = inventory_of(self._variables)
+        answers = {host: variables_of(host, self._variables["hostvars"]).get("__site_identity", {}) for host in inventory.members}
+        answers |= {answer["item"]: answer for answer in self._variables["__site_excluded"].get("results", [])}
+        unchecked = [host for host, answer in answers.items() if "record" not in answer]
+        found = {host: record for host, answer in answers.items() if host not in unchecked and (record := parsed(answer))}
+        stored = self._host.identify(inventory, found)
+        record = inventory.described_in(stored or new_record())
+        return {
+            "id": record.id if stored or self._variables.get("__site_assigns_id") else "",
+            "record": asdict(replace(record, provisional=record.provisional and bool(unchecked), names=[])),
+            "unchecked": unchecked,
+            "names": sorted(set(inventory.members).union(*(one.names for one in found.values() if isinstance(one, Record)))),
+        }
+
+    def _inspect(self) -> dict[str, Any]:
+        script = f'for path in {TRACES}; do [ ! -e "$path" ] || echo deployed; done; head -c 4096 "$0" | sed "s/^/marker=/"'
+        lines = remote_shell.run(self, shlex.join(["sh", "-c", script, self._host.marker]))["stdout_lines"]
+        id_, *names = [line.removeprefix("marker=") for line in lines if line.startswith("marker=")] or [""]
+        deployment, name = deployment_of(self._variables), self._host.name
+        if deployment and id_ in deployment.ids:
+            # A second name for a current member, or a clone of its disk, has the ID too.
+            if set(names) & set(self._variables["__site_deployment"]["names"]):
+                return {"belongs": False}
+            if name in names:
+                return {"belongs": True}
+            self._report(f"has this deployment's ID under another name ({shown(names)})")
+        elif "deployed" in lines and not id_:
+            self._report("has files of Celery Platform, but no deployment ID")
+        return {"belongs": False}
+
+    def _report(self, finding: str) -> None:
+        self._display.warning(
+            f"{self._host.name} is outside this deployment's groups and {finding}, so it is left alone. If it has left this deployment, "
+            "add it to the group celery_platform and deploy, which removes its services."
+        )
+
+    def _claim(self) -> dict[str, Any]:
+        if set(requested_playbooks()) <= run_state.CHECKS:
+            return {}
+        deployment = deployment_of(self._variables)
+        if not deployment or self._host.name not in self._variables["groups"].get("celery_platform", []):
+            return self._claim_for_role()
+        if self._host.name not in deployment.members:
+            return {}
+        before = parsed({"record": {}} | self._variables["__site_identity"])
+        # A rotation may have changed the passwords since the run began.
+        return self._store(inventory_of(self._variables).described_in(deployment), before)
+
+    def _claim_for_role(self) -> dict[str, Any]:
+        """Check and claim the host of a role that runs without playbooks/_identity.yml."""
+        inventory, before = inventory_of(self._variables, partial=True), parsed(self._host.call())
+        record = self._host.identify(inventory, {self._host.name: before} if before else {})
+        if record and not record.provisional:
+            return {}
+        # The run's random ID gives all its hosts the same deployment ID.
+        record = record or replace(new_record(lock_keeper.record_of_run(self._variables, {})["id"]), members=[self._host.name])
+        return self._store(inventory.described_in(record), before)
+
+    def _store(self, record: Record, before: Record | str | None) -> dict[str, Any]:
+        record = replace(record, names=list(self._host.setting("site_machine_names")))
+        is_new = not isinstance(before, Record) or before.id != record.id
+        if record != before and not self._task.check_mode:
+            replaces = None if self._host.name in self._host.moved_hosts() else record.ids
+            if error := self._host.call(record=asdict(record), replaces=replaces).get("error"):
+                raise AnsibleActionFail(f"Cannot store the deployment ID in {shown([error])}.")
+        return {"changed": is_new}

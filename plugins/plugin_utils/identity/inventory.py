@@ -1,0 +1,104 @@
+"""Compares a run's inventory with the inventory in a deployment's record.
+
+The ID is not stored in the inventory, where a copy would inherit it. So an inventory proves its claim to an ID by its location, its
+vault and its hosts. Any one of these can change between two runs.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+
+from ...module_utils.deployment_record import Record
+from ..inventory_sources import files_of, groups_of, is_dynamic
+
+
+def repository_of(sources: Sequence[Path], project: Path) -> Path:
+    """Return the directory relative to which the sources have the same paths on every controller."""
+    directories = [source if source.is_dir() else source.parent for source in sources]
+    repositories = (parent for directory in directories for parent in (directory, *directory.parents) if (parent / ".git").exists())
+    in_project = not directories or any(directory.is_relative_to(project) for directory in directories)
+    return next(repositories, project if in_project else directories[0].parent)
+
+
+def _files(source: Path) -> list[Path]:
+    """Return a source's inventory files. After a rename in Git, the old directory can remain with ignored files."""
+    return [path for path in files_of(source) if path.name != "lab.yml"]
+
+
+def _unmatched(sources: Iterable[Path], others: Sequence[Path]) -> list[Path]:
+    """Return the sources that are not among the others. A directory matches the files in it."""
+    return [source for source in sources if not any(source in (other, other.parent) or source.parent == other for other in others)]
+
+
+@dataclass(frozen=True)
+class Inventory:
+    """The properties of a run's inventory that identify it."""
+
+    repository: Path
+    sources: Sequence[Path]
+    members: Sequence[str]
+    applications: Sequence[str]
+    passwords: Mapping[str, str] = field(repr=False)
+    #: A role in a user's play cannot know the members, so `members` has all hosts of the inventory.
+    partial: bool = False
+
+    def _checksums(self, salt: str) -> dict[str, str]:
+        # Two bytes distinguish vaults, but cannot confirm a guessed password.
+        return {
+            name: hashlib.pbkdf2_hmac("sha256", password.encode(), f"{salt} {name}".encode(), 10_000, 2).hex()
+            for name, password in self.passwords.items()
+        }
+
+    def _has_vault(self, record: Record) -> bool:
+        matches = [record.vault[name] == checksum for name, checksum in self._checksums(record.id).items() if name in record.vault]
+        return any(matches) or not matches
+
+    def _replaced_sources(self, record: Record) -> list[Path]:
+        """Return the recorded sources that this run has replaced. Only adding or only omitting sources replaces none."""
+        recorded = [self.repository / source for source in record.sources]
+        return _unmatched(recorded, self.sources) if _unmatched(self.sources, recorded) else []
+
+    def _is_copy(self, record: Record) -> bool:
+        replaced = self._replaced_sources(record)
+        files = [file for source in replaced if source.is_relative_to(self.repository) for file in _files(source)]
+        # One of several sources may hold only an operator's connection settings.
+        return any(len(replaced) == len(record.sources) or groups_of(file) or is_dynamic(file) for file in files)
+
+    def _is_dynamic(self) -> bool:
+        return any(is_dynamic(file) for source in self.sources for file in _files(source))
+
+    def mismatch(self, record: Record) -> str:
+        """Return why the record belongs to another inventory; '' if it belongs to this inventory."""
+        if self._is_copy(record):
+            return "That inventory still exists beside this inventory"
+        same_vault = self._has_vault(record)
+        same_hosts = set(record.members) <= set(self.members)
+        if not same_vault:
+            # Many repositories have an inventory at the same path, so the rest must match exactly.
+            same_hosts &= self.partial or record.provisional or set(record.members) == set(self.members)
+        same_applications = not (self.applications and record.applications) or set(self.applications) & set(record.applications)
+        same = {"location": not self._replaced_sources(record), "passwords": same_vault, "hosts": same_hosts}
+        differences = [name for name, matches in (same | {"applications": same_vault or same_applications}).items() if not matches]
+        return f"This inventory differs in its {' and '.join(differences)}" if len(differences) > 1 else ""
+
+    def succeeds(self, record: Record) -> bool:
+        """Return whether this inventory deployed a record's hosts, although it may now have none of them."""
+        if self.mismatch(record):
+            return False
+        # One script or plugin can serve several environments, so its location proves nothing.
+        return not self._is_dynamic() or (self._has_vault(record) and set(record.members) == set(self.members))
+
+    def described_in(self, record: Record) -> Record:
+        """Return the record, updated with this inventory."""
+        sources = [str(path.relative_to(self.repository) if path.is_relative_to(self.repository) else path) for path in self.sources]
+        return replace(
+            record,
+            # A second inventory of a deployment must not lock out the first.
+            sources=record.sources if self._is_copy(record) else sorted(sources),
+            members=record.members if self.partial else sorted(self.members),
+            applications=sorted(self.applications),
+            vault=self._checksums(record.id),
+        )
