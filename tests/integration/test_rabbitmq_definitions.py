@@ -171,7 +171,7 @@ def test_what_it_defines_is_what_the_runtime_declares(define: Define, control: C
     ours, declared = definitions(control, "shop"), definitions(control, "declared")
     assert sorted(map(str, ours["queues"])) == sorted(map(str, declared["queues"]))
     # Beyond the last delay, and where tasks are sent to, it has exchanges of its own.
-    apart = ("tasks:", "broadcast:tasks", "celery_delayed_delivery", "celery_delayed_27", *queues, "dead-letters")
+    apart = ("tasks:", "broadcast:tasks", "celeryev:periodic", "celery_delayed_delivery", "celery_delayed_27", *queues, "dead-letters")
     for kind, name in (("exchanges", "name"), ("bindings", "source")):
         same = [[str(item) for item in items[kind] if not item[name].startswith(apart)] for items in (ours, declared)]
         assert len(same[0]) > 27

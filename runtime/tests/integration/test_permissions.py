@@ -46,6 +46,8 @@ STEPS = [
     on_both("queues", "2 dead letters"),
     on_both("limits", "0/1"),
     on_both("pause default --reason=test", "Confirmed by celery@"),
+    on_both("describe pauses", '["default"]'),
+    on_both("describe code", "works"),
     on_both("resume default", "is resumed"),
     on_both("round-trip", "default: "),
     on_both("stream --seconds=1 --rate=2", '"worker": "celery@'),
