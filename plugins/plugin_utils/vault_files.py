@@ -55,9 +55,10 @@ def sharers(vault: Path, environment: Environment, sources: Sequence[Path]) -> l
     found = []
     if directory == environment.directory and entity != environment.name:
         found += [file for file in environment.siblings if entity in ("all", *GROUPS, *dict(_groups(file)))]
-    neighbours = [other for other in _neighbours(environment) if other not in map(_directory, sources)]
+    used = set(map(_directory, sources))
+    neighbours = [other for other in _neighbours(environment) if other not in used]
     # A source such as `-i common` is probably passed with each environment that has no vault of its own.
-    if directory in map(_directory, sources) and not vault.is_relative_to(environment.directory) and environment.name not in vault.parts:
+    if directory in used and not vault.is_relative_to(environment.directory) and environment.name not in vault.parts:
         found += [*environment.siblings, *(other for other in neighbours if not any(other.glob("group_vars/*/vault.y*ml")))]
     found += [other for other in neighbours if vault.resolve() in map(Path.resolve, _variable_files(other))]
     for file in environment.siblings:
@@ -123,5 +124,5 @@ def _neighbours(environment: Environment) -> Iterator[Path]:
     for top, below in ((own.parent, ""), (own.parent.parent, own.name)):
         for other in (child / below for child in (top.iterdir() if os.access(top, os.R_OK) else ())):
             is_other = os.path.isdir(other) and other.resolve() != own.resolve()
-            if is_other and any(is_dynamic(file) or groups_of(file) for file in files_of(other)):
+            if is_other and any(groups_of(file) or (is_dynamic(file) and os.path.isdir(other / "group_vars")) for file in files_of(other)):
                 yield other

@@ -237,3 +237,9 @@ def test_settings_record_covers_settings_but_no_secrets(project: Path) -> None:
     released = {"packages_proxy": hashlib.sha256(b'"http://apt:a@x:3128"').hexdigest()[:16]}
     assert digests("a", "x", released).items() >= released.items()
     assert digests("a", "x", released).keys() == record.keys() - {"the salt"}
+
+
+def test_separate_source_for_the_vault_is_not_mistaken_for_a_shared_vault(project: Path) -> None:
+    write(project, {"shop/hosts.yml": hosts("shop"), "private/hosts": "bastion\n", "private/group_vars/all/vault.yml": VAULT})
+    write(project, {"scripts/build": "#!/bin/sh\n"})
+    assert act("_find_vault", variables_of(project / "shop", project / "private"), passwords=[OLD], keys=[], names=["*"])["names"]
