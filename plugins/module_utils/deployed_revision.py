@@ -73,7 +73,9 @@ class Revision:
         addresses = {(node.hostname, node.port or (26379 if node.scheme == "sentinel" else 6379)) for node in nodes}
         if any((server.hostname, server.port) in addresses for server in (urlsplit(f"//{name}") for name in own["endpoints"])):
             return files | {"ca": own["ca_file"]}
-        ca = None if own["exclusive"] and files["ca"] == own["ca_file"] else files["ca"]
+        if not own["exclusive"]:
+            return files | {"system": True}
+        ca = None if files["ca"] == own["ca_file"] else files["ca"]
         return {"ca": ca, "certificate": None, "key": None, "system": True}
 
     def credential(self, name: str) -> str:

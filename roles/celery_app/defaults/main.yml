@@ -67,8 +67,6 @@ celery_app_sentinel_user: ""
 # CA bundle on the hosts for a managed broker or result backend. By default, the system's CAs verify these servers. The inventory's own
 # servers are always verified against pki_ca_file alone. Connections to external Sentinels use TLS if this is not empty.
 celery_app_tls_ca_file: "{{ pki_ca_file if site_app_uses_own else '' }}"
-# Further addresses (host:port) of the inventory's own brokers, such as a DNS alias or a load balancer in a custom URL.
-celery_app_tls_own_servers: []
 # All queues: a name, or {name, priority}. A task sent to any other is an error for its sender.
 celery_app_queues: [default]
 # Queue of the tasks that have no route. This and what follows with no value: the application's own, or else the runtime

@@ -180,13 +180,6 @@ argument_specs:
           Path on the hosts of the CA bundle for a managed broker or result backend. By default, the system CAs verify these servers. The
           inventory's own servers are always verified against C(pki_ca_file) alone.
         type: str
-      celery_app_tls_own_servers:
-        description: >-
-          Further addresses, as C(host:port), that are verified against C(pki_ca_file) alone and receive the client certificate. List a DNS
-          alias or a load balancer through which a custom URL reaches the inventory's own broker.
-        type: list
-        elements: str
-        default: []
       celery_app_queues:
         description: >-
           All queues of the application. Each entry is a name, or {name, priority} to give the queue's tasks a default priority. Sending a

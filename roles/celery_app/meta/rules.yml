@@ -184,11 +184,6 @@ rules:
   - variable: redis_tls
     that: redis_tls or not site_app_uses_own_sentinel or not __celery_app_tls
     allowed: true while the application's other broker uses TLS (rabbitmq_tls), because one TLS setting applies to all its connections
-  - variable: celery_app_tls_own_servers
-    that: celery_app_tls_own_servers | reject('match', '([A-Za-z0-9._-]+|[\[][0-9A-Fa-f:.]+[]]):[0-9]{1,5}$') | length == 0
-      and celery_app_tls_own_servers | map('split', ':') | map('last') | map('int') | select('gt', 65535) | length == 0
-    found: celery_app_tls_own_servers
-    allowed: addresses as host:port, such as mq.example.net:5671, with IPv6 addresses in brackets
   - variable: celery_app_user
     that: celery_app_user is match('^[a-z_][a-z0-9_-]{0,31}$')
     allowed: a name of at most 32 lower-case letters, digits, _ and -

@@ -4,7 +4,9 @@ __celery_monitor_uses_sentinel: "{{ celery_monitor_broker_url.startswith('sentin
 __celery_monitor_tls: "{{ celery_monitor_broker_url is match('(rediss|amqps)://') or (__celery_monitor_uses_sentinel
   and (redis_tls or not site_app_uses_own_sentinel)) }}"
 __celery_monitor_has_certificate: "{{ __celery_monitor_tls and site_app_has_certificate and (celery_app_broker_url in site_app_own_urls
-  or site_app_own_servers.endpoints | map('regex_replace', ':[0-9]+$', '') | select('in', celery_monitor_broker_url) | length > 0) }}"
+  or __celery_monitor_own_servers | length > 0 or ('pki' in group_names and not pki_private_ca)) }}"
+__celery_monitor_own_servers: "{{ site_app_own_servers.endpoints | map('regex_replace', ':[0-9]+$', '')
+  | select('in', celery_monitor_broker_url) }}"
 # The runtime package's settings by name, as those of celery_app: monitor.env, and what the preflight judges.
 __celery_monitor_runtime_settings:
   application: celery_platform.monitor:bare

@@ -38,7 +38,7 @@ class Network:
             authority = Authority(name)
             (folder / f"{file}.crt").write_bytes(authority.certificate)
             names = ["127.0.0.1", "rabbitmq.internal"] if name != "provider" else ["127.0.0.1"]
-            (folder / f"{name}.pem").write_bytes(b"".join(authority.issue(names)))
+            (folder / f"{name}.pem").write_bytes(b"".join(authority.issue([*names, "127.0.0.2"])))
         for file in ("client.crt", "client.key", "host.crt", "host.key"):
             (folder / file).symlink_to("own.pem")
         subprocess.run(["openssl", "rehash", self._system_store()], check=True)
@@ -50,17 +50,20 @@ class Network:
         (self.folder / "system/public.crt").symlink_to("../public.crt")
         return self.folder / "system"
 
-    def deploy(self, template=APP, **variables):
+    def deploy(self, template=APP, rabbitmq=("one",), **variables):
         """Load the settings from a role's environment file."""
         common = {"pki_directory": str(self.folder), "redis_port": self.redis, "rabbitmq_port": self.rabbitmq}
         common |= {"redis_tls": True, "rabbitmq_tls": True}
-        groups = preflight.ONE_HOST | {"rabbitmq": ["one"], "pki": ["one"]}
+        groups = preflight.ONE_HOST | {"rabbitmq": rabbitmq, "pki": ["one"]}
         text = preflight.site(self.folder / "inventory", groups, **common | variables).render(f"{template}.env.j2")
         (self.folder / "celery.env").write_text(text)
         for name, value in Revision(self.folder)._variables().items():
             if "CELERY_PLATFORM_" in name:
                 self.monkeypatch.setenv(name, value)
         return load_settings()
+
+    def address(self, port):
+        return "127.0.0.2" if port == self.managed else "127.0.0.1"
 
     def outcomes(self, port, connect):
         """Return how a client treats a server on this port with a certificate from `own`, `public` and `provider`."""
@@ -70,7 +73,7 @@ class Network:
             context.load_cert_chain(self.folder / f"{name}.pem")
             context.verify_mode = ssl.CERT_OPTIONAL
             with ThreadPoolExecutor() as pool:
-                handshake = pool.submit(accept, socket.create_server(("127.0.0.1", port)), context)
+                handshake = pool.submit(accept, socket.create_server((self.address(port), port)), context)
                 with suppress(OSError, OperationalError, RedisError):
                     connect()
                 found.append(handshake.result())
@@ -110,7 +113,7 @@ def store(settings):
 
 @pytest.mark.parametrize("template", [APP, PRODUCER, MONITOR])
 def test_managed_rabbitmq_with_own_redis(network, template):
-    settings = network.deploy(template, celery_app_broker_url=f"amqps://shop@127.0.0.1:{network.managed}/shop")
+    settings = network.deploy(template, celery_app_broker_url=f"amqps://shop@127.0.0.2:{network.managed}/shop")
     assert network.outcomes(network.managed, broker(application(settings))) == PUBLIC_ONLY
     if template != MONITOR:
         assert network.outcomes(network.redis, store(settings)) == OWN_ONLY
@@ -118,14 +121,14 @@ def test_managed_rabbitmq_with_own_redis(network, template):
 
 @pytest.mark.parametrize("template", [APP, PRODUCER, MONITOR])
 def test_own_rabbitmq_with_managed_redis(network, template):
-    settings = network.deploy(template, celery_broker="rabbitmq", celery_app_result_backend=f"rediss://127.0.0.1:{network.managed}/0")
+    settings = network.deploy(template, celery_broker="rabbitmq", celery_app_result_backend=f"rediss://127.0.0.2:{network.managed}/0")
     assert network.outcomes(network.rabbitmq, broker(application(settings))) == OWN_ONLY
     if template != MONITOR:
         assert network.outcomes(network.managed, store(settings)) == PUBLIC_ONLY
 
 
 def test_provider_ca_applies_only_to_the_managed_server_also_in_ansible_modules(network):
-    managed = f"rediss://127.0.0.1:{network.managed}/0"
+    managed = f"rediss://127.0.0.2:{network.managed}/0"
     settings = network.deploy(celery_app_result_backend=managed, celery_app_tls_ca_file=str(network.folder / "provider.crt"))
     revision = Revision(network.folder)
     for connect in (store(settings), lambda: connect_as_application(revision, "result_backend")("PING")):
@@ -135,29 +138,29 @@ def test_provider_ca_applies_only_to_the_managed_server_also_in_ansible_modules(
 
 
 def test_company_ca_also_verifies_managed_servers(network):
-    settings = network.deploy(pki_private_ca=False, celery_app_broker_url=f"amqps://127.0.0.1:{network.managed}/shop")
+    settings = network.deploy(rabbitmq=(), pki_private_ca=False, celery_app_broker_url=f"amqps://127.0.0.2:{network.managed}/shop")
     assert network.outcomes(network.managed, broker(application(settings))) == [ANONYMOUS, ANONYMOUS, REJECTED]
 
 
-def test_listed_alias_counts_as_an_own_server(network):
-    alias = f"127.0.0.1:{network.managed}"
-    settings = network.deploy(celery_app_broker_url=f"amqps://{alias}/shop", celery_app_tls_own_servers=[alias])
+@pytest.mark.parametrize("variables", [{"pki_addresses": ["127.0.0.2"]}, {"pki_private_ca": False}], ids=["private CA", "company CA"])
+def test_load_balancer_counts_as_an_own_server(network, variables):
+    settings = network.deploy(celery_app_broker_url=f"amqps://127.0.0.2:{network.managed}/shop", **variables)
     assert network.outcomes(network.managed, broker(application(settings))) == OWN_ONLY
 
 
-@pytest.mark.parametrize(("alias", "problems"), [("[::1]:5671", 0), ("mq.example.net", 1), ("mq:70000", 1)])
-def test_alias_needs_a_valid_port(tmp_path, alias, problems):
-    assert len(preflight.site(tmp_path, celery_app_tls_own_servers=[alias]).judge()) == problems
+def test_redis_alias_receives_a_company_certificate(network):
+    settings = network.deploy(pki_private_ca=False, celery_app_result_backend=f"rediss://127.0.0.2:{network.managed}/0")
+    assert network.outcomes(network.managed, store(settings))[0] == IDENTIFIED
 
 
 def test_source_of_a_move_has_its_own_trust(network):
     settings = network.deploy(redis_tls=False)
     for port, expected in ((network.rabbitmq, OWN_ONLY), (network.managed, PUBLIC_ONLY)):
-        assert network.outcomes(port, broker(source_app(settings, f"amqps://127.0.0.1:{port}/shop", "any")[0])) == expected
+        assert network.outcomes(port, broker(source_app(settings, f"amqps://{network.address(port)}:{port}/shop", "any")[0])) == expected
 
 
 def test_host_without_certificates_can_use_a_managed_broker(network):
-    url = f"amqps://127.0.0.1:{network.managed}/shop"
+    url = f"amqps://127.0.0.2:{network.managed}/shop"
     settings = network.deploy(redis_tls=False, rabbitmq_tls=False, pki_directory="/nonexistent", celery_app_broker_url=url)
     assert network.outcomes(network.managed, broker(application(settings))) == PUBLIC_ONLY
 

@@ -149,14 +149,17 @@ __site_app_own_tls: "{{ [celery_app_broker_url, celery_app_result_backend] | sel
 # A broker move also connects to the deployment's other broker.
 __site_app_other_tls: "{{ site_app_uses_own and 'pki' in group_names
   and ((redis_endpoints | length > 0 and redis_tls) or (rabbitmq_endpoints | length > 0 and rabbitmq_tls)) }}"
-site_app_has_certificate: "{{ __site_app_own_tls or __site_app_other_tls or celery_app_tls_own_servers | length > 0 }}"
+site_app_has_certificate: "{{ __site_app_own_tls or __site_app_other_tls }}"
 __site_app_exclusive_ca: "{{ site_app_uses_own and pki_private_ca }}"
 # A host that connects only to other servers with TLS may not have the private CA's file.
 site_app_other_ca_file: "{{ '' if __site_app_exclusive_ca and celery_app_tls_ca_file == pki_ca_file else celery_app_tls_ca_file }}"
+__site_app_aliases: "{{ __site_app_custom_urls | celery_platform.stack._broker_aliases(groups, hostvars,
+  not pki_private_ca and celery_app_tls_ca_file == pki_ca_file) }}"
+__site_app_custom_urls: "{{ [celery_app_broker_url, celery_app_result_backend] | select | reject('in', site_app_own_urls) }}"
 # The runtime chooses the CAs and the client certificate of each URL from this (settings/own_servers.py).
 site_app_own_servers:
   endpoints: "{{ (__celery_app_redis_hosts + __celery_app_rabbitmq_hosts + (redis_sentinel_endpoints or redis_endpoints)
-    + rabbitmq_endpoints + celery_app_tls_own_servers) | unique | sort }}"
+    + rabbitmq_endpoints + __site_app_aliases) | unique | sort }}"
   ca_file: "{{ pki_ca_file }}"
   cert_file: "{{ pki_client_certificate_file }}"
   exclusive: "{{ __site_app_exclusive_ca }}"

@@ -35,7 +35,8 @@ def trust_for(settings: Settings, url: str) -> Trust:
     # All nodes of a URL share their options, so a single match selects the stricter verification.
     if any(node.address in addresses for node in parse_nodes(url)):
         return trust._replace(ca_file=own.ca_file, server_name=own.rabbitmq_name or None)
-    if trust.cert_file == own.cert_file:
+    # A company's certificate for the deployment's Redis may have names that the inventory does not list.
+    if trust.cert_file == own.cert_file and (own.exclusive or url.startswith("amqp")):
         trust = trust._replace(cert_file=None, key_file=None)
     if trust.server_name == own.rabbitmq_name:
         trust = trust._replace(server_name=None)
