@@ -108,6 +108,7 @@
   import_playbook: ../preflight.yml
   vars:
     __lock_wanted: false
+    __site_claims_hosts: "{{ __migrate_confirmed }}"
   when: __migrate_is_new
 
 - name: Check the old deployment

@@ -51,7 +51,7 @@ class ActionModule(ActionBase):
                 return result | dict(answer)
             result[name] = {key: value for key, value in answer.items() if key != "invocation"} if isinstance(answer, Mapping) else answer
         if "firewall" in self._task.args["roles"]:
-            result["ansible_facts"] = {"celery_platform_connection": self._ssh_connection()}
+            result["ansible_facts"] = {"__firewall_session": self._ssh_connection()}
         return result | {"changed": False, "unmade": unmade, "roles": list(self._task.args["roles"])}
 
     def _ssh_connection(self) -> dict[str, Any]:

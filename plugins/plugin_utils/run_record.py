@@ -15,6 +15,7 @@ from typing import Any
 from ansible import context
 
 from ..module_utils.audit_log import Record, cleaned
+from . import inventory_layout
 from .commands import TARGETS
 from .paths import PLAYBOOKS, ROOT, project_directory
 from .scope import contents, requested_playbooks
@@ -127,7 +128,7 @@ def has_died(name: str) -> bool:
 
 def describe(pid: int, variables: Mapping[str, Any]) -> Record:
     """Return a new record for the ansible-playbook process `pid`. `variables` are those of a task."""
-    options, inventory = context.CLIARGS, variables.get("inventory_dir")
+    options, inventory = context.CLIARGS, inventory_layout.environment(variables).directory
     tags = [tag for tag in sorted(options.get("tags") or ()) if tag != "all"]
     record = {
         "id": os.urandom(8).hex(),
@@ -143,7 +144,7 @@ def describe(pid: int, variables: Mapping[str, Any]) -> Record:
     # AWX may copy a project without its Git directory.
     if commit := _awx(variables, "project_revision"):
         return cleaned(record | {"revision": commit})
-    return cleaned(record | revision(*([Path(inventory)] if inventory else []), project_directory()))
+    return cleaned(record | revision(inventory, project_directory()))
 
 
 def holder(record: Mapping[str, Any]) -> str:

@@ -42,7 +42,7 @@ rules:
       from which Ansible connects to {{ inventory_hostname }}
   - variable: firewall_ssh_sources
     that: >-
-      firewall_state == 'absent' or not ansible_facts.celery_platform_connection.unknown | default(false)
+      firewall_state == 'absent' or not ansible_facts['__firewall_session'].unknown | default(false)
       or ('everywhere' in firewall_ssh_sources and hostvars[inventory_hostname].ansible_port is defined)
     problem: cannot be checked, because the SSH session on {{ inventory_hostname }} has no SSH_CONNECTION variable
     allowed: a login that keeps SSH_CONNECTION. Otherwise use [everywhere], and set ansible_port to the port on which sshd listens

@@ -6,7 +6,7 @@ __firewall_unit: nftables-celery.service
 __firewall_unit_file: "/etc/systemd/system/{{ __firewall_unit }}"
 
 # Client's address, its port, own address, own port; none where the connection is not by ssh.
-__firewall_connection: "{{ ansible_facts.celery_platform_connection.fields | default([]) }}"
+__firewall_connection: "{{ ansible_facts['__firewall_session'].fields | default([]) }}"
 __firewall_ssh:
   - name: ssh
     port: "{{ __firewall_connection[3] | default(ansible_port | default(22)) }}"
