@@ -31,6 +31,7 @@ nav:
       - docs/existing-hosts.md
       - docs/managed-brokers.md
       - docs/operations.md
+      - docs/environments.md
       - docs/ci.md
       - docs/on-call.md
       - docs/upgrading.md
