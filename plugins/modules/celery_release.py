@@ -192,6 +192,7 @@ from packaging.version import Version
 
 from ..module_utils import lock_file, wheels
 from ..module_utils.build_system import builders, is_no_package, pyproject
+from ..module_utils.generated import create_ignored
 from ..module_utils.logins import variables_of_git, without_repository_logins
 from ..module_utils.private_environment import take_environment
 from ..module_utils.required_python import required_python
@@ -529,7 +530,7 @@ def main() -> None:
     more |= {"repository": {"type": "str", "default": "", "no_log": True}, "version": {"type": "str", "default": "HEAD"}}
     module = AnsibleModule(argument_spec=paths | lists | more, supports_check_mode=True)
     dest = Path(os.path.abspath(module.params["dest"]))
-    dest.mkdir(parents=True, exist_ok=True)
+    create_ignored(dest, mode=0o755)
     # Runs for other environments have the same checkout, of another version, and write the same archives.
     with (dest / ".packing").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)

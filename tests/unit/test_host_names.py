@@ -55,7 +55,13 @@ def test_hosts_of_several_inventories_have_one_ca(tmp_path: Path) -> None:
     Site(tmp_path / "web", {"celery_worker": ["two"], "pki": ["two"]}, {})
     here.inventory.parse_source(str(tmp_path / "web"))
     here.inventory.reconcile_inventory()
+    here.inventory.groups["all"].set_variable("ansible_inventory_sources", [f"{tmp_path}/data", f"{tmp_path}/web"])
 
+    assert here.value("pki_ca_directory", "one") == here.value("pki_ca_directory", "two")
+
+    # Earlier versions created the CA beside the first source.
+    (tmp_path / "data/pki").mkdir()
+    (tmp_path / "data/pki/ca.crt").touch()
     assert [here.value("pki_ca_directory", host) for host in ("one", "two")] == [f"{tmp_path}/data/pki"] * 2
 
 
