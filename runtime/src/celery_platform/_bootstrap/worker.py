@@ -18,6 +18,7 @@ from celery_platform._execution import (
     dispatched,
     exits,
     gevent_pool,
+    interruptions,
     keepalive,
     pausing,
     prefork,
@@ -86,6 +87,7 @@ def _install_execution(app: Celery, settings: Settings) -> None:
     timers.install(app, settings)
     batching.install(app, settings)
     pausing.install(app, settings)
+    interruptions.install(app, settings)
     time_limits.install(app, settings)
     # After time_limits, because it asks systemd for as much time to stop as the worker's final limit.
     watchdog.install(app, settings)

@@ -59,7 +59,8 @@ def paused_queues(consumer: Consumer) -> set[str]:
     return set(getattr(consumer.task_consumer, "suspended", ()))
 
 
-def _queue_of(message: Message) -> str:
+def queue_of(message: Message) -> str:
+    """Return the name of the queue that delivered a message."""
     delivery = message.delivery_info or {}
     return queue_by_tag.get(str(delivery.get("consumer_tag"))) or str(delivery.get("routing_key"))
 
@@ -97,7 +98,7 @@ class SuspendableConsumer(extensions.Wrapper):
             # A task has blocked the event loop, which reads this message before it runs the overdue poll.
             self.suspended |= self.pausing.read()
         # RabbitMQ also delivers until it has processed the cancellation.
-        if self.suspended and (queue := _queue_of(raw)) in self.suspended:
+        if self.suspended and (queue := queue_of(raw)) in self.suspended:
             return prefetched.give_back(self.pausing.sender, queue, [self.channel.message_to_python(raw)])
         return super()._receive_callback(raw)
 
@@ -197,4 +198,4 @@ class Pausing(bootsteps.StartStopStep):
 
 def _is_from(channel: Any, queue: str, message: Message) -> bool:
     # The broker has requeued the messages of a previous connection.
-    return message.channel is channel and _queue_of(message) == queue
+    return message.channel is channel and queue_of(message) == queue

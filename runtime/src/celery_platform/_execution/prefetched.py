@@ -59,6 +59,18 @@ def withdraw(consumer: Consumer, selects: Callable[[Message], bool]) -> list[Mes
     return [request.message for request in requests]
 
 
+def withdraw_buffered(consumer: Consumer) -> list[Message]:
+    """Make the prefork pool forget the tasks that it has not sent to a process. Return their messages."""
+    jobs = {request: request._apply_result() for request in tuple(state.reserved_requests) if request._apply_result}
+    requests = [request for request, job in jobs.items() if getattr(job, "_write_to", True) is None]
+    if not (requests and consumer.pool.flush):
+        return []
+    consumer.pool.flush()
+    for request in requests:
+        state.task_ready(request)
+    return [request.message for request in requests if not request.acknowledged]
+
+
 def _cancel(request: Request) -> bool:
     """Prevent a reserved task from starting. Return False if it is too late."""
     if request._apply_result is not None or request in state.active_requests:

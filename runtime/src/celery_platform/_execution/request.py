@@ -175,7 +175,7 @@ class CountedRequest(Request):
         if self.runs >= self.consumer.max_runs:
             self._give_up_if_lost()
         else:
-            self._republish()
+            self._republish(keep_place=True)
         return False
 
     def on_accepted(self, pid: int, time_accepted: float) -> None:
@@ -285,11 +285,16 @@ class CountedRequest(Request):
         elif self.is_broadcast or self.runs >= self.consumer.max_runs:
             self._give_up(self.failure.exception)
         else:
-            self._republish()
+            self._republish(keep_place=self.failure.reason == WORKER_LOST)
 
-    def _republish(self) -> None:
+    def _republish(self, keep_place: bool = False) -> None:
+        """Replace the message with a copy that records its runs. Only the atomic Redis transport can put it ahead of the backlog."""
         self.settling = True
         copy = self.consumer.original(self.message).counted(self.runs)
+        requeue = getattr(getattr(self.message.channel, "qos", None), "requeue_counted", None) if keep_place else None
+        if requeue and requeue(self.message.delivery_tag, {name: copy.headers[name] for name in (RUNS_HEADER, SINCE_HEADER)}):
+            super().acknowledge()
+            return
         self.consumer.send(copy, 0, super().acknowledge, self._on_republish_refused)
 
     def _on_republish_refused(self, error: Exception) -> None:

@@ -128,7 +128,7 @@ class Settings:
     max_runs: Count = 3
     """Maximum number of times that a task runs if it kills its worker process every time.
 
-    RabbitMQ also counts a prefetched task that a stopping worker returns. If you set this to 1, leave `prefetch_multiplier` at 1.
+    A prefetched task is also counted if its worker dies or loses its RabbitMQ connection, but not if the worker stops gracefully.
     """
     prefetch_multiplier: Count = 1
     """Number of tasks that a worker prefetches for each of its processes."""

@@ -3,21 +3,19 @@
 from __future__ import annotations
 
 import sys
-from collections.abc import Container
+from collections.abc import Container, Mapping
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from kombu.transport import redis, virtual
 from kombu.utils.encoding import bytes_to_str
 from kombu.utils.json import dumps, loads
+from redis import Redis, RedisError
 
 from celery_platform._brokers.redis.keys import RECORD_ROUTE, wake_key
 from celery_platform._brokers.redis.lua import RESTORE, pieces
 from celery_platform._brokers.redis.message import unreadable_payload
 from celery_platform._core.messages import MALFORMED_ERRORS
-
-if TYPE_CHECKING:
-    from redis import Redis
 
 
 class QoS(redis.QoS):
@@ -59,15 +57,33 @@ class QoS(redis.QoS):
             virtual.QoS.ack(self, tag)
         self.channel.leases.requeue(dict.fromkeys(ordered, False))
 
+    def requeue_counted(self, tag: str, counts: Mapping[str, object]) -> bool:
+        """Return a message to the front of its queue, with the headers `counts` in place of its redelivery mark.
+
+        This is atomic, and works while Redis is full. Return whether it succeeded; the caller must then acknowledge the delivery.
+        """
+        client = self.channel.leases.client
+        try:
+            record = client.hget(self.unacked_key, tag)
+            if not record:
+                return False
+            message, *route = loads(bytes_to_str(record))
+            message["headers"] = {**(message.get("headers") or {}), **counts}
+            for fields in (message["headers"], message["properties"]["delivery_info"]):
+                fields.pop("redelivered", None)
+            return self.requeue(tag, dumps([message, *route]).encode(), client, started=False)
+        except (RedisError, OSError, *MALFORMED_ERRORS):
+            return False
+
     def restore_unacked(self, client: Redis | None = None) -> None:
         """Requeue the channel's messages when it closes.
 
         Tasks that are still running, as after a lost connection, are not requeued. They are acknowledged when they finish.
         """
         self._flush()  # type: ignore[no-untyped-call]
-        running = _running()
+        running = _running(self._delivered)
         # _execution/request.py sets `started`. Without it, assume that the task has started.
-        idle = {tag: getattr(message, "started", True) for tag, message in self._delivered.items() if tag not in running}
+        idle = {tag: getattr(message, "started", True) for tag, message in reversed(self._delivered.items()) if tag not in running}
         self._delivered.clear()
         self.channel.leases.requeue(idle)
 
@@ -79,8 +95,8 @@ class QoS(redis.QoS):
                 self.requeue(tag, record, client, leftmost, started)
             self.channel.leases.held.discard(tag)
 
-    def requeue(self, tag: str, record: bytes, client: Redis, leftmost: bool = False, started: bool = True) -> None:
-        """Requeue a message at the front or the back of its queues, if its record still exists.
+    def requeue(self, tag: str, record: bytes, client: Redis, leftmost: bool = False, started: bool = True) -> bool:
+        """Requeue a message at the front or the back of its queues, if its record still exists. Return whether it was requeued.
 
         It is marked as redelivered if its task may have started. The mark counts as an attempt during which the worker died.
         A message that is not JSON, and whose worker died before storing it as a dead letter, is requeued as an unreadable payload.
@@ -104,16 +120,18 @@ class QoS(redis.QoS):
         keys = [self.unacked_index_key, self.unacked_key]
         for queue in queues:
             keys += [channel._q_for_pri(queue, priority), wake_key(queue)]
-        RESTORE.run(client, [channel.global_keyprefix + key for key in keys], tag, int(leftmost), *pieces(dumps(message)))
+        return bool(RESTORE.run(client, [channel.global_keyprefix + key for key in keys], tag, int(leftmost), *pieces(dumps(message))))
 
     def restore_visible(self, *_: object, **options: object) -> None:
         """Do nothing. kombu redelivers expired messages here, but leases.py has taken that over."""
 
 
-def _running() -> set[str]:
+def _running(delivered: Mapping[str, object]) -> set[str]:
     """Return the tags of the messages whose tasks are running in this worker and will be acknowledged."""
     state = sys.modules.get("celery.worker.state")
     if state is None or not {state.should_stop, state.should_terminate} <= {None, False}:
         # This process is not a worker, or the worker is stopping and no longer waits for its tasks.
         return set()
-    return {request.message.delivery_tag for request in tuple(state.active_requests)}
+    # _execution/interruptions.py sets `in_pool`.
+    in_pool = {tag for tag, message in delivered.items() if getattr(message, "in_pool", False)}
+    return in_pool | {request.message.delivery_tag for request in tuple(state.active_requests)}
