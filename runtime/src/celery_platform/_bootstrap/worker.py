@@ -18,6 +18,7 @@ from celery_platform._execution import (
     dispatched,
     exits,
     gevent_pool,
+    holding,
     interruptions,
     keepalive,
     pausing,
@@ -93,6 +94,7 @@ def _install_execution(app: Celery, settings: Settings) -> None:
     watchdog.install(app, settings)
     compression.install(app, settings)
     consumer.install(app, settings)
+    holding.install(app, settings)
     exits.install(app, settings)
     # After exits, so that a circuit breaker counts SystemExit as the failure that it has become.
     protection.install(app, settings)

@@ -13,6 +13,7 @@ from celery.worker import state
 from celery.worker.request import Request
 from redis import RedisError
 
+from celery_platform._brokers.rabbitmq.alarms import no_wait
 from celery_platform._brokers.redis.qos import QoS
 from celery_platform._dead_letters.model import Original
 from celery_platform._dead_letters.store import Store
@@ -110,7 +111,8 @@ def give_back(store: Store, queue: str, messages: Sequence[Any]) -> None:
     for message in sorted(messages, key=lambda message: message.delivery_tag if isinstance(message.delivery_tag, int) else 0):
         if not refused and not message.delivery_info.get("redelivered"):
             try:
-                store.send(Original.of(message, queue))
+                with no_wait():
+                    store.send(Original.of(message, queue))
             except Exception as error:
                 logger.warning("Cannot republish the prefetched tasks of queue %s. Requeuing them as redelivered: %s", queue, error)
                 refused = True

@@ -31,6 +31,7 @@ from celery.worker.state import successful_requests, task_ready
 
 from celery_platform._brokers.broadcast import is_broadcast
 from celery_platform._brokers.errors import RepublishFailed
+from celery_platform._brokers.rabbitmq.alarms import Blocked, alarm
 from celery_platform._core.constants import KEEPS_RUN_COUNT
 from celery_platform._core.messages import BROKER_HISTORY, MALFORMED_ERRORS, validate_task
 from celery_platform._dead_letters.model import FAILED, REJECTED, RUNS_HEADER, SINCE_HEADER, TIME_LIMIT, WORKER_LOST
@@ -170,6 +171,10 @@ class CountedRequest(Request):
         if self.is_broadcast or not self.message.delivery_info.get("redelivered"):
             self.runs += 1
             return True
+        if alarm.is_active() and self._has_runs_left():
+            # The previous delivery and this one.
+            self.runs += 2
+            return True
         task_ready(self)
         self.runs += 1
         if self.runs >= self.consumer.max_runs:
@@ -177,6 +182,11 @@ class CountedRequest(Request):
         else:
             self._republish(keep_place=True)
         return False
+
+    def _has_runs_left(self) -> bool:
+        """Return whether a quorum queue's own count of deliveries allows another run. During an alarm, no counted copy can be published."""
+        deliveries = self.message.headers.get("x-delivery-count")
+        return isinstance(deliveries, int) and 0 < deliveries < self.consumer.max_runs - self.earlier_runs
 
     def on_accepted(self, pid: int, time_accepted: float) -> None:
         """Record that the task has started."""
@@ -232,6 +242,10 @@ class CountedRequest(Request):
 
     def on_failure(self, exc_info: ExceptionInfo, send_failed_event: bool = True, return_ok: bool = False) -> Any:
         """Record the failure, which is stored when the message is acknowledged or rejected."""
+        error = exc_info.exception.exc if isinstance(exc_info.exception, ExceptionWithTraceback) else exc_info.exception
+        if isinstance(error, Reject) and isinstance(error.reason, Blocked):
+            # An alarm blocked the task's retry. Its message is requeued instead, which does not count as a run.
+            exc_info.exception = Reject(error.reason, requeue=True)
         self.failure = _failure_from(exc_info.exception, str(exc_info.traceback))
         result = super().on_failure(exc_info, send_failed_event, return_ok)
         if self.failure and self.acknowledged and not self.settling:

@@ -18,6 +18,8 @@ from typing import TYPE_CHECKING, Any
 from celery import Celery, bootsteps, signals
 from celery.worker import state
 
+from celery_platform._brokers.options import CONFIRM_TIMEOUT
+from celery_platform._brokers.rabbitmq.alarms import VALIDITY, alarm
 from celery_platform._core import monkey, patches
 from celery_platform._core.sd_notify import notify, watchdog_interval
 from celery_platform._execution import gevent_pool, pausing
@@ -131,7 +133,9 @@ class Watchdog(bootsteps.StartStopStep):
         notify(f"WATCHDOG=1\nSTATUS=Consuming {queues}; {len(state.active_requests)} tasks running, {done} done")
 
     def _ping_outside_loop(self) -> None:
-        if not self.consuming or (self.solo and state.active_requests) or (gevent_pool.has_task_in_time() and not self.stuck):
+        # During a RabbitMQ alarm, the loop waits for a confirmation if it sends a task, such as the errback of a killed task.
+        may_block = gevent_pool.has_task_in_time() or alarm.is_active(within=CONFIRM_TIMEOUT + VALIDITY)
+        if not self.consuming or (self.solo and state.active_requests) or (may_block and not self.stuck):
             notify("WATCHDOG=1")
 
 

@@ -16,6 +16,7 @@ from kombu.exceptions import OperationalError
 
 from celery_platform._brokers import connections, stats
 from celery_platform._brokers.pauses.model import Pause
+from celery_platform._brokers.rabbitmq.alarms import Blocked
 from celery_platform._brokers.redis.keys import tasks_key, times_key
 from celery_platform._brokers.redis.priorities import PRIORITIES, list_key
 from celery_platform._brokers.stats import REPLY_TIMEOUT
@@ -65,8 +66,10 @@ def read_status(app: Celery, settings: Settings) -> tuple[list[QueueStatus], int
         consumers = consumers_of(app, timeout)
         if all(consumers[name] or name in pauses for name in names):
             break
-    # RabbitMQ keeps counting a cancelled consumer until its running tasks have finished.
-    counts = dict(consumers) | (pausing.count_ignoring_workers(app, pauses) if pauses else {})
+    # RabbitMQ keeps counting a cancelled consumer until its running tasks have finished. During an alarm, workers cannot be asked.
+    counts = dict(consumers) | dict.fromkeys(pauses, 0)
+    with suppress(Blocked):
+        counts |= pausing.count_ignoring_workers(app, pauses) if pauses else {}
     found = [QueueStatus(name, waiting[name], snapshot.scheduled.get(name), counts.get(name, 0), pauses.get(name)) for name in names]
     return found, snapshot.dead_letters
 

@@ -10,11 +10,12 @@ from uuid import uuid4
 from weakref import WeakKeyDictionary
 
 from amqp import spec
-from amqp.exceptions import MessageNacked, ResourceLocked
+from amqp.exceptions import MessageNacked, RecoverableConnectionError, ResourceLocked
 from celery import Celery
 from kombu.transport import pyamqp
 
 from celery_platform._brokers.errors import TooLarge
+from celery_platform._brokers.rabbitmq import alarms
 from celery_platform._brokers.rabbitmq.decoding import with_valid_routing_key
 from celery_platform._brokers.rabbitmq.unconfirmed import UnconfirmedChannel
 from celery_platform._compat import extensions
@@ -26,6 +27,10 @@ logger = logging.getLogger("celery_platform.rabbitmq_transport")
 
 #: Seconds to wait for RabbitMQ's reply to a command, such as the cancellation of a consumer.
 REPLY_TIMEOUT = 10
+#: The same on a connection that an alarm blocks. RabbitMQ replies only if the alarm has just ended.
+BLOCKED_REPLY_TIMEOUT = 1
+#: The replies to a published message.
+CONFIRMATIONS = [spec.Basic.Ack, spec.Basic.Nack]
 #: Seconds before a nacked message is published again.
 NACK_INTERVAL = 1
 #: Bytes that precede the properties in a content header frame: class, weight and body size.
@@ -55,12 +60,19 @@ class ReplyTimeout(extensions.Wrapper):
             return wait(method, callback, timeout, returns_tuple)
         if timeout is None:
             timeout = getattr(connection, "reply_timeout", None) or REPLY_TIMEOUT
+        if connection is None:
+            return wait(method, callback, timeout, returns_tuple)
+        outer, connection.limit_blocked_wait = connection.limit_blocked_wait, self._limit_blocked_wait
         try:
             return wait(method, callback, timeout, returns_tuple)
         except TimeoutError:
-            if connection is not None:
-                connection.collect()
+            connection.collect()
             raise
+        finally:
+            connection.limit_blocked_wait = outer
+
+    def _limit_blocked_wait(self, timeout: float) -> float:
+        return min(timeout, BLOCKED_REPLY_TIMEOUT)
 
 
 class EventChannel(ReplyTimeout, UnconfirmedChannel):
@@ -87,6 +99,10 @@ class Channel(ReplyTimeout, pyamqp.Channel):
     """A channel that limits every wait for a reply, and does not decode message bodies."""
 
     Message = Message
+    #: The exchange, the headers and the timeout of the message that is being published.
+    _publishing: tuple[str, dict[str, Any], float] | None = None
+    #: Whether an alarm has delayed the confirmation of an earlier message, which must not be taken for that of the next one.
+    _owes_confirmation = False
 
     def __init__(self, *arguments: Any, **options: Any) -> None:
         super().__init__(*arguments, **options)
@@ -129,6 +145,7 @@ class Channel(ReplyTimeout, pyamqp.Channel):
             TimeoutError: if no confirmation arrived in time. kombu treats this as a lost connection, and retries.
             amqp.exceptions.MessageNacked: if the queue refuses the message, for example without a quorum. kombu retries.
             amqp.exceptions.ChannelError: if the message is mandatory (_brokers/routing.py) and is routed to no queue.
+            alarms.Blocked: during a memory or disk alarm, unless the message may wait or is dropped (alarms.py).
             TooLarge: if the headers do not fit into one frame. RabbitMQ would close the connection, and kombu would retry.
         """
         options = _publish_options(args, options)
@@ -152,8 +169,9 @@ class Channel(ReplyTimeout, pyamqp.Channel):
             connection.event_channel.send(message, options["exchange"], TASK_SENT_KEY)
             return None
         result = self._publish_and_wait(message, timeout, options)
-        connection.event_channel = EventChannel(connection)
-        connection.event_channel.open()
+        if not connection.blocked:
+            connection.event_channel = EventChannel(connection)
+            connection.event_channel.open()
         return result
 
     def _publish_and_wait(self, message: Any, timeout: float | None, options: dict[str, Any]) -> Any:
@@ -165,17 +183,73 @@ class Channel(ReplyTimeout, pyamqp.Channel):
         # As in py-amqp, an application's handler (kombu's `on_return`) replaces the exception.
         if not self.events["basic_return"]:
             self.events["basic_return"].add(on_return)
+        exchange = options.get("exchange") or ""
+        self._publishing = exchange, message.properties.get("application_headers") or {}, timeout or REPLY_TIMEOUT
         try:
             result = super().basic_publish_confirm(message, confirm_timeout=timeout, **options)
+        except alarms.Blocked:
+            if self._owes_confirmation:
+                self._pending.update(dict.fromkeys(CONFIRMATIONS, self._on_late_confirmation))
+            if not alarms.is_expendable(exchange):
+                raise
+            return None
         except MessageNacked:
             # kombu retries immediately, with a new connection each time.
             time.sleep(NACK_INTERVAL)
             raise MessageNacked("RabbitMQ refused the message: the queue is full or has lost its quorum") from None
         finally:
+            self._publishing = None
             self.events["basic_return"].discard(on_return)
         if returned:
             raise returned[0]
+        if alarms.is_probe(exchange, options.get("routing_key") or ""):
+            self._record_alarm(blocked=False)
         return result
+
+    def send_method(self, sig: Any, format: Any = None, args: Any = None, *rest: Any, **options: Any) -> Any:
+        """Send a method, but no message during a known alarm. py-amqp reads RabbitMQ's notification just before, and ignores it."""
+        if self._publishing and sig == spec.Basic.Publish and self.connection is not None:
+            exchange, headers, timeout = self._publishing
+            deadline = time.monotonic() + timeout
+            while self._is_blocked(exchange, routing_key=args[2]):
+                if not alarms.may_wait(exchange, headers):
+                    raise alarms.Blocked(alarms.BLOCKED)
+                if time.monotonic() > deadline:
+                    raise RecoverableConnectionError(alarms.BLOCKED)
+                time.sleep(alarms.POLL_INTERVAL)
+            if self._owes_confirmation:
+                self.wait(CONFIRMATIONS, timeout=timeout)
+                self._on_late_confirmation()
+        return super().send_method(sig, format, args, *rest, **options)
+
+    def _is_blocked(self, exchange: str, routing_key: str) -> bool:
+        if self.connection.is_blocked():
+            self._record_alarm(blocked=True)
+            return True
+        return alarms.alarm.is_active() and self._is_deployed and not alarms.is_probe(exchange, routing_key)
+
+    @property
+    def _is_deployed(self) -> bool:
+        # A task may connect to another RabbitMQ, without the deployment's options.
+        return bool(self.connection.confirm_timeout)
+
+    def _record_alarm(self, blocked: bool) -> None:
+        if self._is_deployed:
+            alarms.alarm.record(blocked)
+
+    def _limit_blocked_wait(self, timeout: float) -> float:
+        if not (self._publishing and spec.Basic.Ack in self._pending):
+            return super()._limit_blocked_wait(timeout)
+        self._record_alarm(blocked=True)
+        if alarms.may_wait(*self._publishing[:2]):
+            return timeout
+        self._owes_confirmation = True
+        raise alarms.Blocked(alarms.BLOCKED)
+
+    def _on_late_confirmation(self, *_: object) -> None:
+        self._owes_confirmation = False
+        for method in CONFIRMATIONS:
+            self._pending.pop(method, None)
 
     def exchange_declare(self, exchange: str, type: str, passive: bool = False, durable: bool = False, *args: Any, **options: Any) -> Any:
         """Declare an exchange. A durable exchange is skipped if the deployment has declared it."""

@@ -6,6 +6,8 @@ Each overriding method, here and in channel.py, names its defect and says when i
 from __future__ import annotations
 
 import time
+from collections.abc import Callable
+from contextlib import suppress
 from typing import Any
 
 from amqp import spec
@@ -29,7 +31,11 @@ OVERRIDDEN = (
     (pyamqp.Channel, "exchange_declare"),
     (pyamqp.Channel, "queue_bind"),
     (pyamqp.Channel, "queue_declare"),
+    (pyamqp.Channel, "send_method"),
     (pyamqp.Channel, "wait"),
+    (pyamqp.Connection, "_on_blocked"),
+    (pyamqp.Connection, "_on_unblocked"),
+    (pyamqp.Connection, "collect"),
     (pyamqp.Connection, "drain_events"),
     (pyamqp.Connection, "wait"),
     (pyamqp.Connection, "blocking_read"),
@@ -42,6 +48,12 @@ class Connection(ReplyTimeout, pyamqp.Connection):
 
     Channel = Channel
     event_channel: EventChannel | None = None
+    #: Whether RabbitMQ has stopped reading from this connection because of an alarm.
+    blocked = False
+    #: Whether `blocked` has changed since `is_blocked` was called. An idle connection may have further, unread notifications.
+    _notified = False
+    #: Set while a channel waits for a reply. It shortens that wait on a blocked connection, or raises.
+    limit_blocked_wait: Callable[[float], float] | None = None
 
     def __init__(
         self,
@@ -64,6 +76,30 @@ class Connection(ReplyTimeout, pyamqp.Connection):
         #: Names of the queues that this connection uses in place of locked ones, by the locked queue's name.
         self.substitutes: dict[str, str] = {}
 
+    def _on_blocked(self, *arguments: Any) -> Any:
+        self.blocked = self._notified = True
+        return super()._on_blocked(*arguments)
+
+    def _on_unblocked(self) -> Any:
+        self.blocked, self._notified = False, True
+        return super()._on_unblocked()
+
+    def is_blocked(self) -> bool:
+        """Read RabbitMQ's pending notifications, and return whether the connection is blocked."""
+        if self.blocked or self._notified:
+            with suppress(TimeoutError):
+                while True:
+                    self.drain_events(0)
+            self._notified = False
+        return self.blocked
+
+    def collect(self) -> None:
+        """Close the socket. With TLS, py-amqp waits for the server's acknowledgement, which a blocked connection does not get."""
+        if self.blocked and (sock := getattr(self._transport, "sock", None)):
+            with suppress(OSError):
+                sock.settimeout(0)
+        super().collect()
+
     def drain_events(self, timeout: float | None = None) -> None:
         """Wait at most `timeout` seconds for a method from the broker.
 
@@ -76,6 +112,8 @@ class Connection(ReplyTimeout, pyamqp.Connection):
         if not timeout:
             super().drain_events(timeout)
             return
+        if self.blocked and self.limit_blocked_wait:
+            timeout = self.limit_blocked_wait(timeout)
         deadline = time.monotonic() + timeout
         while not self.blocking_read(timeout):
             timeout = deadline - time.monotonic()

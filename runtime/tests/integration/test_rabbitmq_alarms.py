@@ -1,0 +1,121 @@
+"""Workers and commands during a memory or disk alarm, when RabbitMQ accepts no message."""
+
+import json
+from contextlib import ExitStack, contextmanager
+
+import pytest
+
+from helpers.busy_site import BusySite
+from helpers.managers import Manager
+from helpers.sites import cli, wait_for
+from helpers.targets import only_in_test_all
+
+#: The function that sets each limit, a value that raises the alarm, and the default.
+LIMITS = {
+    "memory": ("vm_memory_monitor:set_vm_memory_high_watermark", "0.00001", "0.4"),
+    "disk": ("rabbit_disk_monitor:set_disk_free_limit", 10**18, 50_000_000),
+}
+
+
+@pytest.fixture
+def shop(site, restricted_rabbitmq, redis_url):
+    site.set(result_backend=f"{redis_url}/0")
+    return BusySite(site)
+
+
+@pytest.fixture
+def alarm(rabbitmq_node):
+    control = rabbitmq_node[1]
+
+    @contextmanager
+    def raised(resource="memory"):
+        function, exceeded, default = LIMITS[resource]
+        control("eval", f"{function}({exceeded}).")
+        try:
+            wait_for("the alarm", lambda: resource in control("eval", "rabbit_alarm:get_alarms()."))
+            yield
+        finally:
+            control("eval", f"{function}({default}).")
+
+    return raised
+
+
+def pools(*others):
+    return pytest.mark.parametrize("pool", ["prefork", *(pytest.param(pool, marks=only_in_test_all) for pool in others)])
+
+
+@pools("threads", "gevent", "solo")
+def test_worker_drains_past_failures_and_retries_and_settles_them_afterwards(shop, alarm, pool):
+    with shop.worker(pool):
+        shop.send("block", "long")
+        shop.send("fail", "f1", "f2", "f3")
+        retried = shop.send("retry", "r1", "r2")
+        shop.send("note", "a")
+        shop.send("parent", "parent")
+        shop.wait_for("long")
+        with alarm("disk"):
+            if pool != "solo":
+                shop.wait_for_log("RabbitMQ blocks publishers")
+            shop.unblock()
+            shop.wait_for("a", "parent")
+            assert not any(result.ready() for result in retried)
+        shop.wait_for("r1.1", "r2.1", "child")
+        shop.wait_for_log("stored as a dead letter", 3)
+        assert shop.app.control.ping(timeout=30, limit=1)
+    assert [shop.ran().count(name) for name in ("long", "f1", "f2", "f3", "r1.1", "r2.1", "a", "child")] == [1] * 8
+    assert shop.dead_letters() == [("failed", "ValueError")] * 3
+    assert shop.waiting() == 0
+    assert shop.site.log().count("Connected to") == 1
+
+
+@pools("threads", "gevent")
+def test_workers_start_and_stop(shop, alarm, pool):
+    shop.site.set(prefetch_multiplier="4")
+    shop.send("fail", "failed")
+    shop.send("block", "long")
+    shop.send("note", "a", "b")
+    with alarm(), shop.worker(pool) as worker:
+        shop.wait_for("long")
+        shop.wait_for_log("] received", 4)
+        worker.terminate()
+        wait_for("the returned tasks", lambda: shop.waiting() == 2, why=shop.site.log)
+        with shop.worker("solo", "two") as other:
+            shop.wait_for("a", "b")
+        shop.unblock()
+        assert (worker.wait(60), other.returncode) == (0, 0)
+    assert sorted(shop.ran()) == ["a", "b", "failed", "long"]
+    wait_for("the failed task, whose dead letter was not stored", lambda: shop.waiting() == 1)
+
+
+def test_queue_status_answers(shop, alarm):
+    cli(shop.site, "pause", "mail")
+    shop.send("note", "a", queue="mail")
+    with alarm():
+        queues = json.loads(cli(shop.site, "queues", "--json", timeout=60).stdout)["queues"]
+    assert [(queue["waiting"], bool(queue["paused"])) for queue in queues] == [(0, False), (1, True)]
+
+
+@only_in_test_all
+def test_poison_task_becomes_a_dead_letter_afterwards(shop, alarm):
+    shop.send("crash", "poison")
+    shop.send("note", "a")
+    with ExitStack() as workers:
+        with alarm():
+            workers.enter_context(shop.worker("prefork"))
+            shop.wait_for("a")
+        shop.wait_for_log("stored as a dead letter: worker-lost")
+    assert shop.ran() == ["poison", "a", "poison", "poison"]
+
+
+@only_in_test_all
+def test_watchdog_is_pinged_while_the_event_loop_waits_to_send_an_errback(shop, alarm):
+    manager = Manager(shop.site.folder)
+    shop.site.environment |= {"NOTIFY_SOCKET": manager.address, "WATCHDOG_USEC": "1000000"}
+    shop.site.set(max_runs="1")
+    shop.app.send_task("crash", ("poison",), link_error=shop.app.signature("note", ("errback",), immutable=True))
+    with ExitStack() as workers:
+        with alarm():
+            workers.enter_context(shop.worker("prefork"))
+            # Only the event loop's pings include a status.
+            wait_for("ten pings by the thread", lambda: [text for _, text in manager.heard[-10:]] == ["WATCHDOG=1"] * 10, why=shop.site.log)
+        shop.wait_for("errback")
