@@ -191,7 +191,7 @@ def _fetch(channel: Any, queue: str) -> list[Any]:
 def store_for(app: Celery, settings: Settings) -> ReportStore | None:
     """Return the deployment's store, or None if it has neither Redis nor RabbitMQ. No connection is opened."""
     if settings.redis_store:
-        return RedisStore(connections.redis_client(settings, *settings.redis_store, TIMEOUT), settings.key_prefix)
+        return RedisStore(connections.state_client(settings, *settings.redis_store, TIMEOUT), settings.key_prefix)
     return FileStore(app, settings) if settings.uses_rabbitmq else None
 
 

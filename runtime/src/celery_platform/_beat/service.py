@@ -59,7 +59,7 @@ def _service_class(base: Any, settings: Settings) -> type:
             self.shared_lock = None
             if locked_scheduler is not None and settings.redis_store and not is_redbeat(scheduler):
                 self.shared_lock = Lock(
-                    connections.redis_client(settings, *settings.redis_store, TIMEOUT),
+                    connections.state_client(settings, *settings.redis_store, TIMEOUT),
                     redbeat_config.celery_config(settings)["redbeat_lock_key"],
                     app.conf.get("redbeat_lock_timeout") or redbeat_config.LOCK_TIMEOUT,
                 )

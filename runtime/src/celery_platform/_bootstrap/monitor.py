@@ -5,6 +5,7 @@ from __future__ import annotations
 from celery import Celery
 
 from celery_platform._bootstrap import configuration, startup
+from celery_platform._brokers.redis import admission
 from celery_platform._control.authorization import monitor_mailbox
 from celery_platform._observability import event_receivers
 from celery_platform._serialization import compression
@@ -33,4 +34,5 @@ def load_monitor(app: Celery | None = None) -> Celery:
 def install(app: Celery, settings: Settings) -> None:
     """Set up the connections of a configured application, and limit the size of the messages that it decompresses."""
     startup.install_connections(app, settings)
+    admission.install(app, settings)
     compression.install(app, settings)

@@ -10,7 +10,7 @@ from celery_platform._beat import daylight_saving, ticks, tracking
 from celery_platform._beat import service as beat_service
 from celery_platform._bootstrap import configuration, discovery, duplicate_apps, overrides, pools, startup
 from celery_platform._brokers import options, outages
-from celery_platform._brokers.redis import batching
+from celery_platform._brokers.redis import admission, batching
 from celery_platform._compat import backports
 from celery_platform._control import authorization, ping, reply_masking, revokes, scheduled_replies
 from celery_platform._execution import (
@@ -86,6 +86,7 @@ def _install_execution(app: Celery, settings: Settings) -> None:
     dispatched.install(app, settings)
     shared_memory.install(app, settings)
     timers.install(app, settings)
+    admission.install(app, settings)
     batching.install(app, settings)
     pausing.install(app, settings)
     interruptions.install(app, settings)

@@ -14,6 +14,7 @@ from redis.retry import Retry
 from redis.sentinel import Sentinel
 
 from celery_platform._brokers.options import CONNECT_TIMEOUT, RECONNECT_BACKOFF, sentinel_options, with_password
+from celery_platform._brokers.redis import overdraft
 from celery_platform._brokers.tls import redis_tls
 from celery_platform._core.urls import parse_nodes
 from celery_platform.settings import SecretStr, Settings
@@ -72,6 +73,13 @@ def redis_client(settings: Settings, url: str, password: SecretStr | None, timeo
     sentinel: Any = Sentinel(sentinels, sentinel_kwargs=sentinel_options(settings, url) | timeouts)  # type: ignore[no-untyped-call]
     master: redis.Redis = sentinel.master_for(settings.sentinel_master, **options)
     return master
+
+
+def state_client(settings: Settings, url: str, password: SecretStr | None, timeout: float) -> redis.Redis:
+    """Return a `redis_client` that can also write to a full Redis. Use it only for state of a limited size, such as a lock."""
+    client = redis_client(settings, url, password, timeout)
+    overdraft.grant(client.connection_pool, settings.key_prefix)
+    return client
 
 
 def redis_clusters(settings: Settings, on_error: Callable[[str, Exception], None] | None = None) -> list[str]:

@@ -91,15 +91,25 @@ def within_redis_limits(client: Redis, size: int, write: Callable[[], Any]) -> A
     ) from None
 
 
+def _reason(error: Exception) -> str:
+    # In a pipeline, redis-py prefixes the error with the command that failed.
+    return str(error).rpartition(" of pipeline caused error: ")[2]
+
+
+def is_out_of_memory(reply: object) -> bool:
+    """Return whether a reply is the refusal of a full Redis. From EXEC, and from a script on Redis 6.2, it has another error code."""
+    return isinstance(reply, exceptions.ResponseError) and (
+        isinstance(reply, exceptions.OutOfMemoryError) or "OOM command not allowed" in _reason(reply)
+    )
+
+
 def is_transient_write_error(error: Exception) -> bool:
     """Return whether Redis refused a write only temporarily.
 
     That is the case while it has too few replicas or no free memory, while it becomes a replica, and while a queue's key holds another
     data type, which lasts until an operator deletes the key.
     """
-    # In a pipeline, redis-py prefixes the error with the command that failed.
-    reason = str(error).rpartition(" of pipeline caused error: ")[2]
-    return isinstance(error, exceptions.OutOfMemoryError) or reason.startswith(("NOREPLICAS", "UNBLOCKED", "WRONGTYPE"))
+    return is_out_of_memory(error) or _reason(error).startswith(("NOREPLICAS", "UNBLOCKED", "WRONGTYPE"))
 
 
 #: Seconds before a claim or a publish is retried after a transient write error.

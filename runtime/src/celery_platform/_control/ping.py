@@ -12,10 +12,9 @@ from celery.app.task import Task
 from celery.result import AsyncResult
 from kombu.exceptions import OperationalError
 
+from celery_platform._core.constants import PING
 from celery_platform.settings import Settings
 
-#: The name of a task that every worker has. It accepts and ignores any arguments.
-PING = "celery_platform.ping"
 #: Seconds between two polls for results.
 POLL_INTERVAL = 0.005
 #: Seconds between two batches of pings for a host's workers, and the maximum pings per queue in one batch.

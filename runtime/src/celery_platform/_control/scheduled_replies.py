@@ -69,7 +69,7 @@ class Schedule:
         try:
             return bool(self._client.set(f"{self._prefix}listed:{name}:{queue}", "", nx=True, ex=TICKET_EXPIRES))
         except ResponseError:
-            # A full Redis refuses writes. Reporting a task twice is better than omitting it.
+            # Redis refuses writes while it lacks replicas. Reporting a task twice is better than omitting it.
             return True
 
     def messages(self, queues: Iterable[str]) -> Iterator[tuple[float, bytes]]:
@@ -157,7 +157,7 @@ def install(app: Celery, settings: Settings) -> None:
     """Make workers answer for the scheduled tasks in Redis. Call this before `authorization.install`, which validates the commands."""
     if not settings.uses_redis_broker:
         return
-    schedule = Schedule(connections.redis_client(settings, settings.broker_url, settings.broker_password, TIMEOUT), settings.key_prefix)
+    schedule = Schedule(connections.state_client(settings, settings.broker_url, settings.broker_password, TIMEOUT), settings.key_prefix)
     base: Any = app.control.mailbox.node_cls
 
     class ScheduleNode(base):

@@ -20,3 +20,5 @@ DEAD_LETTERS = "dead-letters"
 
 #: Celery's exchange for events, and the routing key of the event that follows each published task.
 EVENT_EXCHANGE, TASK_SENT_KEY = "celeryev", "task.sent"
+#: The name of a task that every worker has. It accepts and ignores any arguments.
+PING = "celery_platform.ping"

@@ -92,6 +92,22 @@ REDIS_READ_RESPONSE = Patch(
     bug=True,
     upstream="https://github.com/celery/celery/issues/7946",
 )
+REDIS_COMMAND = Patch(
+    "redis.client:Redis._send_command_parse_response",
+    "A full Redis refuses the writes that workers need to drain it, such as dead letters, chord counters and beat's lock.",
+)
+REDIS_TRANSACTION = Patch(
+    "redis.client:Pipeline._execute_transaction",
+    "A full Redis refuses every transaction, so no worker can start, no result is stored, and `celery purge` deletes nothing.",
+)
+REDIS_PIPELINE = Patch(
+    "redis.client:Pipeline._execute_pipeline",
+    "A full Redis refuses retries, the next task of a chain, and remote control replies.",
+)
+REDIS_SCRIPT = Patch(
+    "redis.commands.core:Script.__call__",
+    "Repeating a script of kombu or Celery on a full Redis needs its source, but the refused command has only its hash.",
+)
 REDIS_CONNECT = Patch(
     "kombu.transport.redis:Transport.establish_connection",
     "Fails while the endpoint still leads to a replica, so that kombu backs off before it reconnects.",

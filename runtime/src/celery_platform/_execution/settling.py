@@ -17,6 +17,7 @@ from collections.abc import Callable
 from celery.worker.consumer import Consumer
 
 from celery_platform._brokers.errors import is_permanent, is_too_large
+from celery_platform._brokers.redis import overdraft
 from celery_platform._dead_letters.model import DeadLetter, Original
 from celery_platform._dead_letters.store import Store
 from celery_platform._execution import attempts
@@ -79,7 +80,8 @@ class SettlingConsumer(Consumer):
         if self.store.least_delay == math.inf:
             return False
         try:
-            self.store.send(self.store.parked(letter), REFUSED_INTERVAL)
+            with overdraft.unlimited():
+                self.store.send(self.store.parked(letter), REFUSED_INTERVAL)
         except Exception as error:
             logger.error("Cannot requeue the rejected dead letter for task %s: %s: %s", _one_line(letter.id), type(error).__name__, error)
             return False
@@ -106,7 +108,8 @@ class SettlingConsumer(Consumer):
         A failed write is retried later. If the broker will never accept the copy, `on_refusal` is called instead of `settle`.
         """
         try:
-            self.store.send(original, delay)
+            with overdraft.unlimited():
+                self.store.send(original, delay)
         except Exception as error:
             # A permanent error is retried once, because a queue or a permission may be missing only briefly.
             if is_too_large(error) or (is_permanent(error) and tries > 1):

@@ -52,4 +52,4 @@ def shared_state_for(settings: Settings) -> SharedState | None:
     """Return the store that workers share, or None if neither the broker nor the result backend is Redis."""
     if settings.redis_store is None:
         return None
-    return SharedState(connections.redis_client(settings, *settings.redis_store, TIMEOUT), settings.key_prefix)
+    return SharedState(connections.state_client(settings, *settings.redis_store, TIMEOUT), settings.key_prefix)

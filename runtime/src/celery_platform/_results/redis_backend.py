@@ -1,22 +1,27 @@
-"""Makes the Redis result backend survive failovers and oversized results."""
+"""Makes the Redis result backend survive failovers, a full Redis and oversized results."""
 
 from __future__ import annotations
 
 import time
 from collections.abc import Callable
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from functools import partial
 from typing import Any
 
 from celery import Celery, states
 from celery.backends.redis import RedisBackend, ResultConsumer
+from kombu.utils.encoding import bytes_to_str, ensure_bytes
+from redis.exceptions import ResponseError
 
-from celery_platform._brokers.errors import TooLarge, within_redis_limits
-from celery_platform._brokers.redis import failover
+from celery_platform._brokers.errors import TooLarge, is_out_of_memory, within_redis_limits
+from celery_platform._brokers.redis import admission, failover, overdraft
 from celery_platform._compat import extensions
 from celery_platform._core import patching
 from celery_platform._core.messages import MAX_ERROR_LENGTH, MAX_TRACEBACK_LENGTH, shortened
 from celery_platform.settings import Settings
+
+#: Characters of the error message, and of the traceback, that are kept when Redis has no room for a whole failure.
+BRIEF_LENGTH = 300
 
 
 def install(app: Celery, settings: Settings) -> None:
@@ -25,7 +30,7 @@ def install(app: Celery, settings: Settings) -> None:
     Raises:
         UnsupportedVersion: if Celery lacks a method that is overridden here.
     """
-    patching.require(RedisBackend, "_set", "_store_result", "ResultConsumer")
+    patching.require(RedisBackend, "_create_client", "_set", "_store_result", "ResultConsumer")
     patching.require(ResultConsumer, "_reconnect_pubsub")
     extensions.add("backend", FailoverBackend)
 
@@ -66,6 +71,14 @@ class FailoverBackend(RedisBackend):
         self.ResultConsumer: type = extensions.subclass(self.ResultConsumer, [FailoverResultConsumer])
         super().__init__(*args, **kwargs)
 
+    def _create_client(self, **params: Any) -> Any:
+        client = super()._create_client(**params)
+        prefixes = ensure_bytes(self.task_keyprefix), ensure_bytes(self.group_keyprefix)
+        # A subclass may use a client without a single pool.
+        if pool := getattr(client, "connection_pool", None):
+            overdraft.grant(pool, bytes_to_str(prefixes[0]), partial(admission.result_share, prefixes))
+        return client
+
     def delete(self, *args: Any, **kwargs: Any) -> Any:
         """Delete a result, as `forget()` does."""
         return _on_primary(partial(super().delete, *args, **kwargs))
@@ -79,15 +92,17 @@ class FailoverBackend(RedisBackend):
         return within_redis_limits(self.client, size, partial(super()._set, key, value, *args, **kwargs))
 
     def _store_result(self, task_id: str, result: Any, state: str, traceback: object = None, *args: Any, **kwargs: Any) -> Any:
-        """Store a result. An oversized failure is stored with a shorter text; any other oversized result fails the task at once."""
+        """Store a result. A failure that does not fit is stored with a shorter text; any other oversized result fails the task at once."""
         try:
             return super()._store_result(task_id, result, state, traceback, *args, **kwargs)
-        except TooLarge:
-            if state not in states.EXCEPTION_STATES or not isinstance(result, dict):
+        except (TooLarge, ResponseError) as error:
+            is_full = is_out_of_memory(error)
+            if not (is_full or isinstance(error, TooLarge)) or state not in states.EXCEPTION_STATES or not isinstance(result, dict):
                 raise
-        text = shortened(" ".join(map(str, result.get("exc_message") or ())), MAX_ERROR_LENGTH)
-        traceback = traceback and shortened(str(traceback), MAX_TRACEBACK_LENGTH)
-        return super()._store_result(task_id, result | {"exc_message": [text]}, state, traceback, *args, **kwargs)
+        text = shortened(" ".join(map(str, result.get("exc_message") or ())), BRIEF_LENGTH if is_full else MAX_ERROR_LENGTH)
+        traceback = traceback and shortened(str(traceback), BRIEF_LENGTH if is_full else MAX_TRACEBACK_LENGTH)
+        with overdraft.unlimited() if is_full else nullcontext():
+            return super()._store_result(task_id, result | {"exc_message": [text]}, state, traceback, *args, **kwargs)
 
 
 def _on_primary(write: Callable[[], Any]) -> Any:

@@ -21,7 +21,7 @@ from redis import exceptions
 from redis.client import Pipeline
 
 from celery_platform._brokers.errors import REFUSED_WAIT, Unconfirmed, is_protocol_error, is_transient_write_error, within_redis_limits
-from celery_platform._brokers.redis import failover
+from celery_platform._brokers.redis import admission, failover, overdraft
 from celery_platform._brokers.redis.keys import tasks_key, times_key, wake_key
 from celery_platform._brokers.redis.lua import SCHEDULE
 from celery_platform._brokers.redis.message import with_sent_time
@@ -61,6 +61,12 @@ class PublishingChannel(extensions.Wrapper):
         if client is None or client.connection_pool is not self._pool:
             client = self._pooled_client = super()._create_client()
         return client
+
+    def _get_pool(self, asynchronous: bool = False) -> Any:
+        pool = super()._get_pool(asynchronous)
+        # Monitors may delete only the keys of event and reply queues.
+        overdraft.grant(pool, f"{self.global_keyprefix}{EVENT_EXCHANGE}.", admission.broker_share)
+        return pool
 
     def _disconnect_pools(self) -> None:
         publisher, self._unawaited = self._unawaited, None

@@ -12,6 +12,8 @@ from redis import exceptions
 
 #: Bytes per piece. Well below 1 MiB, the lowest value of Redis' proto-max-bulk-len and client-query-buffer-limit.
 PIECE = 2**18
+#: The source of each script by its SHA-1, for overdraft.py. Redis cannot return it.
+SOURCES: dict[str, str] = {}
 
 
 def pieces(text: str) -> list[bytes]:
@@ -29,6 +31,7 @@ class Script:
     def __init__(self, name: str) -> None:
         self.text = files(__package__).joinpath(f"{name}.lua").read_text()
         self.sha = hashlib.sha1(self.text.encode(), usedforsecurity=False).hexdigest()
+        SOURCES[self.sha] = self.text
 
     def command(self, keys: Sequence[str], *arguments: Any) -> list[Any]:
         """Return the command that runs the script. The keys must include the key prefix: kombu's clients add it only to the first."""
