@@ -52,6 +52,7 @@ nav:
       - CHANGELOG.md
   - Explanation:
       - docs/delivery.md
+      - docs/full-redis.md
       - docs/safe-operations.md
       - docs/architecture.md
       - SECURITY.md

@@ -88,6 +88,8 @@ class Incident:
         self.site.set(queues='["default", "idle"]', rate_limits='{"rated": "1/h"}', concurrency_limits='{"serial": 1}')
         self.site.set(breakers='{"fragile": {"failures": 1, "reset": 3600}}')
         self.app = self.site.producer()
+        # The tests poll for results. A subscription would outlive the server, and try to reconnect.
+        self.app.backend.result_consumer.consume_from = lambda _: None
 
     def url(self, user=permissions.APPLICATION):
         return f"redis://{user}@127.0.0.1:{self.port}/0"
@@ -204,11 +206,6 @@ def new_task(it):
         return re.search(r"OperationalError: .*maxmemory", it.site.run("python", "-c", code, check=False).stderr)
 
 
-def periodic_task(it):
-    with it.beat("file"):
-        return True
-
-
 def redbeat(it):
     with it.beat("redbeat", "--scheduler=redbeat.RedBeatScheduler"):
         return it.server.exists("shop:redbeat::lock", "shop:redbeat:tick") == 2
@@ -302,13 +299,14 @@ WRITES = [
     row("Large result", lambda it: len(it.result("large")) == 50_000),
     row("Failure", lambda it: isinstance(it.result("fail", "FAILURE"), ValueError)),
     row("Chord state", lambda it: it.result("chord") == [0, 1, 2] and "Cannot extend" not in it.site.log()),
-    row("First successor of a task", lambda it: (it.result("chain"), it.result("errback")) == ("passed on", "called")),
+    row("First successor of a task", lambda it: it.result("errback") == "called"),
+    row("Next task of a chain, or a chord's body", lambda it: it.result("chain") == "passed on"),
     row("Further successors", lambda it: it.result("split") == [0, 1, 2]),
     row("Rate limit", lambda it: it.result("rated0") == 0 and it.is_scheduled("rated2")),
     row("Circuit breaker", lambda it: it.has_letter("fragile0") and it.is_scheduled("fragile2")),
     row("Concurrency slot", lambda it: [it.result(f"serial{number}") for number in range(3)] == [0, 1, 2]),
     row("Application data", lambda it: "maxmemory" in str(it.result("cache", "FAILURE"))),
-    row("Periodic task", periodic_task, slow=True),
+    row("Periodic task", periodic_report, slow=True),
     row("RedBeat's schedule and lock", redbeat),
     row("Lock and last runs of other schedulers", beat_lock, slow=True),
     row("Periodic report and success", periodic_report, slow=True),
@@ -316,7 +314,7 @@ WRITES = [
     row("Remote control", remote_control),
     row("Listing or revoking a scheduled task", revoke, slow=True),
     row("Test task", round_trip),
-    row("Permission probe", lambda it: "used memory" not in it.cli("check --connect")),
+    row("Permission probe", lambda it: "used memory" not in it.cli("check --broker --waiting")),
     row("Set-aside task", set_aside, slow=True),
     row("Purge", purge),
     row("Pause", pause, slow=True),
@@ -359,12 +357,16 @@ def test_queue_drains_beyond_the_headroom(incident):
     incident.site.set(dead_letters_max="2")
     for number in range(3):
         incident.send(f"fail{number}", "fail", 5000)
-    (incident.task("echo", 1, task_id="head") | incident.task("echo")).delay()
+    (incident.task("large", 50_000, task_id="head") | incident.task("echo")).delay()
+    (incident.task("split") | incident.task("echo")).delay()
+    (incident.task("echo", 1) | incident.task("echo", task_id="chain")).delay()
+    chord([incident.task("echo", 1), incident.task("echo", 2)], incident.task("echo", task_id="chord"), app=incident.app).delay()
     incident.send("retry", "retry")
     incident.send("crash", "crash")
     incident.exceed_limit_by(30 * MIB)
     with incident.worker():
         assert (incident.result("retry"), incident.result("crash")) == (2, "survived")
+        assert (incident.result("chain"), incident.result("chord")) == (1, [1, 2])
         assert len(str(incident.result("fail0", "FAILURE"))) < 500
         incident.wait("the interrupted chain", lambda: incident.has_letter("head"))
         assert round_trip(incident)

@@ -51,7 +51,7 @@ class Level(enum.Enum):
     """Which writes Redis accepts; the value is the journal's message."""
 
     OPEN = "<5>There is enough disk space. Redis accepts all writes."
-    PAUSED = "<3>The disk is nearly full. Redis refuses new tasks and results; workers can still take tasks."
+    PAUSED = "<3>The disk is nearly full. Redis refuses new tasks; workers can still take tasks."
     STOPPED = "<3>The disk is full. Redis refuses all writes."
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import time
 from collections.abc import Callable
 from contextlib import nullcontext, suppress
+from contextvars import ContextVar
 from functools import partial
 from typing import Any
 
@@ -22,6 +23,7 @@ from celery_platform.settings import Settings
 
 #: Characters of the error message, and of the traceback, that are kept when Redis has no room for a whole failure.
 BRIEF_LENGTH = 300
+_storing_failure = ContextVar("storing_failure", default=False)
 
 
 def install(app: Celery, settings: Settings) -> None:
@@ -89,16 +91,25 @@ class FailoverBackend(RedisBackend):
 
     def _set(self, key: bytes, value: object, *args: Any, **kwargs: Any) -> Any:
         size = len(value) if isinstance(value, str | bytes) else 0
-        return within_redis_limits(self.client, size, partial(super()._set, key, value, *args, **kwargs))
+        try:
+            return within_redis_limits(self.client, size, partial(super()._set, key, value, *args, **kwargs))
+        except ResponseError as error:
+            if is_out_of_memory(error) and _storing_failure.get():
+                # Celery would retry the whole text for half a minute.
+                raise TooLarge("Redis has no memory for the text of a failure.") from error
+            raise
 
     def _store_result(self, task_id: str, result: Any, state: str, traceback: object = None, *args: Any, **kwargs: Any) -> Any:
         """Store a result. A failure that does not fit is stored with a shorter text; any other oversized result fails the task at once."""
+        if state not in states.EXCEPTION_STATES or not isinstance(result, dict):
+            return super()._store_result(task_id, result, state, traceback, *args, **kwargs)
+        token = _storing_failure.set(True)
         try:
             return super()._store_result(task_id, result, state, traceback, *args, **kwargs)
-        except (TooLarge, ResponseError) as error:
-            is_full = is_out_of_memory(error)
-            if not (is_full or isinstance(error, TooLarge)) or state not in states.EXCEPTION_STATES or not isinstance(result, dict):
-                raise
+        except TooLarge as error:
+            is_full = is_out_of_memory(error.__cause__)
+        finally:
+            _storing_failure.reset(token)
         text = shortened(" ".join(map(str, result.get("exc_message") or ())), BRIEF_LENGTH if is_full else MAX_ERROR_LENGTH)
         traceback = traceback and shortened(str(traceback), BRIEF_LENGTH if is_full else MAX_TRACEBACK_LENGTH)
         with overdraft.unlimited() if is_full else nullcontext():

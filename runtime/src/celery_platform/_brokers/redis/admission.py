@@ -17,6 +17,8 @@ from celery_platform.settings import Settings
 
 #: Bytes of a result that takes no more memory than its task's message frees.
 SMALL_RESULT = 1024
+#: Bytes of a message with a small result as its argument, not counting the rest of its workflow.
+SMALL_MESSAGE = 4096
 #: Bytes of messages that one run of a task may send, so that a loop cannot use up the disk guard's reserve.
 MAX_SENT = 8 * 2**20
 
@@ -63,7 +65,9 @@ def _task_share(id: str, size: int) -> float:
     sent[id] = size
     # One successor does not lengthen the backlog. Tasks that multiply must leave room for chains and results.
     if len(sent) == 1:
-        return WHOLE
+        # A workflow has an end, unlike a task that sends itself. Encoding at most doubles the size of its remaining steps.
+        steps = json.dumps([task.request.chain, task.request.chord], default=str, skipkeys=True)
+        return UNLIMITED if json.dumps(id) in steps and size <= SMALL_MESSAGE + 2 * len(steps) else WHOLE
     return HALF if sum(sent.values()) <= MAX_SENT else REFUSED
 
 
