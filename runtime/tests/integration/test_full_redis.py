@@ -5,6 +5,7 @@ import os
 import re
 import subprocess
 import sys
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 
 import pytest
@@ -150,6 +151,10 @@ class Incident:
                 process.kill()
         self.server.delete("shop:redbeat::lock")
 
+    def require_subscriptions(self):
+        if "denyoom" in self.server.command()["psubscribe"]["flags"]:
+            pytest.skip("This version of Redis refuses subscriptions while it is full.")
+
     def stored_results(self):
         return filter(None, self.server.mget(self.server.keys("*celery-task-meta-*")))
 
@@ -159,7 +164,8 @@ def deployed(folder):
     with Servers(folder) as servers:
         incident = Incident(servers)
         yield incident
-        assert permissions.redis_denials(incident.server) == []
+        # Redis 6.2 logs the CLIENT SETINFO of redis-py as denied.
+        assert [denial for denial in permissions.redis_denials(incident.server) if not denial.endswith("command client")] == []
 
 
 @pytest.fixture
@@ -222,12 +228,14 @@ def periodic_report(it):
 
 
 def event(it):
+    it.require_subscriptions()
     with it.logged_in_as(permissions.MONITORING), running(it.site) as exporter:
         assert "pong" in it.celery("inspect ping --timeout=20", "monitor")
         return it.wait("a heartbeat", lambda: any(key[0] == "celery_worker_up" and up for key, up in exporter.scrape().items()))
 
 
 def remote_control(it):
+    it.require_subscriptions()
     assert "pong" in it.celery("inspect ping --timeout=20")
     assert -1 not in map(it.server.ttl, it.server.keys("shop:wake-up:*pidbox"))
     queues = json.loads(it.site.run("python", "-m", "celery_platform.cli", "queues", "--json", check=False).stdout)["queues"]
@@ -235,6 +243,7 @@ def remote_control(it):
 
 
 def revoke(it):
+    it.require_subscriptions()
     assert "revoked" in it.celery("inspect scheduled --timeout=20")
     assert it.server.keys("shop:listed:*")
     it.celery("control revoke revoked --timeout=20")
@@ -260,11 +269,11 @@ def pause(it):
 
 
 def set_aside(it):
-    lengths = []
+    before, removed = it.server.llen("shop:idle"), []
     for action in ("set-aside", "replay", "set-aside", "delete"):
         it.cli(f"backlog {action} large --yes")
-        lengths.append(it.server.llen("shop:idle"))
-    return lengths == [3, 6, 3, 3] and not it.server.exists("shop:set-aside:index")
+        removed.append(before - it.server.llen("shop:idle"))
+    return removed == [3, 0, 3, 3] and not it.server.exists("shop:set-aside:index")
 
 
 def replay(it):
@@ -370,7 +379,35 @@ def test_queue_drains_beyond_the_headroom(incident):
         assert len(str(incident.result("fail0", "FAILURE"))) < 500
         incident.wait("the interrupted chain", lambda: incident.has_letter("head"))
         assert round_trip(incident)
+    assert "Failed operation" not in incident.site.log()
     assert incident.server.hlen("shop:dead-letters") == 2
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("pool", ["prefork", "threads"])
+def test_backlog_with_failures_drains_until_producers_are_accepted(incident, pool):
+    for number in range(100):
+        incident.send(str(number), "echo" if number % 10 else "fail", "x" * 50_000, ignore_result=True)
+    incident.exceed_limit_by(2 * MIB)
+    with incident.worker(f"--pool={pool}"):
+        incident.wait("an empty queue", lambda: not incident.server.exists("shop:default", "shop:unacked"))
+        assert all(incident.has_letter(str(number)) for number in range(0, 100, 10))
+        assert len(re.findall(r"echo\[\d+\] succeeded", incident.site.log())) == 90
+        incident.wait("remote control", lambda: incident.server.pubsub_numpat() > 1)
+        assert "pong" in incident.celery("inspect ping --timeout=20")
+        incident.send("new", "echo", 1)
+        assert incident.result("new") == 1
+
+
+@pytest.mark.slow
+def test_client_can_wait_for_a_result(incident):
+    incident.send("awaited", "echo", "arrived")
+    incident.exceed_limit_by(MIB)
+    with ThreadPoolExecutor() as executor:
+        waiting = executor.submit(incident.celery, "result awaited")
+        incident.wait("the client", lambda: "cmdstat_subscribe" in incident.server.info("commandstats"))
+        with incident.worker():
+            assert "arrived" in waiting.result()
 
 
 @pytest.mark.slow

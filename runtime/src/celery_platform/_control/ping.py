@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Container, Iterator
+from collections.abc import Container, Iterator, Sequence
 from contextlib import suppress
 from typing import NamedTuple
 
@@ -95,7 +95,9 @@ def ping_queues(app: Celery, names: list[str], timeout: float) -> Iterator[PingR
     yield from (PingResult(name, None, f"no reply within {timeout:g} s") for name in waiting)
 
 
-def ping_workers(app: Celery, workers: list[str], timeout: float, paused: Container[str] = ()) -> Iterator[PingResult]:
+def ping_workers(
+    app: Celery, workers: list[str], timeout: float, paused: Container[str] = (), *, fallback: Sequence[str] = ()
+) -> Iterator[PingResult]:
     """Send pings until each worker has run one, and yield a PingResult with the worker's name in place of the queue's.
 
     Other workers may consume the same queues and always receive the ping first; Redis prefers the consumer that has waited longest. Each
@@ -107,6 +109,7 @@ def ping_workers(app: Celery, workers: list[str], timeout: float, paused: Contai
         workers: Node names, such as celery@critical.app1.
         timeout: Seconds to wait for all of them.
         paused: Queues that receive no pings.
+        fallback: Queues to ping while a worker does not answer remote control.
 
     Raises:
         kombu.exceptions.OperationalError: if the broker or the result backend cannot be reached.
@@ -129,14 +132,15 @@ def ping_workers(app: Celery, workers: list[str], timeout: float, paused: Contai
             queues = {}
         batch_size = min(batch_size + 1, MAX_BATCH)
         try:
-            for name in sorted(set(queues.values())) * batch_size:
+            for name in sorted({*queues.values(), *(fallback if silent else ())}) * batch_size:
                 results.append(app.send_task(PING, queue=name, expires=timeout, retry=False, ignore_result=False))
         except RuntimeError as error:
             # Celery raises this if the result backend is unavailable (celery/backends/redis.py, E_LOST).
             raise OperationalError(str(error)) from error
         time.sleep(PING_INTERVAL)
         for worker in _take_replies(results):
-            if queues.pop(worker, None):
+            if queues.pop(worker, None) or (fallback and worker in silent):
+                silent.discard(worker)
                 yield PingResult(worker, time.monotonic() - started)
     stats = (app.control.inspect(destination=list(queues), timeout=1).stats() or {}) if queues else {}
     for worker in sorted(silent | queues.keys()):

@@ -12,9 +12,9 @@ from typing import Any
 from celery import Celery, states
 from celery.backends.redis import RedisBackend, ResultConsumer
 from kombu.utils.encoding import bytes_to_str, ensure_bytes
-from redis.exceptions import ResponseError
+from redis.exceptions import OutOfMemoryError, ResponseError
 
-from celery_platform._brokers.errors import TooLarge, is_out_of_memory, within_redis_limits
+from celery_platform._brokers.errors import REFUSED_WAIT, TooLarge, is_out_of_memory, within_redis_limits
 from celery_platform._brokers.redis import admission, failover, overdraft
 from celery_platform._compat import extensions
 from celery_platform._core import patching
@@ -63,7 +63,14 @@ class FailoverResultConsumer(ResultConsumer):
                 # The subscription has its own connection, which stays behind when another one reconnects.
                 if self.demotions != failover.demotions:
                     raise failover.Demoted("The subscription is older than the latest failover.")
-        return super().drain_events(*args, **kwargs)
+        try:
+            return super().drain_events(*args, **kwargs)
+        except OutOfMemoryError:
+            # Some versions of Redis refuse subscriptions while they are full. Each new attempt also reads the awaited results.
+            time.sleep(REFUSED_WAIT)
+            with self.reconnect_on_error():
+                self._reconnect_pubsub()
+            return None
 
 
 class FailoverBackend(RedisBackend):
@@ -101,7 +108,8 @@ class FailoverBackend(RedisBackend):
 
     def _store_result(self, task_id: str, result: Any, state: str, traceback: object = None, *args: Any, **kwargs: Any) -> Any:
         """Store a result. A failure that does not fit is stored with a shorter text; any other oversized result fails the task at once."""
-        if state not in states.EXCEPTION_STATES or not isinstance(result, dict):
+        # A retry without an exception has only a traceback.
+        if state not in states.EXCEPTION_STATES or not isinstance(result, dict | None):
             return super()._store_result(task_id, result, state, traceback, *args, **kwargs)
         token = _storing_failure.set(True)
         try:
@@ -110,10 +118,12 @@ class FailoverBackend(RedisBackend):
             is_full = is_out_of_memory(error.__cause__)
         finally:
             _storing_failure.reset(token)
-        text = shortened(" ".join(map(str, result.get("exc_message") or ())), BRIEF_LENGTH if is_full else MAX_ERROR_LENGTH)
+        if result:
+            text = shortened(" ".join(map(str, result.get("exc_message") or ())), BRIEF_LENGTH if is_full else MAX_ERROR_LENGTH)
+            result = result | {"exc_message": [text]}
         traceback = traceback and shortened(str(traceback), BRIEF_LENGTH if is_full else MAX_TRACEBACK_LENGTH)
         with overdraft.unlimited() if is_full else nullcontext():
-            return super()._store_result(task_id, result | {"exc_message": [text]}, state, traceback, *args, **kwargs)
+            return super()._store_result(task_id, result, state, traceback, *args, **kwargs)
 
 
 def _on_primary(write: Callable[[], Any]) -> Any:

@@ -21,6 +21,7 @@ from celery_platform._brokers.redis.control import Mailbox
 from celery_platform._brokers.redis.message import unreadable_payload
 from celery_platform._brokers.redis.producing import PublishingChannel
 from celery_platform._brokers.redis.scheduling import ReleaseDue
+from celery_platform._brokers.redis.subscriptions import SubscribingChannel
 from celery_platform._compat import extensions, kombu_redis, mailbox
 from celery_platform._core.messages import MALFORMED_ERRORS
 from celery_platform.exceptions import BadSettings
@@ -37,13 +38,13 @@ SUPPORTED_KOMBU = ("5.4.0", "5.4.1", "5.4.2", "5.5.0", "5.5.1", "5.5.2", "5.5.3"
 OPTIONS = ("confirm_replicas", "confirm_timeout", "lease", "schedules")
 
 
-class Channel(ConsumingChannel, PublishingChannel, kombu_redis.Channel):
+class Channel(ConsumingChannel, PublishingChannel, SubscribingChannel, kombu_redis.Channel):
     """A channel to a single Redis server."""
 
     from_transport_options = kombu_redis.Channel.from_transport_options + OPTIONS
 
 
-class SentinelChannel(ConsumingChannel, PublishingChannel, kombu_redis.SentinelChannel):
+class SentinelChannel(ConsumingChannel, PublishingChannel, SubscribingChannel, kombu_redis.SentinelChannel):
     """A channel to the master that Sentinel reports."""
 
     from_transport_options = kombu_redis.SentinelChannel.from_transport_options + OPTIONS

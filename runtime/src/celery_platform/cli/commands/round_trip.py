@@ -53,10 +53,13 @@ def round_trip(timeout: float, workers: tuple[str, ...]) -> None:
 
 def _ping(app: Celery, settings: Settings, targets: list[str], are_workers: bool, timeout: float, pauses: dict[str, Pause]) -> list[str]:
     """Ping queues or workers and print the outcomes. Return the targets that failed."""
+    from celery_platform._brokers.redis import subscriptions
     from celery_platform._control import ping
 
+    unpaused = [queue.name for queue in settings.queues if queue.name not in pauses]
+    lacks_control = are_workers and settings.uses_redis_broker and subscriptions.are_refused(app)
     if are_workers:
-        answers = ping.ping_workers(app, targets, timeout, pauses)
+        answers = ping.ping_workers(app, targets, timeout, pauses, fallback=unpaused if lacks_control else ())
     else:
         for name in filter(pauses.__contains__, targets):
             click.echo(f"{name}: skipped; {pauses[name]}")
@@ -74,4 +77,6 @@ def _ping(app: Celery, settings: Settings, targets: list[str], are_workers: bool
         if answer.error:
             missing.append(answer.queue)
         click.echo(f"{answer.queue}: {printable(masker(settings)(outcome))}")
+    if missing and lacks_control:
+        raise Unavailable(f"Cannot test {', '.join(missing)}: Redis is full, and refuses remote control for new workers.")
     return missing
