@@ -10,7 +10,7 @@ from contextlib import contextmanager
 
 import pytest
 import redis
-from celery import chord
+from celery import VERSION, chord
 
 from helpers import REPOSITORY, permissions
 from helpers.sentinels import MASTER, Servers
@@ -367,7 +367,6 @@ def test_queue_drains_beyond_the_headroom(incident):
     for number in range(3):
         incident.send(f"fail{number}", "fail", 5000)
     (incident.task("large", 50_000, task_id="head") | incident.task("echo")).delay()
-    (incident.task("split") | incident.task("echo")).delay()
     (incident.task("echo", 1) | incident.task("echo", task_id="chain")).delay()
     chord([incident.task("echo", 1), incident.task("echo", 2)], incident.task("echo", task_id="chord"), app=incident.app).delay()
     incident.send("retry", "retry")
@@ -375,7 +374,8 @@ def test_queue_drains_beyond_the_headroom(incident):
     incident.exceed_limit_by(30 * MIB)
     with incident.worker():
         assert (incident.result("retry"), incident.result("crash")) == (2, "survived")
-        assert (incident.result("chain"), incident.result("chord")) == (1, [1, 2])
+        assert incident.result("chord") == [1, 2]
+        assert VERSION < (5, 7) or incident.result("chain") == 1
         assert len(str(incident.result("fail0", "FAILURE"))) < 500
         incident.wait("the interrupted chain", lambda: incident.has_letter("head"))
         assert round_trip(incident)

@@ -10,7 +10,7 @@ from datetime import UTC
 import click
 from celery import Celery
 
-from celery_platform._control.ping import PING
+from celery_platform._core.constants import PING
 from celery_platform._operations.pausing import known_pauses
 from celery_platform.cli.console import read_settings
 
