@@ -9,6 +9,8 @@ from pathlib import Path
 import pytest
 from kombu import transport
 
+from celery_platform._brokers.redis import admission
+
 
 @pytest.fixture(autouse=True)
 def _own_transports() -> Iterator[None]:
@@ -18,6 +20,8 @@ def _own_transports() -> Iterator[None]:
     for kept, now in ((aliases, transport.TRANSPORT_ALIASES), (cache, transport._transport_cache)):
         now.clear()
         now.update(kept)
+    # A test that sends a worker's signals must not let later tests publish to a full Redis.
+    admission._is_service = False
 
 
 @pytest.fixture
