@@ -72,7 +72,7 @@ class Rabbit:
             return None
 
     def cluster(self) -> dict[str, Any]:
-        """Return the cluster as the node sees it: `nodes`, `running_nodes`, `version`.
+        """Return the cluster as the node sees it: `nodes`, `running_nodes`, `version`, and the resources with `alarms`.
 
         Raises:
             RabbitError: if it does not respond.
@@ -84,6 +84,7 @@ class Rabbit:
             "nodes": sorted(found["disk_nodes"] + found["ram_nodes"]),
             "running_nodes": sorted(found["running_nodes"]),
             "version": found["versions"].get(self.node, {}).get("rabbitmq_version", ""),
+            "alarms": sorted({alarm["resource"] for alarm in found.get("alarms", []) if "resource" in alarm}),
         }
 
     def holds_anything(self) -> bool:

@@ -92,7 +92,8 @@ def rabbitmq_line(module: AnsibleModule, node: str) -> str:
     status = rabbit.cluster()
     led, queues = re.findall(r"\d+", rabbit("eval", LED))
     nodes = f"{len(status['running_nodes'])} of {len(status['nodes'])} nodes running"
-    return f"{status['version']}, {nodes}, leads {led} of {queues} queues"
+    alarms = "".join(f", {resource} ALARM" for resource in status["alarms"])
+    return f"{status['version']}, {nodes}, leads {led} of {queues} queues{alarms}"
 
 
 def main() -> None:

@@ -49,6 +49,20 @@ def test_only_ssh_and_the_proxy_are_reachable_from_outside(node):
     assert set(filter(is_open, listening)) == {22, 443}
 
 
+def test_status_reports_a_disk_alarm(node):
+    limit = node.host.check_output("rabbitmqctl eval 'rabbit_disk_monitor:get_disk_free_limit().'")
+    node.host.check_output(f"rabbitmqctl set_disk_free_limit {10**18}")
+    try:
+        shown, code = node.type_make("status")
+    finally:
+        node.host.check_output(f"rabbitmqctl set_disk_free_limit {limit}")
+    wait_for("all workers", lambda: node.host.run("celery-exec celery inspect ping").stdout.count("pong") == 3, seconds=120, every=2)
+
+    assert code != 0, shown
+    assert re.search(r"blocking publishers .* disk ALARM", shown), shown
+    assert re.search(r"\bcritical +\d", shown), shown
+
+
 def test_no_accepted_task_is_lost_when_rabbitmq_is_killed(node):
     def kill():
         before = node.show(SERVICE, "InvocationID")

@@ -17,7 +17,12 @@ RED = "\x1b[31m{}\x1b[0m"
 #: Services that tell more of themselves by the module `broker_status` than by systemd, and its results.
 BROKERS = {"redis-server": "redis", "valkey-server": "redis", "rabbitmq-server": "rabbitmq"}
 #: States of a broker that are problems, each with a pattern for the line that `broker_status` returns.
-BROKER_FAULTS = {"not responding": "^not responding", "disconnected": ", DISCONNECTED", "degraded": r", (\d+) of (?!\1 )\d+ nodes running"}
+BROKER_FAULTS = {
+    "not responding": "^not responding",
+    "disconnected": ", DISCONNECTED",
+    "degraded": r", (\d+) of (?!\1 )\d+ nodes running",
+    "blocking publishers": " ALARM",
+}
 #: The fields of a queue's pause, each with the words that precede it.
 PAUSE_LABELS = {"since": " since ", "by": " by ", "reason": ": "}
 
