@@ -93,6 +93,10 @@ class Cutover:
             (path := plain_control.revoked_file(self._application)).parent.mkdir(mode=0o755, exist_ok=True)
             _write(path, ids)
         with self._journal() as journal:
+            # A service that was restarted may no longer be selected.
+            if journal.get("phase") == ROLLED_BACK:
+                stopping = [shutdown["address"].items() for shutdown in journal["shutdowns"]]
+                journal["services"] = [address for address in journal["services"] if any(address.items() <= part for part in stopping)]
             journal.update(
                 services=addresses + [address for address in journal.get("services", []) if address not in addresses],
                 shutdowns=journal.get("shutdowns", []),

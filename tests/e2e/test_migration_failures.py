@@ -137,7 +137,8 @@ def test_migration_from_celery_multi(site: Migration) -> None:
 def test_migration_from_supervisord(site: Migration) -> None:
     start_supervisord(site)
     web = site.ssh("supervisorctl pid shop:web")
-    site.edit(migrate_units=["supervisor"])
+    site.type("migrate ARGS='-e migrate_key_prefx=old'", refused="Did you mean migrate_key_prefix")
+    site.edit(migrate_units="supervisor", migrate_key_prefix=None)
     print(site.type(REAL_RUN))
     finish(site, "supervisord")
     assert site.ssh("supervisorctl pid shop:web") == web

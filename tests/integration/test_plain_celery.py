@@ -13,6 +13,7 @@ from ansible_collections.celery_platform.stack.plugins.module_utils.redis_client
 from ansible_collections.celery_platform.stack.plugins.modules import plain_celery_info, stored_data, unprefixed_tasks
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.filters import stored_data as filters
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.filters.unmigrated_tasks import unmigrated_tasks
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.variable_names import intended_name
 
 from helpers.brokers import lasting_redis, rabbitmq, rabbitmq_node
 from helpers.plain_celery import PlainCelery
@@ -184,3 +185,7 @@ def test_discard_spares_plain_celery_keys_that_have_the_applications_prefix(tmp_
     (found,) = filters.unread_data(hostvars, groups, ["app"], surveys, [stored_data.answer(module, survey) for survey in surveys])
     assert found["text"].startswith("shop has 1 queued task in Redis database 3")
     assert found["rows"] == []
+
+
+def test_misspelled_migration_variables_are_recognised():
+    assert list(map(intended_name, ["migrate_key_prefx", "migrate_folow"])) == ["migrate_key_prefix", "migrate_follow"]
