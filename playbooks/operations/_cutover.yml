@@ -163,7 +163,7 @@
         step: verify
         application: "{{ __migrate_application }}"
         host: "{{ inventory_hostname }}"
-        timeout: "{{ 0 if __stopping else omit }}"
+        timeout: "{{ 20 if __stopping else omit }}"
       when: __migrate_stops and inventory_hostname == __migrate_host
       register: __migrate_verified
       ignore_errors: true

@@ -108,7 +108,6 @@
   import_playbook: ../preflight.yml
   vars:
     __lock_wanted: false
-    __site_claims_hosts: "{{ __migrate_confirmed }}"
   when: __migrate_is_new
 
 - name: Check the old deployment
@@ -131,6 +130,13 @@
           {{- ' The application is then built and checked before the old workers stop.' if __migrate_is_new else '' }}
       when: not __migrate_confirmed
       run_once: true
+
+    # After all checks, so that a refused migration claims no host.
+    - name: Create the deployment ID
+      celery_platform.stack._deployment:
+        step: claim
+      become: true
+      when: __migrate_deploys and 'celery_platform' in group_names
 
     - name: Read the state before the switch
       ansible.builtin.set_fact:

@@ -178,7 +178,7 @@ def test_failures_restart_supervisord_programs_and_other_hosts(site: Migration) 
     site.ssh("cat > /etc/systemd/system/remote.service; systemctl start remote; touch /run/busy", "two", unit)
     site.settings["migrate_units"] = ["supervisor:shop", "remote"]
     site.edit(migrate_stop_timeout="{{ 1 if inventory_hostname == 'two' else 600 }}")
-    print(site.type(REAL_RUN, refused="did not stop within 1 seconds.*one: the old supervisor:worker was started.*two: .* is finishing"))
+    print(site.type(REAL_RUN, refused="did not stop within 1 seconds.*two: the old remote.service is finishing"))
     check_old_workers(site)
     site.ssh("rm /run/busy", "two")
     wait_for("the watchdog", lambda: site.ssh("systemctl is-active remote || true", "two") == "active", every=1)
