@@ -139,4 +139,4 @@
       celery_platform.stack._deployment:
         step: claim
       become: true
-      when: __site_claims_hosts | default(__lock_wanted) | default(not check_settings_without_hosts | default(false))
+      when: __lock_wanted | default(not check_settings_without_hosts | default(false))

@@ -6,7 +6,7 @@ import shlex
 from dataclasses import asdict, replace
 from typing import Any
 
-from ansible.errors import AnsibleActionFail, AnsibleError
+from ansible.errors import AnsibleActionFail, AnsibleConnectionFailure, AnsibleError
 from ansible.plugins.action import ActionBase
 from ansible_collections.celery_platform.stack.plugins.module_utils.deployment_record import Record
 from ansible_collections.celery_platform.stack.plugins.plugin_utils import lock_keeper, remote_shell, run_state
@@ -47,6 +47,8 @@ class ActionModule(ActionBase):
         try:
             return self._host.call()
         # Each operation has its own policy for unreachable hosts. `Host.recheck` covers a host that answers later.
+        except AnsibleConnectionFailure as error:
+            return {"outage": {"unreachable": True, "msg": error.message}}
         except AnsibleError as error:
             return {"msg": error.message}
 

@@ -21,7 +21,7 @@ DEPLOYMENT = "0123456789ab"
 HOSTS = {
     "plain": {"__site_deployment": {"id": DEPLOYMENT}},
     "sudo": {"ansible_become": True, "__site_deployment": {"skipped": True}},
-    "su": {"ansible_become": True, "ansible_become_method": "su", "__site_deployment": ""},
+    "su": {"ansible_become": True, "ansible_become_method": "su", "__site_deployment": {"id": ""}},
     "requiretty": {"ansible_become": True, "ansible_pipelining": False},
 }
 

@@ -30,7 +30,8 @@
   changed_when: false
   failed_when: false
   ignore_unreachable: true
-  when: inventory_hostname in __on_call.candidates.values() | flatten
+  # A second attempt would double the wait for a host that is down.
+  when: inventory_hostname in __on_call.candidates.values() | flatten and __site_identity.outage is not defined
   register: __on_call_probe
 
 - name: Read which host runs the command for each application
@@ -38,7 +39,8 @@
     __on_call_hosts: "{{ __on_call.candidates | celery_platform.stack.on_call_hosts(dict(__probed | zip(__probes))) }}"
   vars:
     __probed: "{{ __on_call.candidates.values() | flatten | select('in', ansible_play_hosts) }}"
-    __probes: "{{ __probed | map('extract', hostvars, '__on_call_probe') }}"
+    __outages: "{{ __probed | map('extract', hostvars) | map(attribute='__site_identity.outage', default={}) }}"
+    __probes: "{{ __probed | map('extract', hostvars, '__on_call_probe') | zip(__outages) | map('list') | map('combine') }}"
   run_once: true
 
 - name: Check that each application has a host for the command
