@@ -80,7 +80,7 @@ class Migration(OperatedSite):
             "celery_app_deploy_commands": [],
             "celery_app_rollback_commands": [],
             "site_takeover": ["redis", *(["rabbitmq"] if self.on_rabbitmq else [])],
-            "migrate_units": ["celery", "celerybeat"],
+            "migrate_units": [] if self.on_rabbitmq else ["celery", "celerybeat"],
         }
 
     def use_login(self, user: str, password: str) -> None:
