@@ -1,0 +1,136 @@
+"""Full brokers, faulty code and a dead host, each resolved with its runbook."""
+
+from __future__ import annotations
+
+import shutil
+from collections.abc import Callable
+
+import pytest
+import yaml
+
+from helpers.incidents.lab import APPLICATIONS, HOST, Lab
+from helpers.incidents.model import Incident
+from helpers.released_site import run
+from helpers.waiting import wait_for
+
+SECOND_HOST = "app2"
+
+
+def current_releases(lab: Lab) -> str:
+    return lab.ssh("readlink -f /etc/celery/*/current/release")
+
+
+def wait_for_alarm(lab: Lab, resource: str) -> None:
+    wait_for(f"a {resource} alarm", lambda: resource in lab.ssh("rabbitmq-diagnostics -q alarms").lower(), every=2)
+
+
+def fill_redis(lab: Lab) -> None:
+    lab.backlog()
+    assert "maxmemory" in lab.send("redis", 1000, size=200_000)
+
+
+def raise_maxmemory(lab: Lab) -> None:
+    shutil.rmtree(lab.source)
+    lab.edit(redis_maxmemory="256mb")
+    lab.follow("RedisMemoryFull", "make deploy")
+    assert not lab.send("redis", 50, size=200_000)
+
+
+def fill_rabbitmq(lab: Lab) -> None:
+    lab.backlog()
+    # The watermark is a share of this machine's memory, which a test must not use up.
+    lab.ssh("rabbitmqctl set_vm_memory_high_watermark absolute 32MB")
+    wait_for_alarm(lab, "memory")
+    assert lab.send("rabbitmq")
+
+
+def raise_watermark(lab: Lab) -> None:
+    lab.follow("RabbitmqAlarm", "set_vm_memory_high_watermark")
+
+
+def fill_disk(lab: Lab) -> None:
+    """Move the brokers' data and APT's cache to a small file system, and fill it with a package."""
+    lab.ssh("""set -e
+        systemctl stop redis-server rabbitmq-server
+        mkdir /srv/disk && mount -t tmpfs -o size=1500m tmpfs /srv/disk
+        cp -a /var/lib/redis /var/lib/rabbitmq /srv/disk && mkdir /srv/disk/archives
+        for folder in /var/lib/redis /var/lib/rabbitmq /var/cache/apt/archives; do mount --bind "/srv/disk/${folder##*/}" $folder; done
+        systemctl start redis-server redis-server-disk-guard rabbitmq-server""")
+    lab.backlog()
+    lab.ssh("fallocate -l $(df --output=avail -B1 /srv/disk | tail -1) /srv/disk/archives/large.deb")
+    wait_for_alarm(lab, "disk")
+    assert all(map(lab.send, lab.brokers))
+
+
+def free_space(lab: Lab) -> None:
+    lab.follow("HostDiskFull", "--vacuum-size")
+    lab.follow("HostDiskFull", "apt-get clean")
+
+
+def crash_release(lab: Lab) -> None:
+    (lab.source / "CRASHES").touch()
+    lab.deploy()
+    lab.backlog()
+    for broker in lab.brokers:
+        lab.in_state_directory("touch trigger", broker)
+    lab.ssh("systemctl kill --signal=KILL 'celery-*-worker@*' celery-shop-beat")
+    for name in APPLICATIONS.values():
+        wait_for("a crash", lambda name=name: "This release crashes" in lab.ssh(f"journalctl -u 'celery-{name}-worker@*'"), every=2)
+
+
+def roll_back(lab: Lab) -> None:
+    lab.release()
+    lab.follow("CeleryWorkerDown", "make rollback")
+
+
+def hang_tasks(lab: Lab) -> None:
+    for broker in lab.brokers:
+        assert not lab.send(broker, 2, hangs=True)
+        wait_for("both processes to hang", lambda broker=broker: len(lab.events("started", broker)) == 2, every=1)
+        assert not lab.send(broker, 50)
+        assert not lab.events("finished", broker)
+
+
+def kill_worker(lab: Lab) -> None:
+    lab.follow("CeleryQueueStalled", "systemctl kill")
+
+
+def kill_host(lab: Lab) -> None:
+    file = lab.inventory / "hosts.yml"
+    inventory = yaml.safe_load(file.read_text())
+    for group, name in {"shop": SECOND_HOST, "depot": f"{SECOND_HOST}-depot"}.items():
+        inventory["all"]["children"][group]["hosts"][name] = {"lab_host_number": 12}
+    file.write_text(yaml.safe_dump(inventory))
+    before = current_releases(lab)
+    lab.follow("DeployRelease", "^make deploy ENV=production$")
+    assert current_releases(lab) == before
+
+    lab.hosts = [HOST, SECOND_HOST]
+    lab.backlog()
+    wait_for("tasks on both hosts", lambda: all(len(lab.events("started", broker)) == 4 for broker in lab.brokers), every=1)
+    run("podman", "kill", lab.containers()[SECOND_HOST])
+    lab.hosts = [HOST]
+
+
+def start_host(lab: Lab) -> None:
+    lab.release()
+    wait_for("the surviving host to run all tasks", lambda: not any(map(lab.unfinished, lab.brokers)), seconds=60, every=1)
+    container = lab.containers()[SECOND_HOST]
+    run("podman", "start", container)
+    lab.hosts = [HOST, SECOND_HOST]
+    lab.wait_for_boot()
+
+
+INCIDENTS = [
+    Incident("Redis memory full", "RedisMemoryFull", fill_redis, raise_maxmemory, brokers=("redis",)),
+    Incident("RabbitMQ memory full", "RabbitmqAlarm", fill_rabbitmq, raise_watermark, brokers=("rabbitmq",)),
+    Incident("Disk full", "HostDiskFull", fill_disk, free_space, failing="make status"),
+    Incident("Release crashes", "CeleryWorkerDown", crash_release, roll_back, failing="systemctl status|celery inspect"),
+    Incident("Hung task", "CeleryQueueStalled", hang_tasks, kill_worker),
+    Incident("Dead host", "HostDown", kill_host, start_host, failing="make status"),
+]
+
+
+@pytest.mark.parametrize("incident", INCIDENTS, ids=str)
+def test_runbook_resolves_incident(incident: Incident, lab: Lab, record_property: Callable[[str, object], None]) -> None:
+    incident.run(lab, record_property)
