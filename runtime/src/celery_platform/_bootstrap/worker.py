@@ -26,6 +26,7 @@ from celery_platform._execution import (
     shared_memory,
     time_limits,
     timers,
+    token_buckets,
     watchdog,
 )
 from celery_platform._observability import alerts, event_receivers, stacks, task_events, telemetry
@@ -89,6 +90,7 @@ def _install_execution(app: Celery, settings: Settings) -> None:
     admission.install(app, settings)
     batching.install(app, settings)
     pausing.install(app, settings)
+    token_buckets.install(app, settings)
     interruptions.install(app, settings)
     time_limits.install(app, settings)
     # After time_limits, because it asks systemd for as much time to stop as the worker's final limit.
