@@ -140,6 +140,20 @@ def test_result_of_a_returned_task_is_copied_by_the_next_migration(shop: Site, r
     assert redis.Redis.from_url(f"{redis_url}/1").get(f"shop:celery-task-meta-{id}") == b'{"status": "SUCCESS"}'
 
 
+@pytest.mark.parametrize("stores_errors", [False, pytest.param(True, marks=only_in_test_all)])
+def test_ignored_results_are_not_awaited(shop: Site, redis_url: str, stores_errors: bool) -> None:
+    old = PlainCelery(shop.folder, broker_url=f"{redis_url}/0")
+    with (shop.folder / "shop.py").open("a") as file:
+        file.write(f"app.conf.task_store_errors_even_if_ignored = {stores_errors}")
+    stored, *ignored = old.run(
+        "last = (note.si() | tick.si())()\n"
+        "value = [last.parent.id, last.id, tick.delay().id, app.send_task('shop.tick').id, send(ignore_result=True)]"
+    )
+    move(shop, f"{redis_url}/0", "--results", f"{redis_url}/2")
+    awaited = redis.Redis.from_url(f"{redis_url}/1", decode_responses=True).smembers("shop:migration:awaited")
+    assert awaited == {stored, *(ignored if stores_errors else ())}
+
+
 def test_unmovable_tasks_and_other_data_stay_in_the_source(shop: Site, redis_url: str) -> None:
     old = PlainCelery(shop.folder, broker_url=f"{redis_url}/0")
     server = redis.Redis.from_url(redis_url)

@@ -7,8 +7,10 @@ server is unavailable.
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Sequence
-from contextlib import suppress
+import sys
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import redirect_stdout, suppress
+from functools import cached_property
 from itertools import islice
 from typing import Any
 
@@ -40,8 +42,9 @@ def _batches(keys: Iterator[bytes]) -> Iterator[list[bytes]]:
         yield batch
 
 
-def _canvas_ids(original: Original, accept: Any) -> tuple[set[bytes], set[bytes]]:
-    """Return the IDs of the tasks and of the groups that a message belongs to, including its chain, chord and callbacks."""
+def _canvas_ids(original: Original, accept: Any, ignores_result: Callable[[object, object], bool]) -> tuple[set[bytes], set[bytes]]:
+    """Return the IDs of a message's tasks that store a result, and of its groups, including its chain, chord and callbacks."""
+    ignored = {original.id} if ignores_result(original.task, original.headers.get("ignore_result")) else set()
     found: dict[str, set[Any]] = {"task_id": {original.id}, "group_id": {str(original.headers.get("group") or "")}}
     pending: list[Any] = []
     with suppress(*UNREADABLE_ERRORS):
@@ -56,9 +59,12 @@ def _canvas_ids(original: Original, accept: Any) -> tuple[set[bytes], set[bytes]
         if isinstance(value, dict):
             for name, ids in found.items():
                 ids.add(value[name] if isinstance(value.get(name), str) else "")
+            if isinstance(options := value.get("options"), dict) and ignores_result(value.get("task"), options.get("ignore_result")):
+                ignored.add(str(options.get("task_id")))
             pending += value.values()
         elif isinstance(value, list | tuple):
             pending += value
+    found["task_id"] -= ignored
     tasks, groups = ({id.encode(errors="replace") for id in ids if id} for ids in found.values())
     return tasks, groups
 
@@ -115,6 +121,21 @@ class Results:
         if self._plain_prefix == self._own_prefix and is_same_database(self._plain, self._own):
             raise BadSettings("The result backend and its key prefix are those of the current deployment.")
 
+    @cached_property
+    def _tasks(self) -> dict[str, Any]:
+        # A release that cannot be imported must not prevent a move. The results of its unknown tasks are then awaited.
+        with suppress(Exception, SystemExit), redirect_stdout(sys.stderr):
+            self._app.loader.import_default_modules()
+        return dict(self._app.tasks)
+
+    def _ignores_result(self, name: object, option: object) -> bool:
+        """Return whether a task stores neither its result nor its error. `option` is the sender's `ignore_result`."""
+        task = self._tasks.get(str(name))
+        # Built-in tasks, such as a chord, share their ID with another task.
+        if task is None or task.store_errors_even_if_ignored or task.name.startswith("celery."):
+            return False
+        return bool(task.ignore_result if option is None else option)
+
     def import_all(self) -> int:
         """Copy every result and chord counter that the deployment lacks, with its remaining lifetime. Return the number of keys."""
         keys = self._plain.scan_iter(key_pattern(self._plain_prefix.decode() + "celery-task"), count=5000)
@@ -148,8 +169,9 @@ class Results:
 
         A producer stores the size of a chord just before it sends the last header task, which can be after `import_all`.
         """
-        tasks, groups = _canvas_ids(original, self._accept)
-        self._own.pipeline().sadd(self._own_prefix + AWAITED, *tasks).expire(self._own_prefix + AWAITED, AWAITED_EXPIRES).execute()
+        tasks, groups = _canvas_ids(original, self._accept, self._ignores_result)
+        if tasks:
+            self._own.pipeline().sadd(self._own_prefix + AWAITED, *tasks).expire(self._own_prefix + AWAITED, AWAITED_EXPIRES).execute()
         return sum(self._import([GROUP + group + suffix for suffix in (b"", *COUNTERS)]) for group in groups)
 
     def prepare_export(self, original: Original) -> None:
@@ -158,7 +180,7 @@ class Results:
         # A state such as RETRY would hide the task's final result from a later migration.
         if not self._final_result(id, self._own.get(self._own_prefix + TASK + id)):
             self._own.delete(self._own_prefix + TASK + id)
-        for group in _canvas_ids(original, self._accept)[1]:
+        for group in _canvas_ids(original, self._accept, self._ignores_result)[1]:
             names = [GROUP + group + suffix for suffix in COUNTERS]
             pipe = self._plain.pipeline()
             _queue_copy(self._own, self._own_prefix + GROUP + group, pipe, self._plain_prefix + GROUP + group)
