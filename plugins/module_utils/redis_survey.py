@@ -6,6 +6,7 @@ import re
 import time
 from collections.abc import Callable, Iterable, Iterator
 from functools import partial
+from itertools import chain
 from urllib.parse import unquote, urlsplit
 
 from . import stored_items as items
@@ -152,7 +153,9 @@ class RedisSurvey:
     def count_results(self, application: str, most: int | None = None) -> None:
         """Count the results of tasks and groups, and read the encoding of `most` results. Needs SCAN and GETRANGE."""
         read = 0
-        for keys in self._scan(f"{application}:celery-task*-meta-*", "string"):
+        # Celery 5.4 puts an underscore after the prefix.
+        scans = (self._scan(f"{application}:{start}celery-task*-meta-*", "string") for start in ("", "_"))
+        for keys in chain.from_iterable(scans):
             # The counters of chords are not encoded.
             results = [key for key in keys if not key.endswith((b".s", b".t"))]
             wanted = results if (most is None or read < most) and time.monotonic() < self._deadline else []

@@ -225,6 +225,14 @@ def test_key_is_kept_for_backups(deployment):
     assert "2 of the kept backups may need: b.age, released.age." in text
 
 
+def test_results_of_celery_5_4_are_counted(deployment):
+    server = redis.Redis(port=deployment.port, db=1, password=PASSWORD)
+    server.set("shop:_celery-task-meta-1", "{}")
+    text = deployment.findings(result_backend="", answer=lambda survey: stored_data.answer(deployment.module(), survey))
+    server.delete("shop:_celery-task-meta-1")
+    assert counts(text) == {"results": 9}
+
+
 def test_unreachable_broker_does_not_pass(deployment):
     text = deployment.findings(result_backend="", answer=lambda survey: stored_data.answer(deployment.module(free_port()), survey))
     assert "the results cannot be counted" in text

@@ -136,10 +136,13 @@ __redis_purposes:
     %R~* resetchannels -@all +info +select +dbsize +slowlog|len +slowlog|get +latency|latest +latency|histogram
     +client|list +llen +hlen +zcard +zrange +zcount +scard +strlen +type
   # Sends tasks and reads results, of which each is known by a random id alone; neither takes tasks nor gives commands.
+  # Celery 5.4 puts an underscore between the prefix and the name of a result.
   producer: >-
     resetkeys {bindings} %W~{prefix}wake-up:* ~{prefix}_kombu.binding.celeryev ~{prefix}_kombu.binding_permanent.celeryev
     ~{prefix}_kombu.binding_deadlines ~{prefix}celery-task-meta-* ~{prefix}celery-taskset-meta-*
+    ~{prefix}_celery-task-meta-* ~{prefix}_celery-taskset-meta-*
     resetchannels &{prefix}/{database}.celeryev/* &{prefix}celery-task-meta-* &{prefix}celery-taskset-meta-*
+    &{prefix}_celery-task-meta-* &{prefix}_celery-taskset-meta-*
     -@all +select +info +time +sadd +smembers +sismember +zadd +zcard +zrange +get +mget +set +setex +del +exists +expire +pexpire
     +incr +incrby +lrange +llen +multi +exec +discard +watch +unwatch +evalsha +script|load +script|exists +wait
     +publish +subscribe +unsubscribe ({queues} +lpush +lrem +llen) ({scheduled} +hset +hdel +zadd +zrem)

@@ -19,6 +19,7 @@ import redis
 from helpers import REPOSITORY
 from helpers.differential import Scenario, assert_parity
 from helpers.early_binding import assert_same_as_unused
+from helpers.permissions import APPLICATION, PRODUCER, add_redis_user
 from helpers.sites import Site, wait_for
 from helpers.targets import only_in_test_all
 
@@ -174,6 +175,18 @@ def test_all_that_a_user_does(site: Site, pinned: None, broker: str, pool: str, 
 )
 def test_parity_with_older_celery(site, pinned, scenario, broker, redis_url, request):
     assert_parity(scenario, broker, site, redis_url, request)
+
+
+@only_in_test_all
+def test_producer_login_reads_results(site: Site, pinned: None, redis_url: str) -> None:
+    site.write(SHOP)
+    site.set(broker_url=f"{redis_url}/0", result_backend=f"{redis_url}/1", key_prefix="shop:")
+    add_redis_user(redis.Redis.from_url(redis_url), PRODUCER, "nopass")
+    with site.worker("--queues=default"):
+        site.environment = {name: value.replace(f"//{APPLICATION}@", f"//{PRODUCER}@") for name, value in site.environment.items()}
+        site.environment["CELERY_LOADER"] = "celery_platform.producer:Loader"
+        code = "from celery import chord; from shop import *; print(chord([add.s(1, 2), add.s(3, 4)])(total.s()).get(timeout=60))"
+        assert site.run("python", "-c", code).stdout.split()[-1] == "10"
 
 
 @only_in_test_all
