@@ -1,6 +1,6 @@
 ---
 # Starts a project in the current directory: ansible.cfg, .gitignore, the controller's Python requirements and an example inventory with
-# its secrets. Nothing that exists is changed.
+# its secrets and a Makefile. Nothing that exists is changed.
 #   -e init_inventory=<directory>   where to create the inventory (default: inventory)
 - name: Create the project files
   hosts: localhost
@@ -15,6 +15,9 @@
     __inventory_path: "{{ [__directory, __inventory | expanduser] | path_join }}"
     __relative_inventory: "{{ __inventory_path | relpath(__directory) }}"
     __pins: "{{ lookup('ansible.builtin.file', 'requirements.txt' | celery_platform.stack.collection_path) }}"
+    __environment: "{{ __inventory_path | normpath | basename | regex_replace('^inventory$', 'production')
+      | regex_replace('[^A-Za-z0-9_.-]', '-') }}"
+    __operations: "{{ 'playbooks/files/project/operations.mk' | celery_platform.stack.collection_path }}"
     __files:
       ansible.cfg: "{{ lookup('ansible.builtin.template', 'files/project/ansible.cfg.j2') }}"
       .gitignore: "{{ lookup('ansible.builtin.template', 'files/project/gitignore.j2') }}"
@@ -62,6 +65,18 @@
             inventory: "{{ __inventory_path }}"
           when: not ansible_check_mode
 
+        - name: Create the Makefile
+          vars:
+            __escaped: >-
+              {{ __relative_inventory | replace('$', '$$') | replace('#', '\#') }}
+          ansible.builtin.copy:
+            content: "{{ lookup('ansible.builtin.file', __operations, rstrip=false) | replace(':= production', ':= ' ~ __environment)
+              | replace('DEFAULT_INVENTORY := inventory', 'DEFAULT_INVENTORY := ' ~ __escaped) }}"
+            dest: "{{ __directory }}/Makefile"
+            mode: "0644"
+          when: ([__directory] | product(['GNUmakefile', 'makefile', 'Makefile']) | map('path_join') | select('link_exists')) | length == 0
+          register: __makefile
+
     - name: Show the next steps
       vars:
         __kept: "{{ __written.results | reject('changed') | map(attribute='item') }}"
@@ -84,6 +99,11 @@
           Describe your application in {{ __inventory }}/group_vars/all/main.yml. Then run:
             ansible-vault encrypt {{ (__inventory ~ '/group_vars/all/vault.yml') | quote }}
             ansible-playbook -i {{ __inventory | quote }} celery_platform.stack.site --ask-vault-pass
+          {% endif %}
+          {% if __makefile is changed %}
+          The Makefile runs the commands of the runbooks, such as: make status ENV={{ __environment }}
+          {% else %}
+          No Makefile was created. For the commands of the runbooks, use or copy {{ __operations }}
           {% endif %}
           The manual is in {{ 'docs' | celery_platform.stack.collection_path }}
       # Without an ansible.cfg, Ansible prints a string with its line breaks escaped.

@@ -1,4 +1,4 @@
-"""Rewrites the commands in a message for an installed collection, which has no Makefile and no .venv.
+"""Rewrites the commands in a message for an installed collection, whose project may have no Makefile and no .venv.
 
 Messages are written for a checkout. In them, a make command may only have the options in `OPTIONS`, with values without spaces.
 """

@@ -181,6 +181,25 @@ def test_init_ignores_private_files_but_not_the_vault_or_the_ca(project):
     assert set(git(project.folder, "ls-files", "--others", "--ignored", "--exclude-standard")) == private
 
 
+@pytest.mark.parametrize(("inventory", "name"), [("inventory", "production"), pytest.param("my #1/test", "test", marks=only_in_test_all)])
+def test_init_creates_a_makefile_for_its_inventory(project, inventory, name):
+    project.play("celery_platform.stack.init", "-e", f"init_inventory='{inventory}'")
+    vault = project.folder / inventory / "group_vars/all/vault.yml"
+    vault.unlink()
+
+    project.run("make", "secrets", f"ENV={name}")
+
+    assert "vault_redis_operator_password" in vault.read_text()
+
+
+@only_in_test_all
+def test_init_keeps_an_existing_makefile(project):
+    project.write({"Makefile": "all:\n"})
+
+    assert "operations.mk" in project.run("ansible-playbook", "celery_platform.stack.init")
+    assert (project.folder / "Makefile").read_text() == "all:\n"
+
+
 def test_init_overwrites_nothing(project):
     files = {".gitignore": "*.log\n", "ansible.cfg": "[defaults]\n", "requirements.txt": "boto3\n", "inventory/hosts": "web1\n"}
     project.write(files)

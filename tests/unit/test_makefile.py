@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import json
 import os
+import re
+import shlex
 import shutil
 import subprocess
 import sys
@@ -13,6 +15,7 @@ from ansible.parsing.dataloader import DataLoader
 from ansible.template import Templar, trust_as_template
 
 from helpers import REPOSITORY
+from helpers.incidents import runbook
 from helpers.terminal import typed
 
 
@@ -206,3 +209,49 @@ def test_inventory_file_is_joined_only_by_its_own_lab(checkout):
 
     assert added == [["inventories/lab.yml"], ["inventories/.b.yml.lab.yml"], []]
     assert extra_variable(checkout, "lab_inventory", "destroy", "INVENTORY=inventories/b.yml") == str(checkout / "inventories/b.yml")
+
+
+PROJECT_MAKEFILE = REPOSITORY / "playbooks/files/project/operations.mk"
+
+
+def playbook_runs(checkout, *arguments):
+    """Return the sorted arguments of each run of Ansible, with playbooks named as in the collection."""
+    done = make(checkout, *arguments)
+    assert done.returncode == 0, done.stderr
+    runs = [json.loads(line) for line in done.stdout.splitlines() if line.startswith("[")]
+    playbook = re.compile(r"^(?:playbooks/)?([\w/]+)\.yml$")
+    return [sorted(playbook.sub(lambda path: "celery_platform.stack." + path[1].replace("/", "."), word) for word in run) for run in runs]
+
+
+def test_project_makefile_runs_the_runbooks_commands_like_a_clone(checkout):
+    for name in ("production", "staging"):
+        (checkout / "inventories" / name).mkdir()
+    for name in ("requirements-drill.txt", ".venv/drill"):
+        (checkout / name).touch()
+    commands = {tuple(shlex.split(text)[1:]) for page in runbook.pages() for text in runbook.commands(page) if text.startswith("make ")}
+    assert len(commands) > 30
+    options = [f"{name}={TEXT}" for name in ("APP", "DO", "FAULT", "FORMAT", "HOST", "ORIGIN", "QUEUE", "REASON", "SECRETS", "TO")]
+    options += [f"{name}=yes" for name in ("AGAIN", "KEEP_RELEASE", "MERGE", "NEXT", "PAUSE", "SURE")] + ["ABANDON=a,b", "FILE=~/a b"]
+    targets = set(make(checkout, "-f", PROJECT_MAKEFILE).stdout.partition("Targets:")[2].split()) - {"secrets"}
+    assert targets >= set(re.findall(r"(?m)^([\w-]+):.*## ", (checkout / "Makefile").read_text().partition("##@ Operate")[2])) - {"clean"}
+
+    for arguments in sorted(commands | {(target, "ENV=shop", *options) for target in targets}):
+        (run,) = playbook_runs(checkout, "-f", PROJECT_MAKEFILE, *arguments)
+        assert run in playbook_runs(checkout, *arguments), arguments
+
+
+@pytest.mark.parametrize(
+    ("arguments", "message"),
+    [
+        ([], "Name the environment"),
+        (["ENV=staging"], "inventories/staging does not exist"),
+        (["ENV=production", "KEEP_RELEASE=ys"], "KEEP_RELEASE must be yes or no"),
+    ],
+)
+def test_project_makefile_rejects_bad_options(checkout, arguments, message):
+    (checkout / "inventory").mkdir()
+
+    done = make(checkout, "-f", PROJECT_MAKEFILE, "deploy", *arguments)
+
+    assert (done.returncode, done.stdout) == (2, "")
+    assert message in done.stderr

@@ -1,6 +1,8 @@
 ---
 # docs/settings.md in the collection lists all settings.
 redis_requirepass: "{{ vault_redis_requirepass }}"
+# The password of the read-only `operator` user, which the runbooks use.
+redis_operator_password: "{{ vault_redis_operator_password }}"
 
 # The example application that comes with the collection. Replace it with your own: celery_app_source is a directory or wheel, relative to
 # the directory of ansible.cfg, or a Git URL. celery_app_application is the argument of `celery -A`.
