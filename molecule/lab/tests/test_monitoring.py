@@ -13,6 +13,7 @@ import pytest
 
 from helpers import REPOSITORY
 from helpers.cluster import Cluster
+from helpers.incidents import runbook
 from helpers.nodes import Node, wait_for
 from helpers.prometheus import Prometheus
 from helpers.rabbit import SERVICE, RabbitCluster
@@ -183,19 +184,11 @@ PLACEHOLDERS = {
 }
 
 
-#: The heading that runbooks of operations have in place of each heading of an alert's runbook.
-OPERATION_HEADINGS = {"Diagnosis": "Status checks", "Resolution": "Procedure"}
-
-
 def runbook_commands(section: str) -> dict[str, set[str]]:
     """Return the commands in a section of all runbooks, by the host that has what they are about."""
     found: dict[str, set[str]] = {}
-    for runbook in (REPOSITORY / "docs/runbooks").glob("*.md"):
-        source = runbook.read_text()
-        heading = OPERATION_HEADINGS[section] if "\nSeverity: operation. " in source else section
-        text = source.partition(f"\n## {heading}\n")[2].partition("\n## ")[0]
-        for command in re.findall(r"`([^`]+)`", text):
-            command = " ".join(command.split())
+    for page in runbook.pages():
+        for command in runbook.code(page, section):
             host = next((host for word, host in HOSTS_OF_COMMANDS.items() if re.match(word, command)), None)
             # Words of a sentence, and services of other sites.
             if host and " " in command and not command.endswith((" restart", "@cache")):
@@ -209,7 +202,7 @@ def runbook_commands(section: str) -> dict[str, set[str]]:
 @only_in_test_all
 @pytest.mark.parametrize(("section", "least"), [("Diagnosis", 40), ("Resolution", 25)])
 def test_the_commands_of_runbooks_work(cluster: Cluster, node: Node, section: str, least: int) -> None:
-    define = (REPOSITORY / "docs/runbooks/README.md").read_text().split("```")[1]
+    define = runbook.rcli_definition()
     password = cluster.secrets["vault_redis_operator_password"]
     commands = runbook_commands(section)
     assert sum(map(len, commands.values())) > least

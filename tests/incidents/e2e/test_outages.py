@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import shutil
 from collections.abc import Callable
 
@@ -34,6 +35,25 @@ def raise_maxmemory(lab: Lab) -> None:
     lab.edit(redis_maxmemory="256mb")
     lab.follow("RedisMemoryFull", "make deploy")
     assert not lab.send("redis", 50, size=200_000)
+
+
+def deploy_to_full_redis(lab: Lab) -> None:
+    lab.type("make pause ENV=production QUEUE=batch")
+    assert "maxmemory" in lab.send("redis", 1000, queue="batch", size=200_000)
+    before = current_releases(lab)
+    (lab.source / "CHANGED").touch()
+    # Below the usage, so that Redis stays full when clients disconnect.
+    lab.edit(redis_maxmemory="56mb")
+    lab.deploy(f"--limit {HOST}")
+    assert current_releases(lab) != before
+    assert re.search(r"\bbatch +\d{3}", lab.execute("make status ENV=production")[1])
+
+
+def roll_back_and_resume(lab: Lab) -> None:
+    lab.follow("RedisMemoryFull", "make rollback")
+    lab.ssh("test ! -e /proc/$(systemctl show -P MainPID celery-shop-worker@batch)/cwd/CHANGED")
+    assert "maxmemory" in lab.send("redis")
+    lab.follow("RedisMemoryFull", "make resume")
 
 
 def fill_rabbitmq(lab: Lab) -> None:
@@ -122,7 +142,8 @@ def start_host(lab: Lab) -> None:
 
 
 INCIDENTS = [
-    Incident("Redis memory full", "RedisMemoryFull", fill_redis, raise_maxmemory, brokers=("redis",)),
+    Incident("Redis memory full, rolled back", "RedisMemoryFull", deploy_to_full_redis, roll_back_and_resume, brokers=("redis",)),
+    Incident("Redis memory full, limit raised", "RedisMemoryFull", fill_redis, raise_maxmemory, brokers=("redis",)),
     Incident("RabbitMQ memory full", "RabbitmqAlarm", fill_rabbitmq, raise_watermark, brokers=("rabbitmq",)),
     Incident("Disk full", "HostDiskFull", fill_disk, free_space, failing="make status"),
     Incident("Release crashes", "CeleryWorkerDown", crash_release, roll_back, failing="systemctl status|celery inspect"),

@@ -1,0 +1,34 @@
+"""The read-only commands of all runbooks work without optional accounts. The part `lab-monitoring` covers the optional services."""
+
+from __future__ import annotations
+
+from helpers.incidents import runbook
+from helpers.incidents.lab import Lab
+from helpers.waiting import wait_for
+
+#: These need the firewall, backup recipients or a time service.
+OPTIONAL = ("nft ", "make backup ", "timedatectl timesync-status")
+#: These pages are about the monitoring host, and contact external services.
+MONITORING = {"AlertmanagerNotificationsFailing", "Watchdog"}
+
+
+def test_diagnostic_commands_work(lab: Lab) -> None:
+    lab.brokers = ("redis",)
+    # Without its arguments, the task fails.
+    task_id = lab.type("celery-exec celery call shop.mail.send").split()[-1]
+    wait_for("a dead letter", lambda: task_id in lab.type("celery-exec celery-platform dead-letters list"))
+    commands = {
+        command.replace(" ID", f" {task_id}").replace("ENV=staging", "ENV=production")
+        for page in set(runbook.pages()) - MONITORING
+        for command in runbook.commands(page, "Diagnosis")
+        if not command.startswith(OPTIONAL)
+    }
+    assert len(commands) > 60
+
+    failures = []
+    for command in sorted(commands):
+        try:
+            lab.type(command)
+        except AssertionError as error:
+            failures.append(str(error))
+    assert not failures, "\n".join(failures)
