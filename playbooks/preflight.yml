@@ -111,7 +111,7 @@
       ansible.builtin.import_role:
         name: celery_platform.stack.celery_app
         tasks_from: pack.yml
-      when: not site_keep_release
+      when: __site_reads_source
 
 - name: Check that the new settings strand no stored data
   hosts: ~^celery_platform$

@@ -266,7 +266,10 @@ def fetch(repository: str, version: str, folder: Path) -> None:
     git(folder, "init", "--quiet")
     git(folder, "config", "remote.origin.url", plain)
     wanted = ["+HEAD:refs/fetched/HEAD"] if version == "HEAD" else ["+refs/heads/*:refs/fetched/*", "+refs/tags/*:refs/tags/*"]
-    git(folder, "fetch", "--quiet", "--force", "--prune", "origin", *wanted, variables=variables)
+    try:
+        git(folder, "fetch", "--quiet", "--force", "--prune", "origin", *wanted, variables=variables)
+    except OSError as error:
+        raise OSError(f"{error}\nTo change only settings, set site_keep_release (KEEP_RELEASE=yes), which needs no source.") from None
     for name in (f"refs/fetched/{version}", f"refs/tags/{version}", version):
         with contextlib.suppress(OSError):
             commit = git(folder, "rev-parse", "--verify", "--quiet", f"{name}^{{commit}}")[0].strip()

@@ -227,6 +227,16 @@ def test_relative_source_is_found_in_the_project(project):
 
 
 @only_in_test_all
+def test_source_is_required_only_if_the_tags_select_the_application(project):
+    project.play("celery_platform.stack.init")
+    preflight = ["ansible-playbook", "celery_platform.stack.preflight", "-echeck_settings_without_hosts=true", "-ecelery_app_source=gone"]
+
+    project.run(*preflight, "--tags=pki,redis_sentinel")
+    code, output = project.attempt(*preflight, "--tags=redis,celery_worker")
+    assert (code, "site_keep_release" in output) == (2, True), output
+
+
+@only_in_test_all
 def test_roles_after_an_imported_playbook_are_the_teams(project):
     play = "- import_playbook: celery_platform.stack.redis\n- {hosts: localhost, gather_facts: false, roles: [redis, common]}\n"
     project.write({f"roles/{name}/tasks/main.yml": f"- debug: {{msg: team {name}}}" for name in ("redis", "common")} | {"site.yml": play})

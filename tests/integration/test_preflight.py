@@ -1024,3 +1024,10 @@ def test_exec_script_restores_escaped_arguments(tmp_path: Path, template: str) -
     subprocess.run(["sh", "-n", script], check=True)
     run = subprocess.run(["sh", script, "--run-escaped", "printf", "[%s]", r"\0044a\0073\0134n", ""], capture_output=True, text=True)
     assert run.stdout == r"[$a;\n][]"
+
+
+@pytest.mark.parametrize(
+    ("tags", "problems"), [(["redis", "rabbitmq_configure"], 0), (["redis", "celery_app"], 1), (["team"], 1), (["all"], 1)]
+)
+def test_missing_source_is_accepted_for_the_tags_of_other_services(tmp_path, tags, problems):
+    assert len(site(tmp_path, celery_app_source="missing", ansible_run_tags=tags).judge()) == problems

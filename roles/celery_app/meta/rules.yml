@@ -57,13 +57,14 @@ rules:
       at most 25 lower-case letters, digits, _ and -, beginning with a letter. The following names are reserved for Celery Platform's
       own directories and users: {{ __celery_app_taken_names | join(', ') }}
   - variable: celery_app_source
-    that: site_keep_release or __celery_app_is_git or __celery_app_source is exists
+    that: not __site_reads_source or __celery_app_is_git or __celery_app_source is exists
     problem: is {{ __celery_app_source_shown | to_json }}
     allowed: >-
       an existing directory or wheel on the controller (relative paths start at {{ '.' | celery_platform.stack.project_path }}), or a
-      repository such as https://host/path.git@version or git@host:path.git@version
+      repository such as https://host/path.git@version or git@host:path.git@version. To change only settings, run
+      `make deploy KEEP_RELEASE=yes`
   - variable: celery_app_source
-    that: site_keep_release or not __celery_app_is_git or __celery_app_git.repository != ''
+    that: not __site_reads_source or not __celery_app_is_git or __celery_app_git.repository != ''
     problem: >-
       is not a supported repository URL: {{ __celery_app_source_shown | to_json }}
     allowed: >-
@@ -84,7 +85,7 @@ rules:
       service, because Podman on {{ site_release_name }} cannot generate the required systemd units. The container runtime requires
       {{ site_releases | dict2items | selectattr('value.podman', 'defined') | map(attribute='key') | join(', ') }}
   - variable: celery_app_runtime
-    that: site_keep_release or celery_app_runtime == 'service' or celery_app_image != ''
+    that: not __site_reads_source or celery_app_runtime == 'service' or celery_app_image != ''
       or lookup('ansible.builtin.pipe', 'command -v podman docker || true') != ''
     allowed: >-
       service. To use container, install Podman or Docker on the controller to build the image, or set celery_app_image to an existing image
@@ -143,7 +144,7 @@ rules:
     allowed: >-
       a different password for each application, so that one cannot log in as another. Set it in the group_vars of the application's hosts
   - variable: celery_app_requirements
-    that: site_keep_release or __celery_app_is_git or __celery_app_source is not exists or __celery_app_requirements is file
+    that: not __site_reads_source or __celery_app_is_git or __celery_app_source is not exists or __celery_app_requirements is file
     allowed: >-
       an existing file in celery_app_source, such as requirements.txt, uv.lock or poetry.lock. If the source is a wheel, use a file on the
       controller

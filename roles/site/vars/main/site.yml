@@ -304,3 +304,8 @@ site_redis_login_commands: "{{ ['+ping', '+hello', '+auth', '+client|setname'] +
 site_measured_hosts: "{{ exporters_groups | celery_platform.stack.machines(groups) }}"
 # Tests divide by it the time that alerts, and what they look back at, take.
 site_pace: 1
+# A run whose tags select only other services needs no source. An unknown tag may be on a user's import of the whole site.
+__site_reads_source: "{{ not site_keep_release and ansible_run_tags | default(['all'])
+  | reject('match', __site_service_tags) | length > 0 }}"
+__site_service_tags: "(alertmanager|celery_(flower|monitor|producer)|dashboards|exporters|firewall|log_forwarder|monitoring_proxy|pki\
+  |prometheus|rabbitmq|redis)(_|$)"
