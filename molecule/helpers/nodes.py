@@ -141,6 +141,10 @@ class Node:
         """Return a client that comes from the controller, over the network."""
         return redis.Redis(self.address, 6379, username=user, password=password, decode_responses=True, socket_timeout=5, **options)
 
+    def deployment_id(self) -> str:
+        """Return the ID that a second inventory for this host must confirm."""
+        return str(self.host.check_output("head -n 1 /etc/celery-platform-deployment"))
+
     def redis_admin(self) -> redis.Redis:
         """Return a client of the all-powerful user."""
         return self.redis("default", self.secrets["vault_redis_requirepass"])

@@ -216,9 +216,8 @@ def test_playbook_is_refused_while_another_run_holds_the_lock(site, arguments):
     Store(str(site.folder / "one")).acquire({"id": "1", "user": "ci"}, 3600)
     # Should the lock fail, no task of these playbooks may run on this machine.
     python = site.folder / "python"
-    python.write_text(
-        f'#!/bin/sh\ncode=$(cat)\ncase $code in *modules.deploy_lock*|*modules.ping*) printf %s "$code" | {sys.executable};; esac\n'
-    )
+    harmless = "*modules.deploy_lock*|*modules._deployment*|*modules.ping*"
+    python.write_text(f'#!/bin/sh\ncode=$(cat)\ncase $code in {harmless}) printf %s "$code" | {sys.executable};; esac\n')
     python.chmod(0o755)
     site.variables |= {"ansible_python_interpreter": str(python), "ansible_pipelining": True}
 

@@ -213,6 +213,7 @@ def test_a_second_run_changes_nothing(first: Node) -> None:
 
 def test_an_application_that_is_taken_out_goes_and_the_other_stays(first: Node, monitoring: Flower, tmp_path: Path) -> None:
     inventory = Path(shutil.copytree(INVENTORY, tmp_path / "inventory"))
+    (inventory / "group_vars/all/deployment.yml").write_text(f"site_confirm_deployment: {first.deployment_id()}\n")
     hosts = yaml.safe_load((inventory / "hosts.yml").read_text())
     groups = hosts["all"]["children"]
     for name in ("library", "celery_alias"):

@@ -72,6 +72,7 @@ def site(node: Node, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterato
     variables.mkdir(parents=True)
     for file in (node.inventory / "group_vars/all").glob("*.yml"):
         (variables / file.name).write_bytes(file.read_bytes())
+    (variables / "deployment.yml").write_text(f"site_confirm_deployment: {node.deployment_id()}\n")
     here = Node(node.host, tmp_path)
     with (variables / "vault.yml").open("a") as vault:
         vault.write(f"vault_become_password: !unsafe {json.dumps(PASSWORD)}\n")
@@ -82,7 +83,7 @@ def site(node: Node, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterato
     here.inventory.write_text(INVENTORY.format(name=NAME, address=ADDRESS, key=key, options=options, jump=node.address))
     yield here
     node.host.check_output(CLEAN_UP)
-    node.converge()
+    node.converge("-e", f"site_confirm_deployment={node.deployment_id()}")
 
 
 @only_in_test_all

@@ -133,14 +133,14 @@ def test_what_redis_held_is_brought_back_and_runs(node: Node, orders: Celery, tm
         waiting = [orders.send_task("orders.tasks.batch_report", ("2026-12-19", size)) for size in (3, 4)]
         later = orders.send_task("orders.tasks.update_stock", ("tea", 1), countdown=3600)
         # Of a run that was interrupted.
-        (tmp_path / ".partial").write_bytes(b"half")
+        (partial := tmp_path / f".partial-{node.deployment_id()}").write_bytes(b"half")
         uncommitted.touch()
         shown, code = node.type_make(f"backup {extra}")
         assert code == 0, shown
         assert "group_vars/all/.mine" in shown
         (saved,) = tmp_path.glob("*.age")
         assert str(saved) in re.sub(r"\s+", "", shown)
-        assert not (tmp_path / ".partial").exists()
+        assert not partial.exists()
         assert waiting[0].id.encode() not in saved.read_bytes()
 
         shown, code = node.type_make(f"restore {extra}")

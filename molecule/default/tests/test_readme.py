@@ -35,7 +35,9 @@ def shop(node: Node) -> Iterator[Path]:
     """Return an environment of one's own for the host under test."""
     folder = REPOSITORY / ".lab/readme/shop"
     shutil.rmtree(folder, ignore_errors=True)
-    yield Path(shutil.copytree(node.inventory, folder))
+    shutil.copytree(node.inventory, folder)
+    (folder / "group_vars/all/deployment.yml").write_text(f"site_confirm_deployment: {node.deployment_id()}\n")
+    yield folder
     shutil.rmtree(folder)
 
 

@@ -37,16 +37,17 @@ site_flows:
   monitoring_proxy_flows: "{{ monitoring_proxy_flows }}"
 
 # The plain Celery deployment that `make migrate` replaces. It also needs migrate_broker_url and migrate_result_backend.
-migrate_broker_password: ""
-migrate_key_prefix: ""
-migrate_result_key_prefix: ""
-migrate_units: []
-migrate_ignore_units: []
-migrate_stop_timeout: 3600
-migrate_queues: []
-migrate_ignore_queues: []
-migrate_other_workers: 0
-migrate_follow: 0
-migrate_application: ""
-migrate_sure: false
-migrate_result_backend_password: "{{ migrate_broker_password if migrate_broker_url | default('') is match('redis') else '' }}"
+migrate_broker_password: "" # noqa: var-naming[no-role-prefix]
+migrate_key_prefix: "" # noqa: var-naming[no-role-prefix]
+migrate_result_key_prefix: "" # noqa: var-naming[no-role-prefix]
+migrate_units: [] # noqa: var-naming[no-role-prefix]
+migrate_ignore_units: [] # noqa: var-naming[no-role-prefix]
+migrate_stop_timeout: 3600 # noqa: var-naming[no-role-prefix]
+migrate_queues: [] # noqa: var-naming[no-role-prefix]
+migrate_ignore_queues: [] # noqa: var-naming[no-role-prefix]
+migrate_other_workers: 0 # noqa: var-naming[no-role-prefix]
+migrate_follow: 0 # noqa: var-naming[no-role-prefix]
+migrate_application: "" # noqa: var-naming[no-role-prefix]
+migrate_sure: false # noqa: var-naming[no-role-prefix]
+migrate_result_backend_password: # noqa: var-naming[no-role-prefix]
+  "{{ migrate_broker_password if migrate_broker_url | default('') is match('redis') else '' }}"
