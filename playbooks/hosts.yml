@@ -1,6 +1,7 @@
 ---
 # Collects the hosts that the other playbooks work on in the group celery_platform: the hosts of the deployment's groups, and the hosts
 # that have left them but carry the deployment's ID. The inventory's other hosts are neither validated nor changed.
+# With __site_only_recorded_hosts, they are not even contacted, unless the deployment's record lists them as former members.
 - name: Check the deployment ID
   import_playbook: _identity.yml
 
@@ -11,6 +12,7 @@
   tags: [always]
   vars:
     ansible_become: false
+    __is_candidate: "{{ __site_only_recorded_hosts is not defined or inventory_hostname in __site_deployment.record.departed }}"
   tasks:
     # A host that has left its groups may still run services and hold tasks.
     - name: Check other hosts for the deployment ID
@@ -21,9 +23,11 @@
       ignore_errors: true
       ignore_unreachable: true
       register: __site_inspected
+      when: __is_candidate
 
     - name: Read which hosts have left their groups
       ansible.builtin.group_by:
         key: "{{ 'celery_platform' if __site_inspected.belongs | default(false) else '_celery_platform_unrelated' }}"
       vars: {ansible_connection: local}
       changed_when: false
+      when: __is_candidate

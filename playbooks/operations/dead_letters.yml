@@ -70,12 +70,15 @@
     __dead_letters_do: "{{ dead_letters_do | default('list', true) | regex_replace('^ *(replay|purge)(?= |$)', '\\1 --yes') }}"
     __dead_letters_looks: "{{ __dead_letters_do | split | first in ['list', 'show'] }}"
   tasks:
-    - name: Check which hosts are reachable
-      ansible.builtin.ping:
-
     - name: Read the shared variables
       ansible.builtin.import_role:
         name: celery_platform.stack.site
+
+    - name: Check which hosts are reachable
+      ansible.builtin.import_tasks: tasks/skip_unreachable.yml
+      vars:
+        __site_alternatives: "{{ site_app_hosts }}"
+      when: dead_letters_application | default(celery_app_name) == celery_app_name
 
     - name: Create the audit record
       celery_platform.stack.audit_record:

@@ -12,6 +12,11 @@
       ansible.builtin.import_role:
         name: celery_platform.stack.site
 
+    - name: Check which hosts are reachable
+      ansible.builtin.import_tasks: tasks/skip_unreachable.yml
+      vars:
+        __site_alternatives: "{{ site_app_hosts }}"
+
     - name: Run tasks in all queues
       ansible.builtin.command: timeout 120 celery-exec --application {{ celery_app_name }} {{ site_app_demo }}
       become: true

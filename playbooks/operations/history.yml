@@ -4,6 +4,7 @@
 #   -e history_count=200     the number of runs; 50 by default
 - name: Read which hosts belong to the deployment
   import_playbook: ../hosts.yml
+  vars: {__site_only_recorded_hosts: true}
 
 - name: Show the recorded runs
   hosts: ~^celery_platform$
@@ -20,6 +21,9 @@
         fail_msg: "{{ 'FORMAT' | celery_platform.stack.commands('history') }} must be table or json, and history_count a positive integer."
         quiet: true
       run_once: true
+
+    - name: Check which hosts are reachable
+      ansible.builtin.import_tasks: tasks/skip_unreachable.yml
 
     - name: Read the audit log
       celery_platform.stack.audit_history:

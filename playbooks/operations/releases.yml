@@ -9,12 +9,14 @@
   become: true
   gather_facts: false
   tasks:
-    - name: Check which hosts are reachable
-      ansible.builtin.ping:
-
     - name: Read the shared variables
       ansible.builtin.import_role:
         name: celery_platform.stack.site
+
+    - name: Check which hosts are reachable
+      ansible.builtin.import_tasks: tasks/skip_unreachable.yml
+      vars:
+        __site_alternatives: "{{ site_app_hosts }}"
 
     - name: Read the releases
       celery_platform.stack.celery_releases:

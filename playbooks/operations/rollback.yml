@@ -5,6 +5,7 @@
 #   -e rollback_application=<name>     where the site has several
 - name: Read which hosts belong to the deployment
   import_playbook: ../hosts.yml
+  vars: {__site_only_recorded_hosts: true}
 
 - name: Check the release on all hosts
   hosts: celery_worker:celery_beat

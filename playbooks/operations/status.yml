@@ -4,6 +4,7 @@
 #   -e status_strict=false  only warn of the problems that do not block an upgrade
 - name: Read which hosts belong to the deployment
   import_playbook: ../hosts.yml
+  vars: {__site_only_recorded_hosts: true}
 
 - name: Show the deployment status
   hosts: ~^celery_platform$

@@ -1,13 +1,17 @@
 ---
-# Removes the deploy lock from all hosts. If its holder still runs, it stops before one of its next tasks.
+# Removes the deploy lock from all reachable hosts. If its holder still runs, it stops before one of its next tasks.
 - name: Read which hosts belong to the deployment
   import_playbook: ../hosts.yml
+  vars: {__site_only_recorded_hosts: true}
 
 - name: Remove the deploy lock
   hosts: ~^celery_platform$
   vars_files: "{{ lookup('celery_platform') }}"
   gather_facts: false
   tasks:
+    - name: Check which hosts are reachable
+      ansible.builtin.import_tasks: tasks/skip_unreachable.yml
+
     - name: Remove the deploy lock
       celery_platform.stack.deploy_lock:
         state: absent

@@ -32,7 +32,7 @@ class ActionModule(ActionBase):
     def run(self, tmp: str | None = None, task_vars: dict[str, Any] | None = None) -> dict[str, Any]:
         """Run one step."""
         result: dict[str, Any] = super().run(tmp, task_vars) | {"changed": False}
-        steps = {"read": self._read, "identify": self._identify, "inspect": self._inspect, "claim": self._claim}
+        steps = {"read": self._read, "identify": self._identify, "inspect": self._inspect, "claim": self._claim, "reach": self._reach}
         _, arguments = self.validate_argument_spec({"step": {"required": True, "choices": list(steps)}})
         self._variables = task_vars or {}
         self._host = Host(self, self._variables)
@@ -52,6 +52,18 @@ class ActionModule(ActionBase):
         except AnsibleError as error:
             return {"msg": error.message}
 
+    def _reach(self) -> dict[str, Any]:
+        # A second attempt would double the wait for a host that is down.
+        outage = self._variables.get("__site_identity", {}).get("outage", {}).get("msg")
+        if not outage:
+            try:
+                remote_shell.run(self, "true")
+            except AnsibleConnectionFailure as error:
+                outage = error.message
+        if outage:
+            self._display.warning(f"Skipping {self._host.name}, which is unreachable: {shown([outage.strip()])}")
+        return {"reachable": not outage}
+
     def _identify(self) -> dict[str, Any]:
         inventory = inventory_of(self._variables)
         answers = {host: variables_of(host, self._variables["hostvars"]).get("__site_identity", {}) for host in inventory.members}
@@ -60,9 +72,11 @@ class ActionModule(ActionBase):
         found = {host: record for host, answer in answers.items() if host not in unchecked and (record := parsed(answer))}
         stored = self._host.identify(inventory, found)
         record = inventory.described_in(stored or new_record())
+        own = [one for one in found.values() if isinstance(one, Record) and one.id in record.ids]
+        departed = sorted({host for one in own for host in one.members + one.departed} - set(inventory.members))
         return {
             "id": record.id if stored or self._variables.get("__site_assigns_id") else "",
-            "record": asdict(replace(record, provisional=record.provisional and bool(unchecked), names=[])),
+            "record": asdict(replace(record, provisional=record.provisional and bool(unchecked), departed=departed, names=[])),
             "unchecked": unchecked,
             "names": sorted(set(inventory.members).union(*(one.names for one in found.values() if isinstance(one, Record)))),
         }
@@ -98,8 +112,14 @@ class ActionModule(ActionBase):
         if self._host.name not in deployment.members:
             return {}
         before = parsed({"record": {}} | self._variables["__site_identity"])
+        deployment = replace(deployment, departed=[host for host in deployment.departed if self._may_have_services(host)])
         # A rotation may have changed the passwords since the run began.
         return self._store(inventory_of(self._variables).described_in(deployment), before)
+
+    def _may_have_services(self, host: str) -> bool:
+        if host not in self._variables["groups"]["all"]:
+            return False
+        return bool(variables_of(host, self._variables["hostvars"]).get("__site_inspected", {}).get("belongs", True))
 
     def _claim_for_role(self) -> dict[str, Any]:
         """Check and claim the host of a role that runs without playbooks/_identity.yml."""

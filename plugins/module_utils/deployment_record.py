@@ -36,6 +36,8 @@ class Record:
     #: Inventory sources, relative to their repository.
     sources: list[str] = field(default_factory=list)
     members: list[str] = field(default_factory=list)
+    #: Former members that may still have services.
+    departed: list[str] = field(default_factory=list)
     applications: list[str] = field(default_factory=list)
     #: Short checksums of passwords, by variable.
     vault: dict[str, str] = field(default_factory=dict)

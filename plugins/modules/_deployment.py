@@ -16,8 +16,9 @@ options:
       - C(identify) returns the deployment, and fails if a host in its groups belongs to another deployment.
       - C(inspect) returns whether a host outside the groups belongs to the deployment. It needs neither root nor Python.
       - C(claim) stores the ID on the host.
+      - C(reach) returns whether the host is reachable, and warns if it is not.
     type: str
-    choices: [read, identify, inspect, claim]
+    choices: [read, identify, inspect, claim, reach]
     required: true
 author: Celery Platform
 """
@@ -33,6 +34,7 @@ EXAMPLES = r"""
 RETURN = r"""
 record: {description: "The record; empty if the host has no ID.", returned: by C(read) and C(identify), type: dict}
 id: {description: "The ID for the audit log; empty if no host has or will get it.", returned: by C(identify), type: str}
+reachable: {description: Whether the host has answered., returned: by C(reach), type: bool}
 belongs: {description: Whether the host is a former member., returned: by C(inspect), type: bool}
 """
 

@@ -154,3 +154,23 @@ def test_host_that_answers_late_is_checked_before_it_is_locked(team):
 
     assert team.deploy(*team.inventory("staging", "p1", p1=DOWN), playbook="late.yml", status=2) == []
     assert "has another deployment ID" in team.output
+
+
+@pytest.mark.parametrize("operation", ["history", pytest.param("unlock", marks=pytest.mark.slow)])
+def test_operation_skips_a_dead_host_and_contacts_no_unrelated_host(team, operation):
+    team.deploy(*team.inventory("production", "p1 p2 former"))
+    # The former member misses the run that would have removed its services.
+    team.deploy(*team.inventory("production", "p1 p2", "former", former=DOWN))
+    team.write({"ssh": f"#!/bin/sh\ntouch {team.folder}/contacted\n"})
+    (team.folder / "ssh").chmod(0o755)
+    unrelated = {"ansible_connection": "ssh", "ansible_ssh_executable": str(team.folder / "ssh")}
+    playbook = f"celery_platform.stack.operations.{operation}"
+
+    team.deploy(*team.inventory("production", "p1 p2", "unrelated former", p1=DOWN, unrelated=unrelated), playbook=playbook)
+
+    assert "Skipping p1, which is unreachable" in team.output
+    assert "ok: [former]" in team.output.partition("Check which hosts are reachable")[2]
+    assert not (team.folder / "contacted").exists()
+
+    team.deploy(*team.inventory("production", "p1", p1=DOWN), playbook=playbook, status=2)
+    assert "none is reachable: p1" in team.output

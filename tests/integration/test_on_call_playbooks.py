@@ -157,3 +157,14 @@ def test_installed_collection_runs_the_operation_and_names_its_variables(site, t
     assert "Set resume_application to one of" in project.attempt(*command, PATH=f"{site.path}:{project.environment['PATH']}")[1]
     project.run(*command, "-e", "resume_application=mail", PATH=f"{site.path}:{project.environment['PATH']}")
     assert site.calls() == [("mail1", "mail", ["resume", "--json", "--", "default"])]
+
+
+@pytest.mark.parametrize("target", ["backlog", "dead-letters", "releases", "demo"])
+def test_dead_host_fails_an_operation_only_if_its_application_has_no_other_host(site, target):
+    done = site.make(target, "ARGS=--limit=down,shop1,mail1")
+    assert done.returncode == 0, done.stdout + done.stderr
+    assert "shop" in done.stdout
+
+    done = site.make(target, "ARGS=--limit=down,mail1")
+    assert done.returncode != 0
+    assert "down" in done.stdout + done.stderr
