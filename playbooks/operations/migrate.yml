@@ -127,7 +127,7 @@
       ansible.builtin.debug:
         msg: >-
           This was a dry run, and nothing was changed. Add {{ 'SURE=yes' | celery_platform.stack.commands('migrate') }} to migrate.
-          {{- ' The application is then built and checked before the old workers stop.' if __migrate_is_new else '' }}
+          {{ 'The application is then built and checked before the old workers stop.' if __migrate_is_new else '' }}
       when: not __migrate_confirmed
       run_once: true
 

@@ -59,7 +59,7 @@ def test_status_reports_a_disk_alarm(node):
     wait_for("all workers", lambda: node.host.run("celery-exec celery inspect ping").stdout.count("pong") == 3, seconds=120, every=2)
 
     assert code != 0, shown
-    assert re.search(r"blocking publishers .* disk ALARM", shown), shown
+    assert re.search(r"BLOCKING PUBLISHERS .* disk ALARM", shown), shown
     assert re.search(r"\bcritical +\d", shown), shown
 
 
