@@ -89,6 +89,8 @@ MAY_HOLD_CONTROL = OF_APPLICATION | {
     "celery_flower_options",
     "firewall_extra_rules",
 }
+#: Free MiB with which a deployed service can still be reconfigured. The run may be the remedy for its full disk.
+REPAIR_SPACE_MB = 32
 #: Variables of version 0.1.0 that are still accepted, each with the advice of its warning.
 DEPRECATED = {
     "celery_app_allow_jit": "Replace it with celery_app_sandbox_allow: [jit].",
@@ -519,7 +521,9 @@ class ActionModule(ActionBase):
             yield self._problem(name, "is not a valid host name", "names of letters, digits, . _ and -", file="hosts.yml")
 
         for disk in self._probe.get("host", {}).get("disks", []):
-            if not disk["writable"] or disk["free_mb"] < disk["needed_mb"]:
+            if disk["writable"] and disk.get("deployed") and REPAIR_SPACE_MB <= disk["free_mb"] < disk["needed_mb"]:
+                self._warnings.append(f"{disk['path']} on {name} has only {disk['free_mb']} MB free, but needs {disk['needed_mb']} MB.")
+            elif not disk["writable"] or disk["free_mb"] < disk["needed_mb"]:
                 what = f"has {disk['free_mb']} MB free" if disk["writable"] else "is on a read-only disk"
                 allowed = f"a directory on a writable disk with at least {disk['needed_mb']} MB free"
                 yield self._problem(

@@ -22,6 +22,8 @@ NAMES_REQUEST = b"\x00\x01n"
 #: is worthwhile. Otherwise a guard would take a running node for a stopped one.
 REACHABLE = "up, 'rabbit' application running"
 ATTEMPTS = 4
+#: The commands print this if they reach the node, but RabbitMQ is stopped in it (rabbitmqctl stop_app).
+APPLICATION_STOPPED = "requires the 'rabbit' app to be running"
 
 
 class RabbitError(Exception):
@@ -70,6 +72,11 @@ class Rabbit:
             return self.cluster()
         except RabbitError:
             return None
+
+    def peer_views(self, members: list[str]) -> dict[str, dict[str, Any]]:
+        """Return the result of `cluster` for each other member that responds and is in this node's cluster."""
+        views = {peer: self.at(peer).status() for peer in members if peer != self.node}
+        return {peer: view for peer, view in views.items() if view and self.node in view["nodes"]}
 
     def cluster(self) -> dict[str, Any]:
         """Return the cluster as the node sees it: `nodes`, `running_nodes`, `version`, and the resources with `alarms`.

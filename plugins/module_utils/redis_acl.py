@@ -50,7 +50,7 @@ class Record:
 
 def is_own(acl: str, config: str) -> bool:
     """Return whether a role wrote an ACL file: it has a record, or the role's configuration file names it."""
-    return os.path.exists(Record.path(acl)) or settings_of(configuration(config)).get("aclfile") == acl
+    return os.path.exists(Record.path(acl)) or settings_of(configuration(config, lenient=True)).get("aclfile") == acl
 
 
 def parse_users(text: str) -> Users:

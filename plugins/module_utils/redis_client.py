@@ -43,10 +43,16 @@ SERVER = {
 PAUSED_MAXMEMORY = "1"
 #: The directory, in the data directory, for copies of append-only files that were repaired.
 DAMAGED = "celery-platform-damaged"
+#: OpenSSL's X509_V_FLAG_NO_CHECK_TIME, for which the module ssl has no name.
+NO_CHECK_TIME = 0x200000
 
 
 class RedisError(Exception):
     """What the server answered in place of a result."""
+
+
+class StillLoading(TimeoutError):
+    """The server responds, but has not finished loading its data."""
 
 
 @contextmanager
@@ -82,6 +88,8 @@ class Client:
     def __init__(self, address: str, port: int, server: dict[str, Any], timeout: float = 3) -> None:
         """Connect and log in, as `default` unless the server has a `login`. An absolute path as the address is a UNIX socket.
 
+        With `accept_expired`, the issuer and the name of the server's certificate are verified, but not its dates.
+
         Raises:
             OSError: if nobody answers, or not as TLS wants it; without TLS, also if who answers on this host is not Redis' user.
             RedisError: if no password is accepted.
@@ -99,6 +107,8 @@ class Client:
         self.encrypted = bool(server["tls"])
         if files := server["tls"]:
             context = ssl.create_default_context(cafile=files["ca"])
+            if server.get("accept_expired"):
+                context.verify_flags |= NO_CHECK_TIME
             if files.get("system"):
                 context.load_default_certs()
             if files["certificate"]:
@@ -230,7 +240,7 @@ def connect(server: dict[str, Any], seconds: float = 0, timeout: float = 3) -> C
             if time.monotonic() >= end or "WRONGPASS" in str(error) or isinstance(error, ssl.SSLCertVerificationError):
                 raise
         if time.monotonic() >= end:
-            raise TimeoutError("the server is still loading its data")
+            raise StillLoading("the server is still loading its data")
         time.sleep(0.2)
 
 
@@ -305,8 +315,10 @@ def lines_of(path: str) -> Iterator[list[str]]:
             yield words_of(line)
 
 
-def configuration(*paths: str) -> list[tuple[str, list[str], str]]:
+def configuration(*paths: str, lenient: bool = False) -> list[tuple[str, list[str], str]]:
     """Return the name, arguments and text of each directive in the files that exist, with their `include` directives expanded.
+
+    `lenient` is for generated files that may have been edited: it skips malformed lines and does not expand includes.
 
     Raises:
         OSError: if a file cannot be read.
@@ -318,9 +330,9 @@ def configuration(*paths: str) -> list[tuple[str, list[str], str]]:
         if path in parents:
             raise ValueError(f"{path} includes itself")
         for line in map(str.strip, safe_paths.read_text(path, errors="surrogateescape").split("\n")):
-            if line and not line.startswith("#"):
+            if line and not line.startswith("#") and not (lenient and WORD.sub("", line).strip()):
                 name, *arguments = words_of(line)
-                if name.lower() == "include" and arguments:
+                if name.lower() == "include" and arguments and not lenient:
                     # Redis changes its working directory as soon as it reads `dir`.
                     pattern = os.path.join(settings_of(found).get("dir", "/"), arguments[0])
                     with safe_paths.acting_as_author(path):

@@ -49,7 +49,18 @@ DIGITS = 16
 #: when it fails to import its application.
 SETTLED = 5
 
-PROPERTIES = ("ActiveState", "DropInPaths", "FragmentPath", "LoadState", "NRestarts", "SubState", "UnitFileState")
+PROPERTIES = (
+    "ActiveState",
+    "DropInPaths",
+    "FragmentPath",
+    "FreezerState",
+    "LoadState",
+    "MainPID",
+    "NRestarts",
+    "Result",
+    "SubState",
+    "UnitFileState",
+)
 
 
 def drained_note() -> str:
@@ -265,6 +276,15 @@ class Systemd:
         if started and not check:
             self._do("start", unit)
         return "started" if started else "enabled" if enabled else ""
+
+    def predates(self, unit: str, paths: Sequence[str]) -> bool:
+        """Return whether one of these files was written after the service was last started or reloaded by `bring`."""
+        mark = self._mark_path(unit)
+        return os.path.islink(mark) and any(os.lstat(path).st_mtime > os.lstat(mark).st_mtime for path in paths if os.path.lexists(path))
+
+    def invalidate(self, unit: str) -> None:
+        """Make `bring` restart a service even if its files are unchanged."""
+        remove_files(self._mark_path(unit))
 
     def brought(self, pattern: str) -> list[str]:
         """Return the managed units that `bring` has started and `remove` has not removed since, by a name with globs."""

@@ -98,38 +98,9 @@ from typing import Any
 
 from ansible.module_utils.basic import AnsibleModule
 
+from ..module_utils.tls_handshake import handshake, reason
+
 DAY = 86400  # seconds
-#: Turns of client and server after which a handshake has ended; TLS 1.2 needs three (RFC 5246, 7.3), TLS 1.3 two.
-ROUNDS = 10
-
-
-def handshake(server: ssl.SSLContext, client: ssl.SSLContext, name: str | None) -> dict[str, Any]:
-    """Let two contexts greet each other in memory; return the client's certificate as the server sees it.
-
-    Raises ssl.SSLError, with the library's own reason, if one refuses the other.
-    """
-    to_server, to_client = ssl.MemoryBIO(), ssl.MemoryBIO()
-    ends = [
-        client.wrap_bio(to_client, to_server, server_side=False, server_hostname=name),
-        server.wrap_bio(to_server, to_client, server_side=True),
-    ]
-    # With TLS 1.3 the client is done before the server has judged its certificate: only if both are done, all is well.
-    waiting = set(ends)
-    for _ in range(ROUNDS):
-        for end in ends:
-            try:
-                end.do_handshake()
-                waiting.discard(end)
-            except ssl.SSLWantReadError:
-                continue
-        if not waiting:
-            return dict(ends[1].getpeercert() or {})
-    raise ssl.SSLError("the TLS handshake did not complete")
-
-
-def reason(error: ssl.SSLError) -> str:
-    """Return why a certificate was refused, without OpenSSL's codes."""
-    return getattr(error, "verify_message", "") or (error.reason or str(error)).lower().replace("_", " ")
 
 
 def days_until(not_after: str) -> int:

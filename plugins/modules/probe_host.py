@@ -17,6 +17,7 @@ options:
       path: {description: The directory., type: path, required: true}
       needed_mb: {description: Free space in MiB., type: int, required: true}
       preallocated: {description: Glob of files whose space allocated in advance counts as free., type: path}
+      service: {description: "The unit that uses the directory. Once it is deployed, less space is accepted.", type: str}
   binds: {description: Addresses and names that services will listen on., type: list, elements: str, default: []}
   names: {description: Names or addresses that must resolve to an address that other hosts can reach., type: list,
     elements: str, default: []}
@@ -103,6 +104,7 @@ from ansible.module_utils.basic import AnsibleModule
 
 from ..module_utils import safe_paths
 from ..module_utils.listeners import LISTEN, sockets_in
+from ..module_utils.ownership import is_managed
 
 #: dpkg's list of packages (dpkg(1)).
 STATUS = Path("/var/lib/dpkg/status")
@@ -148,7 +150,7 @@ def is_foreign(address: str) -> bool:
     return False
 
 
-def disk(path: str, needed_mb: int, preallocated: str | None = None) -> dict[str, Any]:
+def disk(path: str, needed_mb: int, preallocated: str | None = None, service: str | None = None) -> dict[str, Any]:
     """Return what is known of the disk that a folder is, or would be, on."""
     folder = Path(path)
     while not folder.exists():
@@ -160,6 +162,7 @@ def disk(path: str, needed_mb: int, preallocated: str | None = None) -> dict[str
     return {
         "path": path,
         "needed_mb": needed_mb,
+        "deployed": bool(service and is_managed(service)),
         "mount": str(folder),
         "writable": not found.f_flag & os.ST_RDONLY,
         "free_mb": (found.f_bavail * found.f_frsize + reserved) // 1024**2,
@@ -168,7 +171,7 @@ def disk(path: str, needed_mb: int, preallocated: str | None = None) -> dict[str
 
 def port_of(path: str) -> int | None:
     """Return the port that a file of Redis' settings sets; None if there is no such file, or it sets none."""
-    text = Path(path).read_text() if os.path.exists(path) else ""
+    text = Path(path).read_text(errors="replace") if os.path.exists(path) else ""
     found = re.search(r"^(?:tls-)?port ([1-9]\d*)$", text, re.MULTILINE)
     return int(found[1]) if found else None
 
@@ -256,7 +259,7 @@ def installed(status: str) -> set[str]:
 def main() -> None:
     """Run the module."""
     suboptions = {"path": {"type": "path", "required": True}, "needed_mb": {"type": "int", "required": True}}
-    suboptions |= {"preallocated": {"type": "path"}}
+    suboptions |= {"preallocated": {"type": "path"}, "service": {"type": "str"}}
     module = AnsibleModule(
         argument_spec={
             "disks": {"type": "list", "elements": "dict", "default": [], "options": suboptions},

@@ -37,6 +37,7 @@ problems:
 complete: {description: Whether the package is installed so that everything was checked., returned: success, type: bool}
 adopted: {description: Whether someone else set up the node., returned: success, type: bool}
 configured: {description: Whether the role has configured the node before., returned: success, type: bool}
+fault: {description: "Why the configured node does not accept clients, or an empty string.", returned: success, type: str}
 additions:
   description: For an adopted node, C(names) of the role's settings to write, further C(listeners), and all C(plugins).
   returned: when an adopted node is installed and accepts the settings
@@ -60,6 +61,7 @@ from ansible.module_utils.basic import AnsibleModule
 from ..module_utils import rabbitmq_adoption as adoption
 from ..module_utils.ownership import SERVICE_DROP_IN, UNITS, is_managed
 from ..module_utils.rabbitmq_cli import Rabbit, RabbitError, registered_names
+from ..module_utils.rabbitmq_health import diagnose
 from ..module_utils.rabbitmq_host import ADOPTED_SETTINGS, NODE_NAME, SERVICE, Installation, account, read, unit_environment
 from ..module_utils.rabbitmq_settings import (
     InvalidSettings,
@@ -70,6 +72,7 @@ from ..module_utils.rabbitmq_settings import (
     plugin_directory,
     with_dependencies,
 )
+from ..module_utils.systemd_units import Systemd
 
 #: The role's list of plugins for an adopted node, relative to /etc/rabbitmq.
 ADOPTED_PLUGINS = "celery-platform.plugins"
@@ -386,6 +389,7 @@ def main() -> None:
     _, shown, _ = module.run_command(["systemctl", "show", SERVICE, "--property=Environment,EnvironmentFiles"])
     try:
         result = check(module, Installation(unit_environment(shown)))
+        result["fault"] = diagnose(Systemd(module)) if result["configured"] else ""
     except OSError as error:
         module.fail_json(msg=f"Cannot check the RabbitMQ configuration: {error}")
     message = "\n".join("{variable} has {found}.\nAllowed: {allowed}".format(**problem) for problem in result["problems"].values())

@@ -23,6 +23,8 @@ options:
   patience: {description: Seconds to wait until no quorum queue needs the node., type: int, default: 120}
   transaction: {description: The transaction in which config_files has written the files., type: str, default: rabbitmq}
   port_mapper_files: {description: The files that systemd_units was given for epmd.socket., type: list, elements: path, default: []}
+  fault: {description: "A fault from before the run. The node is restarted if it persists. A stopped node keeps its new files.",
+    type: str, default: ""}
 author: Celery Platform
 """
 
@@ -54,15 +56,15 @@ import time
 from ansible.module_utils.basic import AnsibleModule
 
 from ..module_utils import apt_packages
-from ..module_utils.rabbitmq_cli import Rabbit, RabbitError, registered_names
+from ..module_utils.rabbitmq_cli import APPLICATION_STOPPED, Rabbit, RabbitError, registered_names
+from ..module_utils.rabbitmq_health import diagnose
 from ..module_utils.replaced_libraries import outdated_services
+from ..module_utils.service_health import earlier_fault
 from ..module_utils.systemd_units import DROP_IN, UNITS, Systemd, UnitError, digest_of
 from ..module_utils.transactions import Transaction
 
 PORT_MAPPER = "epmd.socket"
 PORT_MAPPER_SERVICE = "epmd.service"
-#: The commands print this if they reach the node, but RabbitMQ is stopped in it (rabbitmqctl stop_app).
-APPLICATION_STOPPED = "requires the 'rabbit' app to be running"
 #: Lines of the journal that are searched for the reason of a failed start, and characters that are shown.
 JOURNAL_LINES = 400
 SHOWN = 1500
@@ -103,22 +105,30 @@ def bring_up(module: AnsibleModule, verb: str) -> None:
         raise StartError(f"{module.params['node']} failed to start: {error}\n{reason[:SHOWN] if found else ''}".strip()) from error
 
 
-def is_down_for_peers(rabbit: Rabbit, members: list[str]) -> bool:
-    """Return whether another member reports that a majority of the cluster runs without the node."""
-    views = (rabbit.at(peer).status() for peer in members if peer != rabbit.node)
-    return any(
-        view and rabbit.node in set(view["nodes"]) - set(view["running_nodes"]) and len(view["running_nodes"]) > len(view["nodes"]) / 2
-        for view in views
-    )
+def peers_can_spare(rabbit: Rabbit, members: list[str], patience: int, faulty: bool) -> bool:
+    """Return whether the other members show that the cluster does not depend on an unresponsive node.
+
+    Raises:
+        RabbitError: if the node is faulty, and the queues of another member have no replica to spare.
+    """
+    views = rabbit.peer_views(members)
+    if any(rabbit.node not in view["running_nodes"] and len(view["running_nodes"]) > len(view["nodes"]) / 2 for view in views.values()):
+        return True
+    if not faulty or not views or any(view["running_nodes"] != view["nodes"] for view in views.values()):
+        return False
+    for peer in views:
+        rabbit.at(peer).await_dispensable(patience)
+    return True
 
 
-def check_quorum(rabbit: Rabbit, members: list[str], patience: int) -> bool:
+def check_quorum(rabbit: Rabbit, members: list[str], patience: int, faulty: bool = False) -> bool:
     """Wait until a restart of the node endangers no quorum queue; return whether the node serves in a cluster that outlives its restart.
 
     Args:
         rabbit: the node.
         members: the cluster's last known members. If there are none, the cluster's size is unknown.
         patience: seconds to wait.
+        faulty: whether the node is known to refuse clients.
 
     Raises:
         RabbitError: if queues need the node, or if that cannot be checked.
@@ -126,7 +136,7 @@ def check_quorum(rabbit: Rabbit, members: list[str], patience: int) -> bool:
     try:
         nodes = rabbit.cluster()["nodes"]
     except RabbitError as error:
-        if 0 < len(members) <= 2 or APPLICATION_STOPPED in str(error) or is_down_for_peers(rabbit, members):
+        if 0 < len(members) <= 2 or APPLICATION_STOPPED in str(error) or peers_can_spare(rabbit, members, patience, faulty):
             return False
         raise RabbitError(
             f"{rabbit.node} was not restarted, because it is running but does not respond, so its quorum queues cannot be checked. "
@@ -156,11 +166,13 @@ def restart(module: AnsibleModule, transaction: Transaction, upgrade: bool, port
     deadline = time.monotonic() + REGISTRATION_TIME
     while not registered_names() and time.monotonic() < deadline:
         time.sleep(1)
+    faulty = bool(module.params.get("fault"))
     try:
-        can_do_without = check_quorum(rabbit, module.params["cluster"], module.params["patience"])
+        can_do_without = check_quorum(rabbit, module.params["cluster"], module.params["patience"], faulty)
     except RabbitError:
-        # Otherwise the next boot would use files that no node has started with.
-        restore(module, transaction)
+        # The next boot must not use untested files, unless they may be the remedy for a fault or an alarm.
+        if not faulty and not (rabbit.status() or {}).get("alarms"):
+            restore(module, transaction)
         raise
     if can_do_without:
         rabbit("drain", tool="rabbitmq-upgrade")
@@ -228,14 +240,19 @@ def converge(module: AnsibleModule, transaction: Transaction) -> dict[str, objec
         systemd.enable(service)
     if stopped and not module.check_mode:
         # A start that is under way may have read the previous files.
-        bring_up(module, "restart" if transaction.pending() else "start")
+        verb = "restart" if transaction.pending() else "start"
+        if module.params["fault"]:
+            # The previous files are not a working version to roll back to.
+            transaction.commit()
+            systemd("reset-failed", service)
+        bring_up(module, verb)
         transaction.commit()
     since = started(module, service)
     newer = [file for file in module.params["files"] if os.path.exists(file) and os.stat(file).st_mtime > since]
     upgrade = bool(packages) and apt_packages.has_newer(module, *packages)
     replaced = outdated_services() if module.params["if_outdated"] else {}
     outdated = [unit for unit in (service, PORT_MAPPER_SERVICE) if unit in replaced and systemd.manages(unit)]
-    due = bool(newer or upgrade or outdated)
+    due = bool(newer or upgrade or outdated or (module.params["fault"] and not stopped and diagnose(systemd)))
     if not module.check_mode:
         if due:
             restart(module, transaction, upgrade, PORT_MAPPER_SERVICE in outdated)
@@ -253,6 +270,7 @@ def main() -> None:
             "if_outdated": {"type": "bool", "default": False},
             "files": {"type": "list", "elements": "path", "default": []},
             "packages": {"type": "list", "elements": "str", "default": []},
+            "fault": {"type": "str", "default": ""},
             "patience": {"type": "int", "default": 120},
             "transaction": {"type": "str", "default": "rabbitmq"},
             "port_mapper_files": {"type": "list", "elements": "path", "default": []},
@@ -264,6 +282,8 @@ def main() -> None:
         module.exit_json(**converge(module, transaction))
     except (RabbitError, UnitError) as error:
         outcome = roll_back(module, transaction) if isinstance(error, StartError) else ""
+        if module.params["fault"] and not outcome:
+            outcome = "\n" + earlier_fault(module.params["service"], module.params["fault"])
         module.fail_json(msg=f"{error}{outcome}\nSee journalctl -u {module.params['service']} and /var/log/rabbitmq")
 
 

@@ -220,7 +220,7 @@ def inspect(module: AnsibleModule) -> dict[str, Any]:
     if not managed and existing.directives:
         unit = unit_of(module, service)
         obstacles += [*unit_obstacles(unit, arguments), *takeover_obstacles(module, existing, is_running(unit), record)]
-    own = settings_of(configuration(arguments["config"], arguments["config"].removesuffix(".conf") + "-secrets.conf"))
+    own = settings_of(configuration(arguments["config"], arguments["config"].removesuffix(".conf") + "-secrets.conf", lenient=True))
     return {
         "acl": acl,
         "replication_user": own.get("masteruser", ""),

@@ -19,6 +19,7 @@ options:
   transaction: {description: "Transaction with its files, which is committed unless a restart is still needed.", type: str}
   settings: {description: The server's configuration files., type: list, elements: path, required: true}
   acl: {description: The server's ACL file., type: path, required: true}
+  fault: {description: "The server's fault before the run. If set, an unreachable master causes only a warning.", type: str, default: ""}
   sentinel:
     description: "For a Sentinel: name of the master, quorum, known (all servers of the site, as address:port) and state, the file
       that it writes itself."
@@ -66,12 +67,14 @@ strangers:
 import os
 import re
 import ssl
+import time
 
 from ansible.module_utils.basic import AnsibleModule
 
 from ..module_utils import safe_paths
 from ..module_utils.redis_acl import Record, users_in
 from ..module_utils.redis_client import SERVER, Client, RedisError, connect, lines_of, plain, speaks_tls, strangers, wait_for
+from ..module_utils.redis_health import explain
 from ..module_utils.systemd_units import Systemd, UnitError
 from ..module_utils.transactions import Transaction
 
@@ -192,16 +195,36 @@ class Live:
         self.changed += [f"user {name}" for name in sorted(before.keys() | after.keys()) if before.get(name) != after.get(name)]
 
 
-def follows(client: Client) -> bool:
-    """Tell whether a replica gets its master's data; false as well while it is still copying them.
+def wait_for_master(client: Client, module: AnsibleModule) -> None:
+    """Wait until a replica has its master's data.
 
     Raises:
-        LookupError: if it does not even begin to, for some time.
+        LookupError: if it cannot connect to its master.
+        TimeoutError: if the synchronization takes too long.
     """
-    state = client.info("replication")
-    if int(state.get("master_link_down_since_seconds", 0)) > LINK_TIME and state["master_sync_in_progress"] == "0":
-        raise LookupError(f"this replica cannot connect to its master, {state['master_host']}")
-    return state["master_link_status"] == "up"
+    # The link may have been down for long, and its master repaired only now.
+    deadline = time.monotonic() + LINK_TIME
+
+    def follows() -> bool:
+        state = client.info("replication")
+        if state.get("master_link_status") != "down":
+            return True
+        if state["master_sync_in_progress"] != "0" or time.monotonic() < deadline:
+            return False
+        problem = f"this replica cannot connect to its master, {state['master_host']}"
+        try:
+            if Client(state["master_host"], int(state["master_port"]), module.params["server"]).info("persistence")["loading"] == "1":
+                return False
+        except (OSError, RedisError):
+            if module.params["fault"]:
+                # Failing would keep the run from repairing this host's Sentinel, which can replace the master.
+                module.warn(f"The Redis master, {state['master_host']}, is unreachable, so its replicas remain disconnected.")
+                return True
+        if module.params["fault"] or int(state["master_link_down_since_seconds"]) > LINK_TIME:
+            raise LookupError(problem)
+        return False
+
+    wait_for(f"replication from the master, {client.info('replication').get('master_host')}", follows, SYNC_TIME)
 
 
 def commit(module: AnsibleModule) -> None:
@@ -243,6 +266,7 @@ def main() -> None:
             "acl": {"type": "path", "required": True},
             "sentinel": {"type": "dict"},
             "transaction": {"type": "str"},
+            "fault": {"type": "str", "default": ""},
         },
         supports_check_mode=True,
     )
@@ -256,8 +280,10 @@ def main() -> None:
         started = start(module)
         try:
             client = connect(arguments["server"], seconds=0 if module.check_mode else LOAD_TIME)
-        except OSError:
+        except (OSError, RedisError) as error:
             if not module.check_mode:
+                raise LookupError(explain(error, arguments["server"]["port"])) from error
+            if isinstance(error, RedisError) and not arguments["fault"]:
                 raise
             module.exit_json(changed=bool(started), **unchecked)
         live = Live(client, module)
@@ -270,12 +296,14 @@ def main() -> None:
         live.restart += [f"{path} is newer" for path in arguments["unit_files"] if live.is_newer(path)]
         role = client.role()
         if role == "slave" and not module.check_mode:
-            wait_for(f"replication from the master, {client.info('replication')['master_host']}", lambda: follows(client), SYNC_TIME)
+            wait_for_master(client, module)
         if not live.restart:
             commit(module)
-    except ssl.SSLCertVerificationError as error:
-        told = "If you replaced the CA in one step instead of rotating it (see roles/pki/README.md), restart the service on all hosts"
-        module.fail_json(msg=f"Cannot verify the TLS certificate of {service} on this host: {error}\n{told}: systemctl restart {service}")
+    except ValueError as error:
+        # Check mode has left an edited file in place.
+        if module.check_mode:
+            module.exit_json(changed=True, **unchecked)
+        module.fail_json(msg=f"Cannot read the configuration of {service}: {error}")
     except (OSError, RedisError, LookupError, UnitError) as error:
         module.fail_json(msg=f"{service} on this host is not working with its configuration: {error}\nSee journalctl -u {service}")
     module.exit_json(changed=bool(live.changed), settings=live.changed, restart=live.restart, role=role, strangers=live.strangers)

@@ -42,6 +42,9 @@ EXAMPLES = r"""
 
 RETURN = r"""
 configured: {description: Whether there is a configuration in use that a failed run can return to., returned: success, type: bool}
+fault: {description: "Why the deployed server does not accept connections, or an empty string.", returned: success, type: str}
+degraded: {description: "A fault that needs no restart, such as full memory, or an empty string.", returned: success, type: str}
+locked_out: {description: Whether the fault is that the server rejects the administrator's passwords., returned: success, type: bool}
 state_removed: {description: Whether a Sentinel's damaged state file was moved away., returned: success, type: bool}
 """
 
@@ -66,6 +69,7 @@ from ..module_utils.redis_client import (
     words_of,
     write_file,
 )
+from ..module_utils.redis_health import LOCKED_OUT, Health, degradation, diagnose
 from ..module_utils.redis_takeover import DATA_TIME, Existing, administrator_passwords, is_running, wait_for_rewrite
 from ..module_utils.redis_trial import Rejected, private_server
 from ..module_utils.systemd_units import Systemd
@@ -88,20 +92,29 @@ class Preparation:
         self.existing = Existing(self.arguments["base"] or "")
         self.record = Record.read(self.acl)
         self.managed = systemd.manages(self.service)
-        self.running = is_running(systemd.show(self.service))
         self.takeover = bool(self.arguments["base"]) and (not self.managed or bool(self.record.takeover))
-        self.client = self._connect() if self.running else None
+        self.present = settings_of(configuration(self.arguments["config"], lenient=True))
+        deployed = self.managed and not self.takeover
+        health = diagnose(systemd, self._running_server(), wait=not self.check) if deployed else Health()
+        self.running = is_running(systemd.show(self.service))
+        self.client = self._connect() if self.running and not deployed else health.client
+        self.fault = health.fault
+        self.degraded = degradation(health.client) if health.client and not self.is_sentinel else ""
         self.changed = self.state_removed = False
+
+    def _running_server(self) -> dict[str, Any]:
+        """Return how to reach the server before this run disables TLS or changes the cache's port."""
+        names = {"ca": "tls-ca-cert-file", "certificate": "tls-cert-file", "key": "tls-key-file"}
+        tls = {key: self.present[name] for key, name in names.items()} if set(names.values()) <= set(self.present) else {}
+        port = self.present.get("tls-port" if tls else "port", "")
+        moved = {"port": int(port)} if port.isdecimal() and 0 < int(port) < 65536 else {}
+        return {**self.server, "tls": self.server["tls"] or tls, **moved}
 
     def _connect(self) -> Client | None:
         if self.takeover and not self.managed and not self.is_sentinel:
             return self.existing.log_in(self.server, DATA_TIME)
-        # If this run switches TLS off, the server still wants the certificate of its present configuration.
-        present = settings_of(configuration(self.arguments["config"]))
-        names = {"ca": "tls-ca-cert-file", "certificate": "tls-cert-file", "key": "tls-key-file"}
-        tls = self.server["tls"] or {key: present[name] for key, name in names.items() if name in present}
         with suppress(OSError, RedisError):
-            return connect(self.server | {"tls": tls}, timeout=30)
+            return connect(self._running_server(), timeout=30)
         return self.existing.log_in(self.server, DATA_TIME) if self.takeover and not self.is_sentinel else None
 
     def run(self) -> None:
@@ -121,11 +134,21 @@ class Preparation:
             self.record.inherited_passwords = []
             warnings.append(f"Removed the password that the default user of {self.service} had before the takeover.")
         wanted["default"] += [password for password in self.record.inherited_passwords if password not in wanted["default"]]
+        validate = self.validate_sentinel if self.is_sentinel else self.validate
+        try:
+            validate(render(wanted | others))
+        except Rejected:
+            self.check_base(wanted)
+            invalid = self.invalid_users(wanted, others)
+            if not invalid:
+                raise
+            others = {name: rules for name, rules in others.items() if name not in invalid}
+            validate(render(wanted | others))
+            self.write(f"{self.acl}.damaged", safe_paths.read_text(self.acl, errors="surrogateescape"))
+            warnings.append(
+                f"Removed users with invalid rules from {self.acl}: {invalid!r:.200}. {self.acl}.damaged is a copy."
+            )
         text = render(wanted | others)
-        if self.is_sentinel:
-            self.validate_sentinel(text)
-        else:
-            self.validate(text)
         if self.takeover:
             self.take_over(warnings)
         if self.arguments["base_copy"] and self.existing.has_user_directives:
@@ -133,6 +156,30 @@ class Preparation:
         self.store_users(text, set(wanted), managed - set(wanted), others)
         for warning in warnings:
             self.module.warn(warning)
+
+    def rejection(self, lines: list[str], users: Users) -> str:
+        """Return why the server does not start with a configuration; '' if it does."""
+        try:
+            with private_server(self.server, lines, render(users)):
+                return ""
+        except Rejected as error:
+            return str(error) or "It printed no error."
+
+    def check_base(self, wanted: Users) -> None:
+        """Raise Refused if the error is in the host's own configuration file, which the role never edits."""
+        if self.is_sentinel or self.rejection(self.new_lines(), wanted):
+            return
+        if error := self.rejection([*self.existing.lines(), *self.new_lines()], wanted):
+            raise Refused(
+                f"Redis rejects {self.arguments['base']}, which Celery Platform does not manage. Edit it on the host.\n{error}"
+            )
+
+    def invalid_users(self, wanted: Users, others: Users) -> list[str]:
+        """Return the users that were added to the role's ACL file with rules that prevent a start."""
+        lines = [] if self.is_sentinel else [*self.existing.lines(), *self.new_lines()]
+        if self.takeover or not others or self.rejection(lines, wanted):
+            return []
+        return [name for name, rules in others.items() if self.rejection(lines, wanted | {name: rules})]
 
     def sort_users(self, wanted: Users, live: Users | None) -> tuple[set[str], Users]:
         """Return the names of the managed users, and all other users."""
@@ -180,7 +227,7 @@ class Preparation:
             raise Refused("Redis Cluster is not supported. Remove cluster-enabled.")
         if not self.arguments["base"]:
             return
-        stored = settings_of(configuration(self.arguments["base"], self.arguments["config"]))
+        stored = self.existing.settings | self.present
         old = self.client.pairs("CONFIG", "GET", "*") if self.client else stored
         before, after = aof_manifest(old), aof_manifest(new)
         if before.exists() and before.resolve() != after.resolve() and (self.client or not after.exists()):
@@ -208,7 +255,12 @@ class Preparation:
             lines = [f"sentinel monitor {name} 127.0.0.1 {reserved.getsockname()[1]} 1", *self.new_lines()]
             with private_server(self.server, lines, users):
                 pass
-        if os.path.exists(state) and not watched and not self.running:
+            damaged = os.path.exists(state) and not self.running and not watched
+            if watched and not self.running:
+                # Without the lines that name other servers.
+                stored = [line for directive, _, line in configuration(state) if directive != "sentinel"]
+                damaged = bool(self.rejection([*stored, *lines], parse_users(users)))
+        if damaged:
             self.changed = self.state_removed = True
             if not self.check:
                 safe_paths.rename(state, f"{state}.damaged")
@@ -299,7 +351,8 @@ def main() -> None:
     except (Refused, OSError, RedisError, ValueError) as error:
         module.fail_json(msg=f"The configuration of {service} was not changed. {error}")
     configured = preparation.managed or preparation.in_use()
-    module.exit_json(changed=preparation.changed, configured=configured, state_removed=preparation.state_removed)
+    health = {"fault": preparation.fault, "degraded": preparation.degraded, "locked_out": preparation.fault == LOCKED_OUT}
+    module.exit_json(changed=preparation.changed, configured=configured, state_removed=preparation.state_removed, **health)
 
 
 if __name__ == "__main__":

@@ -14,6 +14,8 @@ options:
   acl: {description: The role's ACL file., type: path, required: true}
   transactions: {description: "Names of the transactions, beginning with the service's own.", type: list, elements: str, required: true}
   reason: {description: The original error., type: str, required: true}
+  fault: {description: "The server's fault before the run. If set, files are restored only if a restart with them failed.", type: str,
+    default: ""}
 author: Celery Platform
 """
 
@@ -38,6 +40,7 @@ import os
 from ansible.module_utils.basic import AnsibleModule
 
 from ..module_utils.redis_acl import Record
+from ..module_utils.service_health import earlier_fault
 from ..module_utils.systemd_units import Systemd, UnitError
 from ..module_utils.transactions import Transaction
 
@@ -57,6 +60,8 @@ def roll_back(module: AnsibleModule) -> list[str]:
     transactions = [Transaction(name) for name in module.params["transactions"]]
     pending = transactions[0].pending()
     restart = pending and not runs_since_before(systemd, service, pending)
+    if module.params["fault"] and not restart:
+        return [earlier_fault(service, module.params["fault"])]
     lines = (
         [f"Last lines of its journal:\n{systemd.journal(service).strip()}"] if restart and "journal:" not in module.params["reason"] else []
     )
@@ -83,6 +88,7 @@ def main() -> None:
             "acl": {"type": "path", "required": True},
             "transactions": {"type": "list", "elements": "str", "required": True},
             "reason": {"type": "str", "required": True},
+            "fault": {"type": "str", "default": ""},
         },
         supports_check_mode=True,
     )

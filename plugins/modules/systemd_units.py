@@ -11,6 +11,7 @@ description:
     I(reload_files) have changed, and removes unwanted units.
   - A drop-in records each unit's fingerprint in /run when the unit starts. The module compares fingerprints instead of tracking its own
     changes, so the next run completes an interrupted one.
+  - Restarts a service that is frozen or hung. A service that was unhealthy before the task keeps its new files even if it fails again.
 options:
   transaction:
     description: >-
@@ -20,7 +21,7 @@ options:
     elements: str
     default: []
   units:
-    description: The units, which are processed in order.
+    description: The units, which are processed in order. Units that need a repair come last.
     type: list
     elements: dict
     required: true
@@ -74,6 +75,10 @@ options:
           path:
             description: A URL path that must return HTTP 200. If unset, a successful connection is enough.
             type: str
+          http:
+            description: Whether the service is a web server, and is restarted if it hangs on a request. Implied by O(units[].ready.path).
+            type: bool
+            default: false
           timeout:
             description: Seconds to wait.
             type: int
@@ -101,6 +106,7 @@ from typing import Any
 
 from ansible.module_utils.basic import AnsibleModule
 
+from ..module_utils.service_health import FROZEN, earlier_fault, http_fault, repair_warning, resume, unit_fault
 from ..module_utils.systemd_units import Systemd, UnitError, digest_of, result_of
 from ..module_utils.transactions import Transaction
 
@@ -113,6 +119,35 @@ def expanded(units: list[dict[str, Any]], systemd: Systemd) -> list[dict[str, An
         others = systemd.brought(unit["name"]) if unit["state"] == "absent" and "*" in unit["name"] else [unit["name"]]
         found += [unit | {"name": name} for name in others if name == unit["name"] or name not in named]
     return found
+
+
+def fault_of(systemd: Systemd, unit: dict[str, Any], rewritten: list[str]) -> str:
+    """Return the fault of a service that an earlier run has started, or ''. `rewritten` are the files that this run has changed."""
+    name, ready = unit["name"], unit["ready"]
+    if unit["state"] != "started" or not systemd.brought(name):
+        return ""
+    state = systemd.show(name)
+    if fault := unit_fault(state):
+        return fault
+    if state["ActiveState"] != "active":
+        return ""
+    if ready and (ready["http"] or ready["path"]) and (fault := http_fault(ready)):
+        return fault
+    # A file was rewritten although the deployed content is the same, so the service may have loaded an edited version.
+    own = [*unit["files"], *unit["reload_files"], state["FragmentPath"], *state["DropInPaths"].split()]
+    restored = [path for path in rewritten if any(one and f"{path}/".startswith(f"{one}/") for one in own)]
+    if systemd.predates(name, restored):
+        unchanged = systemd.mark_of_running(name) == systemd.mark(name, digest_of(unit["files"]), digest_of(unit["reload_files"]))
+        return f"{restored[0]} was edited on the host" if unchanged else ""
+    return ""
+
+
+def repair(systemd: Systemd, unit: dict[str, Any], fault: str) -> None:
+    """Restart a faulty service with its current files. Raises UnitError if it still fails."""
+    if fault == FROZEN:
+        resume(systemd, unit["name"])
+    systemd.invalidate(unit["name"])
+    bring_all(systemd, [unit], check=False)
 
 
 def bring_all(systemd: Systemd, units: list[dict[str, Any]], check: bool) -> dict[str, Any]:
@@ -176,6 +211,34 @@ def bring_or_roll_back(systemd: Systemd, units: list[dict[str, Any]], transactio
     return result
 
 
+def converge(module: AnsibleModule, systemd: Systemd) -> dict[str, Any]:
+    """Apply the changes to the healthy units, repair the others, and return the module's result.
+
+    Raises:
+        UnitError: if a unit fails. Only the failure of a healthy unit restores the previous files.
+    """
+    units = expanded(module.params["units"], systemd)
+    transactions = [Transaction(name) for name in module.params["transaction"]]
+    rewritten = [path for transaction in transactions for path in transaction.pending()]
+    faults = {unit["name"]: fault for unit in units if (fault := fault_of(systemd, unit, rewritten))}
+    for name, fault in faults.items():
+        module.warn(repair_warning(name, fault, module.check_mode))
+    healthy = [unit for unit in units if unit["name"] not in faults]
+    done = (bring_all(systemd, healthy, check=True) if module.check_mode else bring_or_roll_back(systemd, healthy, transactions))["done"]
+    errors = []
+    for unit in units:
+        if fault := faults.get(name := unit["name"], ""):
+            done[name] = "restarted" if systemd.show(name)["ActiveState"] == "active" else "started"
+            try:
+                if not module.check_mode:
+                    repair(systemd, unit, fault)
+            except UnitError as error:
+                errors.append(f"{earlier_fault(name, fault)}\n{error}")
+    if errors:
+        raise UnitError("\n".join(errors))
+    return {"changed": bool(done), "done": done}
+
+
 def main() -> None:
     """Run the module."""
     ready = {
@@ -183,6 +246,7 @@ def main() -> None:
         "port": {"type": "int"},
         "socket": {"type": "path"},
         "path": {"type": "str"},
+        "http": {"type": "bool", "default": False},
         "timeout": {"type": "int", "default": 60},
     }
     options = {
@@ -200,12 +264,8 @@ def main() -> None:
         },
         supports_check_mode=True,
     )
-    systemd, units = Systemd(module), module.params["units"]
-    if module.check_mode:
-        result_of(module, lambda: bring_all(systemd, units, check=True), systemd.removed)
-    else:
-        transactions = [Transaction(name) for name in module.params["transaction"]]
-        result_of(module, lambda: bring_or_roll_back(systemd, units, transactions), systemd.removed)
+    systemd = Systemd(module)
+    result_of(module, lambda: converge(module, systemd), systemd.removed)
 
 
 if __name__ == "__main__":

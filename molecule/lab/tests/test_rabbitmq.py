@@ -366,7 +366,6 @@ def test_an_upgrade_takes_one_node_after_the_other(cluster: RabbitCluster) -> No
                     {"name": "guest", "password": "nX7cY2pK9mQ4wL8vD3fG6hJ1", "application": "elsewhere"},
                 ],
                 "__rabbitmq_own_series": "9.9",
-                "__rabbitmq_disk_needed_mb": 10**9,
             },
             [
                 "rabbitmq_cookie .*differs from the cookie .* running on data1",
@@ -377,7 +376,6 @@ def test_an_upgrade_takes_one_node_after_the_other(cluster: RabbitCluster) -> No
                 "rabbitmq_administrator_password .*for the RabbitMQ administrator",
                 "rabbitmq_users .*elsewhere.*applications that are listed in",
                 "rabbitmq_upgrade .*9.9 on data1 with .* in the cluster",
-                "/var/lib/rabbitmq .*MB free.*File: none, this is the file system / on data1",
             ],
             id="much",
         ),

@@ -14,7 +14,7 @@ __celery_flower_files:
 __celery_flower_unit:
   name: "{{ site_flower_name }}{{ site_monitor_suffix }}.service"
   files: "{{ site_monitor_files + [__celery_flower_config, __celery_flower_credential] }}"
-  ready: {socket: "{{ site_flower_socket }}"}
+  ready: {socket: "{{ site_flower_socket }}", http: true}
 __celery_flower_gone:
   - {name: flower*.service, state: absent}
   - {name: celery-platform-flower*.service, state: absent}

@@ -25,7 +25,7 @@ __exporters_known:
     unit:
       # Who may connect, it reads anew for each connection.
       name: prometheus-node-exporter.service
-      ready: {host: "{{ exporters_bind }}", port: "{{ exporters_node_port }}"}
+      ready: {host: "{{ exporters_bind }}", port: "{{ exporters_node_port }}", http: true}
     target:
       job: node
       port: "{{ exporters_node_port }}"
@@ -46,7 +46,7 @@ __exporters_known:
     unit:
       name: prometheus-redis-exporter.service
       files: ["{{ __exporters_passwords }}", "{{ pki_ca_file }}"]
-      ready: {host: "{{ exporters_bind }}", port: "{{ exporters_redis_port }}"}
+      ready: {host: "{{ exporters_bind }}", port: "{{ exporters_redis_port }}", http: true}
     target:
       job: redis
       port: "{{ exporters_redis_port }}"
@@ -68,7 +68,7 @@ __exporters_known:
     unit:
       name: prometheus-redis-cache-exporter.service
       files: ["{{ __exporters_passwords }}", "{{ pki_ca_file }}"]
-      ready: {host: "{{ exporters_bind }}", port: "{{ exporters_redis_cache_port }}"}
+      ready: {host: "{{ exporters_bind }}", port: "{{ exporters_redis_cache_port }}", http: true}
     target:
       job: redis_cache
       port: "{{ exporters_redis_cache_port }}"
@@ -90,7 +90,7 @@ __exporters_known:
     unit:
       name: prometheus-sentinel-exporter.service
       files: ["{{ __exporters_passwords }}", "{{ pki_ca_file }}"]
-      ready: {host: "{{ exporters_bind }}", port: "{{ exporters_sentinel_port }}"}
+      ready: {host: "{{ exporters_bind }}", port: "{{ exporters_sentinel_port }}", http: true}
     target:
       job: sentinel
       port: "{{ exporters_sentinel_port }}"
@@ -112,7 +112,7 @@ __exporters_known:
     unit:
       name: prometheus-blackbox-exporter.service
       files: ["{{ __exporters_blackbox_config }}"]
-      ready: {port: "{{ exporters_blackbox_port }}"}
+      ready: {port: "{{ exporters_blackbox_port }}", http: true}
     target: {job: blackbox, port: "{{ exporters_blackbox_port }}", hosts: ["{{ inventory_hostname }}"]}
 __exporters_here: "{{ __exporters_known | selectattr('here') }}"
 __exporters_packages: "{{ __exporters_here | map(attribute='packages') | flatten | unique }}"
@@ -145,7 +145,7 @@ __exporters_celery_units: "{{ (query('celery_platform.stack.for_applications', '
 __exporters_celery_unit:
   name: "prometheus-celery-exporter{{ site_monitor_suffix }}.service"
   files: "{{ site_monitor_files }}"
-  ready: {port: "{{ __exporters_celery_port }}"}
+  ready: {port: "{{ __exporters_celery_port }}", http: true}
 __exporters_celery_claims:
   - {unit: "{{ __exporters_celery_unit.name }}"}
   - {port: "{{ __exporters_celery_port }}", variable: exporters_celery_port, binds: [127.0.0.1], holders: [prometheus-celery-exporter*]}

@@ -56,7 +56,7 @@
         units:
           - name: "{{ __monitoring_proxy_service }}"
             reload_files: "{{ [__monitoring_proxy_config] + ([pki_certificate_file, pki_key_file] if monitoring_proxy_tls else []) }}"
-            ready: {host: "{{ __monitoring_proxy_local_address }}", port: "{{ monitoring_proxy_port }}", timeout: 15}
+            ready: {host: "{{ __monitoring_proxy_local_address }}", port: "{{ monitoring_proxy_port }}", timeout: 15, http: true}
       tags: [monitoring_proxy_start]
 
 - name: Create the record of the secrets

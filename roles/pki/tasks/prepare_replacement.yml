@@ -24,3 +24,11 @@
 - name: Replace the signing CA
   ansible.builtin.import_tasks: replace_ca.yml
   when: __pki_replacement.interrupted
+
+# An expired CA cannot sign the certificates of the first stage, in which the hosts learn to trust the next CA.
+- name: Start with the new CA if the current one has expired
+  ansible.builtin.include_tasks: replace_expired_ca.yml
+  when:
+    - not ansible_check_mode
+    - pki_private_ca | bool and __pki_ca_file is file
+    - __pki_ca_days_left | int < 0

@@ -4,7 +4,7 @@ probes:
   - name: host
     module: probe_host
     arguments:
-      disks: [{path: /var/lib/prometheus/metrics2, needed_mb: 1024}]
+      disks: [{path: /var/lib/prometheus/metrics2, needed_mb: 1024, service: prometheus.service}]
       packages: [prometheus]
 rules:
   - variable: group monitoring

@@ -4,7 +4,7 @@ probes:
     module: probe_host
     arguments:
       binds: "{{ rabbitmq_bind }}"
-      disks: [{path: "{{ site_rabbitmq_data }}", needed_mb: "{{ __rabbitmq_disk_needed_mb }}"}]
+      disks: [{path: "{{ site_rabbitmq_data }}", needed_mb: "{{ __rabbitmq_disk_needed_mb }}", service: "{{ __rabbitmq_service }}"}]
       names: "{{ __rabbitmq_resolved_names }}"
       packages: ["{{ __rabbitmq_package }}"]
   - name: rabbitmq

@@ -34,13 +34,16 @@
       when: not __common_probe.rabbitmq_check.complete | default(false)
       tags: [rabbitmq_configure, rabbitmq_start, rabbitmq_cluster]
 
-    # A node that did not respond may still be serving, and must not restart at the same time as another.
-    - name: Check whether an unresponsive node is running
-      celery_platform.stack.service_status:
-        units: [rabbitmq-server]
-      register: __rabbitmq_unit
-      when: __rabbitmq_nodes | length > 1 and not __common_probe.rabbitmq.running | default(false)
-      tags: [rabbitmq_configure, rabbitmq_start]
+    - name: Reload or stop a faulty node
+      celery_platform.stack._rabbitmq_repair:
+        node: "{{ __rabbitmq_node }}"
+        cluster: "{{ __rabbitmq_cluster }}"
+        fault: "{{ __rabbitmq_checked.fault }}"
+        all_faulty: "{{ __rabbitmq_faults | length >= __rabbitmq_cluster | length }}"
+      register: __rabbitmq_repaired
+      # With pki_replace, this run may have replaced the CA of a healthy node.
+      when: __rabbitmq_checked.fault != '' or not __common_probe.rabbitmq.running | default(false) or pki_replace | bool
+      tags: [rabbitmq_start]
 
     # Before the turns, which may stop at a node that the queues need until a new one has joined.
     - name: Configure the addresses of the other nodes

@@ -24,6 +24,7 @@
     # Erlang, too, which it runs in.
     packages: "{{ [__rabbitmq_package, 'erlang-base'] if rabbitmq_upgrade | bool else [] }}"
     patience: "{{ __rabbitmq_patience }}"
+    fault: "{{ __rabbitmq_repaired.fault | default('') }}"
     transaction: rabbitmq
     port_mapper_files: ["{{ __rabbitmq_epmd_sandbox }}"]
   register: __rabbitmq_restart

@@ -38,8 +38,10 @@ __rabbitmq_problems: "{{ __rabbitmq_checked.problems | default({}) }}"
 # Whether someone else set up the node (site_takeover).
 __rabbitmq_adopted: "{{ __rabbitmq_checked.adopted | default(false) }}"
 # Running nodes of a cluster get their files one at a time. Stopped nodes start together, because each may wait for the others.
-__rabbitmq_takes_turn: "{{ __rabbitmq_nodes | length > 1 and (__common_probe.rabbitmq.running | default(false)
-  or __rabbitmq_unit.services | default([]) | selectattr('state', 'in', ['running', 'restarting']) | length > 0) }}"
+__rabbitmq_takes_turn: "{{ __rabbitmq_nodes | length > 1
+  and __rabbitmq_repaired.running | default(__common_probe.rabbitmq.running) | default(false) }}"
+__rabbitmq_faults: "{{ __rabbitmq_present | map('extract', hostvars) | map(attribute='__common_probe.rabbitmq_check.fault', default='')
+  | select }}"
 # The members of this node's cluster before the run changed any file. A new TLS setting locks the commands out until the restart.
 __rabbitmq_cluster: "{{ __rabbitmq_info.nodes or __rabbitmq_checked.cluster | default([]) or __rabbitmq_nodes }}"
 __rabbitmq_ports: "{{ [rabbitmq_port] + ([rabbitmq_management_port] if 'rabbitmq_management' in rabbitmq_plugins else [])

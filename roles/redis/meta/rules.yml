@@ -8,6 +8,7 @@ probes:
       disks:
         - path: "{{ site_redis_data }}"
           needed_mb: "{{ [256, 3 * redis_disk_reserve_mb | int] | max }}"
+          service: "{{ __redis_service }}"
           preallocated: "{{ site_redis_data }}/appendonlydir/*.incr.aof"
       names: "{{ __redis_group_addresses | unique if redis_tls else [] }}"
       # For `make backup`, which hosts without a network could not install then.
@@ -45,7 +46,10 @@ rules:
     file: hosts.yml
     allowed: "this host after these steps: {{ __redis_setup.obstacles | map(attribute='fix') | join('; ') }}"
   - variable: redis_requirepass
-    that: "'WRONGPASS' not in __common_probe.redis.redis or __redis_setup.takeover | default(false)"
+    # If the inventory still has the deployed secrets, the server's users were edited, and the run repairs them.
+    that: >-
+      'WRONGPASS' not in __common_probe.redis.redis or __redis_setup.takeover | default(false)
+      or 'redis' in __common_secrets.unchanged | default([])
     problem: differs from the password of the {{ site_redis_server }} that is running on {{ inventory_hostname }}
     allowed: >-
       the server's current password. To change it without downtime, use make rotate. If it is lost, stop Redis and Sentinel on all hosts

@@ -45,7 +45,8 @@
       celery_platform.stack.redis_rollback:
         service: "{{ __redis_service }}"
         acl: "{{ __redis_acl }}"
-        transactions: [redis, redis-cache]
+        transactions: "{{ ['redis'] if __redis_cache_prepared.fault | default('') else ['redis', 'redis-cache'] }}"
+        fault: "{{ __redis_fault }}"
         reason: "{{ __redis_failure }}"
       when: __redis_failure is defined
       tags: [redis_configure, redis_start]

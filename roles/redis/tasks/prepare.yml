@@ -32,9 +32,10 @@
 
 - name: Check the new cache configuration and write the ACL file
   celery_platform.stack.redis_prepare:
-    server: "{{ __redis_server | combine({'port': redis_cache_port, 'service': __redis_cache_service}) }}"
+    server: "{{ __redis_cache_server }}"
     settings: "{{ lookup('ansible.builtin.template', 'celery-platform-cache.conf.j2') }}"
     users: "{{ lookup('ansible.builtin.template', 'cache-users.acl.j2') }}"
     config: "{{ __redis_cache_config }}"
     acl: "{{ __redis_cache_acl }}"
+  register: __redis_cache_prepared
   when: __redis_has_cache

@@ -12,6 +12,13 @@
     server: "{{ __redis_server }}"
   when: __redis_state not in __common_probe.host.paths
 
+- name: Start the repair of a faulty Redis
+  ansible.builtin.include_tasks:
+    file: repair.yml
+    apply:
+      tags: [always]
+  when: __redis_prepared.fault | default('') != ''
+
 - name: Start Redis and apply its configuration
   celery_platform.stack.redis_live:
     transaction: redis
@@ -19,6 +26,7 @@
     settings: ["{{ __redis_config }}", "{{ __redis_secrets }}"]
     acl: "{{ __redis_acl }}"
     unit_files: ["{{ site_redis_drop_in_file }}"]
+    fault: "{{ __redis_fault }}"
   register: __redis_live
 
 # One at a time: first all replicas, then the master, which hands over to one of them. If one does not come back, the module leaves
@@ -44,6 +52,13 @@
   when:
     - __redis_live.restart | length > 0
     - __redis_live.role == 'master'
+
+- name: Restart a faulty cache
+  celery_platform.stack._redis_repair:
+    server: "{{ __redis_cache_server }}"
+    fault: "{{ __redis_cache_prepared.fault }}"
+    transaction: redis-cache
+  when: __redis_cache_prepared.fault | default('') != ''
 
 - name: Start the disk guard and the cache
   celery_platform.stack.systemd_units:

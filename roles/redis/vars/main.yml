@@ -177,3 +177,12 @@ __redis_server:
   user: "{{ redis_implementation }}"
   passwords: "{{ site_redis_passwords }}"
   tls: "{{ site_redis_tls_files }}"
+__redis_cache_server: "{{ __redis_server | combine({'port': redis_cache_port, 'service': __redis_cache_service}) }}"
+__redis_replication:
+  state: "{{ __redis_state }}"
+  itself: "{{ redis_address | celery_platform.stack.endpoint(redis_port) }}"
+  nodes: "{{ redis_endpoints }}"
+  sentinels: "{{ redis_sentinel_endpoints }}"
+  master_name: "{{ redis_sentinel_master }}"
+# Any fault that Redis had before this run.
+__redis_fault: "{{ __redis_prepared.fault | default('') or __redis_prepared.degraded | default('') }}"

@@ -56,6 +56,7 @@
         service: "{{ __redis_sentinel_service }}"
         acl: "{{ __redis_sentinel_acl }}"
         transactions: [redis-sentinel]
+        fault: "{{ __redis_sentinel_prepared.fault | default('') }}"
         reason: "{{ __redis_sentinel_failure }}"
       when: __redis_sentinel_failure is defined
       tags: [redis_sentinel_configure, redis_sentinel_start]

@@ -10,6 +10,17 @@
     server: "{{ __redis_sentinel_server }}"
   when: __redis_sentinel_state not in __common_probe.host.paths or __redis_sentinel_prepared.state_removed | default(false)
 
+- name: Restart faulty Sentinels
+  celery_platform.stack._redis_repair:
+    server: "{{ __redis_sentinel_server }}"
+    fault: "{{ __redis_sentinel_prepared.fault }}"
+    transaction: redis-sentinel
+  throttle: 1
+  when:
+    - __redis_sentinel_prepared.fault | default('') != ''
+    # Otherwise the inventory's password may be the wrong one.
+    - not __redis_sentinel_prepared.locked_out or 'redis_sentinel' in __common_secrets.unchanged | default([])
+
 - name: Start Sentinel and apply its configuration
   celery_platform.stack.redis_live:
     transaction: redis-sentinel
@@ -17,6 +28,7 @@
     settings: ["{{ __redis_sentinel_config }}", "{{ __redis_sentinel_secrets }}"]
     acl: "{{ __redis_sentinel_acl }}"
     unit_files: ["{{ __redis_sentinel_drop_in_file }}"]
+    fault: "{{ __redis_sentinel_prepared.fault | default('') }}"
     sentinel:
       master: "{{ redis_sentinel_master }}"
       quorum: "{{ redis_sentinel_quorum }}"

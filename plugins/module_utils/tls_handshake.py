@@ -1,0 +1,50 @@
+"""Validate certificates with a TLS handshake in memory."""
+
+from __future__ import annotations
+
+import ssl
+from collections.abc import Mapping
+from typing import Any
+
+#: Turns of client and server after which a handshake has ended; TLS 1.2 needs three (RFC 5246, 7.3), TLS 1.3 two.
+ROUNDS = 10
+
+
+def handshake(server: ssl.SSLContext, client: ssl.SSLContext, name: str | None) -> dict[str, Any]:
+    """Let two contexts greet each other in memory; return the client's certificate as the server sees it.
+
+    Raises ssl.SSLError, with the library's own reason, if one refuses the other.
+    """
+    to_server, to_client = ssl.MemoryBIO(), ssl.MemoryBIO()
+    ends = [
+        client.wrap_bio(to_client, to_server, server_side=False, server_hostname=name),
+        server.wrap_bio(to_server, to_client, server_side=True),
+    ]
+    # With TLS 1.3 the client is done before the server has judged its certificate: only if both are done, all is well.
+    waiting = set(ends)
+    for _ in range(ROUNDS):
+        for end in ends:
+            try:
+                end.do_handshake()
+                waiting.discard(end)
+            except ssl.SSLWantReadError:
+                continue
+        if not waiting:
+            return dict(ends[1].getpeercert() or {})
+    raise ssl.SSLError("the TLS handshake did not complete")
+
+
+def reason(error: ssl.SSLError) -> str:
+    """Return why a certificate was refused, without OpenSSL's codes."""
+    return getattr(error, "verify_message", "") or (error.reason or str(error)).lower().replace("_", " ")
+
+
+def require_valid_certificate(files: Mapping[str, str]) -> None:
+    """Raise OSError unless the files `ca`, `certificate` and `key` work. A restart with invalid files would only disconnect clients."""
+    try:
+        server, client = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), ssl.create_default_context(cafile=files["ca"])
+        server.load_cert_chain(files["certificate"], files["key"], password=lambda: "")
+        client.check_hostname = False
+        handshake(server, client, None)
+    except ssl.SSLError as error:
+        raise OSError(f"{files['certificate']} is invalid: {reason(error)}. Renew it with a run that includes the tag pki.") from error
