@@ -53,6 +53,7 @@ nav:
   - Explanation:
       - docs/delivery.md
       - docs/full-redis.md
+      - docs/repairs.md
       - docs/safe-operations.md
       - docs/architecture.md
       - SECURITY.md

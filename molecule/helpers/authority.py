@@ -5,7 +5,7 @@ from __future__ import annotations
 import datetime
 import ipaddress
 from collections.abc import Sequence
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
@@ -25,6 +25,16 @@ class Issued(NamedTuple):
 def pem(key: ec.EllipticCurvePrivateKey) -> bytes:
     """Return a key as services read it: PEM, not encrypted."""
     return key.private_bytes(serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption())
+
+
+def expire(certificate: str, ca_key: bytes, passphrase: str) -> str:
+    """Return a PEM certificate signed again, so that it expired a minute ago. Tests cannot change the clock of a lab host."""
+    key: Any = serialization.load_pem_private_key(ca_key, passphrase.encode())
+    old = x509.load_pem_x509_certificate(certificate.encode())
+    builder = x509.CertificateBuilder(old.issuer, old.subject, old.public_key(), old.serial_number, extensions=list(old.extensions))
+    end = datetime.datetime.now(datetime.UTC) - datetime.timedelta(minutes=1)
+    new = builder.not_valid_before(old.not_valid_before_utc).not_valid_after(end).sign(key, old.signature_hash_algorithm)
+    return new.public_bytes(serialization.Encoding.PEM).decode()
 
 
 class Authority:

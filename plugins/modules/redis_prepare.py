@@ -145,9 +145,7 @@ class Preparation:
             others = {name: rules for name, rules in others.items() if name not in invalid}
             validate(render(wanted | others))
             self.write(f"{self.acl}.damaged", safe_paths.read_text(self.acl, errors="surrogateescape"))
-            warnings.append(
-                f"Removed users with invalid rules from {self.acl}: {invalid!r:.200}. {self.acl}.damaged is a copy."
-            )
+            warnings.append(f"Removed users with invalid rules from {self.acl}: {invalid!r:.200}. {self.acl}.damaged is a copy.")
         text = render(wanted | others)
         if self.takeover:
             self.take_over(warnings)
@@ -170,9 +168,7 @@ class Preparation:
         if self.is_sentinel or self.rejection(self.new_lines(), wanted):
             return
         if error := self.rejection([*self.existing.lines(), *self.new_lines()], wanted):
-            raise Refused(
-                f"Redis rejects {self.arguments['base']}, which Celery Platform does not manage. Edit it on the host.\n{error}"
-            )
+            raise Refused(f"Redis rejects {self.arguments['base']}, which Celery Platform does not manage. Edit it on the host.\n{error}")
 
     def invalid_users(self, wanted: Users, others: Users) -> list[str]:
         """Return the users that were added to the role's ACL file with rules that prevent a start."""

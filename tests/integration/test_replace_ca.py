@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from helpers import REPOSITORY
+from helpers.authority import expire
 from helpers.collection import Project
 from helpers.preflight import SECRET
 
@@ -87,3 +88,16 @@ def test_ca_is_replaced_by_jobs_that_lose_their_files(project):
         assert (status, "git mv -f next.key ca.key" in output) == (0, True), output
         assert (project.folder / "staging/ca.crt").read_text().split() == (pki / "next.crt").read_text().split()
     assert "already use next.crt" in job("site")[1]
+
+
+def test_expired_ca_is_replaced(project):
+    pki = project.folder / "inventories/pki/staging"
+    project.run(*command("site", "staging"))
+    text = expire((pki / "ca.crt").read_text(), (pki / "ca.key").read_bytes(), SECRET)
+    for folder in (pki, project.folder / "staging"):
+        (folder / "ca.crt").write_text(text)
+
+    project.run(*command("operations.replace_ca", "staging"))
+
+    project.run("openssl", "verify", "-CAfile", "staging/ca.crt", "staging/host.crt")
+    assert sorted(path.name for path in pki.glob("*.*")) == ["ca.crt", "ca.key"]

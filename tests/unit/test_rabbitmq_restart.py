@@ -4,7 +4,7 @@ import json
 from unittest.mock import Mock
 
 import pytest
-from ansible_collections.celery_platform.stack.plugins.modules import rabbitmq_restart
+from ansible_collections.celery_platform.stack.plugins.modules import _rabbitmq_repair, rabbitmq_restart
 
 NODES = ["rabbit@a", "rabbit@b", "rabbit@c"]
 STATUS = json.dumps({"disk_nodes": NODES, "ram_nodes": [], "running_nodes": NODES, "versions": {}})
@@ -87,3 +87,27 @@ def test_unresponsive_node_that_no_quorum_depends_on_is_restarted(monkeypatch, c
     restart_unresponsive(monkeypatch, done, Mock(), **case)
 
     assert done == ["restart"]
+
+
+def unresponsive_node(peers_see):
+    """Return a node that fails every command. Its peers report these running nodes, or do not respond either."""
+
+    def run_command(command, **_):
+        if peers_see and NODES[0] not in command:
+            return 0, json.dumps(json.loads(STATUS) | {"running_nodes": peers_see}), ""
+        return 69, "", "timeout"
+
+    return rabbitmq_restart.Rabbit(Mock(run_command=run_command), NODES[0])
+
+
+@pytest.mark.parametrize(
+    ("peers_see", "all_faulty", "stopped"), [(None, True, True), (None, False, False), (NODES[1:], False, True), (NODES[:2], True, False)]
+)
+def test_faulty_node_is_stopped_only_if_it_serves_no_quorum(peers_see, all_faulty, stopped):
+    assert _rabbitmq_repair.is_out_of_service(unresponsive_node(peers_see), NODES, all_faulty) == stopped
+
+
+def test_faulty_member_is_restarted_only_while_all_others_run():
+    assert not rabbitmq_restart.check_quorum(unresponsive_node(NODES), NODES, 1, faulty=True)
+    with pytest.raises(rabbitmq_restart.RabbitError, match="was not restarted"):
+        rabbitmq_restart.check_quorum(unresponsive_node(NODES[:2]), NODES, 1, faulty=True)
