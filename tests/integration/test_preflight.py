@@ -866,6 +866,18 @@ def test_a_ca_that_ends_soon_is_refused_unless_it_is_being_replaced(tmp_path: Pa
     assert judge(pki_next_ca=True) == []
 
 
+@pytest.mark.parametrize(("deployed", "free", "refused"), [(True, 100, False), (True, 10, True), (False, 100, True)])
+def test_nearly_full_disk_does_not_block_a_repair(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, deployed: bool, free: int, refused: bool
+) -> None:
+    disk = {"path": "/var/lib/redis", "mount": "/", "writable": True, "needed_mb": 256, "free_mb": free, "deployed": deployed}
+    monkeypatch.setitem(PROBE["host"], "disks", [disk])
+    here = site(tmp_path)
+
+    assert told(here.judge("redis")) == ([f"/var/lib/redis has {free} MB free"] if refused else [])
+    assert any("MB free" in warning for warning in here.warnings) != refused
+
+
 def test_no_second_ca_is_made_for_hosts_that_have_certificates(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """As on a machine whose checkout lacks the folder of the first one."""
 
