@@ -51,17 +51,22 @@ class Replication:
             with suppress(OSError, RedisError):
                 yield self._connect(address).pairs("SENTINEL", "MASTER", self.master_name)
 
+    def stored_master(self) -> str:
+        """Return the master according to the state file."""
+        stored = settings_of(configuration(self.state, lenient=True)).get("replicaof", "").split()
+        return joined(*stored) if len(stored) == 2 else self.itself
+
     def master(self) -> str:
         """Return the master according to a majority of the Sentinels, else to the other servers, else to the state file."""
         votes = Counter(joined(view["ip"], view["port"]) for view in self._views())
         for address in self.nodes:
             if votes[address] > len(self.sentinels) / 2:
-                return address
+                # A repair never promotes a replica, whose disk may have been replaced.
+                return self.stored_master() if address == self.itself else address
         for address in self.nodes:
             if address != self.itself and (info := self.info(address)).get("role") == "master" and info["connected_slaves"] != "0":
                 return address
-        stored = settings_of(configuration(self.state, lenient=True)).get("replicaof", "").split()
-        return joined(*stored) if len(stored) == 2 else self.itself
+        return self.stored_master()
 
     def has_successor(self) -> bool:
         """Return whether another server responds and is connected to its master."""
@@ -116,7 +121,7 @@ def repair(systemd: Systemd, server: dict[str, Any], transaction: Transaction, r
     """
     service, health, done = server["service"], diagnose(systemd, server), ""
     if health.fault == FROZEN:
-        if replication and replication.settled_master() != replication.itself and _was_master(replication):
+        if replication and replication.stored_master() == replication.itself != replication.settled_master():
             # Once resumed, it would acknowledge the writes in its socket buffers, and then discard them as a replica.
             systemd("kill", "--signal=KILL", service)
             systemd("thaw", service)
@@ -133,10 +138,6 @@ def repair(systemd: Systemd, server: dict[str, Any], transaction: Transaction, r
     # The previous files are not a working version to roll back to.
     transaction.commit()
     return _restart(systemd, server, replication)
-
-
-def _was_master(replication: Replication) -> bool:
-    return "replicaof" not in settings_of(configuration(replication.state, lenient=True))
 
 
 def _restart(systemd: Systemd, server: dict[str, Any], replication: Replication | None) -> str:

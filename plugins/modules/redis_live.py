@@ -283,7 +283,7 @@ def main() -> None:
         except (OSError, RedisError) as error:
             if not module.check_mode:
                 raise LookupError(explain(error, arguments["server"]["port"])) from error
-            if isinstance(error, RedisError) and not arguments["fault"]:
+            if isinstance(error, RedisError):
                 raise
             module.exit_json(changed=bool(started), **unchecked)
         live = Live(client, module)
@@ -305,6 +305,8 @@ def main() -> None:
             module.exit_json(changed=True, **unchecked)
         module.fail_json(msg=f"Cannot read the configuration of {service}: {error}")
     except (OSError, RedisError, LookupError, UnitError) as error:
+        if module.check_mode and arguments["fault"]:
+            module.exit_json(changed=True, **unchecked)
         module.fail_json(msg=f"{service} on this host is not working with its configuration: {error}\nSee journalctl -u {service}")
     module.exit_json(changed=bool(live.changed), settings=live.changed, restart=live.restart, role=role, strangers=live.strangers)
 
