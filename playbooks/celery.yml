@@ -58,7 +58,23 @@
       ansible.builtin.import_role:
         name: celery_platform.stack.celery_app
         tasks_from: activate.yml
+      vars:
+        __celery_app_finishes_later: true
       when: not ansible_check_mode or site_app_deployed
+      tags: [celery_app, celery_worker, celery_beat, celery_worker_start, celery_beat_start]
+
+- name: Wait for busy workers
+  hosts: celery_worker:celery_beat
+  vars_files: "{{ lookup('celery_platform') }}"
+  become: true
+  gather_facts: false
+  any_errors_fatal: true
+  tasks:
+    - name: Wait for busy workers
+      ansible.builtin.import_role:
+        name: celery_platform.stack.celery_app
+        tasks_from: finish.yml
+        rolespec_validate: false
       tags: [celery_app, celery_worker, celery_beat, celery_worker_start, celery_beat_start]
 
 - name: Restore tasks after an upgrade from 0.1.0

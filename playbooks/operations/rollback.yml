@@ -80,6 +80,8 @@
 
 - name: Check that the release reads all stored data
   import_playbook: ../stored_data.yml
+  vars:
+    __stored_data_rollback: true
 
 - name: Run the rollback commands
   hosts: celery_worker:celery_beat
@@ -116,6 +118,7 @@
         name: celery_platform.stack.celery_app
         tasks_from: activate.yml
       vars:
+        __celery_app_finishes_later: true
         __celery_app_rollback: "{{ __rollback_plan.direction }}"
       when:
         - __rollback is not skipped
@@ -131,6 +134,20 @@
     - name: Read the shared variables
       ansible.builtin.import_role:
         name: celery_platform.stack.site
+
+    - name: Wait for busy workers after a step forward
+      ansible.builtin.import_role:
+        name: celery_platform.stack.celery_app
+        tasks_from: finish.yml
+        rolespec_validate: false
+      vars:
+        __celery_app_rollback: "{{ __rollback_plan.direction }}"
+      when: __rollback is not skipped
+
+    - name: Check that all services have started
+      ansible.builtin.fail:
+        msg: "{{ __celery_app_activated.problem }}"
+      when: __celery_app_activated.problem | default('') | length > 0
 
     - name: Check that all hosts were rolled back
       vars:

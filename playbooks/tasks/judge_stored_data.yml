@@ -9,7 +9,8 @@
     __stored_refused: "{{ __findings | rejectattr('application', 'in', site_abandon_data) }}"
     __stored_abandoned: "{{ __findings | selectattr('application', 'in', site_abandon_data) }}"
   vars:
-    __findings: "{{ __stored_plans | celery_platform.stack.stranded_data(__stored_answers, site_backup_keys) }}"
+    __findings: "{{ __stored_plans | map('combine', {'rollback': __stored_data_rollback | default(false)})
+      | celery_platform.stack.stranded_data(__stored_answers, site_backup_keys) }}"
   run_once: true
 
 - name: Check that no stored data is stranded
@@ -21,7 +22,8 @@
       - {{ finding.text }}
       {% endfor %}
 
-      To continue anyway and abandon this data, run the command again with {{ __option | celery_platform.stack.commands('deploy') }}
+      {{ 'To roll back and keep this data' if __stored_data_rollback | default(false) else 'To continue anyway and abandon this data'
+      }}, run the command again with {{ __option | celery_platform.stack.commands('deploy') }}
       {%- if __option == __option | celery_platform.stack.commands('deploy') %},
       or pass -e '{{ {"site_abandon_data": __applications} | to_json }}' to ansible-playbook
       {%- endif %}.

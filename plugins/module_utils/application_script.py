@@ -18,14 +18,14 @@ class ScriptError(Exception):
     """The query failed. The text is the last line that it printed."""
 
 
-def query_release(module: AnsibleModule, application: str, revision: str, *arguments: str) -> Any:
+def query_release(module: AnsibleModule, application: str, revision: str, *arguments: str, timeout: int = TIMEOUT) -> Any:
     """Run `release_probe` with these arguments in the revision `current` or `next`, and return its answer.
 
     Raises:
-        ScriptError: if it fails, or gives no answer.
+        ScriptError: if it fails, or gives no answer within `timeout` seconds.
     """
     script = inspect.getsource(release_probe)
-    command = ["timeout", str(TIMEOUT), "celery-exec", "--application", application, "python", "-c", script, *arguments]
+    command = ["timeout", str(timeout), "celery-exec", "--application", application, "python", "-c", script, *arguments]
     code, out, errors = module.run_command(command, environ_update={"CELERY_REVISION": revision}, expand_user_and_vars=False)
     for line in reversed(out.splitlines()) if code == 0 else ():
         if line.startswith('{"celery-platform": '):

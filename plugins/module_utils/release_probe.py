@@ -1,6 +1,6 @@
 """A program that queries a release of any version. `application_script` runs its source with the release's Python.
 
-Usage: release_probe.py code | pauses | counts QUEUE...
+Usage: release_probe.py code | pauses | counts QUEUE... | workers NODE...
 
 Since 0.4.0, a release describes itself. The fallbacks use the names of released versions, so they must not follow later renames.
 No import error is caught: a query that cannot be answered fails.
@@ -8,14 +8,20 @@ No import error is caught: a query that cannot be answered fails.
 
 from __future__ import annotations
 
+import gc
 import json
+import os
 import re
 import sys
+import threading
+from contextlib import suppress
 from importlib import import_module
 
 #: Version 0.1.0 has no `__version__`, and version 0.2.0 reports "0.1.0".
 WITHOUT_PAUSES = (None, "0.1.0")
 WITHOUT_DESCRIBE = (*WITHOUT_PAUSES, "0.3.0")
+#: Seconds to wait for a connection to the broker, and for the list of running tasks.
+CONNECT_TIMEOUT, INSPECT_TIMEOUT = 10, 2
 
 
 def legacy_code(version: str | None) -> dict[str, object]:
@@ -58,17 +64,55 @@ def message_counts(queues: tuple[str, ...]) -> dict[str, int]:
     return counts
 
 
-def main(subject: str, *queues: str) -> None:
+def worker_facts(nodes: tuple[str, ...]) -> dict[str, object]:
+    """Return the defaults of the workers, the error of connecting to the broker, and the tasks that these nodes are running."""
+    app = import_module("celery_platform.worker").app
+    concurrency = int(app.conf.worker_concurrency or 2)
+    # No released version exposes the settings into which it has merged the application's own time limit.
+    settings = import_module("celery_platform.settings").Settings
+    gc.unfreeze()
+    limit = max((found.time_limit for found in gc.get_objects() if type(found) is settings), default=0)
+    facts = {"concurrency": concurrency, "pool": str(app.conf.worker_pool), "time_limit": limit, "broker_error": "it does not respond"}
+    connection = app.connection_for_read()
+
+    def connect() -> None:
+        try:
+            connection.ensure_connection(max_retries=max(len(connection.alt), 1), interval_start=0, interval_step=0)
+            facts["broker_error"] = ""
+        except Exception as error:
+            facts["broker_error"] = re.sub(r"//\S*@", "//", str(error)) or type(error).__name__
+
+    def inspect() -> None:
+        # The names only make a message more helpful.
+        with suppress(Exception):
+            replies = app.control.inspect(destination=list(nodes)).active() if nodes and not facts["broker_error"] else {}
+            facts["tasks"] = {node: [f"{task['name']}[{task['id']}]" for task in tasks] for node, tasks in replies.items()}
+
+    # A frozen or blocking broker accepts the connection, and then never replies.
+    for step, seconds in (connect, CONNECT_TIMEOUT * max(len(connection.alt), 1)), (inspect, INSPECT_TIMEOUT):
+        thread = threading.Thread(target=step, daemon=True)
+        thread.start()
+        thread.join(seconds)
+    return dict(facts)
+
+
+def main(subject: str, *names: str) -> None:
     """Print the answer to a query."""
     version = getattr(import_module("celery_platform"), "__version__", None)
     answer: object
     if subject == "counts":
-        answer = message_counts(queues)
+        answer = message_counts(names)
+    elif subject == "workers":
+        answer = worker_facts(names)
     elif version in WITHOUT_DESCRIBE:
         answer = {"code": legacy_code, "pauses": legacy_pauses}[subject](version)
     else:
         sys.exit(import_module("celery_platform.cli").main(["describe", subject]))
     sys.stdout.write("\n" + json.dumps({"celery-platform": answer}) + "\n")
+    if subject == "workers":
+        # Closing the connections could block too.
+        sys.stdout.flush()
+        os._exit(0)
 
 
 if __name__ == "__main__":

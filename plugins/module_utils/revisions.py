@@ -8,8 +8,9 @@ import glob
 import os
 from collections.abc import Iterator
 from contextlib import contextmanager
+from pathlib import Path
 
-from . import safe_paths
+from . import overlap_units, safe_paths
 from .ownership import CONTAINERS, UNITS, container_of, contains, links_to_revision, remove_if_empty
 from .systemd_units import Systemd, digest, remove_files, replace_link
 
@@ -58,16 +59,28 @@ def shared_digest(revision: str) -> str:
     return identity(revision, [path for path in contents_of(revision, ["*"]) if not path.startswith("units/")])
 
 
+def settings_digest(revision: str) -> str:
+    """Return a digest of the settings and secrets in a revision's directory."""
+    return identity(revision, list(contents_of(revision, ["*.env", "credentials/*"])))
+
+
+def unit_text(revision: str, unit: str) -> list[str]:
+    """Return the lines of a unit's file in a revision's directory, except the line that names a container's release."""
+    name = units_of(revision).get(unit)
+    lines = Path(revision, "units", name).read_text(encoding="utf-8").splitlines() if name else []
+    return [line for line in lines if not line.startswith("Image=")]
+
+
 def unit_of(path: str) -> str:
     """Return the name of the service that a unit file or container file defines."""
     return f"{os.path.splitext(os.path.basename(path))[0]}.service"
 
 
 def units_of(revision: str) -> dict[str, str]:
-    """Return the unit files in a revision's directory, by unit name. Workers come before beat, which sends tasks to them."""
+    """Return the unit files in a revision's directory, by unit name."""
     folder = os.path.join(revision, "units")
     names = os.listdir(folder) if os.path.isdir(folder) else []
-    return {unit_of(name): name for name in sorted(names, key=lambda name: (unit_of(name).endswith("-beat.service"), name))}
+    return {unit_of(name): name for name in sorted(names)}
 
 
 def has_started(systemd: Systemd, revision: str) -> bool:
@@ -107,7 +120,11 @@ def remove_unit(systemd: Systemd, unit: str) -> bool:
     Raises:
         UnitError: if it does not stop.
     """
-    return systemd.remove(unit, files=[f"{UNITS}/{unit}.d/{PLATFORM}", container_of(unit)])
+    if copies := overlap_units.copies_of(systemd, unit):
+        systemd("stop", unit, *copies)
+    removed = systemd.remove(unit, files=[f"{UNITS}/{unit}.d/{PLATFORM}", container_of(unit)])
+    overlap_units.clean_up(systemd, [unit])
+    return removed
 
 
 def remove_drop_ins(systemd: Systemd, top: str, *names: str) -> None:

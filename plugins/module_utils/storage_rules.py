@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import ipaddress
 from collections.abc import Callable, Collection, Iterator, Mapping
+from functools import partial
 from typing import Any, NamedTuple
 from urllib.parse import unquote, urlsplit
 
@@ -18,6 +19,11 @@ BROKERS = {"redis": "redis", "rediss": "redis", "sentinel": "redis", "amqp": "ra
 ENCRYPTION = {"true": "on", "on": "on", "migrate": "migrate"}
 #: Names that one message lists.
 LISTED = 10
+#: A rollback cannot change the code of its target, and purging would delete work that a fixed release can still do.
+ROLLBACK_REMEDY = (
+    "Continuing as described below deletes nothing: dead letters are kept, and waiting tasks that this release cannot run become dead "
+    "letters. After you deploy a fixed release, run `celery-platform dead-letters replay --all --task NAME`."
+)
 
 
 class Place(NamedTuple):
@@ -143,7 +149,7 @@ def _readers(before: Profile, after: Profile) -> Iterator[Change]:
         yield Change("tasks", description, remedy, lambda row: bool(row["kind"] == "scheduled"))
 
 
-def _code(before: Profile, after: Profile) -> Iterator[Change]:
+def _code(before: Profile, after: Profile, rollback: bool) -> Iterator[Change]:
     if not after.code:
         return
     # Only names that the running release knows count. Otherwise, any sender could block a deploy with an invented name.
@@ -161,8 +167,12 @@ def _code(before: Profile, after: Profile) -> Iterator[Change]:
 
         if lost is None or lost:
             remedy = (
-                f"{advice} until these tasks have run, or remove them with `celery-platform scheduled cancel --all --task NAME` and "
-                "`celery-platform dead-letters purge --all --task NAME`."
+                ROLLBACK_REMEDY
+                if rollback
+                else (
+                    f"{advice} until these tasks have run, or remove them with `celery-platform scheduled cancel --all --task NAME` and "
+                    "`celery-platform dead-letters purge --all --task NAME`."
+                )
             )
             names = listed(lost) if lost else "that are waiting"
             yield Change("tasks", f"The next release does not {noun} {names}", remedy, _by_content(is_lost), thorough=True)
@@ -202,7 +212,7 @@ def _encodings(before: Profile, after: Profile) -> Iterator[Change]:
             yield Change(data, description, remedy, encoded_as("plain", "unbound"), thorough=True)
 
 
-def changes(before: Profile, after: Profile | None, moving: bool = False) -> list[Change]:
+def changes(before: Profile, after: Profile | None, moving: bool = False, rollback: bool = False) -> list[Change]:
     """Return the differences that can strand data. `after` is None for a removed application; `moving` allows a switch of brokers."""
     if after is None:
         description = "The inventory no longer has an application of this name (celery_app_name)"
@@ -211,5 +221,5 @@ def changes(before: Profile, after: Profile | None, moving: bool = False) -> lis
     if after.code and not before.code:
         # The current release does not load, so its own choice of a backend is unknown. The preflight has compared the inventory's.
         before.backend = after.backend
-    rules = _readers, _code, _older_runtime, _encodings
+    rules = _readers, partial(_code, rollback=rollback), _older_runtime, _encodings
     return [*_locations(before, after, moving), *(change for rule in rules for change in rule(before, after))]

@@ -33,6 +33,8 @@ from .ownership import (
 
 #: Name of the drop-in that leaves the mark.
 DROP_IN = "zz-fingerprint.conf"
+#: Name of the temporary drop-in of a worker that a switch is stopping. It does not count towards the mark.
+SWITCH_DROP_IN = "zz-switch.conf"
 #: The drop-ins that roles write, each with a string that it contains.
 DROP_INS = {SERVICE_DROP_IN: "", "celery-monitor.conf": "EnvironmentFile=/etc/celery-monitor/", DROP_IN: "/%n.fingerprint"}
 #: While this file is there, a host is drained: its workers and beat have it as a condition to start (module `celery_drain`). The host's
@@ -201,8 +203,22 @@ class Systemd:
         """Return the mark of a service that was started, and last reloaded, with all that is wanted now."""
         state = self.show(unit)
         paths = [state["FragmentPath"], *state["DropInPaths"].split()]
-        own = [path for path in paths if path and os.path.basename(path) != DROP_IN]
+        own = [path for path in paths if path and os.path.basename(path) not in (DROP_IN, SWITCH_DROP_IN)]
         return f"{digest(fingerprint, digest_of(own))}.{digest(reloaded)}"
+
+    def expect(self, unit: str, mark: str) -> bool:
+        """Make a unit leave a mark whenever it starts; return whether systemd must reload its files."""
+        command = f"ExecStartPost=-+/bin/ln -sfT {mark} {self._mark_path('%n')}"
+        text = f"# Written by Ansible. Tells the next run what this was started with.\n[{kind_of(unit)}]\n{command}\n"
+        return replace_file(f"{self._units}/{unit}.d/{DROP_IN}", text)
+
+    def starting(self) -> set[str]:
+        """Return the units that have a job to start or restart."""
+        return set(re.findall(r"(\S+) +(?:re)?start ", self("list-jobs", "--no-legend", "--full")[1]))
+
+    def runtime_path(self, name: str) -> str:
+        """Return a path below /run."""
+        return f"{self._run}/{name}"
 
     def mark_of_running(self, unit: str) -> str:
         """Return the mark of the service that runs; '' if it has left none."""
@@ -230,9 +246,7 @@ class Systemd:
             UnitError: if it does not come up.
         """
         wanted = self.mark(unit, fingerprint, reloaded)
-        command = f"ExecStartPost=-+/bin/ln -sfT {wanted} {self._mark_path('%n')}"
-        text = f"# Written by Ansible. Tells the next run what this was started with.\n[{kind_of(unit)}]\n{command}\n"
-        if not check and replace_file(f"{self._units}/{unit}.d/{DROP_IN}", text):
+        if not check and self.expect(unit, wanted):
             self("daemon-reload")
         state = self.show(unit)
         running = self.mark_of_running(unit)

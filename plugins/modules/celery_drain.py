@@ -49,6 +49,7 @@ from typing import Any
 
 from ansible.module_utils.basic import AnsibleModule
 
+from ..module_utils.overlap_units import copies_of
 from ..module_utils.release_history import record_starts
 from ..module_utils.revisions import locked
 from ..module_utils.systemd_units import (
@@ -124,7 +125,7 @@ def work(module: AnsibleModule) -> dict[str, Any]:
     systemd = Systemd(module)
     units = [unit for kind in ("worker@*", "beat") for unit in systemd.brought(f"celery-*-{kind}.service")]
     if module.params["state"] == "drained":
-        return drain(systemd, units, module.params["note"], module.check_mode)
+        return drain(systemd, units + copies_of(systemd, *units), module.params["note"], module.check_mode)
     if not drained_note().startswith(module.params["only_note"] or ""):
         return {"changed": False, "units": [], "note": drained_note()}
     return undrain(systemd, units, module.check_mode)

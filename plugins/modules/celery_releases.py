@@ -115,7 +115,8 @@ def prepare(module: AnsibleModule, top: str, release: str) -> None:
             "instead."
         )
     # It may be from a time when the services had another user.
-    os.chown(release, -1, os.stat(os.path.join(top, "current", RELEASE)).st_gid)
+    if os.path.exists(os.path.join(top, "current", RELEASE)):
+        os.chown(release, -1, os.stat(os.path.join(top, "current", RELEASE)).st_gid)
     wanted = os.path.join(top, "next")
     partial = f"{wanted}.new"
     remove_files(partial)

@@ -9,8 +9,9 @@ short_description: Check and activate a revision of a Celery application on a ho
 description:
   - A revision consists of a release of the code, settings, credentials, the sandbox and the units. Roles write the desired revision to the
     directory C(next). The link C(current) points to the active revision.
-  - Activation copies the revision to C(revisions/<digest>), switches C(current) atomically, and restarts outdated services one at a time.
-    If a service fails to start, the module rolls back to the previous revision.
+  - Activation copies the revision to C(revisions/<digest>), switches C(current) atomically, and restarts all outdated services at once.
+    If a service fails to start, the module rolls back to the previous revision, unless that service or the broker was already unhealthy.
+  - A busy worker finishes its tasks before it restarts. Meanwhile, a temporary copy of its unit serves its queues with the new revision.
   - Checks and activations are recorded in the release history, which C(celery_releases) reads. Both remove releases that are no longer
     needed.
   - A host that version 0.1.0 deployed is migrated when its first revision is activated. Its services finish their tasks; beat's
@@ -41,9 +42,20 @@ options:
       C(checked) runs I(check_command) if the desired revision differs from the current one. C(active) activates it. C(absent) stops all
       applications except those in I(keep), and removes their units and revisions. It also removes the producer configuration of
       applications that are not in I(keep_producers), and restarts the affected services even if C(celery_producer_restart) is false.
+      C(finished) completes an activation that did not I(wait), and takes the same options.
     type: str
-    choices: [checked, active, absent]
+    choices: [checked, active, finished, absent]
     default: active
+  overlap:
+    description: Whether a busy worker gets a temporary copy. A worker that runs one task at a time never does.
+    type: bool
+    default: true
+  wait:
+    description: >-
+      For C(active), whether to wait for busy workers that have no copy, are being removed or use other settings. A rollback to an earlier
+      release never waits.
+    type: bool
+    default: true
   check_command:
     description: >-
       Command that must succeed before the revision can be activated. Lines on its standard error that begin with C(Warning:) become
@@ -117,15 +129,15 @@ EXAMPLES = r"""
 RETURN = r"""
 revision:
   description: The digest of the desired revision.
-  returned: when state is not absent
+  returned: when state is checked or active
   type: str
 new_release:
   description: Whether its release differs from the current revision's release.
-  returned: when state is not absent
+  returned: when state is checked or active
   type: bool
 new_revision:
   description: Whether the desired revision differs from the current one.
-  returned: when state is not absent
+  returned: when state is checked or active
   type: bool
 removed:
   description: >-
@@ -137,9 +149,20 @@ done:
   description: The action taken for each unit, by unit name.
   returned: when state is active
   type: dict
+finishing:
+  description: A message for each worker that is still finishing its tasks.
+  returned: when state is active, except in check mode
+  type: list
+pending:
+  description: Whether C(finished) must follow, either C(now), or C(later) when the other hosts have switched. Otherwise empty.
+  returned: when state is active, except in check mode
+  type: str
+problem:
+  description: For a rollback that does not I(wait), a fault that both releases have. Other runs fail with this message.
+  returned: when state is active, except in check mode
+  type: str
 """
 
-import glob
 import os
 import re
 import shutil
@@ -148,6 +171,7 @@ import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from copy import deepcopy
+from functools import cached_property
 from typing import Any
 
 from ansible.module_utils.basic import AnsibleModule
@@ -168,11 +192,11 @@ from ..module_utils.revisions import (
     locked,
     prefixes_of,
     remove_drop_ins,
-    remove_unit,
-    shared_digest,
     units_of,
 )
-from ..module_utils.systemd_units import DRAINED, Systemd, UnitError, replace_link, result_of
+from ..module_utils.service_errors import ServicesFailed
+from ..module_utils.service_switch import BROKER_PATIENCE, BUSY_AFTER, Services
+from ..module_utils.systemd_units import DRAINED, Systemd, UnitError, remove_files, replace_link, result_of
 
 #: Lines of a failed check that are shown.
 CHECK_LINES = 20
@@ -276,6 +300,13 @@ class Site:
         for path in [] if module.check_mode else self.stale:
             safe_paths.remove(os.path.join(self._next, path))
         self.wanted = identity(self._next, self._paths)
+        self._goes_back = module.params.get("rollback") == "back"
+        self._problem, self._untested_workers = "", False
+
+    @cached_property
+    def services(self) -> Services:
+        """The application's workers and beat."""
+        return Services(self._module, self._systemd, self._top)
 
     def folder(self, revision: str) -> str:
         """Return the folder of a revision."""
@@ -290,7 +321,7 @@ class Site:
         return os.path.realpath(os.path.join(self._next, RELEASE)) != os.path.realpath(os.path.join(self._current, RELEASE))
 
     def units(self, revision: str) -> dict[str, str]:
-        """Return the names of the files of a revision's units, by unit: workers before beat, which sends to them."""
+        """Return the names of the files of a revision's units, by unit."""
         return units_of(self.folder(revision))
 
     def check(self) -> None:
@@ -348,8 +379,12 @@ class Site:
         Raises:
             UnitError: if the broker was reachable and the services did not run the task.
         """
-        command = self._module.params["try_command"]
-        if not command:
+        found = self.services.read()
+        nodes = {found[unit].option("hostname"): unit for unit in self.units(self.running()) if found[unit].is_worker}
+        idle = {*self.services.deferred(found), *(unit for unit in found if found[unit]["ActiveState"] == "inactive")}
+        skipped = [f"--worker={node}" for node, unit in nodes.items() if unit in idle]
+        command = [word for word in self._module.params["try_command"] if word not in skipped]
+        if not command or (skipped and len(skipped) == len(nodes)):
             return ""
         for delay in (*RETRY_DELAYS, None):
             code, out, error = self._module.run_command(["timeout", str(CHECK_TIME), *command])
@@ -358,7 +393,9 @@ class Site:
             time.sleep(delay)
         output = "\n".join((out + error).strip().splitlines()[-CHECK_LINES:])
         if code == 1:
-            raise UnitError(f"The services started, but did not run a test task.\n{output}")
+            silent = "".join(re.findall("No reply from (.+)", error)[-1:]).split(", ")
+            units = [nodes.get(node, node) for node in silent]
+            raise ServicesFailed(f"The services started, but did not run a test task.\n{output}", units, self.services.query().broker_error)
         reason = f"The test did not finish within {CHECK_TIME} s." if code == TIMED_OUT else f"The test ended with exit status {code}."
         return f"{reason}\n{output}".strip() if code else ""
 
@@ -367,18 +404,19 @@ class Site:
         for link in self._module.params["links"]:
             replace_link(link["path"], os.path.join(self._current, link["to"]))
 
-    def switch(self, revision: str) -> dict[str, str]:
-        """Make a revision the current one, and let all services run with it; return what was done, by unit.
+    def switch(self, revision: str, undo: bool = False) -> dict[str, str]:
+        """Make a revision the current one, and queue the restarts of its services; return what was done, by unit.
 
         Raises:
-            UnitError: if a unit does not come up.
+            UnitError: if systemd refuses a unit.
         """
         units = self.units(revision)
-        gone = [unit for unit in linked_units(self.application) if unit not in units]
-        for unit in gone:
-            # It is stopped last, by which time others take its tasks, and as its own file wants it.
-            for path in sorted(glob.glob(f"{self.folder('*')}/units/{glob.escape(os.path.splitext(unit)[0])}.*")):
-                link_unit(path)
+        self.services.prepare(revision != self.running(), ask=not undo)
+        for unit, name in self.units(self.running()).items():
+            if unit not in units:
+                # It needs its own file until it has stopped, but must not start at boot.
+                link_unit(f"{self.folder(self.running())}/units/{name}")
+                remove_files(f"{UNITS}/multi-user.target.wants/{unit}")
         replace_link(self._current, f"revisions/{revision}")
         self.link()
         for name in units.values():
@@ -387,11 +425,14 @@ class Site:
         if os.path.islink(f"{UNITS}/celery-{self.application}-exec@.service.d/{PLATFORM}"):
             remove_drop_ins(self._systemd, self._top, *prefixes_of(self.application))
         self._systemd("daemon-reload")
-        shared = shared_digest(self.folder(revision))
-        drained = os.path.exists(DRAINED)
-        done = {unit: self._systemd.bring(unit, shared, kept=drained) for unit in units}
-        done |= {unit: "removed" for unit in gone if remove_unit(self._systemd, unit)}
-        return {unit: what for unit, what in done.items() if what}
+        return self.services.restart(os.path.exists(DRAINED))
+
+    def _wait_until_serving(self) -> None:
+        patience = BUSY_AFTER if self._goes_back and self.services.earlier.broker_error else BROKER_PATIENCE
+        try:
+            self.services.wait_until_serving([] if os.path.exists(DRAINED) else self.units(self.running()), patience)
+        finally:
+            self.services.clean_up()
 
     def activate(self) -> dict[str, str]:
         """Make the wanted revision the current one; if it does not run, the services run as before.
@@ -406,17 +447,26 @@ class Site:
         release = history.name_at(os.path.join(self._next, RELEASE))
         history.begin(release, self.wanted != before, self._module.params["rollback"])
         history.save()
-        drained = os.path.exists(DRAINED)
+        drained, done = os.path.exists(DRAINED), {}
+        if self.wanted != before:
+            self.services.record.fallback = before
         try:
             done = self.switch(self.wanted)
+            self._wait_until_serving()
+            # Before the test, which skips these workers.
+            deferred = self.services.deferred(self.services.read())
             obstacle = self._try() if before and history.untested and not drained else ""
         except UnitError as error:
+            if self._is_earlier_fault(error, self.wanted != before):
+                self._keep(history, error)
+                return done
             if before and before != self.wanted:
-                original.set_outcome(release if new_release else "", FAILED_START)
                 if self._module.params["rollback"]:
                     # Its commands have run, and a repeated rollback must not run them again.
                     original.rollback = history.rollback
-                raise self._switch_back(before, original, error) from error
+                self._switch_back(before, original, release if new_release else "", error)
+                self._keep(history, error)
+                return done
             if history.untested != "release":
                 raise
             history.set_outcome(release, FAILED_START)
@@ -428,32 +478,120 @@ class Site:
         history.switched(started=not drained)
         if drained and history.untested:
             self._warn_untried(release if history.untested == "release" else "")
-        elif not obstacle:
+        elif not obstacle and (self._goes_back or not deferred):
             history.untested = ""
+        self._untested_workers = bool(deferred)
         if self.wanted != before:
-            self._remove_revisions(set(os.listdir(self.folder(""))) - {self.wanted, before})
+            self._remove_revisions(before)
         self._prune_releases(history)
-        if obstacle:
+        self._report_obstacle(obstacle, history)
+        return done
+
+    def outlook(self) -> dict[str, Any]:
+        """Return the results `finishing`, `pending` and `problem` of an activation."""
+        found = self.services.read()
+        awaited = {} if self._goes_back else self.services.awaited(found)
+        # A worker may have exited during the test.
+        remains = self._untested_workers or set(linked_units(self.application)) - self.units(self.running()).keys()
+        pending = "later" if (awaited or remains) and not self._goes_back else ""
+        if pending and self.services.holds_up_other_hosts(found):
+            pending = "now"
+        return {"finishing": self.services.describe(found, awaited), "pending": pending, "problem": self._problem}
+
+    def finish(self) -> None:
+        """Test the workers that have started since the activation, and remove those that have stopped for good.
+
+        Raises:
+            UnitError: as `activate` does.
+        """
+        history, fallback, found = self._history(), self.services.record.fallback, self.services.read()
+        self.services.clean_up()
+        if os.path.exists(DRAINED):
+            return
+        try:
+            # An operator may have stopped a worker in the meantime.
+            units = [unit for unit in self.units(self.running()) if found[unit]["ActiveState"] != "inactive" or found[unit]["Job"]]
+            self.services.wait_until_serving(units)
+            obstacle = self._try() if history.untested else ""
+        except UnitError as error:
+            if self._is_earlier_fault(error, True):
+                self._keep(history, error)
+            elif history.untested and fallback:
+                release = history.current if history.current != history.name_at(f"{self.folder(fallback)}/{RELEASE}") else ""
+                history.stack, history.untested = [name for name in history.stack if name != release], ""
+                self._switch_back(fallback, history, release, error)
+            raise
+        self._report_obstacle(obstacle, history)
+        history.untested = ""
+        self._remove_revisions(fallback)
+        self._prune_releases(history)
+
+    def _report_obstacle(self, obstacle: str, history: History) -> None:
+        if obstacle and self._goes_back:
+            self._module.warn(f"{socket.gethostname()} was rolled back, but the test task could not be run. {obstacle}")
+        elif obstacle:
             raise UnitError(
                 "The services started, but the test task could not be run. This host keeps the new revision, because the cause may be "
                 "outside it. Check the broker, the result backend and their settings, then repeat the command.\n"
                 f"{obstacle}{rollback_hint(history)}"
             )
-        return done
 
-    def _switch_back(self, revision: str, history: History, error: UnitError) -> UnitError:
-        """Return to a revision after the wanted one has failed; return the error to report."""
+    def _is_earlier_fault(self, error: UnitError, switched: bool) -> bool:
+        """Return whether the previous revision has the same fault, so that returning to it would not help."""
+        if not isinstance(error, ServicesFailed):
+            return False
+        if error.broker_error:
+            return not switched or not self.services.earlier.loads or bool(self.services.earlier.broker_error)
+        return switched and bool(error.units) and error.units <= self.services.record.faults.keys()
+
+    def _keep(self, history: History, error: ServicesFailed) -> None:
+        """Keep the current revision despite a fault that it did not cause.
+
+        Raises:
+            UnitError: except in a rollback, which must reach the other hosts.
+        """
+        history.switched(started=False)
+        if not error.broker_error:
+            # The next run repeats the test, but must not record its failure against the release.
+            history.untested = "settings"
+        history.save()
+        if error.broker_error and self._goes_back:
+            self._module.warn(f"{socket.gethostname()} was rolled back. Its services will start when the broker is available. {error}")
+            return
+        faults = [f"Before this run, {unit} {fault}." for unit, fault in self.services.record.faults.items() if unit in error.units]
+        reason = "This host keeps the new revision, because the fault did not begin with it. Fix the cause, then repeat the command."
+        self._problem = "\n".join([str(error), *([] if error.broker_error else faults), reason])
+        if not self._goes_back or self._module.params["wait"]:
+            raise UnitError(self._problem) from error
+
+    def _switch_back(self, revision: str, history: History, release: str, error: UnitError) -> None:
+        """Return to a revision after the current one has failed, and record the failure of its `release`, if that is the cause.
+
+        Raises:
+            UnitError: always, unless a rollback finds that both revisions fail. It then switches to its target again.
+        """
+        failed, message = self.running(), f"The new revision failed to start. Rolled back to the previous revision.\n{error}"
+        self.services.record.fallback = ""
         try:
-            self.switch(revision)
-        except UnitError as second:
-            return UnitError(
-                f"The new revision failed to start. Rolled back to the previous revision, which also failed to start.\n{second}"
-            )
+            self.switch(revision, undo=True)
+            self._wait_until_serving()
+        except ServicesFailed as second:
+            if second.broker_error or not second.units <= self.services.record.faults.keys():
+                release = ""
+                if self._goes_back and isinstance(error, ServicesFailed):
+                    self.switch(failed, undo=True)
+                    return
+                message = (
+                    "The new revision failed to start. Rolled back to the previous revision, which also failed to start. The cause is "
+                    f"probably outside the release.\n{error}"
+                )
+            message += f"\nWith the previous revision: {second}"
         finally:
+            history.set_outcome(release, FAILED_START)
             history.save()
-        # It would keep its release from being pruned.
-        self._remove_revisions({self.wanted})
-        return UnitError(f"The new revision failed to start. Rolled back to the previous revision.\n{error}")
+        # The failed revision would keep its release from being pruned.
+        self._remove_revisions()
+        raise UnitError(message) from error
 
     def _warn_untried(self, release: str) -> None:
         subject = f"release {release}" if release else "new revision"
@@ -465,20 +603,14 @@ class Site:
 
     def would_do(self) -> dict[str, str]:
         """Return what activating the wanted revision would do with units."""
-        running = self.running()
-        if not running:
-            return {}
-        shared = shared_digest(self.folder(running))
-        drained = os.path.exists(DRAINED)
-        done = {unit: self._systemd.bring(unit, shared, check=True, kept=drained) for unit in self.units(running)}
-        return {unit: what for unit, what in done.items() if what}
+        return self.services.plan(os.path.exists(DRAINED))
 
     def _history(self) -> History:
         return History(self._top, self._module.params["releases"], self._systemd)
 
-    def _remove_revisions(self, names: set[str]) -> None:
-        """Remove revisions, which hold secrets."""
-        for name in names:
+    def _remove_revisions(self, *kept: str) -> None:
+        """Remove the other revisions that are not in use, because they hold secrets."""
+        for name in set(os.listdir(self.folder(""))) - {self.running(), *kept} - self.services.revisions_in_use():
             shutil.rmtree(self.folder(name), ignore_errors=True)
 
     def _prune_releases(self, history: History) -> None:
@@ -526,11 +658,37 @@ def work(module: AnsibleModule, systemd: Systemd) -> dict[str, Any]:
             )
         legacy.migrate(systemd, *(module.params[name] for name in ("application", "user", "releases", "writable_paths")))
     changed = earlier or site.wanted != site.running()
-    try:
+    with failure_note(module):
         done = site.activate()
+    return {"changed": changed or bool(done or systemd.removed), "done": done, **result, **site.outlook()}
+
+
+@contextmanager
+def failure_note(module: AnsibleModule) -> Iterator[None]:
+    """Append the option `failure_note` to a UnitError."""
+    try:
+        yield
     except UnitError as error:
         raise UnitError(f"{str(error).rstrip()}\n{module.params['failure_note']}".rstrip()) from error
-    return {"changed": changed or bool(done or systemd.removed), "done": done, **result}
+
+
+def work_and_wait(module: AnsibleModule, systemd: Systemd) -> dict[str, Any]:
+    """Do the work, then wait for busy workers if required. Raises as `work` does."""
+    result: dict[str, Any] = {"changed": False}
+    if module.params["state"] != "finished":
+        with locked():
+            result = work(module, systemd)
+        if not (result.get("pending") and module.params["wait"]):
+            return result
+    if not module.check_mode:
+        site = Site(module, systemd)
+        revision = site.running()
+        # Without the lock: the module survives a Ctrl-C, and must neither delay the next run nor act on its revision.
+        site.services.wait_for_tasks()
+        with locked(), failure_note(module):
+            if site.running() == revision:
+                site.finish()
+    return result | {"changed": result["changed"] or bool(systemd.removed), "pending": ""}
 
 
 def main() -> None:
@@ -542,7 +700,9 @@ def main() -> None:
             "keep": {"type": "list", "elements": "str"},
             "keep_producers": {"type": "list", "elements": "str"},
             "contents": {"type": "list", "elements": "str", "default": ["*"]},
-            "state": {"type": "str", "choices": ["checked", "active", "absent"], "default": "active"},
+            "state": {"type": "str", "choices": ["checked", "active", "finished", "absent"], "default": "active"},
+            "overlap": {"type": "bool", "default": True},
+            "wait": {"type": "bool", "default": True},
             "check_command": {"type": "list", "elements": "str", "default": []},
             "try_command": {"type": "list", "elements": "str", "default": []},
             "releases": {"type": "path"},
@@ -559,12 +719,15 @@ def main() -> None:
                 "options": {"path": {"type": "path", "required": True}, "to": {"type": "str", "required": True}},
             },
         },
-        required_if=[("state", "checked", ["application"]), ("state", "active", ["application", "releases", "user"])],
+        required_if=[
+            ("state", "checked", ["application"]),
+            ("state", "active", ["application", "releases", "user"]),
+            ("state", "finished", ["application", "releases"]),
+        ],
         supports_check_mode=True,
     )
-    with locked():
-        systemd = Systemd(module)
-        result_of(module, lambda: work(module, systemd), systemd.removed)
+    systemd = Systemd(module)
+    result_of(module, lambda: work_and_wait(module, systemd), systemd.removed)
 
 
 if __name__ == "__main__":

@@ -25,7 +25,7 @@ RETURN = r"""
 services:
   description: >-
     The services, sorted by name. Each has a C(name) without the unit type, a one-word C(state), its status text or last log line (C(what)),
-    and a flag that marks a problem (C(wrong)).
+    and a flag that marks a problem (C(wrong)). A worker or beat that has a process also has the C(release) that it runs.
   returned: always
   type: list
 outdated:
@@ -42,15 +42,20 @@ drained_for:
   type: str
 """
 
+import glob
 import os
 import time
 from typing import Any
 
 from ansible.module_utils.basic import AnsibleModule
 
+from ..module_utils.deployed_revision import APPLICATIONS
+from ..module_utils.overlap_units import copies_of
 from ..module_utils.ownership import is_managed
 from ..module_utils.replaced_libraries import outdated_services
-from ..module_utils.systemd_units import DRAINED, STOPPED_BY_DRAIN, drained_note, is_temporary_drain, parse_properties
+from ..module_utils.revisions import RELEASE, linked_units
+from ..module_utils.service_state import LOOP_RESTARTS, LOOP_SECONDS, SwitchRecord, read_services
+from ..module_utils.systemd_units import DRAINED, STOPPED_BY_DRAIN, Systemd, drained_note, is_temporary_drain, parse_properties
 
 PROPERTIES = (
     "Id",
@@ -67,9 +72,6 @@ PROPERTIES = (
 )
 #: States of units' files that start at boot; Podman makes those of containers anew each time.
 AT_BOOT = ("enabled", "enabled-runtime", "generated")
-#: A service that systemd restarted so often, the last time so few seconds ago, counts as one that cannot stay up.
-LOOP_RESTARTS = 3
-LOOP_SECONDS = 60
 #: Characters of a text that are shown; it comes from a service, and what that logs may come from anybody.
 LONGEST_TEXT = 300
 
@@ -118,6 +120,22 @@ def describe(unit: dict[str, str], state: str, log: str) -> str:
     return plain(unit.get("StatusText") or unit.get("Description") or "")
 
 
+def add_releases(systemd: Systemd, top: str, rows: dict[str, dict[str, Any]]) -> None:
+    """Add the running release to the rows of an application's services, which are keyed by unit, and correct their states."""
+    units, record = linked_units(os.path.basename(top)), SwitchRecord(systemd, top)
+    current = os.path.realpath(f"{top}/current/{RELEASE}")
+    for unit, service in read_services(systemd, rows.keys() & {*units, *copies_of(systemd, *units)}).items():
+        row = rows[unit]
+        if not os.path.isdir(current) or (service.is_active and service.working_release()[1]):
+            row |= {"state": "orphaned", "wrong": True, "what": "its release was deleted; deploy or roll back"}
+        elif row["state"] == "stopping" and (unit not in units or (record.is_finishing(service) and unit in systemd.starting())):
+            row |= {"state": "finishing", "wrong": False, "what": "Finishing the running tasks"}
+        elif service.is_active and not row["wrong"] and record.release(service) != os.path.basename(current):
+            row |= {"state": "stale", "wrong": True, "what": "not the current release; repeat the deploy or rollback"}
+        if service["MainPID"] != "0":
+            row["release"] = record.release(service)
+
+
 def main() -> None:
     """Run the module."""
     module = AnsibleModule({"units": {"type": "list", "elements": "str", "required": True}}, supports_check_mode=True)
@@ -130,7 +148,9 @@ def main() -> None:
     # `show` knows globs of those in memory only.
     instances = [name for name in enabled if not name.endswith("@.service")]
     shown = module.run_command(["systemctl", "show", "--property=" + ",".join(PROPERTIES), "--", *names, *instances], check_rc=True)[1]
-    units = {unit["Id"]: unit for unit in parse_properties(shown) if is_managed(unit["Id"])}
+    systemd = Systemd(module)
+    copies = copies_of(systemd, "celery-*")
+    units = {unit["Id"]: unit for unit in parse_properties(shown) if is_managed(unit["Id"]) or unit["Id"] in copies}
 
     def log(name: str) -> str:
         journal = ("journalctl", "--no-pager", "--output=cat", "--lines=3")
@@ -146,6 +166,8 @@ def main() -> None:
             if state == "drained":
                 what = plain(drained_note())
             services.append({"name": name.removesuffix(".service"), "state": state, "what": what, "wrong": wrong})
+    for link in glob.glob(f"{APPLICATIONS}/*/current"):
+        add_releases(systemd, os.path.dirname(link), {f"{service['name']}.service": service for service in services})
     try:
         outdated = {
             unit.removesuffix(".service"): [plain(os.path.basename(path)) for path in paths]

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import itertools
+import json
 import os
 import random
 import re
+import shutil
 import subprocess
 from types import SimpleNamespace
 
@@ -35,14 +37,16 @@ class Host:
         self.keep, self.active, self.warnings = 3, False, []
         #: How a release fails, by letter: "check", "start", "kill", or the exit status of the test task.
         self.faults = {}
-        self.tests_run = 0
+        #: The error of connecting to the broker, by letter.
+        self.broker_errors = {}
+        self.tests_run, self.failed = 0, False
         (folder / "run").mkdir(parents=True)
         (self.top / "next/units").mkdir(parents=True)
 
     def letter(self, revision="current"):
         return (self.top / revision / "release").resolve().name[0]
 
-    def run_command(self, command, check_rc=False):
+    def run_command(self, command, **_):
         if command[0] == "cp":
             subprocess.run(command, check=True)
         elif command[-1] == "check":
@@ -51,18 +55,21 @@ class Host:
             self.tests_run += 1
             fault = self.faults.get(self.letter())
             return fault if isinstance(fault, int) else 0, "", ""
+        elif "workers" in command:
+            return 0, json.dumps({"celery-platform": {"broker_error": self.broker_errors.get(self.letter(), "")}}), ""
         elif command[:2] == ["systemctl", "show"]:
-            state = "active" if self.active else "inactive"
-            return 0, f"ActiveState={state}\nSubState=\nUnitFileState=enabled\nDropInPaths=\nFragmentPath=", ""
+            state = "active" if self.active else "failed" if self.failed else "inactive"
+            return 0, f"Id={UNIT}\nActiveState={state}\nInvocationID={next(self.clock)}\nMainPID=0\nDropInPaths=\nFragmentPath=", ""
         elif command[:2] == ["systemctl", "restart"]:
-            return int(not self.start()), "", ""
+            self.start()
         return 0, "", ""
 
     def start(self):
         if self.faults.get(self.letter()) == "kill":
             del self.faults[self.letter()]
             raise Killed
-        self.active = self.faults.get(self.letter()) != "start"
+        self.active = self.faults.get(self.letter()) != "start" and self.letter() not in self.broker_errors
+        self.failed = not self.active
         if self.active:
             mark = re.search(r"ln -sfT (\S+)", (self.folder / f"units/{UNIT}.d/{DROP_IN}").read_text())[1]
             replace_link(f"{self.folder}/run/{UNIT}.fingerprint", mark)
@@ -83,6 +90,7 @@ class Host:
 
     def revision(self, state, **params):
         defaults = {"contents": ["*"], "check_command": ["check"], "try_command": ["round-trip"], "links": [], "commit": ""}
+        defaults |= {"overlap": True, "wait": False}
         module = self.module(**defaults | {"state": state, "keep_releases": self.keep, "rollback": None, "failure_note": ""} | params)
         return celery_revision.work(module, self.systemd(module))
 
@@ -112,7 +120,7 @@ class Host:
 
     def drain(self):
         (self.folder / "drained").touch()
-        self.active = False
+        self.active = self.failed = False
 
     def undrain(self):
         (self.folder / "drained").unlink()
@@ -342,6 +350,62 @@ def test_automatic_rollback_includes_the_note(host):
     message = host.fail_to_deploy("b", "start", failure_note="These commands had run.")
     assert message.startswith("The new revision failed to start. Rolled back to the previous revision.")
     assert message.endswith("\nThese commands had run.")
+
+
+# --- Faults that the release did not cause ---
+
+
+def test_revision_is_kept_if_the_worker_had_already_failed(host):
+    deploy("a", host)
+    host.faults["a"] = "start"
+    host.start()
+    assert f"Before this run, {UNIT} had failed." in host.fail_to_deploy("b", "start")
+    host.fail_to_deploy("b", "start")
+    assert host.letter() == "b"
+    assert "failed" not in host.row("b")
+    host.faults.clear()
+    deploy("b", host)
+    assert host.tests_run == 1
+    assert roll_back(host) == "a!"
+
+
+def test_deploy_during_a_broker_outage_names_the_broker(host):
+    deploy("a", host)
+    host.broker_errors = dict.fromkeys("ab", "Connection refused")
+    for _ in range(2):
+        assert host.fail_to_deploy("b", None).startswith("The broker is unavailable: Connection refused")
+    assert host.letter() == "b"
+    assert "failed" not in host.row("b")
+
+
+def test_revision_that_loses_a_working_broker_is_rolled_back(host):
+    deploy("a", host)
+    host.broker_errors["b"] = "invalid password"
+    assert "invalid password" in host.fail_to_deploy("b", None)
+    assert host.letter() == "a"
+
+
+def test_release_is_not_blamed_if_its_predecessor_fails_too(host):
+    deploy("a", host)
+    host.faults["a"] = "start"
+    assert "which also failed to start" in host.fail_to_deploy("b", "start")
+    assert "failed" not in host.row("b")
+
+
+@pytest.mark.parametrize(("cause", "fault"), [("broker_errors", "Connection refused"), ("faults", "start"), ("faults", 69)])
+def test_rollback_reaches_all_hosts_despite_an_external_fault(hosts, cause, fault):
+    deploy("ab", *hosts)
+    for host in hosts:
+        setattr(host, cause, dict.fromkeys("ab", fault))
+    assert roll_back(*hosts) == "aa!"
+    assert "failed" not in hosts[0].row("a")
+    assert "rolled back" in hosts[0].row("b")
+
+
+def test_rollback_from_a_deleted_release(host):
+    deploy("ab", host)
+    shutil.rmtree(host.releases / name_of("b"))
+    assert roll_back(host) == "a"
 
 
 # --- Interruptions, and hosts that differ ---

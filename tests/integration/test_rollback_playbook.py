@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import os
 import socket
 import subprocess
@@ -48,6 +49,7 @@ class Site:
             "host_directory": f"{folder}/{{{{ inventory_hostname }}}}",
             "__lock_directory": f"{folder}/lock",
             "celery_app_name": "shop",
+            "celery_app_redis_password": "not-a-real-password",
             "celery_app_home": "{{ host_directory }}/opt",
             "celery_app_deploy_commands": ["migrate up"],
             "celery_app_rollback_commands": ["migrate down"],
@@ -63,7 +65,8 @@ class Site:
         (self.folder / "play.yml").write_text(yaml.safe_dump([play | local for play in plays if "hosts" in play]))
         workers = {"celery_worker": {"hosts": self.hosts, "vars": self.variables}}
         (self.folder / "hosts.yml").write_text(yaml.safe_dump({"celery_platform": {"children": workers}}))
-        extra = '{"__celery_app_links": [], "__celery_app_revision_contents": ["*"]}'
+        secrets = "{{ host_directory }}/secrets"
+        extra = json.dumps({"__celery_app_links": [], "__celery_app_revision_contents": ["*"], "__site_secret_history": secrets})
         done = subprocess.run(
             [Path(sys.executable).with_name("ansible-playbook"), "-i", "hosts.yml", "play.yml", "-e", extra, *arguments],
             cwd=self.folder,

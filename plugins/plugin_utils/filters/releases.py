@@ -133,7 +133,7 @@ def rollback_plan(hosts: Sequence[str], hostvars: Mapping[str, Mapping[str, Any]
     if resumed:
         back = not unfinished[resumed]["forward"]
     else:
-        back = not to or any(is_older(target, running[host]) for host, target in moving.items())
+        back = not to or not running or any(is_older(target, running[host]) for host, target in moving.items())
     first = next(iter(moving), "") if back else ""
     done = bool(first) and (bool(resumed) or was_undone(running[first]))
     return {

@@ -10,7 +10,7 @@ from typing import Any
 
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.commands import adapted
 
-ROW = "{:<{width}} {:<34} {:<10} {}"
+ROW = "{:<{width}} {:<{names}} {:<10} {}"
 QUEUE_ROW = "{:<34} {:>8} {:>9} {:>10}  {}"
 #: How a terminal shows what is wrong.
 RED = "\x1b[31m{}\x1b[0m"
@@ -210,10 +210,12 @@ def status_table(status: Mapping[str, Any], coloured: bool = False) -> str:
         return RED.format(text) if wrong and coloured else text
 
     width = max([14, *(len(service["host"]) for service in status["services"])])
-    rows = [row(ROW, False, "HOST", "SERVICE", "STATE", "DETAILS", width=width)]
+    names = max([34, *(len(service["name"]) for service in status["services"])])
+    rows = [row(ROW, False, "HOST", "SERVICE", "STATE", "DETAILS", width=width, names=names)]
     for service in status["services"]:
         state = service["state"].upper() if service["wrong"] else service["state"]
-        rows.append(row(ROW, service["wrong"], service["host"], service["name"], state, service["what"], width=width))
+        details = service["what"] + (f" (release {service['release']})" if service.get("release") else "")
+        rows.append(row(ROW, service["wrong"], service["host"], service["name"], state, details, width=width, names=names))
     if status["queues"]:
         rows += ["", row(QUEUE_ROW, False, "QUEUE", "WAITING", "SCHEDULED", "CONSUMERS", "")]
     for queue in status["queues"]:

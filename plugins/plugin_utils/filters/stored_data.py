@@ -56,9 +56,8 @@ def _located(facts: Facts, application: str, own: Facts) -> dict[str, Any]:
 
 
 def _changes(plan: Facts) -> list[Any]:
-    return list(
-        storage_rules.changes(storage_rules.Profile(plan["before"]), plan["after"] and storage_rules.Profile(plan["after"]), plan["moving"])
-    )
+    before, after = storage_rules.Profile(plan["before"]), plan["after"] and storage_rules.Profile(plan["after"])
+    return list(storage_rules.changes(before, after, plan["moving"], plan.get("rollback", False)))
 
 
 def _application_names(hostvars: Facts, groups: Facts) -> set[str]:

@@ -9,16 +9,24 @@
     releases: "{{ celery_app_home }}/releases"
     keep_releases: "{{ celery_app_keep_releases }}"
     rollback: "{{ __celery_app_rollback | default(omit) }}"
-    failure_note: "{{ __celery_app_command_results | celery_platform.stack.commands_report('rollback' if __celery_app_rollback is defined
-      else 'deploy') or (__celery_app_earlier_commands if __celery_app_ran_commands_earlier else '') }}"
+    failure_note: "{{ __celery_app_failure_note }}"
+    overlap: "{{ celery_worker_overlap }}"
+    wait: false
     state: active
+  register: __celery_app_activated
+
+- name: Show the workers that are finishing tasks
+  ansible.builtin.debug:
+    msg: |-
+      {% for message in __celery_app_activated.finishing %}
+      {{ inventory_hostname }}: {{ message }}
+      {% endfor %}
+  when: __celery_app_activated.finishing | default([]) | length > 0
+
+- name: Wait for busy workers before the next host switches
+  ansible.builtin.import_tasks: finish.yml
   vars:
-    # They ran on one host, which may not be this one.
-    __celery_app_command_results: "{{ site_app_hosts | map('extract', hostvars) | map(attribute='__celery_app_commands_run', default={})
-      | map(attribute='results', default=[]) | flatten if celery_app_deploy_commands or __celery_app_rollback is defined else [] }}"
-    __celery_app_ran_commands_earlier: "{{ __celery_app_rollback is not defined and celery_app_deploy_commands | length > 0
-      and __celery_app_checked.new_release | default(false) }}"
-    __celery_app_earlier_commands: An earlier run executed the deploy commands of this release, and their changes were not reverted.
+    __celery_app_due: "{{ ['now'] if __celery_app_finishes_later | default(false) else ['now', 'later'] }}"
 
 # A rollback keeps the host's secrets, whatever the vault says.
 - name: Create the record of the secrets

@@ -57,7 +57,12 @@
     - name: Start the new revision, host by host
       ansible.builtin.include_tasks: activate.yml
       loop: ["{{ inventory_hostname }}"]
+      vars:
+        __celery_app_finishes_later: true
       when: not ansible_check_mode or site_app_deployed
+
+    - name: Wait for busy workers
+      ansible.builtin.import_tasks: finish.yml
 
     - name: Restore tasks after an upgrade from 0.1.0
       ansible.builtin.import_tasks: requeue_legacy.yml

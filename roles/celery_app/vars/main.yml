@@ -46,6 +46,14 @@ __celery_app_check_timeout: "{{ rabbitmq_consumer_timeout if site_app_uses_rabbi
 __celery_app_check_workers: "{{ celery_worker_list | selectattr('time_limit', 'defined') if 'celery_worker' in group_names else [] }}"
 __celery_app_round_trip: "{{ __celery_app_cli + ['round-trip']
   + [inventory_hostname] | celery_platform.stack.worker_names(groups, hostvars) | map('regex_replace', '^', '--worker=') }}"
+__celery_app_failure_note: "{{ __celery_app_command_results | celery_platform.stack.commands_report('rollback' if __celery_app_rollback
+  is defined else 'deploy') or (__celery_app_earlier_commands if __celery_app_ran_commands_earlier else '') }}"
+# They ran on one host, which may not be this one.
+__celery_app_command_results: "{{ site_app_hosts | map('extract', hostvars) | map(attribute='__celery_app_commands_run', default={})
+  | map(attribute='results', default=[]) | flatten if celery_app_deploy_commands or __celery_app_rollback is defined else [] }}"
+__celery_app_ran_commands_earlier: "{{ __celery_app_rollback is not defined and celery_app_deploy_commands | length > 0
+  and __celery_app_checked.new_release | default(false) }}"
+__celery_app_earlier_commands: An earlier run executed the deploy commands of this release, and their changes were not reverted.
 __celery_app_credentials: "{{ site_app_container_credentials if site_app_in_container else site_app_credentials }}"
 # By these names people and units know what is in the current revision.
 __celery_app_links:

@@ -9,6 +9,8 @@ celery_worker_list:
 # For workers that set no concurrency or pool. By default, the application's worker_concurrency and worker_pool apply, else 2 and prefork.
 celery_worker_concurrency: null
 celery_worker_pool: application
+# Whether the new revision serves a worker's queues while its old process finishes long tasks. This needs memory for both.
+celery_worker_overlap: true
 # Seconds that a stopping worker is given beyond its time limit.
 celery_worker_stop_margin: 30
 # Seconds without a sign of life after which a worker is taken to be stuck, and restarted.

@@ -70,6 +70,12 @@ argument_specs:
         type: str
         default: application
         choices: [application, prefork, threads, solo, gevent]
+      celery_worker_overlap:
+        description: >-
+          Whether a deploy or rollback starts a second process of a worker while the old process finishes long tasks. Turn it off on hosts
+          that lack the memory for both. A worker that runs one task at a time never overlaps.
+        type: bool
+        default: true
       celery_worker_stop_margin:
         description: Seconds beyond its time limit that a stopping worker has to finish its tasks.
         type: int
