@@ -55,6 +55,7 @@ nav:
       - docs/full-redis.md
       - docs/repairs.md
       - docs/safe-operations.md
+      - docs/switching.md
       - docs/architecture.md
       - SECURITY.md
       - docs/performance.md

@@ -23,6 +23,8 @@ from .systemd_units import Systemd
 POLL_INTERVAL = 0.5
 #: Seconds after which a stopping worker counts as busy. An idle worker exits sooner.
 BUSY_AFTER = 5
+#: The same for a worker that has no copy and no known task, so that a slow host does not leave an idle worker untested.
+SLOW_EXIT = 15
 #: Seconds that a service may take to start before the broker is checked. This outlasts a failover.
 BROKER_PATIENCE = 30
 #: Seconds that a release has to describe its workers.
@@ -162,7 +164,8 @@ class Services:
                 if copies[unit] and found[copies[unit]].has_failed and found[unit]["MainPID"] != "0":
                     self._abandon(copies[unit])
                     copies[unit] = ""
-                if (not copies[unit] or found[copies[unit]].is_active) and not self._is_suspect(found[unit]):
+                has_tasks = self.record.tasks.get(found[unit]["InvocationID"]) or elapsed > SLOW_EXIT
+                if (found[copies[unit]].is_active if copies[unit] else has_tasks) and not self._is_suspect(found[unit]):
                     waiting.remove(unit)
             if not waiting:
                 break
