@@ -27,6 +27,10 @@ class ServicesFailed(UnitError):
         self.broker_error = broker_error
 
 
+class WorkersSilent(ServicesFailed):
+    """Workers started, but did not run a test task."""
+
+
 def summarize(journal: str) -> str:
     """Return the last error in a journal and its last lines, without Python's warnings."""
     lines = [printable(line) for line in WARNING.sub("", journal).splitlines() if line.strip()]

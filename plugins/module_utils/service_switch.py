@@ -177,8 +177,12 @@ class Services:
         if failed:
             first = min(failed - self.record.faults.keys() or failed)
             others = f" So did {', '.join(sorted(failed - {first}))}." if len(failed) > 1 else ""
-            message = f"{first} failed to start.{others}\n{explain(self._module, first, self._since)}"
+            message = f"{first} failed to start.{others}\n{self.explain(first)}"
             raise ServicesFailed(message, failed, self.query().broker_error)
+
+    def explain(self, unit: str) -> str:
+        """Return a summary of a unit's journal since the switch."""
+        return explain(self._module, unit, self._since)
 
     def clean_up(self) -> None:
         """Remove the obsolete units that have exited, and the temporary files that are no longer needed."""
@@ -281,7 +285,7 @@ class Services:
         """Give up a copy. The release may be fine: the old process can hold a port, a lock or the memory that the copy needs."""
         self._module.warn(
             f"A second process of {original_of(copy)} failed to start on {socket.gethostname()}, so the worker restarts after its running "
-            f"tasks. If two cannot run at once, set celery_worker_overlap: false. {explain(self._module, copy, self._since)}"
+            f"tasks. If two cannot run at once, set celery_worker_overlap: false. {self.explain(copy)}"
         )
         self._queue("stop", [copy])
 

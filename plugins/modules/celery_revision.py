@@ -194,7 +194,7 @@ from ..module_utils.revisions import (
     remove_drop_ins,
     units_of,
 )
-from ..module_utils.service_errors import ServicesFailed
+from ..module_utils.service_errors import ServicesFailed, WorkersSilent
 from ..module_utils.service_switch import BROKER_PATIENCE, BUSY_AFTER, Services
 from ..module_utils.systemd_units import DRAINED, Systemd, UnitError, remove_files, replace_link, result_of
 
@@ -394,8 +394,10 @@ class Site:
         output = "\n".join((out + error).strip().splitlines()[-CHECK_LINES:])
         if code == 1:
             silent = "".join(re.findall("No reply from (.+)", error)[-1:]).split(", ")
-            units = [nodes.get(node, node) for node in silent]
-            raise ServicesFailed(f"The services started, but did not run a test task.\n{output}", units, self.services.query().broker_error)
+            units = [nodes[node] for node in silent if node in nodes]
+            message = f"The services started, but did not run a test task.\n{output}"
+            details = f"\n{units[0]}: {self.services.explain(units[0])}" if units else ""
+            raise WorkersSilent(message + details, units, self.services.query().broker_error if nodes else "")
         reason = f"The test did not finish within {CHECK_TIME} s." if code == TIMED_OUT else f"The test ended with exit status {code}."
         return f"{reason}\n{output}".strip() if code else ""
 
@@ -575,6 +577,8 @@ class Site:
         try:
             self.switch(revision, undo=True)
             self._wait_until_serving()
+            if isinstance(error, WorkersSilent) and error.units:
+                self._try()
         except ServicesFailed as second:
             if second.broker_error or not second.units <= self.services.record.faults.keys():
                 release = ""

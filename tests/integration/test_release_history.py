@@ -54,12 +54,12 @@ class Host:
         elif command[-1] == "round-trip":
             self.tests_run += 1
             fault = self.faults.get(self.letter())
-            return fault if isinstance(fault, int) else 0, "", ""
+            return fault if isinstance(fault, int) else 0, "", "Error: No reply from celery@default"
         elif "workers" in command:
             return 0, json.dumps({"celery-platform": {"broker_error": self.broker_errors.get(self.letter(), "")}}), ""
         elif command[:2] == ["systemctl", "show"]:
             state = "active" if self.active else "failed" if self.failed else "inactive"
-            return 0, f"Id={UNIT}\nActiveState={state}\nInvocationID={next(self.clock)}\nMainPID=0\nDropInPaths=\nFragmentPath=", ""
+            return 0, f"Id={UNIT}\nActiveState={state}\nExecStart=--hostname=celery@default\nDropInPaths=\nFragmentPath=", ""
         elif command[:2] == ["systemctl", "restart"]:
             self.start()
         return 0, "", ""
@@ -385,10 +385,11 @@ def test_revision_that_loses_a_working_broker_is_rolled_back(host):
     assert host.letter() == "a"
 
 
-def test_release_is_not_blamed_if_its_predecessor_fails_too(host):
+@pytest.mark.parametrize("fault", ["start", 1])
+def test_release_is_not_blamed_if_its_predecessor_fails_too(host, fault):
     deploy("a", host)
-    host.faults["a"] = "start"
-    assert "which also failed to start" in host.fail_to_deploy("b", "start")
+    host.faults["a"] = fault
+    assert "which also failed to start" in host.fail_to_deploy("b", fault)
     assert "failed" not in host.row("b")
 
 

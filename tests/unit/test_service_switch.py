@@ -9,6 +9,7 @@ import pytest
 from ansible_collections.celery_platform.stack.plugins.module_utils.service_errors import summarize
 from ansible_collections.celery_platform.stack.plugins.module_utils.service_state import Service
 from ansible_collections.celery_platform.stack.plugins.module_utils.service_switch import Facts, Services, is_serial
+from ansible_collections.celery_platform.stack.plugins.module_utils.storage_rules import Profile, changes
 from ansible_collections.celery_platform.stack.plugins.module_utils.systemd_units import Systemd, replace_file
 
 BATCH, COPY, OTHER = (f"celery-shop-worker@{name}.service" for name in ("batch", "batch-overlap1", "other"))
@@ -92,3 +93,11 @@ def test_summary_names_the_error_and_omits_warnings():
     summary = summarize("redis.exceptions.OutOfMemoryError: maxmemory\x1b\n" + "banner\n" * 20 + notice + "start operation timed out\n")
     assert summary.startswith("Last error: redis.exceptions.OutOfMemoryError: maxmemory\n")
     assert summary.endswith("banner\nstart operation timed out")
+
+
+@pytest.mark.parametrize("rollback", [False, True])
+def test_rollback_advises_a_replay_instead_of_a_purge(rollback):
+    facts = {"settings": {"queues": ["default"], "broker_url": "redis://broker/0"}, "key_ids": [], "managed": []}
+    before, after = (Profile(facts | {"code": {"tasks": tasks, "codecs": [], "content_types": []}}) for tasks in (["shop.new"], []))
+    (change,) = changes(before, after, rollback=rollback)
+    assert ("replay" in change.remedy, "purge" in change.remedy) == (rollback, not rollback)
