@@ -142,7 +142,7 @@ class SwitchRecord:
 
     def note(self, services: Iterable[Service]) -> None:
         """Record the revisions of these processes before `current` changes, and forget all others."""
-        self.revisions = {service["InvocationID"]: self.directory(service) for service in services if not service.is_down}
+        self.revisions = {key: self.directory(service) for service in services if (key := service["InvocationID"]) and not service.is_down}
         self.tasks = {key: tasks for key, tasks in self.tasks.items() if key in self.revisions}
         self.save()
 

@@ -39,6 +39,7 @@ class Site:
         (folder / "bin").mkdir()
         (folder / "log").touch()
         (folder / "lookup_plugins").symlink_to(REPOSITORY / "playbooks/lookup_plugins")
+        (folder / "tasks").symlink_to(REPOSITORY / "playbooks/operations/tasks")
         for name, text in {"celery-exec": CELERY_EXEC, "systemctl": "#!/bin/sh\n"}.items():
             (folder / "bin" / name).write_text(text)
             (folder / "bin" / name).chmod(0o755)
