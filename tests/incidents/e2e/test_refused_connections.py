@@ -37,16 +37,24 @@ time.sleep(3600)
 """
 
 
+def queue_tasks(lab: Lab) -> None:
+    """Leave tasks in the brokers. Their workers start again during the incident, so they can consume only after the repair."""
+    lab.type("systemctl stop <service>")
+    for broker in lab.brokers:
+        assert not lab.send(broker, 50)
+
+
 def assert_refused(lab: Lab) -> None:
     for broker in lab.brokers:
         assert lab.send(broker), f"{broker} still accepts tasks"
+    lab.type("systemctl start --no-block <service>")
     shutil.rmtree(lab.source)
 
 
 def exhaust_connections(lab: Lab) -> None:
     lab.edit(redis_settings={"maxclients": LIMIT}, rabbitmq_settings={"connection_max": LIMIT})
     lab.deploy("--tags redis,rabbitmq")
-    lab.backlog()
+    queue_tasks(lab)
     lab.ssh("rabbitmqctl add_user leak leak && rabbitmqctl set_permissions -p depot leak '' '' ''")
     lab.ssh("cat > /run/leak.py", stdin=LEAK)
     lab.ssh("systemd-run --unit leak $(celery-exec --application depot python -c 'import sys; print(sys.executable)') /run/leak.py")
@@ -67,7 +75,7 @@ def expired(lab: Lab, pem: str) -> str:
 
 def expire_certificates(lab: Lab, names: tuple[str, ...] = ("host", "client")) -> None:
     """Load expired certificates into the running brokers. Established connections remain, as they do when time passes."""
-    lab.backlog()
+    queue_tasks(lab)
     lab.ssh(f"cp -a {PKI} /run/valid")
     for name in names:
         lab.ssh(f"cat > {PKI}/{name}.crt", stdin=expired(lab, lab.ssh(f"cat {PKI}/{name}.crt")))
@@ -96,11 +104,10 @@ def replace_ca(lab: Lab) -> None:
     assert lab.ssh(f"cat {PKI}/ca.crt") == (lab.inventory / "pki/ca.crt").read_text().strip()
 
 
-# A broker's restart redelivers the two running tasks.
 INCIDENTS = [
-    Incident("Connections exhausted", "ConnectionsExhausted", exhaust_connections, raise_limits, duplicates=2),
+    Incident("Connections exhausted", "ConnectionsExhausted", exhaust_connections, raise_limits),
     Incident("Expired certificate", "CertificateAboutToExpire", expire_certificates, renew_certificates, failing="make status"),
-    Incident("Expired CA", "CertificateAboutToExpire", expire_ca, replace_ca, failing="make status", duplicates=2),
+    Incident("Expired CA", "CertificateAboutToExpire", expire_ca, replace_ca, failing="make status"),
 ]
 
 

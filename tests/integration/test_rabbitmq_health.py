@@ -1,0 +1,65 @@
+"""Diagnosis of a real RabbitMQ node through its listener."""
+
+import os
+import signal
+from contextlib import ExitStack
+
+import amqp
+import pytest
+from ansible_collections.celery_platform.stack.plugins.module_utils import rabbitmq_health
+from ansible_collections.celery_platform.stack.plugins.module_utils.rabbitmq_health import listener_fault
+
+from helpers.authority import Authority
+from helpers.brokers import running_rabbitmq
+from helpers.sites import free_port
+from helpers.waiting import wait_for
+
+AUTHORITY = Authority()
+
+
+def issue(folder, days):
+    for name, content in zip(("cacert", "cert", "key"), (AUTHORITY.certificate, *AUTHORITY.issue(["localhost"], days)), strict=True):
+        (folder / name).write_bytes(content)
+
+
+@pytest.fixture(scope="module")
+def node(tmp_path_factory):
+    folder = tmp_path_factory.mktemp("rabbitmq")
+    issue(folder, 30)
+    settings = {"listeners.tcp": "none", "listeners.ssl.1": f"127.0.0.1:{free_port()}", "connection_max": "3"}
+    settings |= {f"ssl_options.{name}file": str(folder / name) for name in ("cacert", "cert", "key")}
+    with running_rabbitmq(folder, "".join(f"{name} = {value}\n" for name, value in settings.items())) as control:
+        yield settings, control, folder
+
+
+def test_connection_limit_is_reported(node):
+    settings, _, _ = node
+    with ExitStack() as connections:
+        for _ in range(3):
+            wait_for("a healthy node", lambda: not listener_fault(settings))
+            connections.enter_context(amqp.Connection(settings["listeners.ssl.1"], ssl=True))
+
+        assert "connection_max of 3" in listener_fault(settings)
+    wait_for("a healthy node", lambda: not listener_fault(settings))
+
+
+def test_expired_certificate_is_reported_until_it_is_reloaded(node):
+    settings, control, folder = node
+    issue(folder, -1)
+    control("eval", "ssl:clear_pem_cache().")
+    assert "certificate has expired" in listener_fault(settings)
+
+    issue(folder, 30)
+    control("eval", "ssl:clear_pem_cache().")
+    assert listener_fault(settings) == ""
+
+
+def test_hung_node_is_reported(node, monkeypatch):
+    settings, control, _ = node
+    monkeypatch.setattr(rabbitmq_health, "RESPONSE_TIME", 0.5)
+    pid = int(control("eval", "os:getpid().").strip('"'))
+    os.kill(pid, signal.SIGSTOP)
+    try:
+        wait_for("the fault", lambda: "does not respond" in listener_fault(settings))
+    finally:
+        os.kill(pid, signal.SIGCONT)
