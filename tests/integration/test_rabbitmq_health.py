@@ -2,6 +2,7 @@
 
 import os
 import signal
+import ssl
 from contextlib import ExitStack
 
 import amqp
@@ -37,7 +38,7 @@ def test_connection_limit_is_reported(node):
     with ExitStack() as connections:
         for _ in range(3):
             wait_for("a healthy node", lambda: not listener_fault(settings))
-            connections.enter_context(amqp.Connection(settings["listeners.ssl.1"], ssl=True))
+            connections.enter_context(amqp.Connection(settings["listeners.ssl.1"], ssl={"cert_reqs": ssl.CERT_NONE}))
 
         assert "connection_max of 3" in listener_fault(settings)
     wait_for("a healthy node", lambda: not listener_fault(settings))
