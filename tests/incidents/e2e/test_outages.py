@@ -85,6 +85,8 @@ def fill_disk(lab: Lab) -> None:
 def free_space(lab: Lab) -> None:
     lab.follow("HostDiskFull", "--vacuum-size")
     lab.follow("HostDiskFull", "apt-get clean")
+    if "enospc" in lab.ssh("journalctl -u rabbitmq-server"):
+        lab.follow("HostDiskFull", "systemctl restart")
 
 
 def crash_release(lab: Lab) -> None:
@@ -145,7 +147,8 @@ INCIDENTS = [
     Incident("Redis memory full, rolled back", "RedisMemoryFull", deploy_to_full_redis, roll_back_and_resume, brokers=("redis",)),
     Incident("Redis memory full, limit raised", "RedisMemoryFull", fill_redis, raise_maxmemory, brokers=("redis",)),
     Incident("RabbitMQ memory full", "RabbitmqAlarm", fill_rabbitmq, raise_watermark, brokers=("rabbitmq",)),
-    Incident("Disk full", "HostDiskFull", fill_disk, free_space, failing="make status"),
+    # The two running tasks are redelivered if RabbitMQ restarts.
+    Incident("Disk full", "HostDiskFull", fill_disk, free_space, failing="make status", duplicates=2),
     Incident("Release crashes", "CeleryWorkerDown", crash_release, roll_back, failing="systemctl status|celery inspect"),
     Incident("Hung task", "CeleryQueueStalled", hang_tasks, kill_worker),
     Incident("Dead host", "HostDown", kill_host, start_host, failing="make status"),
