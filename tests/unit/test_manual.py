@@ -12,6 +12,7 @@ from pathlib import Path
 import pytest
 
 from helpers import REPOSITORY
+from helpers.incidents import runbook
 
 DOCS = REPOSITORY / "docs"
 RUN_TWICE = """
@@ -111,3 +112,11 @@ def test_runbook_commands_name_their_environment() -> None:
     assert len(commands) > 100
 
     assert [(page, command) for page, command in commands if not re.search(r" (ENV=|INVENTORY=|-i )\S", command)] == []
+
+
+@pytest.mark.parametrize("page", sorted(set(runbook.pages()) - {"DeployRelease"}))
+def test_remedies_ship_no_application_code(page: str) -> None:
+    """The source may be missing on the controller, or hold the release that was just rolled back."""
+    deploys = [text for text in runbook.code(page) if re.search(r"site\.yml|stack\.site|make deploy", text)]
+
+    assert [command for command in deploys if "KEEP_RELEASE=yes" not in command] == []
