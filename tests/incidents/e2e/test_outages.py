@@ -117,7 +117,17 @@ def kill_worker(lab: Lab) -> None:
     lab.follow("CeleryQueueStalled", "systemctl kill")
 
 
-def kill_host(lab: Lab) -> None:
+def kill_only_host(lab: Lab) -> None:
+    lab.backlog()
+    run("podman", "kill", lab.containers()[HOST])
+
+
+def start_only_host(lab: Lab) -> None:
+    run("podman", "start", lab.containers()[HOST])
+    lab.wait_for_boot()
+
+
+def kill_second_host(lab: Lab) -> None:
     file = lab.inventory / "hosts.yml"
     inventory = yaml.safe_load(file.read_text())
     for group, name in {"shop": SECOND_HOST, "depot": f"{SECOND_HOST}-depot"}.items():
@@ -134,7 +144,7 @@ def kill_host(lab: Lab) -> None:
     lab.hosts = [HOST]
 
 
-def start_host(lab: Lab) -> None:
+def start_second_host(lab: Lab) -> None:
     lab.release()
     wait_for("the surviving host to run all tasks", lambda: not any(map(lab.unfinished, lab.brokers)), seconds=60, every=1)
     container = lab.containers()[SECOND_HOST]
@@ -151,7 +161,8 @@ INCIDENTS = [
     Incident("Disk full", "HostDiskFull", fill_disk, free_space, failing="make status", duplicates=2),
     Incident("Release crashes", "CeleryWorkerDown", crash_release, roll_back, failing="systemctl status|celery inspect"),
     Incident("Hung task", "CeleryQueueStalled", hang_tasks, kill_worker),
-    Incident("Dead host", "HostDown", kill_host, start_host, failing="make status"),
+    Incident("Only host dead", "HostDown", kill_only_host, start_only_host, failing="make status"),
+    Incident("Worker host dead", "HostDown", kill_second_host, start_second_host, failing="make status"),
 ]
 
 
