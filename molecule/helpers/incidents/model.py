@@ -104,7 +104,7 @@ class Incident:
     brokers: tuple[str, ...] = BROKERS
     #: Matches the diagnostic commands that report this incident by failing. All others must succeed.
     failing: str = "^$"
-    #: The number of tasks for each broker that may finish twice, because their acknowledgement was lost.
+    #: The number of tasks for each broker that may finish twice, because an acknowledgement or a confirmation was lost.
     duplicates: int = 0
 
     def __str__(self) -> str:

@@ -156,9 +156,10 @@ def start_second_host(lab: Lab) -> None:
 INCIDENTS = [
     Incident("Redis memory full, rolled back", "RedisMemoryFull", deploy_to_full_redis, roll_back_and_resume, brokers=("redis",)),
     Incident("Redis memory full, limit raised", "RedisMemoryFull", fill_redis, raise_maxmemory, brokers=("redis",)),
-    Incident("RabbitMQ memory full", "RabbitmqAlarm", fill_rabbitmq, raise_watermark, brokers=("rabbitmq",)),
-    # The two running tasks are redelivered if RabbitMQ restarts.
-    Incident("Disk full", "HostDiskFull", fill_disk, free_space, failing="make status", duplicates=2),
+    # The producer retries its blocked task, and RabbitMQ delivers each attempt after the alarm.
+    Incident("RabbitMQ memory full", "RabbitmqAlarm", fill_rabbitmq, raise_watermark, brokers=("rabbitmq",), duplicates=1),
+    # In addition, the two running tasks are redelivered if RabbitMQ restarts.
+    Incident("Disk full", "HostDiskFull", fill_disk, free_space, failing="make status", duplicates=3),
     Incident("Release crashes", "CeleryWorkerDown", crash_release, roll_back, failing="systemctl status|celery inspect"),
     Incident("Hung task", "CeleryQueueStalled", hang_tasks, kill_worker),
     Incident("Only host dead", "HostDown", kill_only_host, start_only_host, failing="make status"),
