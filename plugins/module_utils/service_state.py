@@ -99,6 +99,8 @@ class Service:
             for name in re.findall(r"/releases/([^/]+)/app", path):
                 if RELEASE_NAME.fullmatch(name):
                     return printable(name), path.endswith(" (deleted)")
+            # The release may have been moved before it was deleted.
+            return "", path.endswith("/app (deleted)")
         return "", False
 
 
