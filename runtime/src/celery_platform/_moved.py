@@ -50,7 +50,8 @@ MOVED: dict[str, dict[str, str]] = {
     },
     "circuits": {
         "_deprecated": "Changes",
-        "_resilience.circuit_breaker": "CircuitBreaker LocalCircuit SharedCircuit is_no_failure=is_control_flow",
+        "_deprecated_limits": "CircuitBreaker LocalCircuit SharedCircuit",
+        "_resilience.circuit_breaker": "is_no_failure=is_control_flow",
     },
     "cli": {
         "_deprecated": "WIDTH hider",
@@ -202,7 +203,7 @@ MOVED: dict[str, dict[str, str]] = {
         "_brokers.rabbitmq.decoding": "RAW_PROPERTIES decode_any_properties decode_properties",
         "_brokers.rabbitmq.transport": "Connection OVERRIDDEN SSLTransport Transport install use_transport",
     },
-    "rate_limits": {"_resilience.rate_limits": "RateLimit SLACK UNITS"},
+    "rate_limits": {"_deprecated_limits": "RateLimit SLACK", "_resilience.gates": "UNITS"},
     "redis_transport": {
         "_brokers.errors": "REFUSED_WAIT Unconfirmed",
         "_brokers.redis.consuming": "IDLE_WAIT LEAST_WAIT=MIN_WAIT POLL_AT_START POLL_FOR POLL_INTERVAL",
@@ -227,14 +228,15 @@ MOVED: dict[str, dict[str, str]] = {
     },
     "replies": {"_control.reply_masking": "install"},
     "resilience": {
-        "_brokers.redis.lua": "FAILED=COUNT_FAILURE LOOK=ASK_CIRCUIT SUCCEEDED=FORGET_FAILURES TAKE=TAKE_TURN",
+        "_brokers.redis.lua": "FAILED=COUNT_FAILURE SUCCEEDED=FORGET_FAILURES",
         "_deprecated": "Changes",
-        "_resilience.circuit_breaker": "CircuitBreaker LocalCircuit SharedCircuit is_no_failure=is_control_flow",
-        "_resilience.protection": "HORIZON first_match install protect protect_tasks",
-        "_resilience.rate_limits": "RateLimit SLACK UNITS",
+        "_deprecated_limits": "CircuitBreaker HORIZON LOOK=ASK_CIRCUIT LocalCircuit RECOVERY RateLimit SLACK SharedCircuit "
+        "Store=SharedState TAKE=TAKE_TURN TIMEOUT protect store_of=shared_state_for",
+        "_resilience.circuit_breaker": "is_no_failure=is_control_flow",
+        "_resilience.protection": "install protect_tasks",
+        "_resilience.gates": "UNITS first_match",
         "_resilience.retries": "CONNECTION_ERRNOS CONNECTION_ERRORS LIBRARY_ERRORS Retries TURN_HEADER is_connection_error retries_of "
         "send_again=republish",
-        "_resilience.shared_state": "RECOVERY Store=SharedState TIMEOUT store_of=shared_state_for",
         "exceptions": "PutOff=TaskDeferred",
     },
     "results": {
@@ -269,7 +271,7 @@ MOVED: dict[str, dict[str, str]] = {
         "settings.values": "ALLOWED_KEYS Count Priority Rate Seconds Url",
     },
     "shared_store": {
-        "_resilience.shared_state": "RECOVERY Store=SharedState TIMEOUT store_of=shared_state_for",
+        "_deprecated_limits": "RECOVERY Store=SharedState TIMEOUT store_of=shared_state_for",
         "exceptions": "PutOff=TaskDeferred",
     },
     "stacks": {
@@ -315,7 +317,7 @@ MOVED_ATTRIBUTES: dict[str, dict[str, str]] = {
     "_exporter.event_metrics": {"EventMetrics": "take=record"},
     "_observability.stacks": {"Stacks": "of=dump offer=register"},
     "_observability.webhook": {"Webhook": "tell=add"},
-    "_resilience.circuit_breaker": {
+    "_deprecated_limits": {
         "SharedCircuit": "increment_success_counter=.increment_success_counter opened_at=.OPENED_AT success_counter=.SUCCESS_COUNTER"
     },
     "cli.commands.stream": {"SentTask": "look=refresh"},
@@ -371,7 +373,7 @@ class _ReleasedModule(ModuleType):
         for module, names in MOVED.get(old, {}).items():
             if new := _pairs(names).get(name):
                 if f"{old}.{name}" not in STORED:
-                    advice = "" if module == "_deprecated" else f" It has moved to {PACKAGE}.{module}.{new}."
+                    advice = "" if module.startswith("_deprecated") else f" It has moved to {PACKAGE}.{module}.{new}."
                     warnings.warn(f"{self.__name__}.{name} is deprecated.{advice}", DeprecationWarning, stacklevel=3)
                 return _import_with_attributes(module), new
         return None

@@ -42,7 +42,7 @@ class SlotsUnavailable(PlatformError):
 
 
 class TaskDeferred(PlatformError):
-    """A limit or an open circuit breaker delays a task by `countdown` seconds. `turn` is the Unix time that a rate limit has reserved."""
+    """Delays a task that has automatic retries or a limit by `countdown` seconds, without using a retry. Limits do not raise it."""
 
     def __init__(self, countdown: int, reason: str, turn: float | None = None) -> None:
         super().__init__(reason)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import logging
 import time
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -12,6 +13,9 @@ from celery import Celery
 from kombu.transport.redis import Channel as RedisChannel
 
 from celery_platform._brokers import connections
+from celery_platform._brokers.lanes import Lane
+from celery_platform._brokers.rabbitmq import held
+from celery_platform._brokers.redis.held import list_lanes
 from celery_platform._brokers.redis.keys import tasks_key, times_key
 from celery_platform._brokers.redis.priorities import DEFAULT_STEPS, PRIORITIES, list_key
 from celery_platform._core.constants import DEAD_LETTERS
@@ -22,6 +26,7 @@ logger = logging.getLogger("celery_platform.broker_state")
 
 #: Seconds to wait for one reply from the broker, and for a whole poll during a scrape.
 REPLY_TIMEOUT, POLL_TIMEOUT = 3, 4
+MAX_SCORE: Any = "+inf"
 
 
 @dataclass
@@ -44,6 +49,12 @@ class BrokerStats:
     errors: dict[str, str] = field(default_factory=dict)
     #: Scheduled tasks that are due, by queue. `lengths` includes them under priority 0. Redis only.
     due: dict[str, int] = field(default_factory=dict)
+    #: Tasks that a limit holds, by queue. `lengths` includes them, and so does `due`.
+    held: dict[str, int] = field(default_factory=dict)
+    #: The Unix time since which each queue's oldest held task has waited. Redis only.
+    held_since: dict[str, float] = field(default_factory=dict)
+    #: The length of each lane. RabbitMQ only.
+    lanes: dict[Lane, int] = field(default_factory=dict)
 
 
 class RedisPoller:
@@ -67,13 +78,17 @@ class RedisPoller:
             for name in self.names:
                 pipe.zcount(self.prefix + times_key(name), "-inf", now)
             for name in self.names:
-                pipe.zrange(self.prefix + times_key(name), 0, 0, withscores=True)
+                pipe.zrange(self.prefix + times_key(name), 0, MAX_SCORE, byscore=True, offset=0, num=1, withscores=True)
+            for name in self.names:
+                pipe.zcount(self.prefix + times_key(name), "-inf", "(0")
             pipe.hlen(self.prefix + RedisChannel.unacked_key)
             pipe.zrange(self.prefix + RedisChannel.unacked_index_key, 0, 0, withscores=True)
             pipe.hlen(self.prefix + DEAD_LETTERS)
             *lengths, unacknowledged, first, dead = pipe.execute()
         lists, queues = len(self.lists), len(self.names)
-        scheduled, due, times = (lengths[lists + part * queues :][:queues] for part in range(3))
+        scheduled, due, times, counts = (lengths[lists + part * queues :][:queues] for part in range(4))
+        holding = dict(zip(self.names, counts, strict=True))
+        lanes = list_lanes(self.client, self.prefix, [name for name, count in holding.items() if count])
         waiting = dict(zip(self.lists, lengths[:lists], strict=True))
         for name, count in zip(self.names, due, strict=True):
             waiting[name, 0] += count
@@ -85,6 +100,8 @@ class RedisPoller:
             scheduled={name: max(0, total - count) for name, total, count in zip(self.names, scheduled, due, strict=True)},
             next_scheduled={name: soonest[0][1] for name, soonest in zip(self.names, times, strict=True) if soonest},
             due=dict(zip(self.names, due, strict=True)),
+            held=holding,
+            held_since={lane.queue: since for lane, since in sorted(lanes, key=lambda item: -item[1])},
         )
 
 
@@ -96,6 +113,8 @@ class RabbitMQPoller:
         self.names = [queue.name for queue in settings.queues]
         self.declares = settings.declare_queues
         self.connection: Any = None
+        #: Takes a channel and returns the lanes. A monitor may not read their index, and replaces this.
+        self.list_lanes: Callable[[Any], Iterable[Lane]] = held.list_lanes
 
     def poll(self) -> BrokerStats:
         """Poll each queue in turn. If the existing connection fails, reconnect and poll again."""
@@ -132,7 +151,20 @@ class RabbitMQPoller:
                     stats.dead_letters = messages
                 else:
                     stats.lengths[name, ""], stats.consumers[name] = messages, consumers
+            self._add_held(channel, stats)
         return stats
+
+    def _add_held(self, channel: Any, stats: BrokerStats) -> None:
+        stats.held = dict.fromkeys(stats.consumers, 0)
+        for lane in self.list_lanes(channel):
+            if lane.queue in stats.held:
+                try:
+                    stats.lanes[lane] = held.length(channel, lane)
+                except self.connection.channel_errors as error:
+                    stats.errors[held.name_of(lane)] = str(error)
+                    continue
+                stats.held[lane.queue] += stats.lanes[lane]
+                stats.lengths[lane.queue, ""] += stats.lanes[lane]
 
     def _close(self) -> None:
         connection, self.connection = self.connection, None

@@ -74,10 +74,10 @@ class Schedule:
 
     def messages(self, queues: Iterable[str]) -> Iterator[tuple[float, bytes]]:
         """Yield the due time and the message of the MAX_TASKS earliest tasks of these queues, the earliest first."""
+        # Held tasks have negative times.
+        first = {"byscore": True, "offset": 0, "num": MAX_TASKS + 1, "withscores": True}
         entries = sorted(
-            (due, queue, tag)
-            for queue in queues
-            for tag, due in self._client.zrange(self._prefix + times_key(queue), 0, MAX_TASKS, withscores=True)
+            (due, queue, tag) for queue in queues for tag, due in self._client.zrange(self._prefix + times_key(queue), 0, "+inf", **first)
         )
         if len(entries) > MAX_TASKS:
             logger.warning("Remote control reports only the first %d scheduled tasks. Use `celery-platform scheduled list`", MAX_TASKS)
@@ -130,7 +130,7 @@ def _requests(consumer: Consumer, messages: Iterable[tuple[float, bytes]]) -> It
             if PARKED_HEADER in message.headers:
                 continue
             request = _request(consumer, message)
-            # A task that a rate limit or a circuit breaker has deferred may have no ETA.
+            # `scheduled run-now` removes the ETA.
             eta = request.eta or datetime.fromtimestamp(due, UTC)
         except Exception as error:
             # It becomes a dead letter when it is due.
@@ -190,7 +190,7 @@ def install(app: Celery, settings: Settings) -> None:
             return _requests(consumer, schedule.messages(schedule.assign(self.ticket, consumed) if self.ticket else ()))
 
     def check_revoked(sender: Consumer, request: Request, **_: object) -> None:
-        if request.eta is None or sender.app is not app:
+        if (request.eta is None and not getattr(request.message, "was_held", False)) or sender.app is not app:
             return
         stamps = request.stamps or {}
         pairs = stamp_pairs({header: stamps[header] for header in request.stamped_headers or () if header in stamps})

@@ -39,10 +39,10 @@ class ScheduledTasks:
         self.channel, self.client, self.queues = channel, client, queues
 
     def list(self) -> list[ScheduledTask]:
-        """Return all scheduled tasks, the earliest first."""
+        """Return all scheduled tasks, the earliest first. Held tasks have negative times, and are omitted."""
         found = []
         for queue in self.queues:
-            times = self.client.zrange(times_key(queue), 0, -1, withscores=True)
+            times = self.client.zrange(times_key(queue), 0, "+inf", byscore=True, withscores=True)
             with self.client.pipeline(transaction=False) as pipe:
                 for tag, _ in times:
                     pipe.hget(tasks_key(queue), tag)

@@ -5,10 +5,10 @@ from __future__ import annotations
 #: The name prefixes of Celery's tasks and this package's tasks. Application tasks do not use them.
 BUILT_IN_PREFIXES = ("celery.", "celery_platform.")
 
-#: The attribute of a task that receives the header with its run count, because a deferral must preserve it (_resilience/deferral.py).
-KEEPS_RUN_COUNT = "_celery_platform_keeps_run_count"
 #: The event in which a worker reports the usage of a concurrency limit.
 SLOT_USAGE_EVENT = "limit-usage"
+#: The events in which a worker reports whether its rate limits and breakers are active, and a lane of held tasks in RabbitMQ.
+LIMITS_STATE_EVENT, HELD_LANE_EVENT = "limit-state", "limit-lane"
 
 NO_PICKLE = "pickle is not supported, because anyone who can write to the broker could run arbitrary code"
 

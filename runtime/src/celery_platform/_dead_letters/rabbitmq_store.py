@@ -70,7 +70,8 @@ class RabbitStore(DocumentStore):
         super().__init__(app)
         self.expire = expire
 
-    def _publish(self, body: str | bytes, **options: Any) -> None:
+    def publish(self, body: str | bytes, **options: Any) -> None:
+        """Publish a persistent message with kombu's options, and wait for its confirmation."""
         options |= {"mandatory": True, "retry": True, "retry_policy": RETRY_ONCE, "confirm_timeout": CONFIRM_TIMEOUT}
         with self.app.producer_pool.acquire(block=True) as producer:
             producer.publish(body, delivery_mode=2, **options)
@@ -79,7 +80,7 @@ class RabbitStore(DocumentStore):
         """See Store."""
         address: dict[str, Any] = {"exchange": self.queue.exchange, "routing_key": NAME, "declare": [self.queue]}
         document = self.write(letter)
-        publish: Callable[..., None] = partial(self._publish, **address | {"expiration": self.expire})
+        publish: Callable[..., None] = partial(self.publish, **address | {"expiration": self.expire})
         try:
             publish(document, content_type="application/json", content_encoding="utf-8")
         except Exception as error:
@@ -195,7 +196,11 @@ class RabbitStore(DocumentStore):
         address = (queue.exchange, queue.routing_key) if queue else (original.exchange, original.routing_key)
         if delay:
             address = (level_name(MAX_LEVEL), calculate_routing_key(math.ceil(delay), address[1]))
+        self.publish_copy(original, exchange=address[0], routing_key=address[1], declare=[queue] if queue else [])
+
+    def publish_copy(self, original: Original, **options: Any) -> None:
+        """Publish a message's body, headers and properties to the address in `options`."""
         # RabbitMQ would restart the TTL, and kombu would receive `delivery_mode` twice.
         properties = {name: value for name, value in original.properties.items() if name not in ("expiration", "delivery_mode")}
         properties |= {"content_type": original.content_type, "content_encoding": original.content_encoding, "headers": original.headers}
-        self._publish(original.body, exchange=address[0], routing_key=address[1], declare=[queue] if queue else [], **properties)
+        self.publish(original.body, **options, **properties)

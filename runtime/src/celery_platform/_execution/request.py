@@ -32,7 +32,6 @@ from celery.worker.state import successful_requests, task_ready
 from celery_platform._brokers.broadcast import is_broadcast
 from celery_platform._brokers.errors import RepublishFailed
 from celery_platform._brokers.rabbitmq.alarms import Blocked, alarm
-from celery_platform._core.constants import KEEPS_RUN_COUNT
 from celery_platform._core.messages import BROKER_HISTORY, MALFORMED_ERRORS, validate_task
 from celery_platform._dead_letters.model import FAILED, REJECTED, RUNS_HEADER, SINCE_HEADER, TIME_LIMIT, WORKER_LOST
 from celery_platform._execution import attempts
@@ -149,8 +148,6 @@ class CountedRequest(Request):
         self.since = float(self._request_dict.pop(SINCE_HEADER, self.received - 2 * self.consumer.visibility_timeout))
         # Removed from the task's headers, so that a retry starts a new count.
         self.earlier_runs = int(self._request_dict.pop(RUNS_HEADER, 0))
-        if self.earlier_runs and getattr(self.task, KEEPS_RUN_COUNT, False):
-            self._request_dict[RUNS_HEADER] = self.earlier_runs
         self.runs = self.earlier_runs
         # A countdown leaves these in `request.headers`, with dates that the task could not pass on as JSON.
         for name in BROKER_HISTORY:

@@ -63,6 +63,8 @@ class Collector:
         yield _gauge("celery_broker_up", "Whether the broker is reachable (1) or not (0).", [], [((), snapshot is not None)])
         if snapshot:
             yield _gauge("celery_queue_length", "Number of messages waiting in the queue.", ["queue", "priority"], snapshot.lengths.items())
+            text = "Number of waiting tasks that a rate limit, a circuit breaker or a concurrency limit holds."
+            yield _gauge("celery_queue_held", text, ["queue"], _by_name(snapshot.held))
             yield self.events.queue_waits.collect(snapshot)
             yield _gauge("celery_queue_consumers", "Number of consumers of the queue.", ["queue"], _by_name(snapshot.consumers))
             text = "On Redis, unacknowledged messages across all queues (empty queue label). On RabbitMQ, running tasks per queue."

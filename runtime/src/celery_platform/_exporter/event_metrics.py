@@ -149,7 +149,7 @@ class EventMetrics:
         # A task that is revoked or has expired leaves its queue without starting.
         if state == "started" or (state == "revoked" and not task.started):
             priority = event.get("priority")
-            self.queue_waits.record_departure(task.queue, None if priority is None else int(priority))
+            self.queue_waits.record_departure(task.queue, None if priority is None else int(priority), event.get("name") or "")
         if state == "sent":
             eta = event.get("eta")
             task.sent = max(when, datetime.fromisoformat(eta).timestamp()) if eta else when

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import json
 import logging
+import math
 import threading
 import time
 from collections import Counter, deque
@@ -17,6 +18,8 @@ from pathlib import Path
 
 from prometheus_client.metrics_core import GaugeMetricFamily, Metric
 
+from celery_platform._brokers.lanes import Lane
+from celery_platform._brokers.rabbitmq import held
 from celery_platform._brokers.redis.priorities import PRIORITIES
 from celery_platform._brokers.stats import BrokerStats
 from celery_platform._core.messages import is_number
@@ -71,9 +74,12 @@ class QueueWaits:
         self._file: Path | None = None
         self._save_failed = False
 
-    def record_departure(self, queue: str, priority: int | None) -> None:
+    def record_departure(self, queue: str, priority: int | None, task: str = "") -> None:
         """Count a task that has left its queue. Without a priority, it may have come from any of the queue's lists."""
         with self._lock:
+            # While a lane has tasks, all tasks of its name pass through it.
+            if (lane := held.name_of(Lane(queue, held.key_of(task))), "") in self._lists:
+                self._started.setdefault(lane, Counter())[0] += 1
             self._started.setdefault(queue, Counter())[PRIORITIES[-1] if priority is None else min(priority, PRIORITIES[-1])] += 1
 
     def collect(self, stats: BrokerStats) -> Metric:
@@ -83,8 +89,10 @@ class QueueWaits:
         with self._lock:
             for queue in dict.fromkeys(queue for queue, _ in stats.lengths):
                 # Redis stores the due times of scheduled tasks, so their wait is exact.
-                overdue = time.time() - stats.next_scheduled.get(queue, time.time())
-                gauge.add_metric([queue], max(0, overdue, self._update(queue, stats)))
+                overdue = time.time() - min(stats.next_scheduled.get(queue, math.inf), stats.held_since.get(queue, math.inf))
+                lanes = BrokerStats({(held.name_of(lane), ""): length for lane, length in stats.lanes.items() if lane.queue == queue})
+                in_lanes = [self._update(name, lanes) for name, _ in lanes.lengths]
+                gauge.add_metric([queue], max(0, overdue, self._update(queue, stats), *in_lanes))
             self._save()
         return gauge
 

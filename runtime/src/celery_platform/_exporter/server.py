@@ -28,6 +28,7 @@ from celery_platform._core.sd_notify import notify
 from celery_platform._exporter.collector import Collector
 from celery_platform._exporter.concurrency import ConcurrencyCollector
 from celery_platform._exporter.event_metrics import EventMetrics
+from celery_platform._exporter.limits import LimitsCollector
 from celery_platform._exporter.pauses import PauseCollector
 from celery_platform._exporter.periodic import PeriodicCollector
 from celery_platform._exporter.receiver import receive
@@ -136,15 +137,19 @@ def serve(
     events = EventMetrics(settings, registry, workers, most_tasks)
     if state_file:
         events.queue_waits.persist_in(state_file)
-    registry.register(Collector(stats.poller_for(app, settings).poll, events))
+    poller, limits = stats.poller_for(app, settings), LimitsCollector(events.queues)
+    if isinstance(poller, stats.RabbitMQPoller):
+        poller.list_lanes = lambda _: limits.lanes
+    registry.register(Collector(poller.poll, events))
     concurrency, periodic = ConcurrencyCollector(), PeriodicCollector()
-    for collector in (concurrency, periodic, PauseCollector(app, settings), SetAsideCollector(settings)):
+    for collector in (concurrency, limits, periodic, PauseCollector(app, settings), SetAsideCollector(settings)):
         registry.register(collector)
     survey = ReleaseSurvey(app)
 
     def record(event: dict[str, Any]) -> None:
         events.record(event)
         concurrency.record(event)
+        limits.record(event)
         periodic.record_untrusted(event, survey.has_older_workers)
 
     with Server(address, registry, tls) as server:

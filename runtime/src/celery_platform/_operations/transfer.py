@@ -21,7 +21,7 @@ from kombu.entity import Queue
 from celery_platform._bootstrap import configuration
 from celery_platform._brokers import publishing
 from celery_platform._brokers.errors import is_too_large
-from celery_platform._brokers.rabbitmq import transport
+from celery_platform._brokers.rabbitmq import held, transport
 from celery_platform._brokers.redis import scheduling
 from celery_platform._brokers.redis import transport as redis_transport
 from celery_platform._brokers.redis.priorities import PRIORITIES
@@ -104,10 +104,10 @@ def transfer(url: str, password: str, app: Celery, store: Store, settings: Setti
 
 
 def waiting_messages(source: Celery, settings: Settings, unfinished: list[str]) -> Iterator[tuple[str, Message]]:
-    """Yield every delayed, unacknowledged and queued message of a broker, with its queue. For `unfinished`, see `_messages`."""
+    """Yield every held, delayed, unacknowledged and queued message of a broker, with its queue. For `unfinished`, see `_messages`."""
     with source.connection_for_read() as connection:
         connection.ensure_connection(max_retries=3)
-        delayed = []
+        delayed, lanes = [], []
         if settings.uses_redis_broker:
             with connection.channel() as channel:
                 _requeue_unacknowledged(channel)
@@ -115,6 +115,10 @@ def waiting_messages(source: Celery, settings: Settings, unfinished: list[str]) 
                     scheduling.release(channel, name)
         else:
             delayed = [Queue(level_name(level)) for level in reversed(range(MAX_NUMBER_OF_BITS_TO_USE))]
+            with connection.channel() as channel:
+                lanes = [lane for lane in held.list_lanes(channel) if held.length(channel, lane)]
+        for lane in lanes:
+            yield from ((lane.queue, message) for message in _messages(connection, held.name_of(lane), settings, unfinished))
         # Follow the direction in which delayed tasks travel, so that none moves into a queue that is already drained.
         for queue in (*delayed, *source.amqp.queues.values()):
             for message in _messages(connection, queue.name, settings, unfinished):

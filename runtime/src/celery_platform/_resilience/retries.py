@@ -7,19 +7,22 @@ import math
 import random
 import socket
 import sys
+from collections.abc import Callable
 from fnmatch import fnmatchcase
-from typing import NamedTuple
+from typing import Any, NamedTuple
 from urllib.error import HTTPError, URLError
 
 import kombu.exceptions
 import redis
 from celery.app.task import Task
+from celery.exceptions import Retry
 
 from celery_platform._brokers.errors import RepublishFailed, TooLarge, is_permanent
 from celery_platform._compat.delayed_delivery import DELAY_PREFIX
+from celery_platform.exceptions import TaskDeferred
 from celery_platform.settings import Settings
 
-#: The header that holds the reserved slot of a rate-limited task, as Unix time on the Redis server's clock.
+#: The header with the Unix time that a rate limit of an earlier version reserved for a task.
 TURN_HEADER = "celery_platform_turn"
 
 #: Connection errors from any source. OSError is not listed, because it includes errors such as FileNotFoundError.
@@ -87,8 +90,24 @@ def retries_of(task: Task, settings: Settings) -> Retries | None:
     return Retries(task.max_retries if has_own_limit else settings.retry_max, settings.retry_backoff, settings.retry_backoff_max)
 
 
-def republish(task: Task, countdown: int, retries: int, *, turn: float | None = None, headers: dict[str, float] | None = None) -> None:
-    """Publish the running task again, with a countdown in seconds and further headers. `turn` is the Unix time of its rate limit slot.
+def run_with_retries(task: Task, retries: Retries | None, run: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
+    """Run a task's body, and republish the task after a connection error, or if the body raises TaskDeferred."""
+    request = task.request
+    try:
+        return run(*args, **kwargs)
+    except TaskDeferred as deferred:
+        republish(task, deferred.countdown, request.retries, turn=deferred.turn)
+        raise Retry(f"Deferred for {deferred.countdown} s: {deferred.reason}", when=deferred.countdown) from None
+    except Exception as error:
+        if retries is None or not is_connection_error(error) or (retries.most is not None and request.retries >= retries.most):
+            raise
+        countdown = retries.countdown(request.retries)
+        republish(task, countdown, request.retries + 1)
+        raise Retry(exc=error, when=countdown) from error
+
+
+def republish(task: Task, countdown: int, retries: int, *, turn: float | None = None) -> None:
+    """Publish the running task again, with a countdown in seconds. `turn` is the value of TURN_HEADER.
 
     Raises:
         RepublishFailed: if it cannot be published. Its message is requeued, which counts as a run (`max_runs`). It becomes a dead
@@ -100,8 +119,8 @@ def republish(task: Task, countdown: int, retries: int, *, turn: float | None = 
     routing = {"queue": queue} if queue in task.app.amqp.queues else {}
     try:
         signature = task.signature_from_request(request, countdown=countdown, retries=retries, **routing)
-        if added := (headers or {}) | ({TURN_HEADER: turn} if turn else {}):
-            signature.options["headers"] = (signature.options.get("headers") or {}) | added
+        if turn:
+            signature.options["headers"] = (signature.options.get("headers") or {}) | {TURN_HEADER: turn}
         # Bypasses any override of apply_async, which might refuse a duplicate because this run still holds the task's lock.
         Task.apply_async(task, signature.args, signature.kwargs, **signature.options)
     except Exception as error:

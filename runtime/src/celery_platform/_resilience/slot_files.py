@@ -2,6 +2,7 @@
 
 The process that runs a task locks a file for as long as the task holds its slot. The kernel drops the lock when that process dies, and
 keeps it while the process is busy or stopped. The state is not in the keeper's memory, so a new keeper can continue from a dead one.
+Between a task's admission and its start, the worker's main process locks a file for it.
 """
 
 from __future__ import annotations
@@ -26,6 +27,8 @@ class SlotFile(NamedTuple):
     limit: str
     holder: str
     in_use: bool
+    #: The task's ID, if the holder lacks it.
+    id: str
 
 
 class Claim:
@@ -41,6 +44,16 @@ class Claim:
     def discard(self) -> None:
         """Delete the file, because no slot was taken."""
         self._path.unlink()
+
+
+@contextmanager
+def _locked(path: Path, content: list[str]) -> Iterator[None]:
+    with path.open("x") as file:
+        # Unlike flock, lockf is not inherited by forked processes.
+        fcntl.lockf(file, fcntl.LOCK_EX)
+        file.write(json.dumps(content))
+        file.flush()
+        yield
 
 
 class SlotDirectory:
@@ -77,22 +90,32 @@ class SlotDirectory:
         path = self.path / f"{holder.token}.new"
         claim = Claim(path)
         try:
-            with path.open("x") as file:
-                # Unlike flock, lockf is not inherited by the processes that the task forks.
-                fcntl.lockf(file, fcntl.LOCK_EX)
-                json.dump([limit, holder.encode()], file)
-                file.flush()
+            with _locked(path, [limit, holder.encode(), ""]):
                 yield claim
         finally:
             with suppress(OSError):
                 claim.publish()
 
+    @contextmanager
+    def take_over(self, limit: str, holder: Holder, id: str) -> Iterator[None]:
+        """Replace a published claim with a file that this process locks. Raises FileNotFoundError if the keeper has released the slot."""
+        path = self.path / f"{holder.token}-run.new"
+        try:
+            with _locked(path, [limit, holder.encode(), "" if holder.id else holder.with_id(id).id]):
+                Claim(path).publish()
+                (self.path / f"{holder.token}.slot").unlink()
+                yield
+        finally:
+            with suppress(OSError):
+                path.unlink()
+
     def slots(self) -> Iterator[SlotFile]:
         """Yield the published files. Only the keeper may call this: a process that closes a file loses its own lock on it."""
         for path in list(self.path.glob("*.slot")):
-            with path.open() as file:
+            # A pool process may have taken it over.
+            with suppress(FileNotFoundError), path.open() as file:
                 try:
-                    limit, holder = json.load(file)
+                    limit, holder, id = json.load(file)
                 except ValueError:
                     # The disk was full, so the task did not try to take a slot.
                     path.unlink()
@@ -102,7 +125,7 @@ class SlotDirectory:
                     in_use = False
                 except (BlockingIOError, PermissionError):
                     in_use = True
-            yield SlotFile(path, limit, holder, in_use)
+                yield SlotFile(path, limit, holder, in_use, id)
 
     def write_usage(self, used: dict[str, int]) -> None:
         """Leave the number of used slots of each limit for the worker."""

@@ -35,13 +35,18 @@ class Keeper:
     def __init__(self, settings: Settings, directory: SlotDirectory) -> None:
         self._settings, self._directory, self._store = settings, directory, SlotStore(settings)
         self._renewed_at = self._reported_at = -math.inf
+        self._seen: set[str] = set()
+        self._named: set[str] = set()
 
     def scan(self) -> bool:
         """Renew and release slots, and return whether any is in use. After an error of Redis, the next scan tries again."""
         in_use: dict[str, list[SlotFile]] = defaultdict(list)
         ended: dict[str, list[SlotFile]] = defaultdict(list)
-        for slot in self._directory.slots():
-            (in_use if slot.in_use else ended)[slot.limit].append(slot)
+        found = list(self._directory.slots())
+        # A slot has two files while a pool process takes it over.
+        used = {slot.holder for slot in found if slot.in_use}
+        for slot in found:
+            (in_use if slot.holder in used else ended)[slot.limit].append(slot)
         try:
             self._renew(in_use)
             self._release(ended)
@@ -52,10 +57,13 @@ class Keeper:
         return bool(in_use)
 
     def _renew(self, slots: dict[str, list[SlotFile]]) -> None:
-        now = time.monotonic()
-        if now - self._renewed_at >= self._settings.lease / RENEWALS:
+        now, named = time.monotonic(), {file.holder for files in slots.values() for file in files if file.id}
+        # A renewal also stores a new task's ID. It waits for the second scan, because it could restore the slot of a short task.
+        lasting, self._seen = named & self._seen, named
+        if now - self._renewed_at >= self._settings.lease / RENEWALS or lasting - self._named:
             for limit, files in slots.items():
-                self._store.renew(limit, [file.holder for file in files])
+                self._store.renew(limit, {file.holder: file.id for file in files})
+            self._named = named
             self._renewed_at = now
 
     def _release(self, slots: dict[str, list[SlotFile]]) -> None:
@@ -63,7 +71,7 @@ class Keeper:
         for limit, files in slots.items():
             self._store.release(limit, [file.holder for file in files])
             for file in files:
-                file.path.unlink()
+                file.path.unlink(missing_ok=True)
 
     def _report(self) -> None:
         if time.monotonic() - self._reported_at >= USAGE_INTERVAL:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
 from typing import Any, NamedTuple
 from uuid import uuid4
@@ -18,7 +18,7 @@ from celery_platform._core.urls import parse_nodes
 from celery_platform.exceptions import BadSettings, SlotsUnavailable
 from celery_platform.settings import Settings
 
-TAKE_SLOT, RENEW_SLOTS, RELEASE_SLOTS = (Script(name) for name in ("take_slot", "renew_slots", "release_slots"))
+RENEW_SLOTS, RELEASE_SLOTS = Script("renew_slots"), Script("release_slots")
 #: Seconds to wait for a reply, and for the replicas to confirm a slot.
 TIMEOUT, CONFIRM_TIMEOUT = 3, 2
 
@@ -46,6 +46,10 @@ class Holder(NamedTuple):
                 return cls(_bounded(id), _bounded(task), _bounded(worker), since, _bounded(token))
         return cls("", "", "", 0, "")
 
+    def with_id(self, id: str) -> Holder:
+        """Return a copy for display. A held task takes its slot before its ID is known."""
+        return self._replace(id=_bounded(id))
+
     def encode(self) -> str:
         """Return the holder as it is stored in Redis."""
         return json.dumps(self)
@@ -59,29 +63,20 @@ def _server(url: str) -> tuple[str, int]:
     return parse_nodes(url)[0].address
 
 
-class Attempt(NamedTuple):
-    """The outcome of an attempt to take a slot."""
-
-    taken: bool
-    #: Seconds until the next attempt, or None if no further attempt can be scheduled within the horizon.
-    countdown: int | None
-    #: The holders that have lost their slots because they did not renew them.
-    evicted: list[Holder]
-
-
 class SlotStore:
-    """Takes, renews, releases and lists slots. Limits are named by their patterns. All methods raise SlotsUnavailable on errors."""
+    """Runs the scripts of limits, and renews, releases and lists slots. Limits are named by patterns. Errors are SlotsUnavailable."""
 
     def __init__(self, settings: Settings) -> None:
         if settings.redis_store is None:
             raise BadSettings("Concurrency limits require Redis as the broker or the result backend")
-        self._client = connections.redis_client(settings, *settings.redis_store, TIMEOUT)
+        self._client = connections.state_client(settings, *settings.redis_store, TIMEOUT)
         self._settings = settings
-        # The setting describes the broker, and the result backend may be another server.
-        self._confirm_replicas = settings.confirm_replicas if _server(settings.redis_store[0]) == _server(settings.broker_url) else 0
+        #: Whether the server is also the broker, which `confirm_replicas` describes.
+        self.is_broker = settings.uses_redis_broker and _server(settings.redis_store[0]) == _server(settings.broker_url)
+        self._confirm_replicas = settings.confirm_replicas if self.is_broker else 0
 
     def _keys(self, limit: str) -> list[str]:
-        return [f"{self._settings.key_prefix}concurrency:{limit}:{name}" for name in ("holders", "evictions", "pacing")]
+        return [f"{self._settings.key_prefix}concurrency:{limit}:{name}" for name in ("holders", "evictions", "ids")]
 
     @contextmanager
     def _translated_errors(self) -> Iterator[None]:
@@ -93,17 +88,18 @@ class SlotStore:
                 self._client.connection_pool.disconnect(inuse_connections=False)
             raise SlotsUnavailable(f"{type(error).__name__}: {error}") from error
 
-    def take(self, limit: str, holder: str, horizon: int) -> Attempt:
-        """Try to take a slot, and wait until the replicas have it. After an error, the slot may have been taken and must be released."""
-        slots, lease = self._settings.concurrency_limits[limit], self._settings.lease
-        # WAIT covers only the writes of its own connection.
-        with self._translated_errors(), self._client.client() as client:  # type: ignore[no-untyped-call]
-            countdown, *evicted = TAKE_SLOT.run(client, self._keys(limit), holder, slots, lease, horizon)
-            if countdown == 0 and (required := self._required_replicas(client)):
-                confirmed: Any = client.wait(required, CONFIRM_TIMEOUT * 1000)
-                if confirmed < required:
-                    raise redis.TimeoutError(f"{confirmed} of {required} replicas confirmed the slot within {CONFIRM_TIMEOUT} s")
-        return Attempt(countdown == 0, countdown if countdown > 0 else None, [Holder.decode(data) for data in evicted])
+    def run(self, script: Script, keys: list[str], *arguments: object) -> Any:
+        """Return the result of a script. The keys must include the key prefix."""
+        with self._translated_errors():
+            return script.run(self._client, keys, *arguments)
+
+    def confirm(self) -> None:
+        """Wait until the replicas have the slot that was just taken. WAIT covers one connection, so only one thread may use the store."""
+        with self._translated_errors():
+            required = self._required_replicas(self._client)
+            confirmed: Any = self._client.wait(required, CONFIRM_TIMEOUT * 1000) if required else 0
+        if confirmed < required:
+            raise SlotsUnavailable(f"{confirmed} of {required} replicas confirmed the slot within {CONFIRM_TIMEOUT} s")
 
     def _required_replicas(self, client: redis.Redis) -> int:
         """Return how many replicas must confirm a slot: `confirm_replicas`, or else one if any is online."""
@@ -116,15 +112,13 @@ class SlotStore:
             return 0
         return int(any(isinstance(replica, dict) and replica.get("state") == "online" for replica in info.values()))
 
-    def renew(self, limit: str, holders: list[str]) -> None:
-        """Renew the leases of slots."""
-        with self._translated_errors():
-            RENEW_SLOTS.run(self._client, self._keys(limit), self._settings.lease, *holders)
+    def renew(self, limit: str, holders: Mapping[str, str]) -> None:
+        """Renew the leases of slots. Each holder maps to its task's ID, or to '' if the holder contains the ID."""
+        self.run(RENEW_SLOTS, self._keys(limit), self._settings.lease, *(word for pair in holders.items() for word in pair))
 
-    def release(self, limit: str, holders: list[str], duration: float | None = None) -> None:
-        """Release slots. This is idempotent. `duration` is the number of seconds for which the slot was held."""
-        with self._translated_errors():
-            RELEASE_SLOTS.run(self._client, self._keys(limit), "" if duration is None else duration, *holders)
+    def release(self, limit: str, holders: list[str]) -> None:
+        """Release slots. This is idempotent."""
+        self.run(RELEASE_SLOTS, self._keys(limit), *holders)
 
     def holders(self, limit: str) -> list[tuple[Holder, bool]]:
         """Return the holders of a limit, oldest first, and whether each one's lease has expired."""
@@ -132,7 +126,13 @@ class SlotStore:
             pipe.time()
             pipe.zrange(self._keys(limit)[0], 0, -1, withscores=True)
             (seconds, microseconds), leases = pipe.execute()
-        found = [(Holder.decode(data), end <= seconds + microseconds / 1e6) for data, end in leases]
+            for data, _ in leases:
+                pipe.hget(self._keys(limit)[2], data)
+            ids = pipe.execute()
+        found = []
+        for (data, end), id in zip(leases, ids, strict=True):
+            holder = Holder.decode(data)
+            found.append((holder.with_id(id.decode(errors="replace")) if id else holder, end <= seconds + microseconds / 1e6))
         return sorted(found, key=lambda item: item[0].since)
 
     def used(self, limit: str) -> int:

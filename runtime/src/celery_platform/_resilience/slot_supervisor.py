@@ -44,7 +44,7 @@ class KeeperProcess:
                 time.sleep(0.05)
 
     def ensure_running(self) -> None:
-        """Start the keeper unless it is running. Errors are logged; limited tasks are deferred until there is a keeper."""
+        """Start the keeper unless it is running. Errors are logged; limited tasks are held until there is a keeper."""
         if self._process:
             if self._process.poll() is None:
                 return
@@ -59,7 +59,7 @@ class KeeperProcess:
             # In its own session, it can still release the slots after the worker's process group was killed.
             self._process = subprocess.Popen(command, stdin=self._lifeline, start_new_session=True)  # noqa: S603
         except OSError as error:
-            logger.error("Cannot start the slot keeper, so tasks with a concurrency limit are deferred: %s", error)
+            logger.error("Cannot start the slot keeper, so tasks with a concurrency limit are held: %s", error)
 
 
 class Supervisor(bootsteps.StartStopStep):

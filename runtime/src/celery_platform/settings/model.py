@@ -160,19 +160,19 @@ class Settings:
     breakers: dict[str, Breaker] = field(default_factory=dict)
     """Circuit breakers, as `{task name pattern: {failures: 5, reset: 60}}`. The first match wins, and matching tasks share one circuit.
 
-    After `failures` consecutive failures, matching tasks are deferred. After `reset` seconds, one task runs as a trial. All workers share
+    After `failures` consecutive failures, matching tasks are held. After `reset` seconds, one task runs as a trial. All workers share
     the circuit if the broker or the result backend is Redis.
     """
     rate_limits: dict[str, Rate] = field(default_factory=dict)
     """Rate limits across all workers, as `{task name pattern: rate}`, where a rate is written as `10/s`, `10/m` or `10/h`.
 
-    The first match wins, and matching tasks share one limit. Tasks over the limit are deferred. If neither the broker nor the result
+    The first match wins, and matching tasks share one limit. Tasks over the limit are held. If neither the broker nor the result
     backend is Redis, the limit applies to each worker separately.
     """
     concurrency_limits: dict[str, Count] = field(default_factory=dict)
     """Maximum number of tasks that run at once across all workers, as `{task name pattern: number}`. A limit of 1 prevents overlap.
 
-    The first match wins, and matching tasks share one limit. Tasks are deferred while the limit is reached or Redis is unavailable.
+    The first match wins, and matching tasks share one limit. Tasks are held while the limit is reached or Redis is unavailable.
     Requires Redis as the broker or the result backend.
     """
 

@@ -15,7 +15,7 @@ from celery import Celery
 from kombu.transport import pyamqp
 
 from celery_platform._brokers.errors import TooLarge
-from celery_platform._brokers.rabbitmq import alarms
+from celery_platform._brokers.rabbitmq import alarms, held
 from celery_platform._brokers.rabbitmq.decoding import with_valid_routing_key
 from celery_platform._brokers.rabbitmq.unconfirmed import UnconfirmedChannel
 from celery_platform._compat import extensions
@@ -89,7 +89,8 @@ class Message(pyamqp.Message):
 
     def reject(self, requeue: bool = False) -> None:
         """Reject the message, or acknowledge it if it is stored as a dead letter."""
-        if self.is_dead_letter:
+        # A lane would return a rejected message to its queue.
+        if self.is_dead_letter or (not requeue and self.delivery_info.get("held")):
             self.ack()  # type: ignore[no-untyped-call]
         else:
             super().reject(requeue)  # type: ignore[no-untyped-call]
@@ -153,7 +154,7 @@ class Channel(ReplyTimeout, pyamqp.Channel):
         headers = message.properties.get("application_headers") or {}
         if not headers.keys().isdisjoint(BROKER_HISTORY):
             message.properties["application_headers"] = {name: value for name, value in headers.items() if name not in BROKER_HISTORY}
-        if "task" in headers:
+        if "task" in headers and options.get("exchange") != held.EXCHANGE:
             message.properties.pop("expiration", None)
         is_sent_event = (options.get("exchange"), options.get("routing_key")) == (EVENT_EXCHANGE, TASK_SENT_KEY)
         if self.connection is not None and "exchange" in options:
@@ -322,6 +323,14 @@ class Channel(ReplyTimeout, pyamqp.Channel):
         """Bind a queue. If the deployment has declared the bindings, bind only queues that this connection declared."""
         queue = self._real_name(queue)
         return super().queue_bind(queue, *arguments, **options) if self._declares or queue in self.connection.own else None
+
+    def queue_purge(self, queue: str = "", *arguments: Any, **options: Any) -> Any:
+        """Delete a queue's messages, including its held tasks, and return their number."""
+        count = super().queue_purge(queue, *arguments, **options)
+        if not (self._is_deployed and any(queue in app.amqp.queues for app in list(installed))):
+            return count
+        with self.connection.channel() as spare:
+            return (count or 0) + held.purge(spare, queue)
 
     def basic_consume(self, queue: str = "", *arguments: Any, **options: Any) -> Any:
         """Consume from a queue, or from its substitute."""

@@ -31,6 +31,7 @@ OVERRIDDEN = (
     (pyamqp.Channel, "exchange_declare"),
     (pyamqp.Channel, "queue_bind"),
     (pyamqp.Channel, "queue_declare"),
+    (pyamqp.Channel, "queue_purge"),
     (pyamqp.Channel, "send_method"),
     (pyamqp.Channel, "wait"),
     (pyamqp.Connection, "_on_blocked"),

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from typing import NamedTuple
 
 from celery_platform._brokers.redis.keys import SET_ASIDE_OWNER, tasks_key, times_key
@@ -29,7 +29,7 @@ class Moved(NamedTuple):
 class RedisBacklog:
     """An application's queues. Methods raise the errors of `ListWalk`.
 
-    Scheduled tasks come before the lists, which is the direction in which a task can move.
+    Held tasks (held.py) are stored with the scheduled tasks. They are read after the lists, from which workers move them.
     """
 
     def __init__(self, store: SetAsideStore) -> None:
@@ -45,13 +45,14 @@ class RedisBacklog:
 
     def read(self, queue: str) -> Iterator[list[Summary]]:
         """Yield a queue's tasks in pages."""
-        anchor: list[bytes] = []
-        while page := self._scheduled_page(queue, anchor):
-            anchor = page[-1][:2]
-            yield [summarize(message)._replace(due=float(due)) for _, due, message in page if message is not None]
         for priority in PRIORITIES:
             for step in ListWalk(self._client, self._prefix + list_key(queue, priority)):
                 yield [summarize(message) for message in step.messages]
+        anchor: list[bytes] = []
+        while page := self._scheduled_page(queue, anchor):
+            anchor = page[-1][:2]
+            found = [(summarize(message), float(due)) for _, due, message in page if message is not None]
+            yield [summary if due < 0 else summary._replace(due=due) for summary, due in found]
 
     def set_aside(self, queue: str, task: str, dry_run: bool = False) -> Iterator[Moved]:
         """Set aside a queue's tasks of one name, and yield the progress of each step. A dry run only counts them."""
@@ -62,8 +63,17 @@ class RedisBacklog:
         def selects(message: bytes | None) -> bool:
             return message is not None and summarize(message).task == task
 
-        anchor: list[bytes] = []
-        while page := self._scheduled_page(queue, anchor):
+        yield from self._walk_scheduled(queue, task, selects, held=False)
+        for priority in PRIORITIES:
+            group = Group(queue, priority, task)
+            removal = Removal(selects, self._owner, self._store.index_key, self._store.key(group), group.member)
+            for step in ListWalk(self._client, self._prefix + list_key(queue, priority), removal):
+                yield Moved(len(step.messages), step.removed)
+        yield from self._walk_scheduled(queue, task, selects, held=True)
+
+    def _walk_scheduled(self, queue: str, task: str, selects: Callable[[bytes | None], bool], *, held: bool) -> Iterator[Moved]:
+        anchor = [b"", b"0"] if held else []
+        while page := [entry for entry in self._scheduled_page(queue, anchor) if held or float(entry[1]) >= 0]:
             tags: defaultdict[int, list[bytes]] = defaultdict(list)
             for tag, due, message in page:
                 if selects(message):
@@ -71,11 +81,6 @@ class RedisBacklog:
                 else:
                     anchor = [tag, due]
             yield Moved(len(page), sum(self._set_aside_scheduled(Group(queue, priority, task), tags[priority]) for priority in tags))
-        for priority in PRIORITIES:
-            group = Group(queue, priority, task)
-            removal = Removal(selects, self._owner, self._store.index_key, self._store.key(group), group.member)
-            for step in ListWalk(self._client, self._prefix + list_key(queue, priority), removal):
-                yield Moved(len(step.messages), step.removed)
 
     def _scheduled_keys(self, queue: str) -> list[str]:
         return [self._prefix + times_key(queue), self._prefix + tasks_key(queue)]

@@ -32,7 +32,7 @@ from celery_platform._brokers.errors import REFUSED_WAIT, is_transient_write_err
 from celery_platform._brokers.redis.keys import RECORD_ROUTE, claim_keys, wake_key
 from celery_platform._brokers.redis.leases import LOG_INTERVAL, Leases
 from celery_platform._brokers.redis.lua import CLAIM
-from celery_platform._brokers.redis.message import Message, parse_payload
+from celery_platform._brokers.redis.message import Message, has_sent_time, parse_payload
 from celery_platform._brokers.redis.priorities import use_all_lists
 from celery_platform._brokers.redis.qos import QoS
 from celery_platform._compat import extensions
@@ -65,6 +65,8 @@ class ConsumingChannel(extensions.Wrapper):
     lease = 15
     #: Returns the number of tasks that the worker could start now. If it is None, messages are claimed and acknowledged singly.
     free_slots: Callable[[], int] | None = None
+    #: Whether claims leave the held tasks to the worker's limits (held.py).
+    skips_held = False
     #: The tags that the pending claim acknowledges.
     _acknowledging: tuple[str, ...] = ()
     #: The next or pending command, if it is not a claim.
@@ -123,11 +125,16 @@ class ConsumingChannel(extensions.Wrapper):
         else:
             keys, arguments = self._claim(queues)
             self._acknowledging = tuple(self.leases.settled)[:MAX_ACKNOWLEDGEMENTS] if self.free_slots else ()
-            rotates = int(ROTATES.get(type(self._queue_cycle), False))
-            command = CLAIM.command(keys, *arguments, self._batch_size(), rotates, *self._acknowledging)
+            flags = "1" * ROTATES.get(type(self._queue_cycle), False) + "h" * self.skips_held
+            command = CLAIM.command(keys, *arguments, self._batch_size(), flags, *self._acknowledging)
         # redis-py's health check may reconnect without the event loop noticing. kombu's check for an overdue reply detects a
         # half-open connection instead.
         connection.send_command(*command, check_health=False)
+
+    @property
+    def is_claiming(self) -> bool:
+        """Whether the reply to a claim is pending."""
+        return bool(self._in_poll and not self._wait)
 
     def _batch_size(self) -> int:
         """Return the number of messages to claim. Tasks beyond the free slots are prefetched singly, so other workers get their share."""
@@ -201,8 +208,10 @@ class ConsumingChannel(extensions.Wrapper):
             if keys := [self.global_keyprefix + wake_key(queue) for queue in self.active_queues]:
                 self._wait = ["BZPOPMIN", *keys, wait]
             return deque()
-        if self._unwoken:
-            self._unwoken, self._poll_until = False, time.monotonic() + POLL_FOR
+        # A message of this transport had a wake-up. It became due during the wait, or arrived just after it.
+        if self._unwoken and not all(map(has_sent_time, reply[1::2])):
+            self._poll_until = time.monotonic() + POLL_FOR
+        self._unwoken = False
         return deque(
             (f"{self._tag}.{number}" if number else self._tag, bytes_to_str(key)[len(self.global_keyprefix) :], text)
             for number, (key, text) in enumerate(zip(reply[::2], reply[1::2], strict=True))
@@ -219,7 +228,7 @@ class ConsumingChannel(extensions.Wrapper):
         Otherwise these messages would wait for their leases to expire while a stopping worker finishes its tasks.
         """
         self.free_slots = None
-        if self._in_poll and not self._wait and not self.closed:
+        if self.is_claiming and not self.closed:
             with suppress(*self.connection_errors):
                 self._requeue_unstarted(self._read_claimed())
         self.leases.settle()

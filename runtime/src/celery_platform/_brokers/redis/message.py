@@ -51,6 +51,11 @@ def with_sent_time(message: dict[str, Any]) -> dict[str, Any]:
     return {SENT_AT: round(time.time(), 3)} | message
 
 
+def has_sent_time(text: bytes) -> bool:
+    """Return whether the atomic transport published a message, without parsing it. The field is among the first."""
+    return f'"{SENT_AT}":'.encode() in text[:64]
+
+
 def bounded_name(name: str) -> str:
     """Return a task name as it is counted and set aside: valid UTF-8 of at most MAX_NAME_LENGTH characters."""
     return storable(name[:MAX_NAME_LENGTH])[:MAX_NAME_LENGTH]

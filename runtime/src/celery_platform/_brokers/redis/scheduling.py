@@ -28,8 +28,9 @@ RELEASE_INTERVAL = 1
 def release(channel: Any, queue: str, only_due: bool = False) -> None:
     """Move a queue's scheduled tasks into the queue: all of them, or only those that are due."""
     keys = [times_key(queue), tasks_key(queue), *(list_key(queue, step, channel.sep) for step in DEFAULT_STEPS)]
+    earliest = 0 if getattr(channel, "skips_held", False) else "-inf"
     with channel.conn_or_acquire() as client:
-        while RELEASE.run(client, [channel.global_keyprefix + key for key in keys], int(only_due)):
+        while RELEASE.run(client, [channel.global_keyprefix + key for key in keys], int(only_due), earliest):
             pass
 
 
@@ -53,7 +54,7 @@ class ReleaseDue(bootsteps.StartStopStep):
     def _release(self, consumer: Consumer) -> None:
         for queue in consumer.app.amqp.queues:
             try:
-                release(consumer.connection.default_channel, queue, only_due=True)
+                release(consumer.task_consumer.channel, queue, only_due=True)
             except exceptions.ResponseError as error:
                 if time.monotonic() - self.logged_at > LOG_INTERVAL:
                     self.logged_at = time.monotonic()

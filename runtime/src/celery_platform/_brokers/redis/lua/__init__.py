@@ -52,6 +52,5 @@ class Script:
 
 
 CLAIM, RELEASE, RENEW, RESTORE, SCHEDULE = (Script(name) for name in ("claim", "release", "renew", "restore", "schedule"))
-ASK_CIRCUIT, COUNT_FAILURE, FORGET_FAILURES = (Script(name) for name in ("ask_circuit", "count_failure", "forget_failures"))
+COUNT_FAILURE, FORGET_FAILURES = Script("count_failure"), Script("forget_failures")
 KEEP_LETTER, REPLAY_LETTER = Script("keep_letter"), Script("replay_letter")
-TAKE_TURN = Script("take_turn")

@@ -1,4 +1,5 @@
 -- Asks whether a circuit lets a task run. The trial keeps the circuit open for the others, so that another one follows if it never ends.
+-- Only _deprecated_limits.py uses this script.
 --
 -- KEYS: failures in a row; until when the circuit is open.
 -- ARGV: failures that open it; seconds that it stays open.

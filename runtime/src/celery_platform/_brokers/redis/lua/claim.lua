@@ -1,11 +1,12 @@
 -- Acknowledges finished messages, then takes the next messages of some queues and records them as unacknowledged. Scheduled tasks that
--- are due come first, the earliest first and regardless of priority, as in a Celery worker that holds them in memory.
+-- are due precede the rest of their queue, the earliest first and regardless of priority. They do not precede other queues.
 --
 -- KEYS: kombu's index and its hash of unacknowledged messages; then for each queue the times of its scheduled tasks, these tasks, its
 -- wake-up, and its lists for the priorities 0 to 9.
 -- ARGV: the number of queues; the tag of this claim; seconds between the server's time and the score in the index; for each queue the
 -- text that follows the message in its record, or '' if its messages need no acknowledgement. Optionally: the maximum number of
--- messages; '1' to move a queue behind the others after each of its messages; the tags to acknowledge.
+-- messages; flags ('1' to move a queue behind the others after each of its messages, 'h' to leave held tasks, whose times are
+-- negative); the tags to acknowledge.
 -- Returns a flat array with the queue's first list and the message, for each message. The first message has the claim's tag, and the
 -- next ones have the tag followed by '.1', '.2' and so on. Without a message, returns the seconds until the next scheduled task is due,
 -- if there is one. Unless the reply is an error, the acknowledgements have been applied.
@@ -17,7 +18,8 @@ local index, unacked, queues = KEYS[1], KEYS[2], tonumber(ARGV[1])
 local TIMES, TASKS, WAKE_UP, LISTS, KEYS_PER_QUEUE = 3, 4, 5, 6, 13
 -- A batch ends with the message that takes it past this size, so that large messages do not block Redis or the worker for long.
 local MAX_BYTES = 2 ^ 20
-local wanted, rotates, acknowledged = tonumber(ARGV[4 + queues] or 1), ARGV[5 + queues] == '1', 6 + queues
+local wanted, flags, acknowledged = tonumber(ARGV[4 + queues] or 1), ARGV[5 + queues] or '', 6 + queues
+local rotates, earliest = string.find(flags, '1'), string.find(flags, 'h') and 0 or '-inf'
 local time = redis.call('TIME')
 local now = time[1] + time[2] / 1000000
 
@@ -35,19 +37,22 @@ if #ARGV >= acknowledged then
   if is_error(reply) then return reply end
 end
 
--- Returns the time, the queue and the tag of the next scheduled task.
-local function next_scheduled()
-  local due, its_queue, its_tag
-  for queue = 1, queues do
-    local first = redis.pcall('ZRANGE', key(queue, TIMES), 0, 0, 'WITHSCORES')
-    if first[2] and (not due or tonumber(first[2]) < due) then due, its_queue, its_tag = tonumber(first[2]), queue, first[1] end
-  end
-  return due, its_queue, its_tag
+-- The time and the tag of each queue's next scheduled task.
+local times, tags = {}, {}
+local function read_scheduled(queue)
+  local first = redis.pcall('ZRANGE', key(queue, TIMES), earliest, '+inf', 'BYSCORE', 'LIMIT', 0, 1, 'WITHSCORES')
+  times[queue], tags[queue] = first[2] and tonumber(first[2]), first[1]
 end
 
-local due, due_queue, due_tag = next_scheduled()
+local function is_due(queue)
+  return times[queue] and times[queue] <= now
+end
+
 local batch, bytes, order, taken_from, exhausted = {}, 0, {}, {}, {}
-for queue = 1, queues do order[queue] = queue end
+for queue = 1, queues do
+  order[queue] = queue
+  read_scheduled(queue)
+end
 
 -- Adds a message to the batch. Returns an error if the message cannot be recorded.
 local function add(queue, message)
@@ -65,12 +70,12 @@ local function add(queue, message)
   end
 end
 
--- Both functions return true if they added a message, false if there is none, or an error.
-local function take_scheduled()
+-- The functions take_* return true if they added a message, false if there is none, or an error.
+local function take_scheduled(queue)
   -- Further rounds only skip times that have no task.
   for _ = 1, 100 do
-    if not due or due > now then break end
-    local queue = due_queue
+    if not is_due(queue) then break end
+    local due, due_tag = times[queue], tags[queue]
     local removed = redis.pcall('ZREM', key(queue, TIMES), due_tag)
     if is_error(removed) then return removed end
     local message = redis.pcall('HGET', key(queue, TASKS), due_tag)
@@ -82,7 +87,7 @@ local function take_scheduled()
       end
       redis.call('HDEL', key(queue, TASKS), due_tag)
     end
-    due, due_queue, due_tag = next_scheduled()
+    read_scheduled(queue)
     if type(message) == 'string' then return true end
   end
   return false
@@ -98,12 +103,15 @@ for queue = 1, queues do
   end
 end
 
-local function take_waiting()
+-- With `before`, the most urgent message is taken only if its queue precedes that position in the order.
+local function take_waiting(before)
   local wrong_type = false
   for priority = 0, 9, stride do
-    for _, queue in ipairs(order) do
+    for position, queue in ipairs(order) do
       local list = key(queue, LISTS + priority)
-      local message = not exhausted[list] and redis.pcall('RPOP', list)
+      local skips = exhausted[list] or (before and is_due(queue))
+      if not skips and before and position > before and (tonumber(redis.pcall('LLEN', list)) or 0) > 0 then return false end
+      local message = not skips and redis.pcall('RPOP', list)
       if type(message) == 'string' then
         local failure = add(queue, message)
         if failure then redis.call('RPUSH', list, message) end
@@ -112,16 +120,27 @@ local function take_waiting()
         if string.sub(message.err, 1, 9) ~= 'WRONGTYPE' then return message end
         wrong_type = message
       end
-      exhausted[list] = true
+      exhausted[list] = exhausted[list] or not skips
     end
   end
   return wrong_type
 end
 
+local function take_next()
+  for position, queue in ipairs(order) do
+    if is_due(queue) then return position > 1 and take_waiting(position) == true or take_scheduled(queue) or take_waiting() end
+  end
+  return take_waiting()
+end
+
 local outcome
 repeat
-  outcome = take_scheduled() or take_waiting()
+  outcome = take_next()
 until outcome ~= true or #batch / 2 >= wanted or bytes >= MAX_BYTES
+local due, due_queue
+for queue, at in pairs(times) do
+  if not due or at < due then due, due_queue = at, queue end
+end
 -- An error that ended a batch is reported by the next claim.
 if #batch == 0 then return outcome or due and tostring(due - now) end
 

@@ -1,7 +1,8 @@
 -- Puts some scheduled tasks of a queue into it, for workers that do not know of them.
 --
 -- KEYS: the times of the queue's scheduled tasks; these tasks; then the queue's lists for kombu's default priority steps.
--- ARGV: whether only those whose time has come (1). These go ahead of the backlog, in the order of their times.
+-- ARGV: whether only those whose time has come (1). These go ahead of the backlog, in the order of their times. Optionally, the
+-- earliest of these times: 0 leaves the held tasks.
 -- Returns how many. 0 means that none is left, or that MOST_AHEAD due tasks are already waiting for a worker.
 local MOST_AHEAD = 1000
 
@@ -32,7 +33,7 @@ end
 
 local time = redis.call('TIME')
 local now, list = time[1] + time[2] / 1000000, KEYS[3]
-local tasks = redis.call('ZRANGE', KEYS[1], '-inf', now, 'BYSCORE', 'LIMIT', 0, MOST_AHEAD)
+local tasks = redis.call('ZRANGE', KEYS[1], ARGV[2] or '-inf', now, 'BYSCORE', 'LIMIT', 0, MOST_AHEAD)
 if #tasks == 0 then return 0 end
 -- LRANGE also fails if the key is not a list, before anything is removed.
 local ahead = 0

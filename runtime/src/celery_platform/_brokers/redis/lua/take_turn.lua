@@ -1,4 +1,5 @@
 -- Takes a run from a rate limit (the generic cell rate algorithm), or a turn at the end of the line of those that wait.
+-- Only _deprecated_limits.py uses this script.
 --
 -- KEYS: when the next run is due; the last turn given out.
 -- ARGV: seconds between runs; seconds by which runs may be ahead of that; seconds ahead for which turns are given out; whether this task

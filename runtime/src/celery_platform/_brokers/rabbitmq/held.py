@@ -1,0 +1,96 @@
+"""Names, lists and purges the quorum queues that are RabbitMQ's lanes (_brokers/lanes.py).
+
+AMQP cannot list queues, so the queue INDEX has a message with the name of each lane. Readers fetch these messages and requeue them.
+Functions take a py-amqp channel without consumers, because RabbitMQ closes a channel that names a missing queue.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import random
+import re
+import time
+from typing import Any
+
+from amqp.exceptions import AccessRefused, NotFound
+from kombu.exceptions import OperationalError
+
+from celery_platform._brokers.lanes import Lane
+
+EXCHANGE, INDEX = "held:tasks", "held:index"
+#: A task name that is used as it is. The name of a queue has at most 255 bytes.
+PLAIN_KEY = re.compile(r"[\w.-]{1,120}", re.ASCII)
+NAME = re.compile(rf"held:(.{{1,230}}):({PLAIN_KEY.pattern})", re.ASCII)
+#: Seconds to wait for the entries that other clients are reading.
+INDEX_TIMEOUT = 5
+
+
+def key_of(task: str) -> str:
+    """Return the part of a lane's name that stands for a task name."""
+    return task if PLAIN_KEY.fullmatch(task) else hashlib.sha256(task.encode(errors="replace")).hexdigest()[:32]
+
+
+def name_of(lane: Lane) -> str:
+    """Return the name of a lane's queue."""
+    return f"held:{lane.queue}:{lane.key}"
+
+
+def lane_of(name: str) -> Lane | None:
+    """Return the lane that a queue is, or None for any other queue."""
+    return Lane(found[1], found[2]) if (found := NAME.fullmatch(name)) else None
+
+
+def _inspect(channel: Any, name: str) -> tuple[int, int]:
+    """Return the numbers of a queue's ready messages and consumers. A user without access to lanes cannot have filled any."""
+    try:
+        _, messages, consumers = channel.queue_declare(name, passive=True)
+    except (AccessRefused, NotFound) as error:
+        # RabbitMQ also answers 404 for a queue that is down.
+        if isinstance(error, NotFound) and "no queue" not in str(error):
+            raise
+        return 0, 0
+    return messages, consumers
+
+
+def length(channel: Any, lane: Lane) -> int:
+    """Return the number of a lane's tasks."""
+    return _inspect(channel, name_of(lane))[0]
+
+
+class Index:
+    """The lanes that have been read from INDEX. Its entries are never removed, so their number shows whether any is new."""
+
+    def __init__(self) -> None:
+        self.lanes: set[Lane] = set()
+        self._entries = 0
+
+    def update(self, channel: Any) -> bool:
+        """Read any new entries. Return False if some may be missing: a client that is reading entries counts as a consumer."""
+        ready, readers = _inspect(channel, INDEX)
+        if readers or ready == self._entries:
+            return not readers
+        messages = list(iter(lambda: channel.basic_get(INDEX), None)) if ready else []
+        for message in messages:
+            channel.basic_reject(message.delivery_tag, requeue=True)
+        self.lanes.update(filter(None, (lane_of(bytes(message.body or b"").decode(errors="replace")) for message in messages)))
+        self._entries = len(messages)
+        return len(messages) >= ready
+
+
+def list_lanes(channel: Any) -> list[Lane]:
+    """Return all lanes, including empty ones.
+
+    Raises:
+        kombu.exceptions.OperationalError: if another client keeps the index.
+    """
+    index, deadline = Index(), time.monotonic() + INDEX_TIMEOUT
+    while not index.update(channel):
+        if time.monotonic() > deadline:
+            raise OperationalError(f"Cannot list the held tasks, because another client is consuming from {INDEX}")
+        time.sleep(random.uniform(0.02, 0.2))  # noqa: S311
+    return sorted(index.lanes)
+
+
+def purge(channel: Any, queue: str) -> int:
+    """Delete a queue's held tasks, and return their number."""
+    return sum(channel.queue_purge(name_of(lane)) for lane in list_lanes(channel) if lane.queue == queue and length(channel, lane))

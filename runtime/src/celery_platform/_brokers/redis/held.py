@@ -1,0 +1,114 @@
+"""Holds tasks in Redis, among the scheduled tasks of their queue.
+
+All tasks of a lane have the same negative score, so Redis orders them by their tags, which contain the time. Workers with limits claim
+only scores from 0. To every other reader, including earlier versions, a held task is a countdown that is due.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import math
+import re
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from typing import Any
+from uuid import uuid4
+
+from kombu.utils.json import dumps
+
+from celery_platform._brokers.lanes import Lane
+from celery_platform._brokers.redis.consuming import ConsumingChannel
+from celery_platform._brokers.redis.keys import RECORD_ROUTE, tasks_key, times_key
+from celery_platform._brokers.redis.lua import Script, pieces
+from celery_platform._brokers.redis.message import Message, parse_payload, summarize
+from celery_platform._brokers.redis.priorities import PRIORITIES, default_step_index
+from celery_platform._core.messages import is_number
+
+HOLD, TAKE_HELD, LIST_LANES = Script("hold"), Script("take_held"), Script("list_lanes")
+#: A tag begins with the priority's index in DEFAULT_STEPS, as that of any scheduled task, and a Unix time in microseconds.
+TAG = re.compile(rb"\d(\d{17}):")
+#: The field of a payload with the same time, in seconds. kombu ignores it.
+HELD_AT = "held-at"
+
+
+def _score(lane: Lane) -> float:
+    return float(lane.key) - lane.priority
+
+
+def _lane(queue: str, score: float) -> Lane:
+    # A producer can write any score.
+    priority = int(-score % len(PRIORITIES)) if math.isfinite(score) else 0
+    return Lane(queue, repr(score + priority), priority)
+
+
+def _since(tag: bytes) -> float:
+    return int(found[1]) / 1e6 if (found := TAG.match(tag)) else math.inf
+
+
+def list_lanes(client: Any, prefix: str, queues: Sequence[str]) -> Iterator[tuple[Lane, float]]:
+    """Yield each lane that has tasks, and the Unix time since which its first task has waited. No message is read."""
+    for position, score, tag in LIST_LANES.run(client, [prefix + times_key(queue) for queue in queues]) if queues else ():
+        yield _lane(queues[position], float(score)), _since(tag)
+
+
+class RedisLanes:
+    """See Lanes. `channel` is the channel of the task consumer, on either transport."""
+
+    def __init__(self, channel: Any) -> None:
+        self._channel = channel
+        channel.skips_held = True
+        self.occupied: dict[Lane, float] = {}
+
+    def key(self, task: str) -> str:
+        """Return the score for priority 0. It has 48 bits of the name's hash, which a double represents exactly."""
+        digest = int.from_bytes(hashlib.sha256(task.encode(errors="replace")).digest()[:6])
+        return repr(-float((digest + 1) * len(PRIORITIES)))
+
+    def refresh(self, queues: Sequence[str]) -> None:
+        """See Lanes."""
+        with self._channel.conn_or_acquire() as client:
+            self.occupied = dict(list_lanes(client, self._channel.global_keyprefix, queues))
+
+    def _run(self, script: Script, queue: str, *arguments: object) -> Any:
+        channel = self._channel
+        keys = channel.unacked_index_key, channel.unacked_key, times_key(queue), tasks_key(queue)
+        with channel.conn_or_acquire() as client:
+            return script.run(client, [channel.global_keyprefix + key for key in keys], *arguments)
+
+    def hold(self, message: Any, queue: str, task: str, since: float) -> None:
+        """See Lanes. This is atomic and idempotent. A task that a worker has lost or returned keeps its earlier place."""
+        channel, priority, payload = self._channel, 0, message._raw
+        with suppress(OverflowError):
+            priority = channel.priority(channel._get_message_priority(payload, reverse=False))
+        if is_number(payload.get(HELD_AT), 0, since):
+            since = payload[HELD_AT]
+        elif getattr(message, "was_started", False):
+            since -= min(since, max(0, summarize(dumps(payload).encode()).age(since) or 0))
+        lane = Lane(queue, self.key(task), priority)
+        tag = f"{default_step_index(priority)}{round(since * 1e6):017d}:{uuid4().hex[:16]}"
+        recorded = message.delivery_tag if channel.ack_emulation else ""
+        self._run(HOLD, queue, recorded, _score(lane), tag, *pieces(dumps({HELD_AT: since} | payload)))
+        self.occupied[lane] = min(since, self.occupied.get(lane, since))
+        message.ack()
+
+    def take(self, lane: Lane) -> Any:
+        """See Lanes. If the reply is lost, the message is redelivered when its lease expires."""
+        channel, tag = self._channel, str(uuid4())
+        offset = channel.lease - channel.visibility_timeout if isinstance(channel, ConsumingChannel) else 0
+        text, following = self._run(TAKE_HELD, lane.queue, _score(lane), tag, offset, RECORD_ROUTE + dumps(lane.queue).encode() + b"]")
+        if following is None:
+            self.occupied.pop(lane, None)
+        else:
+            self.occupied[lane] = _since(following)
+        if text is None:
+            return None
+        channel._claimed = parse_payload(text, tag, lane.queue)
+        try:
+            message = Message(channel._claimed, channel=channel)
+            channel.qos.append(message, tag)
+        finally:
+            channel._claimed = None
+        return message
+
+    def close(self) -> None:
+        """Do nothing, because the connections belong to the channel."""

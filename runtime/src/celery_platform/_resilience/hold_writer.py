@@ -1,0 +1,90 @@
+"""Moves refused messages into their lanes, and handles a broker that does not accept them."""
+
+from __future__ import annotations
+
+import logging
+import math
+import time
+from collections import deque
+from functools import partial
+from typing import TYPE_CHECKING, Any
+
+from celery_platform._brokers.errors import is_permanent
+from celery_platform._brokers.lanes import Lanes
+from celery_platform._brokers.rabbitmq.alarms import Blocked, no_wait
+from celery_platform._dead_letters.model import REJECTED, RUNS_HEADER, Original
+from celery_platform._dead_letters.rabbitmq_store import RabbitStore
+from celery_platform._execution.pausing import queue_of
+from celery_platform.settings import Settings
+
+if TYPE_CHECKING:
+    from celery.worker.consumer import Consumer
+
+logger = logging.getLogger("celery_platform.resilience")
+
+#: Minimum seconds between equal log messages.
+LOG_INTERVAL = 60
+#: Seconds by which a task is delayed if RabbitMQ refuses its lane.
+FALLBACK_DELAY = 10
+NO_LANE = "RabbitMQ refuses to hold tasks, so they are delayed instead. The user needs all permissions on held:.*"
+
+
+class HoldWriter:
+    """Holds the messages of one broker connection. A message stays unacknowledged until that succeeds."""
+
+    def __init__(self, consumer: Consumer, settings: Settings, lanes: Lanes) -> None:
+        self._consumer, self._settings, self._lanes = consumer, settings, lanes
+        self._pending: deque[tuple[Any, str]] = deque()
+        self._logged_at: dict[object, float] = {}
+
+    def _may_log(self, subject: object) -> bool:
+        if is_due := time.monotonic() - self._logged_at.get(subject, -math.inf) >= LOG_INTERVAL:
+            self._logged_at[subject] = time.monotonic()
+        return is_due
+
+    def warn(self, problem: str, error: Exception) -> None:
+        """Log an error of the broker, unless the same problem was logged recently."""
+        if self._may_log(problem):
+            logger.warning("%s: %s: %s", problem, type(error).__name__, error)
+
+    def hold(self, message: Any, task: str, reason: str) -> None:
+        """Hold a message, after any that are still pending."""
+        if self._may_log((task, queue_of(message))):
+            logger.info("Holding tasks %s of queue %s: %s", task, queue_of(message), reason)
+        # Read by _brokers/redis/qos.py and _brokers/redis/held.py.
+        message.started, message.was_started = False, bool(message.headers.get(RUNS_HEADER))
+        self._pending.append((message, task))
+        if len(self._pending) == 1:
+            self.retry()
+
+    def retry(self) -> None:
+        """Hold the pending messages, until one fails."""
+        while self._pending:
+            try:
+                self._write(*self._pending[0])
+            except Exception as error:
+                self.warn("Cannot hold tasks in the broker yet", error)
+                return
+            self._pending.popleft()
+
+    def _write(self, message: Any, task: str) -> None:
+        try:
+            self._lanes.hold(message, queue_of(message), task, message.arrived)
+        except Blocked:
+            # _execution/holding.py keeps the worker consuming until the alarm ends.
+            self._republish(message, 0)
+        except Exception as error:
+            if not (self._settings.uses_rabbitmq and is_permanent(error)):
+                raise
+            self.warn(NO_LANE, error)
+            self._republish(message, FALLBACK_DELAY)
+
+    def _republish(self, message: Any, delay: int) -> None:
+        consumer, original = self._consumer, Original.of(message, queue_of(message))
+        acknowledge = partial(message.ack_log_error, logger, consumer.connection_errors)
+        if self._settings.dead_letters:
+            consumer.send(original, delay, acknowledge, lambda error: consumer._store_invalid(message, REJECTED, error, acknowledge))
+        else:
+            with no_wait():
+                RabbitStore(consumer.app).send(original, delay)
+            acknowledge()
