@@ -5,8 +5,12 @@ A lane belongs to a queue and a task name, and not to a limit. It therefore stay
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+import math
+from collections.abc import Mapping, Sequence
+from datetime import datetime
 from typing import Any, NamedTuple, Protocol
+
+from celery_platform._core.messages import MALFORMED_ERRORS
 
 
 class Lane(NamedTuple):
@@ -15,6 +19,22 @@ class Lane(NamedTuple):
     queue: str
     key: str
     priority: int = 0
+
+
+class Lifetime(NamedTuple):
+    """A task's ID, by which it can be revoked, and the Unix time at which it expires."""
+
+    id: str = ""
+    expires: float = math.inf
+
+    @classmethod
+    def of(cls, headers: Mapping[str, Any]) -> Lifetime:
+        """Read a message's headers. An expiry without a time zone is left to Celery."""
+        try:
+            expires = datetime.fromisoformat(headers["expires"])
+            return cls(str(headers.get("id")), expires.timestamp() if expires.tzinfo else math.inf)
+        except MALFORMED_ERRORS:
+            return cls(str(headers.get("id")))
 
 
 class Lanes(Protocol):
@@ -31,6 +51,10 @@ class Lanes(Protocol):
 
     def hold(self, message: Any, queue: str, task: str, since: float) -> None:
         """Put a delivered message into its lane, and acknowledge it. It has waited since the Unix time `since`."""
+
+    def peek(self, lane: Lane) -> Lifetime:
+        """Describe the first task of an occupied lane, if the broker can show it."""
+        return Lifetime()
 
     def take(self, lane: Lane) -> Any:
         """Return a lane's first message as an unacknowledged delivery from its queue, or None if the lane is empty."""

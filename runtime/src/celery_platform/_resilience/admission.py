@@ -7,7 +7,9 @@ import time
 from collections.abc import Mapping, Sequence
 from typing import Any, NamedTuple
 
-from celery_platform._brokers.lanes import Lane, Lanes
+from celery.worker import state
+
+from celery_platform._brokers.lanes import Lane, Lanes, Lifetime
 from celery_platform._resilience.capacity import Capacity, Permit, Refusal
 from celery_platform._resilience.gates import Gate
 from celery_platform._resilience.slot_store import Holder
@@ -17,8 +19,13 @@ PATIENCE = 0.25
 BEHIND_OTHERS = Refusal("earlier tasks are held")
 
 
+def is_obsolete(task: Lifetime) -> bool:
+    """Return whether Celery will discard a task, which therefore need not wait."""
+    return task.expires < time.time() or bool(task.id and task.id in state.revoked)
+
+
 class Released(NamedTuple):
-    """A message from a lane. It has no permit if its task is no longer limited."""
+    """A message from a lane. It has no permit if its task is obsolete or no longer limited."""
 
     message: Any
     permit: Permit | None
@@ -41,6 +48,13 @@ class Admission:
         self._blocked: dict[Gate, _Blocked] = {}
         #: When a task of each queue was last released (time.monotonic).
         self._served: dict[str, float] = {}
+        #: The lanes whose first task has expired or is revoked.
+        self._obsolete: set[Lane] = set()
+
+    def refresh(self, queues: Sequence[str]) -> None:
+        """Read the lanes of the worker's queues. Raises the errors of `Lanes`."""
+        self.lanes.refresh(queues)
+        self._obsolete = {lane for lane in self.lanes.occupied if is_obsolete(self.lanes.peek(lane))}
 
     def task_of(self, lane: Lane) -> str:
         """Return the name of a lane's tasks, or '' if this worker does not limit them."""
@@ -69,7 +83,7 @@ class Admission:
     def due_at(self, lane: Lane) -> float:
         """Return the time (time.monotonic) of the next attempt to release a task of a lane."""
         blocked = self._blocked.get(self._gate_of(lane))
-        return blocked.until if blocked else -math.inf
+        return blocked.until if blocked and lane not in self._obsolete else -math.inf
 
     def task_ended(self) -> None:
         """Try again at once, because a limited task may have freed a slot or closed a circuit."""
@@ -81,9 +95,11 @@ class Admission:
         """Return the next task of these lanes that may start now. Queues take turns. Raises the errors of `Lanes.take`."""
         queues = list({lane.queue for lane in lanes})
         for lane in sorted(lanes, key=lambda lane: (self._served.get(lane.queue, 0), lane.priority, self.lanes.occupied[lane])):
+            if lane in self._obsolete and not is_obsolete(self.lanes.peek(lane)):
+                self._obsolete.remove(lane)
             if self.due_at(lane) > time.monotonic():
                 continue
-            permit = self._take(lane, queues) if self.task_of(lane) else None
+            permit = self._take(lane, queues) if self.task_of(lane) and lane not in self._obsolete else None
             if isinstance(permit, Refusal):
                 continue
             message = None

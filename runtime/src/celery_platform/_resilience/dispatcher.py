@@ -22,12 +22,12 @@ from celery.worker import state
 from celery.worker.request import Request
 
 from celery_platform._brokers.broadcast import is_broadcast
-from celery_platform._brokers.lanes import Lane, Lanes
+from celery_platform._brokers.lanes import Lane, Lanes, Lifetime
 from celery_platform._brokers.rabbitmq.alarms import alarm
 from celery_platform._core.constants import HELD_LANE_EVENT, LIMITS_STATE_EVENT
 from celery_platform._core.messages import MALFORMED_ERRORS
 from celery_platform._execution.pausing import paused_queues, queue_of
-from celery_platform._resilience.admission import Admission
+from celery_platform._resilience.admission import Admission, is_obsolete
 from celery_platform._resilience.capacity import Capacity, Permit, Refusal
 from celery_platform._resilience.gates import Gate
 from celery_platform._resilience.hold_writer import HoldWriter
@@ -107,7 +107,7 @@ class Dispatcher:
         """Hold a limited task's message, or pass it to Celery's strategy. `body` is None except in message protocol 1."""
         message.arrived, message.was_held = time.time(), self._delivered is not None
         skips = message.was_held or not self._can_hold(message) or self._is_recounted(message) or _is_early(body or message.headers)
-        if not skips and (refusal := self._admission.check(task, queue_of(message))):
+        if not (skips or is_obsolete(Lifetime.of(message.headers))) and (refusal := self._admission.check(task, queue_of(message))):
             return self._hold(message, task, refusal)
         return strategy(message, body, *arguments, **options)
 
@@ -174,7 +174,7 @@ class Dispatcher:
     def _refresh(self) -> None:
         started, backoff = time.monotonic(), 0.0
         try:
-            self._admission.lanes.refresh([queue.name for queue in self._consumer.task_consumer.queues])
+            self._admission.refresh([queue.name for queue in self._consumer.task_consumer.queues])
         except Exception as error:
             self._writer.warn("Cannot look for held tasks", error)
             backoff = 3 * (time.monotonic() - started)

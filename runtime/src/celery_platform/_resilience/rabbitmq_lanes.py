@@ -12,7 +12,6 @@ import time
 from collections import Counter, deque
 from collections.abc import Container, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
-from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
@@ -20,7 +19,7 @@ from amqp.exceptions import ChannelError, RecoverableConnectionError
 from celery import Celery, bootsteps
 from kombu.transport import pyamqp
 
-from celery_platform._brokers.lanes import Lane
+from celery_platform._brokers.lanes import Lane, Lanes, Lifetime
 from celery_platform._brokers.rabbitmq import held
 from celery_platform._brokers.rabbitmq.alarms import no_wait
 from celery_platform._dead_letters.model import Original
@@ -50,7 +49,7 @@ def _connect(app: Celery) -> Any:
     return connection.ensure_connection(max_retries=max(1, len(connection.alt)), interval_start=0, interval_step=0)
 
 
-class RabbitLanes:
+class RabbitLanes(Lanes):
     """See Lanes. The lanes of a queue are served in turn, because RabbitMQ cannot show a message without delivering it.
 
     Args:
@@ -134,6 +133,8 @@ class RabbitLanes:
         """See Lanes."""
         lane = Lane(queue, self.key(task))
         ttl = min(MAX_TTL, MIN_TTL + (self._lengths[lane] + 1) * max(TTL_STEP, 2 * self._intervals.get(task, 0)))
+        # A worker reports the expiry when the task returns to its queue.
+        ttl = min(ttl, max(0, Lifetime.of(message.headers).expires - time.time()) + 1)
         publish = partial(self._store.publish_copy, exchange=held.EXCHANGE, routing_key=held.name_of(lane), expiration=ttl)
         try:
             with no_wait():
@@ -179,7 +180,7 @@ def requeue(app: Celery, channel: Any, lanes: Sequence[Lane], queues: Container[
                 break
             message = channel.message_to_python(raw)
             with no_wait():
-                store.send(replace(Original.of(message, lane.queue), exchange=lane.queue, routing_key=lane.queue))
+                store.send(Original.of(message, lane.queue))
             message.ack()
             yield lane
 
@@ -222,6 +223,4 @@ class RequeueHeld(bootsteps.StartStopStep):
                             started = time.monotonic()
             except Exception as error:
                 logger.warning("Cannot requeue the tasks that an earlier limit may have held: %s: %s", type(error).__name__, error)
-                if self._steps is None:
-                    return
             yield SEARCH_INTERVAL

@@ -7,6 +7,7 @@ only scores from 0. To every other reader, including earlier versions, a held ta
 from __future__ import annotations
 
 import hashlib
+import json
 import math
 import re
 from collections.abc import Iterator, Sequence
@@ -16,13 +17,13 @@ from uuid import uuid4
 
 from kombu.utils.json import dumps
 
-from celery_platform._brokers.lanes import Lane
+from celery_platform._brokers.lanes import Lane, Lanes, Lifetime
 from celery_platform._brokers.redis.consuming import ConsumingChannel
 from celery_platform._brokers.redis.keys import RECORD_ROUTE, tasks_key, times_key
 from celery_platform._brokers.redis.lua import Script, pieces
 from celery_platform._brokers.redis.message import Message, parse_payload, summarize
 from celery_platform._brokers.redis.priorities import PRIORITIES, default_step_index
-from celery_platform._core.messages import is_number
+from celery_platform._core.messages import MALFORMED_ERRORS, is_number
 
 HOLD, TAKE_HELD, LIST_LANES = Script("hold"), Script("take_held"), Script("list_lanes")
 #: A tag begins with the priority's index in DEFAULT_STEPS, as that of any scheduled task, and a Unix time in microseconds.
@@ -51,13 +52,14 @@ def list_lanes(client: Any, prefix: str, queues: Sequence[str]) -> Iterator[tupl
         yield _lane(queues[position], float(score)), _since(tag)
 
 
-class RedisLanes:
+class RedisLanes(Lanes):
     """See Lanes. `channel` is the channel of the task consumer, on either transport."""
 
     def __init__(self, channel: Any) -> None:
         self._channel = channel
         channel.skips_held = True
         self.occupied: dict[Lane, float] = {}
+        self._heads: dict[Lane, tuple[float, Lifetime]] = {}
 
     def key(self, task: str) -> str:
         """Return the score for priority 0. It has 48 bits of the name's hash, which a double represents exactly."""
@@ -68,6 +70,7 @@ class RedisLanes:
         """See Lanes."""
         with self._channel.conn_or_acquire() as client:
             self.occupied = dict(list_lanes(client, self._channel.global_keyprefix, queues))
+        self._heads = {lane: head for lane, head in self._heads.items() if lane in self.occupied}
 
     def _run(self, script: Script, queue: str, *arguments: object) -> Any:
         channel = self._channel
@@ -91,11 +94,22 @@ class RedisLanes:
         self.occupied[lane] = min(since, self.occupied.get(lane, since))
         message.ack()
 
+    def peek(self, lane: Lane) -> Lifetime:
+        """See Lanes. Each first message is read once."""
+        since, lifetime = self._heads.get(lane, (None, Lifetime()))
+        if since != self.occupied[lane]:
+            lifetime, text = Lifetime(), self._run(TAKE_HELD, lane.queue, _score(lane))[0]
+            with suppress(*MALFORMED_ERRORS):
+                lifetime = Lifetime.of(json.loads(text)["headers"])
+            self._heads[lane] = self.occupied[lane], lifetime
+        return lifetime
+
     def take(self, lane: Lane) -> Any:
         """See Lanes. If the reply is lost, the message is redelivered when its lease expires."""
         channel, tag = self._channel, str(uuid4())
         offset = channel.lease - channel.visibility_timeout if isinstance(channel, ConsumingChannel) else 0
         text, following = self._run(TAKE_HELD, lane.queue, _score(lane), tag, offset, RECORD_ROUTE + dumps(lane.queue).encode() + b"]")
+        self._heads.pop(lane, None)
         if following is None:
             self.occupied.pop(lane, None)
         else:
@@ -109,6 +123,3 @@ class RedisLanes:
         finally:
             channel._claimed = None
         return message
-
-    def close(self) -> None:
-        """Do nothing, because the connections belong to the channel."""
