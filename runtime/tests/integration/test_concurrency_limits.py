@@ -109,6 +109,7 @@ def free(self, *_):
 
 QUIET = ("--without-mingle", "--without-gossip")
 LEASE = 3
+HELD = "Holding tasks one.sleeps of queue other"
 on_redis = pytest.mark.parametrize("shop", ["redis"], indirect=True)
 on_rabbitmq = pytest.mark.parametrize("shop", ["rabbitmq"], indirect=True)
 
@@ -148,13 +149,6 @@ def keepers(site: Site) -> dict[int, int]:
     return found
 
 
-def wait_for_deferrals(site: Site, id: str, count: int = 1) -> None:
-    """Wait until a task has been deferred `count` more times."""
-    text = f"[{id}] retry: Deferred"
-    before = site.log().count(text)
-    wait_for(f"deferrals of {id}", lambda: site.log().count(text) >= before + count or ids(site, "overlap"))
-
-
 @contextmanager
 def two_workers(site: Site, *options: str) -> Iterator[Popen[bytes]]:
     """Run a worker for each queue, and yield the worker of the default queue."""
@@ -174,7 +168,7 @@ def start_holder(site: Site, *args: object, **options: object) -> int:
     app.send_task("one.holds", args, task_id="holder", **options)
     pid: int = wait_for("the holder", lambda: events(site, "start"))[0]["pid"]
     app.send_task("one.sleeps", task_id="waiter", queue="other")
-    wait_for("a deferral", lambda: "[waiter] retry: Deferred" in site.log() or ids(site, "overlap"))
+    wait_for("the held task", lambda: HELD in site.log() or ids(site, "overlap"))
     return pid
 
 
@@ -196,7 +190,7 @@ def test_limit_holds_across_workers_for_every_kind_of_task(shop: Site) -> None:
     assert sorted(id for id in ids(shop, "end") if id.isdigit()) == sorted(map(str, range(12)))
     assert [(event["id"], event["retries"]) for event in events(shop, "start") if event["retries"]] == [("retries", 1)]
     assert [event for event in events(shop, "start") if event["headers"]] == []
-    assert "Deferred for" in shop.log()
+    assert "Holding tasks" in shop.log()
     assert "The concurrency limit for one.sleeps applies to no task" in shop.log()
     wait_for("the keepers to delete their directories", lambda: not list(shop.folder.glob("celery-slots-*")))
 
@@ -211,7 +205,7 @@ def test_task_that_holds_the_gil_keeps_its_slot(shop: Site, pool: str) -> None:
         # As a redelivery would.
         app.send_task("one.sleeps", task_id="same", queue="other")
         wait_for("both runs", lambda: len(ids(shop, "end") + ids(shop, "overlap")) >= 2)
-    assert "[same] retry: Deferred" in shop.log()
+    assert HELD in shop.log()
 
 
 def test_slot_expires_after_the_whole_worker_is_killed(shop: Site) -> None:
@@ -237,7 +231,7 @@ def test_child_that_outlives_its_parent_keeps_the_slot(shop: Site) -> None:
             beats = shop.folder / "beats"
             enough = beats.stat().st_size + 10 * 4 * LEASE
             wait_for("four lease periods", lambda: beats.stat().st_size > enough)
-            wait_for_deferrals(shop, "waiter")
+            assert ids(shop, "start") == ["holder"]
         finally:
             os.kill(child, signal.SIGKILL)
         wait_for("the waiter", lambda: ids(shop, "end") == ["waiter"])
@@ -270,15 +264,15 @@ def test_killed_keeper_is_replaced_and_the_slot_is_kept(shop: Site, redis_url: s
 
 
 @on_redis
-def test_deferral_does_not_reset_the_run_count_of_a_task_that_kills_its_process(shop: Site) -> None:
-    # After the first run, the rate limit defers each redelivery.
+def test_holding_does_not_reset_the_run_count_of_a_task_that_kills_its_process(shop: Site) -> None:
+    # After the first run, the rate limit holds each redelivery.
     shop.set(rate_limits='{"one.dies": "15/m"}')
     app = shop.producer()
     with shop.worker(*QUIET, "--concurrency=2"):
         app.send_task("one.dies", task_id="dies")
         wait_for("the dead letter", lambda: list(store_of(app).list()) or len(ids(shop, "start")) > 3)
         assert [letter.runs for letter in store_of(app).list()] == [3]
-    assert "[dies] retry: Deferred" in shop.log()
+    assert "Holding tasks one.dies" in shop.log()
     assert [event["headers"] for event in events(shop, "start")] == [[]] * 3
 
 
@@ -288,7 +282,6 @@ def test_waiting_for_a_slot_uses_up_no_rate_and_holds_no_process(shop: Site) -> 
     app = shop.producer()
     with two_workers(shop):
         start_holder(shop)
-        wait_for_deferrals(shop, "waiter", 2)
         app.send_task("free", task_id="free", queue="other")
         wait_for("another task on the waiter's only process", lambda: ids(shop, "free"))
         (shop.folder / "finish").touch()
@@ -306,7 +299,7 @@ def test_direct_and_eager_calls_take_no_slot(shop: Site) -> None:
 
 @on_rabbitmq
 @pytest.mark.parametrize("pool", ["prefork", "gevent"])
-def test_tasks_are_deferred_while_redis_is_unavailable(shop: Site, tmp_path: Path, pool: str) -> None:
+def test_tasks_are_held_while_redis_is_unavailable(shop: Site, tmp_path: Path, pool: str) -> None:
     port = free_port()
     shop.set(result_backend=f"redis://127.0.0.1:{port}/0", max_runs="1")
     app = shop.producer()
@@ -314,13 +307,13 @@ def test_tasks_are_deferred_while_redis_is_unavailable(shop: Site, tmp_path: Pat
         sender = shop.producer()
         sender.conf.result_backend = None
         sender.send_task("one.sleeps", task_id="waiter")
-        wait_for("two deferrals", lambda: shop.log().count("cannot be checked") >= 2 or ids(shop, "start"), seconds=60)
+        wait_for("the suspension of other limits", lambda: "are suspended" in shop.log() or ids(shop, "start"), seconds=60)
         assert ids(shop, "start") == []
         with lasting_redis(port, tmp_path):
             wait_for("the task", lambda: app.backend.get_state("waiter") == "SUCCESS")
         assert list(store_of(app).list()) == []
     assert ids(shop, "start") == ["waiter"]
-    assert shop.log().count("are deferred, because no slot can be taken") == 1
+    assert shop.log().count("Cannot check the limits for one.*") == 1
 
 
 @on_rabbitmq
