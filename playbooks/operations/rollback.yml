@@ -163,6 +163,12 @@
         - __rollback is not skipped
         - inventory_hostname == site_app_first_host
 
+    - name: Restore the held tasks for an older runtime
+      ansible.builtin.import_role:
+        name: celery_platform.stack.celery_app
+        tasks_from: requeue_held.yml
+      when: __rollback is not skipped
+
     - name: Configure the next rollback to go further back
       celery_platform.stack.celery_releases:
         <<: *releases

@@ -13,6 +13,7 @@ from collections.abc import Iterable
 
 from . import stored_items as items
 from .rabbitmq_cli import Rabbit, RabbitError
+from .release_probe import LANE
 from .stored_items import Item, Tally
 
 DEAD_LETTERS = "dead-letters"
@@ -50,7 +51,7 @@ Read = fun(Queue, VHost, Name, Position) ->
         {error, no_message_at_pos} -> Print("gone", [VHost, Name])
     end end,
 IsOwn = fun(VHost, Name) ->
-    lists:member(Name, [<<"dead-letters">> | %(queues)s]) orelse re:run(Name, "^celery_delayed_[0-9]+$") =/= nomatch
+    lists:member(Name, [<<"dead-letters">> | %(queues)s]) orelse re:run(Name, "^(celery_delayed_[0-9]+|held:.+:.+)$") =/= nomatch
     orelse element(1, rabbit_exchange:lookup(rabbit_misc:r(VHost, exchange, <<"tasks:", Name/binary>>))) =:= ok end,
 [begin
     {ok, Ready, _} = rabbit_amqqueue:stat(Queue),
@@ -74,6 +75,8 @@ def all_queues(queues: Iterable[str]) -> list[str]:
 
 def unread_item(queue: str) -> Item:
     """Describe a message of which only the queue is known."""
+    if lane := LANE.fullmatch(queue):
+        return Item(items.QUEUED, lane[1], examined=False)
     if DELAY_QUEUE.fullmatch(queue):
         return Item(items.SCHEDULED, examined=False)
     return Item(items.DEAD_LETTER, examined=False) if queue == DEAD_LETTERS else Item(items.QUEUED, queue, examined=False)
@@ -88,7 +91,7 @@ def _item(queue: str, fields: list[bytes]) -> Item:
         return items.dead_letter(body) if content_type == "application/json" and len(body) < LONGEST_LETTER else unread
     # RabbitMQ itself dead-lettered this task.
     origin = last_queue or first_queue
-    return items.task_item(unread.kind, "" if DELAY_QUEUE.fullmatch(origin) else origin, {"task": task}, content_type, body)
+    return items.task_item(unread.kind, unread_item(origin).queue, {"task": task}, content_type, body)
 
 
 def count(rabbit: Rabbit, tally: Tally, vhost: str | None, queues: Iterable[str], mark: str, most: int | None = None) -> None:
@@ -114,7 +117,7 @@ def count(rabbit: Rabbit, tally: Tally, vhost: str | None, queues: Iterable[str]
             unread[name, queue] = int(fields[3])
             if unread_item(queue).kind == items.QUEUED:
                 # A worker has received these already, so their content is of no concern.
-                tally.add(name, name, Item(items.UNACKNOWLEDGED, queue), int(fields[4]))
+                tally.add(name, name, Item(items.UNACKNOWLEDGED, unread_item(queue).queue), int(fields[4]))
             elif queue == DEAD_LETTERS:
                 # A command holds the dead letters while it lists them.
                 tally.add(name, name, unread_item(queue), int(fields[4]))
@@ -127,11 +130,12 @@ def count(rabbit: Rabbit, tally: Tally, vhost: str | None, queues: Iterable[str]
 
 
 def discard(rabbit: Rabbit, vhost: str, queue: str, kind: str) -> None:
-    """Delete a vhost's dead letters, all its scheduled tasks, or the queued tasks of one queue.
+    """Delete a vhost's dead letters, all its scheduled tasks, or the queued and held tasks of one queue.
 
     Raises:
         RabbitError: if the node refuses.
     """
     names = [name for name in all_queues([queue]) if unread_item(name).kind == kind]
-    lookup = f"rabbit_amqqueue:lookup(rabbit_misc:r(hd({_binaries([vhost])}), queue, Name))"
-    rabbit("eval", f"[{{ok, _}} = rabbit_amqqueue:purge(Queue) || Name <- {_binaries(names)}, {{ok, Queue}} <- [{lookup}]].")
+    pattern = "|".join([*map(re.escape, names), *([f"held:{re.escape(queue)}:[^:]+"] if kind == items.QUEUED else [])])
+    matches = f"re:run(element(4, amqqueue:get_name(Queue)), hd({_binaries([f'^({pattern})$'])})) =/= nomatch"
+    rabbit("eval", f"[{{ok, _}} = rabbit_amqqueue:purge(Queue) || Queue <- rabbit_amqqueue:list(hd({_binaries([vhost])})), {matches}].")

@@ -13,7 +13,7 @@ from collections.abc import Iterator
 from typing import Any, NamedTuple
 
 from .redis_client import Client
-from .stored_items import SET_ASIDE_INDEX, SET_ASIDE_LISTS
+from .stored_items import QUEUED, SCORES, SET_ASIDE_INDEX, SET_ASIDE_LISTS
 
 KINDS = ("queued", "scheduled", "unacknowledged", "set_aside", "dead_letters", "results")
 #: Each kind that is stored in a hash: the pattern of the hash's name, and the name of the sorted set that indexes it.
@@ -138,7 +138,9 @@ def counts(client: Client) -> dict[str, dict[str, int]]:
 
     for store in stores(client):
         client("SELECT", store.database)
-        add(store.key, store.kind, client("HLEN" if store.index_key else "LLEN", store.key))
+        held = client("ZCOUNT", store.index_key, *SCORES[QUEUED]) if store.kind == "scheduled" else 0
+        add(store.key, store.kind, client("HLEN" if store.index_key else "LLEN", store.key) - held)
+        add(store.key, "queued", held)
     for _ in databases(client):
         for key in keys(client, "MATCH", b"*" + RESULT + b"*"):
             add(key, "results", 1)

@@ -109,7 +109,14 @@ class Merge:
                 self.skipped["restored_before"] += 1
             else:
                 self._fields.setdefault(entry.store, set()).add(entry.field)
-                self.added[entry.store.kind] += 1
+                self.added[self._kind_of(entry)] += 1
+
+    def _kind_of(self, entry: Entry) -> str:
+        """Return the kind under which `counts` reports a saved task. A held task has a negative score."""
+        if entry.store.kind != "scheduled":
+            return entry.store.kind
+        self._source("SELECT", entry.store.database)
+        return "queued" if float(self._source("ZSCORE", entry.store.index_key, entry.field) or 0) < 0 else "scheduled"
 
     def _state_since_backup(self, task: Task) -> object:
         """Return the state of a task's live result, or None unless that result is readable and newer than the backup."""

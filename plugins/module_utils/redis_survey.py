@@ -131,6 +131,20 @@ class RedisSurvey:
         fields = self._client("ZRANGE", index, -offset - PAGE, -offset - 1)
         return [describe(value) for value in self._client.pipeline(("HGET", key, field) for field in fields) if value is not None]
 
+    def _count_timed(self, application: str, unread: Item, most: int | None) -> None:
+        """Count a queue's scheduled tasks, or its held tasks, which count as queued."""
+        index, key = (f"{application}:{name}:{unread.queue}" for name in ("scheduled", "scheduled-tasks"))
+        size = self._client("ZCOUNT", index, *items.SCORES[unread.kind])
+
+        def page(offset: int) -> list[Item]:
+            # From the end, as in `_indexed_page`. By rank, because Redis walks to an offset within a range of scores.
+            later = self._client("ZCOUNT", index, *items.SCORES[items.SCHEDULED]) if unread.kind == items.QUEUED else 0
+            fields = self._client("ZRANGE", index, -later - min(size, offset + PAGE), -later - offset - 1)
+            values = self._client.pipeline(("HGET", key, field) for field in fields)
+            return [items.redis_task(unread.kind, unread.queue, value) for value in values if value is not None]
+
+        self._count(application, unread, size, most, page)
+
     def count_tasks(self, application: str, queues: Iterable[str], most: int | None = None) -> None:
         """Count tasks and dead letters, with commands that the application's own user may run. Reads `most` tasks of each queue."""
         prefix = f"{application}:"
@@ -141,10 +155,10 @@ class RedisSurvey:
 
         # In the order in which a task moves, so that a moving task is not missed.
         for queue in sorted(queues):
-            describe = partial(items.redis_task, items.SCHEDULED, queue)
-            indexed(f"scheduled:{queue}", f"scheduled-tasks:{queue}", Item(items.SCHEDULED, queue), most, describe)
+            self._count_timed(application, Item(items.SCHEDULED, queue), most)
             for priority, suffix in enumerate(PRIORITIES):
                 self._count_list(application, Item(items.QUEUED, queue, priority=priority), prefix + queue + suffix, most)
+            self._count_timed(application, Item(items.QUEUED, queue), most)
         for queue, _, group_key in self._set_aside_groups(application):
             self._count_list(application, Item(items.SET_ASIDE, queue), group_key, most)
         indexed("unacked_index", "unacked", Item(items.UNACKNOWLEDGED), None, partial(items.redis_task, items.UNACKNOWLEDGED, ""))
@@ -172,9 +186,13 @@ class RedisSurvey:
                     self._client("UNLINK", key)
                     self._client("ZREM", f"{application}:{items.SET_ASIDE_INDEX}", member)
             return
+        index, tasks = (f"{application}:{name}:{queue}" for name in ("scheduled", "scheduled-tasks"))
+        while kind in items.SCORES and (tags := self._client("ZRANGE", index, *items.SCORES[kind], "BYSCORE", "LIMIT", 0, SCAN_COUNT)):
+            self._client.pipeline([("HDEL", tasks, *tags), ("ZREM", index, *tags)])
+        if kind == items.SCHEDULED:
+            return
         keys = {
             items.QUEUED: [queue + step for step in PRIORITIES],
-            items.SCHEDULED: [f"scheduled:{queue}", f"scheduled-tasks:{queue}"],
             items.UNACKNOWLEDGED: ["unacked", "unacked_index"],
             items.DEAD_LETTER: ["dead-letters", "dead-letters-by-time"],
         }

@@ -1,6 +1,6 @@
 """A program that queries a release of any version. `application_script` runs its source with the release's Python.
 
-Usage: release_probe.py code | pauses | counts QUEUE... | workers NODE...
+Usage: release_probe.py code | pauses | counts QUEUE... | workers NODE... | requeue
 
 Since 0.4.0, a release describes itself. The fallbacks use the names of released versions, so they must not follow later renames.
 No import error is caught: a query that cannot be answered fails.
@@ -14,14 +14,18 @@ import os
 import re
 import sys
 import threading
+import time
 from contextlib import suppress
 from importlib import import_module
+from typing import Any
 
 #: Version 0.1.0 has no `__version__`, and version 0.2.0 reports "0.1.0".
 WITHOUT_PAUSES = (None, "0.1.0")
 WITHOUT_DESCRIBE = (*WITHOUT_PAUSES, "0.3.0")
 #: Seconds to wait for a connection to the broker, and for the list of running tasks.
 CONNECT_TIMEOUT, INSPECT_TIMEOUT = 10, 2
+#: The RabbitMQ queue that lists the lanes of held tasks, and the name of a lane, which contains that of its queue.
+HELD_INDEX, LANE = "held:index", re.compile(r"held:(.+):[^:]+")
 
 
 def legacy_code(version: str | None) -> dict[str, object]:
@@ -50,18 +54,57 @@ def legacy_pauses(version: str | None) -> list[str]:
     return sorted(import_module("celery_platform._operations.pausing").current_pauses(app, settings))
 
 
+def _inspect(connection: Any, name: str) -> Any:
+    """Return RabbitMQ's counts for a queue, or None if it does not exist. A user without access to lanes cannot have filled any."""
+    try:
+        return connection.default_channel.queue_declare(name, passive=True)
+    except connection.channel_errors as error:
+        if error.reply_code != 404 and (error.reply_code, name) != (403, HELD_INDEX):
+            raise
+        return None
+
+
+def _lanes(connection: Any) -> dict[str, str]:
+    """Return the queue of each lane of held tasks (celery_platform/_brokers/rabbitmq/held.py)."""
+    channel = connection.default_channel
+    for _ in range(50):
+        if not (index := _inspect(connection, HELD_INDEX)):
+            return {}
+        # Another reader hides the entries that it has fetched.
+        if not index.consumer_count:
+            entries = list(filter(None, (channel.basic_get(HELD_INDEX) for _ in range(index.message_count))))
+            for entry in entries:
+                channel.basic_reject(entry.delivery_tag, requeue=True)
+            if len(entries) == index.message_count:
+                names = (entry.body if isinstance(entry.body, str) else entry.body.decode(errors="replace") for entry in entries)
+                return {name: found[1] for name in names if (found := LANE.fullmatch(name))}
+        time.sleep(0.1)
+    raise TimeoutError(f"another client is consuming from {HELD_INDEX}")
+
+
 def message_counts(queues: tuple[str, ...]) -> dict[str, int]:
-    """Return the number of messages in each RabbitMQ queue that exists. This uses only public names."""
-    counts = {}
+    """Return the number of messages in each RabbitMQ queue that exists, and in its lanes. This uses only public names."""
     with import_module("celery_platform.worker").app.connection_for_read() as connection:
         connection.ensure_connection(max_retries=2)
-        for name in queues:
-            try:
-                counts[name] = connection.default_channel.queue_declare(name, passive=True).message_count
-            except connection.channel_errors as error:
-                if error.reply_code != 404:
-                    raise
-    return counts
+        lanes = [name for name, queue in _lanes(connection).items() if queue in queues]
+        return {name: found.message_count for name in (*queues, *lanes) if (found := _inspect(connection, name))}
+
+
+def legacy_requeue() -> int:
+    """Do the work of `celery-platform limits --requeue` in a version without lanes, and return the number of tasks."""
+    app, count = import_module("celery_platform.worker").app, 0
+    with app.connection_for_write(heartbeat=0) as connection:
+        connection.ensure_connection(max_retries=2)
+        for name, queue in _lanes(connection).items() if connection.transport.driver_type == "amqp" else ():
+            channel, found = connection.default_channel, _inspect(connection, name)
+            for _ in range(found.message_count if found and queue in app.amqp.queues else 0):
+                if not (message := channel.basic_get(name)):
+                    break
+                message.properties.pop("expiration", None)
+                channel.basic_publish_confirm(message, exchange=queue, routing_key=queue, mandatory=True)
+                channel.basic_ack(message.delivery_tag)
+                count += 1
+    return count
 
 
 def worker_facts(nodes: tuple[str, ...]) -> dict[str, object]:
@@ -104,6 +147,8 @@ def main(subject: str, *names: str) -> None:
         answer = message_counts(names)
     elif subject == "workers":
         answer = worker_facts(names)
+    elif subject == "requeue":
+        answer = legacy_requeue() if version in WITHOUT_DESCRIBE else 0
     elif version in WITHOUT_DESCRIBE:
         answer = {"code": legacy_code, "pauses": legacy_pauses}[subject](version)
     else:

@@ -16,6 +16,8 @@ from .deployed_revision import KEY_ID_SIZE
 
 QUEUED, SCHEDULED, UNACKNOWLEDGED, DEAD_LETTER, RESULT = "queued", "scheduled", "unacknowledged", "dead letter", "result"
 SET_ASIDE = "set aside"
+#: The ranges of scores among a queue's scheduled tasks in Redis. Held tasks count as queued (celery_platform/_brokers/redis/held.py).
+SCORES = {SCHEDULED: ("0", "+inf"), QUEUED: ("-inf", "(0")}
 #: The keys of set-aside tasks in Redis, after the application's prefix (celery_platform/_brokers/redis/keys.py). Each member of the index
 #: is `<queue>:<priority>:<task name>`, and names a list after SET_ASIDE_LISTS.
 SET_ASIDE_INDEX, SET_ASIDE_LISTS, SET_ASIDE_OWNER = "set-aside:index", "set-aside:tasks:", "set-aside:owner"

@@ -90,6 +90,7 @@ from typing import Any
 from ansible.module_utils.basic import AnsibleModule
 
 from ..module_utils.rabbitmq_cli import Rabbit, RabbitError, wait_for
+from ..module_utils.release_probe import HELD_INDEX, LANE
 
 Item = dict[str, Any]
 Key = tuple[str, ...]
@@ -251,6 +252,9 @@ def strays(
     lasting = {kind: {key for key, item in by_key(found, kind).items() if key[0] == vhost and item["durable"]} for kind in FIXED}
     unwanted = {kind: lasting[kind] - by_key(definitions, kind).keys() for kind in FIXED}
     unwanted["queues"] -= {(vhost, name) for name in PERIODIC_SUCCESSES}
+    # Workers declare these queues for the tasks that limits hold.
+    lanes = {key: (vhost, lane[1]) for key in unwanted["queues"] if (lane := LANE.fullmatch(key[1]))}
+    unwanted["queues"] -= {key for key, origin in lanes.items() if origin in by_key(definitions, "queues")}
     defined = task_routes(vhost, definitions, found)
     ends = {"queues": {(vhost, key[4]) for key in defined if key[3] == "queue"}, "exchanges": {key[:2] for key in defined}}
     unwanted = {kind: unwanted[kind] & ends[kind] | declared(kind, unwanted[kind] - ends[kind]) for kind in FIXED}
@@ -261,11 +265,12 @@ def strays(
     }
     every = queues(vhost, unwanted["queues"] | delays) if unwanted["queues"] else {}
     delayed = any(not every[key]["empty"] for key in delays & every.keys())
+    holding = {origin for key, origin in lanes.items() if key in every and not every[key]["empty"]}
     stay, left = set(), []
     for key in sorted(unwanted["queues"] & every.keys()):
         queue = every[key]
         temporary = re.match(definitions["temporary"], key[1])
-        if not queue["empty"] or queue["state"] != "running" or (not temporary and (queue["consumers"] or delayed)):
+        if not queue["empty"] or queue["state"] != "running" or (not temporary and (queue["consumers"] or delayed or key in holding)):
             unwanted["queues"].remove(key)
             holds = "no messages" if queue["empty"] else "messages"
             left.append(f"{title('queues', key)}: {holds}, {queue['consumers']} consumers, {queue['state']}")
@@ -313,7 +318,7 @@ class Difference:
             self.left += left
         #: Queues with messages in the vhosts of applications that were renamed or removed.
         abandoned = {key for key in by_key(found, "queues") if key[0] in own - vhosts}
-        abandoned -= {key for key in abandoned if key[1].startswith("paused:") or key[1] in PERIODIC_SUCCESSES}
+        abandoned -= {key for key in abandoned if key[1].startswith("paused:") or key[1] in (*PERIODIC_SUCCESSES, HELD_INDEX)}
         self.stranded = ["/".join(key) for key, queue in cluster.queues("", abandoned).items() if not queue["empty"]]
 
     def _compare(self, kind: str, wanted: dict[Key, Item], found: dict[Key, Item]) -> None:

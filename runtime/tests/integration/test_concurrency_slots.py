@@ -11,18 +11,19 @@ from typing import Any
 import pytest
 import redis
 
-from celery_platform._resilience import concurrency_limits, slot_keeper, slot_store
-from celery_platform._resilience.concurrency_limits import ConcurrencyLimits
+from celery_platform._resilience import capacity, slot_keeper, slot_store
+from celery_platform._resilience.capacity import Capacity, Permit, Refusal
+from celery_platform._resilience.gates import Gate
 from celery_platform._resilience.slot_files import SlotDirectory
 from celery_platform._resilience.slot_keeper import Keeper
 from celery_platform._resilience.slot_store import Holder, SlotStore
-from celery_platform.exceptions import SlotsUnavailable, TaskDeferred
+from celery_platform.exceptions import SlotsUnavailable
 from celery_platform.settings import Settings
 from helpers.sentinels import MASTER, Servers
 from helpers.sites import free_port, wait_for
 from helpers.targets import only_in_test_all
 
-HOLDERS, EVICTIONS, PACING = (f"shop:concurrency:x:{name}" for name in ("holders", "evictions", "pacing"))
+HOLDERS, EVICTIONS = (f"shop:concurrency:x:{name}" for name in ("holders", "evictions"))
 
 
 def settings_for(url: str, slots: int = 1, **others: Any) -> Settings:
@@ -31,6 +32,15 @@ def settings_for(url: str, slots: int = 1, **others: Any) -> Settings:
 
 def holder(id: str) -> str:
     return Holder.new(id, "x", "worker").encode()
+
+
+def take(limits: Capacity, id: str) -> str | None:
+    """Return the encoded holder of a new slot, or None. Its file is unlocked, so a keeper would release it."""
+    permit = limits.take(Gate(concurrency="x"), Holder.new(id, "x", "worker"))
+    if isinstance(permit, Refusal):
+        return None
+    permit.lock.close()
+    return permit.holder.encode()
 
 
 def held_by(store: SlotStore) -> list[str]:
@@ -62,88 +72,83 @@ def servers(tmp_path: Path) -> Iterator[Servers]:
         yield servers
 
 
-def test_each_run_of_a_task_id_needs_its_own_slot(settings: Settings) -> None:
-    store, runs = SlotStore(settings_for(settings.broker_url, 2)), [holder("same") for _ in range(3)]
-    assert [store.take("x", run, 300).taken for run in runs] == [True, True, False]
+def test_each_run_of_a_task_id_needs_its_own_slot(settings: Settings, directory: SlotDirectory) -> None:
+    store, limits = SlotStore(settings), Capacity(settings_for(settings.broker_url, 2), directory)
+    runs = [take(limits, "same") for _ in range(3)]
+    assert list(map(bool, runs)) == [True, True, False]
     for _ in range(2):
         store.release("x", [runs[0]])
     assert store.used("x") == 1
-    assert store.take("x", runs[2], 300).taken
+    assert take(limits, "same")
 
 
-def test_expired_holder_is_evicted_only_after_a_grace_period(settings: Settings, server: redis.Redis) -> None:
-    store, first = SlotStore(settings), holder("first")
-    store.take("x", first, 300)
+def test_expired_holder_is_evicted_only_after_a_grace_period(settings: Settings, server: redis.Redis, directory: SlotDirectory) -> None:
+    store, limits = SlotStore(settings), Capacity(settings, directory)
+    first = take(limits, "first")
     # As after a long outage of Redis.
     server.zadd(HOLDERS, {first: 1})
     assert store.used("x") == 0
-    assert [store.take("x", holder("second"), 300).taken for _ in range(2)] == [False, False]
-    store.renew("x", [first])
+    assert [take(limits, "second") for _ in range(2)] == [None, None]
+    store.renew("x", {first: ""})
     assert (store.used("x"), server.hlen(EVICTIONS)) == (1, 0)
 
     server.zadd(HOLDERS, {first: 1})
     server.hset(EVICTIONS, first, "1")
-    attempt = store.take("x", holder("second"), 300)
-    assert (attempt.taken, [lost.id for lost in attempt.evicted], held_by(store)) == (True, ["first"], ["second"])
+    assert take(limits, "second")
+    assert held_by(store) == ["second"]
 
 
-def test_renewal_restores_a_slot_that_redis_has_lost(settings: Settings, server: redis.Redis) -> None:
-    store, first = SlotStore(settings), holder("first")
-    store.take("x", first, 300)
+def test_renewal_restores_a_lost_slot_with_its_task_id(settings: Settings, server: redis.Redis, directory: SlotDirectory) -> None:
+    store, limits = SlotStore(settings), Capacity(settings, directory)
+    first = take(limits, "")
     server.flushall()
-    store.renew("x", [first])
-    assert not store.take("x", holder("second"), 300).taken
+    store.renew("x", {first: "released"})
+    assert not take(limits, "second")
+    assert held_by(store) == ["released"]
+    store.release("x", [first])
+    assert server.keys() == []
 
 
-def test_slots_work_while_the_memory_of_redis_is_full(settings: Settings, server: redis.Redis) -> None:
-    store, first = SlotStore(settings), holder("first")
+def test_slots_work_while_the_memory_of_redis_is_full(settings: Settings, server: redis.Redis, directory: SlotDirectory) -> None:
+    store = SlotStore(settings)
     server.config_set("maxmemory", 1)
     try:
-        assert store.take("x", first, 300).taken
-        store.renew("x", [first])
-        store.release("x", [first], 1)
+        first = take(Capacity(settings, directory), "first")
+        store.renew("x", {first: ""})
+        store.release("x", [first])
     finally:
         server.config_set("maxmemory", 0)
     assert held_by(store) == []
 
 
-@pytest.mark.parametrize(("duration", "spread"), [(0, 2), (1, 24), (3600, 60)])
-def test_attempts_of_waiting_tasks_are_spread_by_the_run_time(settings: Settings, server: redis.Redis, duration: int, spread: int) -> None:
-    store, start = SlotStore(settings), server.time()[0]
-    store.release("x", [], duration)
-    store.take("x", holder("first"), 300)
-    countdowns = [store.take("x", holder("waiting"), 300).countdown or 0 for _ in range(50)]
-    assert float(server.hget(PACING, "attempt")) >= start + spread
-    assert 1 <= countdowns[0] <= 5
-    assert max(countdowns) <= 65
+def test_claim_leaves_the_next_slot_to_another_queue(settings: Settings, server: redis.Redis, directory: SlotDirectory) -> None:
+    limits, gate, waiter = Capacity(settings, directory), Gate(concurrency="x"), Holder.new("", "x", "worker")
+    first = take(limits, "first")
+    wait_for("the claim", lambda: limits.take(gate, waiter, ["other"], "other") and server.persist("shop:concurrency:x:claim"))
+    SlotStore(settings).release("x", [first])
+    assert not take(limits, "newcomer")
+    permit = limits.take(gate, waiter, ["other"])
+    assert isinstance(permit, Permit)
+    limits.refund(permit)
+    assert take(limits, "newcomer")
 
 
-def test_tasks_beyond_the_schedule_back_off(settings: Settings, server: redis.Redis, directory: SlotDirectory) -> None:
-    limits = ConcurrencyLimits(settings, directory, 300)
-    with limits.slot("x", Holder.new("first", "x", "worker")):
-        server.hset(PACING, "attempt", str(server.time()[0] + 1000))
-        for previous, least, most in ((0, 150, 300), (400, 400, 800), (3600, 1800, 3600)):
-            with pytest.raises(TaskDeferred) as deferred, limits.slot("x", Holder.new("waiting", "x", "worker"), previous):
-                pytest.fail("ran without a slot")
-            assert least <= deferred.value.countdown <= most
-        assert len(list(directory.path.iterdir())) == 1
-    assert server.zcard(HOLDERS) == 0
-
-
-def test_task_is_deferred_without_a_keeper(settings: Settings, tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
-    with pytest.raises(TaskDeferred), ConcurrencyLimits(settings, SlotDirectory(tmp_path), 300).slot("x", Holder.new("1", "x", "worker")):
-        pytest.fail("ran without a keeper")
+def test_task_is_refused_without_a_keeper(settings: Settings, tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
+    assert not take(Capacity(settings, SlotDirectory(tmp_path)), "1")
     assert "slot keeper is not running" in caplog.text
 
 
-def test_outage_defers_tasks_and_leaves_a_bounded_number_of_files(directory: SlotDirectory, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(concurrency_limits, "RECOVERY", 0)
+@pytest.mark.parametrize("is_broker", [True, False])
+def test_outage_suspends_only_other_limits(directory: SlotDirectory, monkeypatch: pytest.MonkeyPatch, is_broker: bool) -> None:
+    for name in ("OUTAGE_AFTER", "SLOT_INTERVAL", "BACKOFF_FACTOR"):
+        monkeypatch.setattr(capacity, name, 0)
     monkeypatch.setattr(slot_keeper, "MAX_UNRELEASED", 2)
-    settings = settings_for(f"redis://127.0.0.1:{free_port()}")
-    limits = ConcurrencyLimits(settings, directory, 300)
-    for _ in range(4):
-        with pytest.raises(TaskDeferred, match="cannot be checked"), limits.slot("x", Holder.new("1", "x", "worker")):
-            pytest.fail("ran without Redis")
+    url = f"redis://127.0.0.1:{free_port()}"
+    settings = settings_for(url if is_broker else "memory://", result_backend=f"{url}/1", rate_limits={"y": "1/h"})
+    limits = Capacity(settings, directory)
+    assert limits.check(Gate(rate="y"))
+    assert [take(limits, "1") for _ in range(4)] == [None] * 4
+    assert bool(limits.check(Gate(rate="y"))) == is_broker != limits.suspended
     Keeper(settings, directory).scan()
     assert len(list(directory.path.iterdir())) == 2
 
@@ -160,9 +165,7 @@ def test_slot_that_no_replica_confirms_is_not_used(servers: Servers, directory: 
     replica = servers.redis(replica_of=master)
     settings = settings_for(f"redis://127.0.0.1:{master}")
     os.kill(servers.running[replica].pid, signal.SIGSTOP)
-    with pytest.raises(TaskDeferred) as deferred, ConcurrencyLimits(settings, directory, 300).slot("x", Holder.new("1", "x", "worker")):
-        pytest.fail("ran without a confirmation")
-    assert "0 of 1 replicas" in str(deferred.value.__cause__)
+    assert not take(Capacity(settings, directory), "1")
     assert held_by(SlotStore(settings)) == ["1"]
     Keeper(settings, directory).scan()
     assert held_by(SlotStore(settings)) == []
@@ -171,9 +174,9 @@ def test_slot_that_no_replica_confirms_is_not_used(servers: Servers, directory: 
 @only_in_test_all
 def test_confirm_replicas_applies_only_to_the_broker_server(redis_url: str) -> None:
     elsewhere = settings_for(f"redis://127.0.0.1:{free_port()}/0", result_backend=f"{redis_url}/1", confirm_replicas=1)
-    assert SlotStore(elsewhere).take("x", holder("1"), 300).taken
+    SlotStore(elsewhere).confirm()
     with pytest.raises(SlotsUnavailable, match="0 of 1 replicas"):
-        SlotStore(settings_for(f"{redis_url}/0", result_backend=f"{redis_url}/2", confirm_replicas=1)).take("x", holder("1"), 300)
+        SlotStore(settings_for(f"{redis_url}/0", result_backend=f"{redis_url}/2", confirm_replicas=1)).confirm()
 
 
 @only_in_test_all
@@ -182,19 +185,12 @@ def test_slot_survives_a_sentinel_failover(servers: Servers, directory: SlotDire
     replica = servers.redis(replica_of=master)
     sentinels = [servers.sentinel(master) for _ in range(3)]
     settings = settings_for(";".join(f"sentinel://127.0.0.1:{port}/0" for port in sentinels), sentinel_master=MASTER)
-    store = SlotStore(settings)
-
-    def attempt() -> slot_store.Attempt | None:
-        try:
-            return store.take("x", holder("second"), 300)
-        except SlotsUnavailable:
-            return None
-
+    store, limits = SlotStore(settings), Capacity(settings, directory)
     for client in map(servers.client, sentinels):
         wait_for("the Sentinels", lambda client=client: client.sentinel_slaves(MASTER) and len(client.sentinel_sentinels(MASTER)) == 2)
-    with ConcurrencyLimits(settings, directory, 300).slot("x", Holder.new("first", "x", "worker")):
-        servers.kill(master)
-        assert not wait_for("the new master", attempt).taken
-        assert servers.client(replica).zcard(HOLDERS) == 1
+    assert take(limits, "first")
+    servers.kill(master)
+    wait_for("the new master", lambda: limits.check(Gate(concurrency="x")).reason == "the concurrency limit for x is 1")
+    assert servers.client(replica).zcard(HOLDERS) == 1
     Keeper(settings, directory).scan()
     assert held_by(store) == []

@@ -18,13 +18,13 @@ import pytest
 import redis
 from celery import Celery, Task, chain, chord
 
+from celery_platform import _deprecated_limits
 from celery_platform._compat import tracer
 from celery_platform._dead_letters.rabbitmq_store import RabbitStore
 from celery_platform._dead_letters.redis_store import RedisStore
-from celery_platform._resilience import protection, rate_limits, shared_state
-from celery_platform._resilience.circuit_breaker import CLOSED, HALF_OPEN, CircuitBreaker, SharedCircuit
-from celery_platform._resilience.rate_limits import RateLimit
-from celery_platform._resilience.shared_state import SharedState
+from celery_platform._deprecated_limits import CircuitBreaker, RateLimit, SharedCircuit, SharedState
+from celery_platform._resilience import capacity, protection
+from celery_platform._resilience.circuit_breaker import CLOSED, HALF_OPEN
 from celery_platform.exceptions import TaskDeferred
 from celery_platform.settings import Breaker, Settings
 from helpers.shop import use_broker
@@ -205,7 +205,7 @@ def test_connection_errors_are_retried_whatever_the_kind_of_task(shop: Site) -> 
 @only_in_test_all
 @pytest.mark.parametrize("shop", ["redis", "rabbitmq", "rabbitmq alone"], indirect=True)
 def test_a_circuit_opens_for_all_workers_and_trials_close_it(shop: Site) -> None:
-    """Without Redis, a circuit is of one process."""
+    """Without Redis, a circuit belongs to one worker."""
     alone = "CELERY_PLATFORM_RESULT_BACKEND" not in shop.environment
     shop.set(breakers='{"pay": {"failures": 3, "reset": 1}}', rate_limits='{"unused": "1/h"}')
     app = shop.producer()
@@ -223,8 +223,8 @@ def test_a_circuit_opens_for_all_workers_and_trials_close_it(shop: Site) -> None
     trials = [run["time"] for run in pays][2 if alone else 3 : 5]
     assert all(later - earlier >= 1 for earlier, later in pairwise(trials))
     assert "The circuit breaker for pay is open" in shop.log()
-    assert "retry: Deferred for" in shop.log()
-    assert ("Without Redis, circuit breakers apply per process" in shop.log()) is alone
+    assert "Holding tasks pay" in shop.log()
+    assert ("Without Redis, circuit breakers and rate limits apply per worker" in shop.log()) is alone
 
 
 @on_redis_first("shop")
@@ -243,7 +243,7 @@ def test_a_rate_limit_holds_across_workers(shop: Site, redis_url: str) -> None:
     assert {run["retries"] for run in runs(shop)} == {0}
     # A run notes its time after it was allowed: on a busy machine later, which leaves room for more.
     for number, moment in enumerate(sorted(run["time"] for run in runs(shop)), 1):
-        assert number <= 1 + (moment - start + rate_limits.SLACK) * rate
+        assert number <= 1 + (moment - start + capacity.SLACK) * rate
     assert len(runs(shop)) == count
 
 
@@ -254,13 +254,13 @@ def test_tasks_run_while_redis_is_away(shop: Site) -> None:
     with shop.worker(*QUIET):
         for _ in range(20):
             shop.producer().send_task("limited", ignore_result=True)
-        wait_for("all tasks", lambda: len(runs(shop)) == 20)
+        wait_for("all tasks", lambda: len(runs(shop)) == 20, seconds=90)
     assert shop.log().count("while Redis is unavailable") == 1
 
 
 def test_a_redis_that_does_not_answer_is_waited_for_once() -> None:
     with socket.create_server(("127.0.0.1", 0)) as silent:
-        client = shared_state.shared_state_for(Settings(application="x", broker_url=f"redis://127.0.0.1:{silent.getsockname()[1]}/0"))
+        client = _deprecated_limits.shared_state_for(Settings(application="x", broker_url=f"redis://127.0.0.1:{silent.getsockname()[1]}/0"))
         assert client is not None
         start = time.monotonic()
         assert CircuitBreaker(client, "x", Breaker()).call(lambda: "ran") == "ran"
@@ -271,7 +271,7 @@ def test_a_redis_that_does_not_answer_is_waited_for_once() -> None:
 
 
 def test_a_store_is_used_again_once_redis_is_back(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
-    monkeypatch.setattr(shared_state, "RECOVERY", 0.1)
+    monkeypatch.setattr(_deprecated_limits, "RECOVERY", 0.1)
     port = free_port()
     limit = RateLimit(SharedState(redis.Redis(port=port), "shop:"), "x", "1/h", 300)
     for _ in range(3):
@@ -289,12 +289,12 @@ def test_a_store_is_used_again_once_redis_is_back(monkeypatch: pytest.MonkeyPatc
 
 
 def test_the_store_is_found_by_sentinel(redis_url: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(shared_state, "RECOVERY", 0.1)
+    monkeypatch.setattr(_deprecated_limits, "RECOVERY", 0.1)
     port, master = free_port(), urlsplit(redis_url).port
     (tmp_path / "conf").write_text(f"port {port}\nbind 127.0.0.1\nsentinel monitor orders 127.0.0.1 {master} 1\n")
     url = f"sentinel://127.0.0.1:{port}/3;sentinel://127.0.0.1:{free_port()}/3"
     with server(tmp_path, "conf", "--sentinel"):
-        store = shared_state.shared_state_for(Settings(application="x", broker_url=url, sentinel_master="orders", key_prefix="shop:"))
+        store = _deprecated_limits.shared_state_for(Settings(application="x", broker_url=url, sentinel_master="orders", key_prefix="shop:"))
         assert store is not None
         wait_for("the store", lambda: RateLimit(store, "x", "1/h", 300).take(had_turn=False) or find_keys(redis_url, 3), every=1)
     assert find_keys(redis_url, 3) == {"shop:rate-limit:x:due"}
@@ -370,7 +370,7 @@ def test_one_run_at_a_time_tries_an_open_circuit(store: SharedState, redis_url: 
 def test_the_acl_of_our_redis_allows_all_of_it(redis_url: str) -> None:
     redis.Redis.from_url(redis_url).execute_command("SCRIPT", "FLUSH")
     url = redis_url.replace("//", "//shop@")
-    store = shared_state.shared_state_for(Settings(application="x", broker_url=f"{url}/1", key_prefix="shop:"))
+    store = _deprecated_limits.shared_state_for(Settings(application="x", broker_url=f"{url}/1", key_prefix="shop:"))
     assert store is not None
     limit, circuit = RateLimit(store, "x", "1/h", horizon=7200), CircuitBreaker(store, "x", Breaker(failures=1, reset=1))
     circuit.call(lambda: None)

@@ -111,6 +111,10 @@ class QueueWaits:
                 del self._lists[key]
         return longest
 
+    def lanes(self) -> list[Lane]:
+        """Return RabbitMQ's lanes that had tasks at the latest poll, which may have preceded a restart."""
+        return [lane for name, _ in self._lists if (lane := held.lane_of(str(name)))]
+
     def persist_in(self, file: Path) -> None:
         """Resume from a state file if it is recent and valid, and save the state there after each poll.
 

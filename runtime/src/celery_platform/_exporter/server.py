@@ -139,6 +139,7 @@ def serve(
         events.queue_waits.persist_in(state_file)
     poller, limits = stats.poller_for(app, settings), LimitsCollector(events.queues)
     if isinstance(poller, stats.RabbitMQPoller):
+        limits.lanes = events.queue_waits.lanes()
         poller.list_lanes = lambda _: limits.lanes
     registry.register(Collector(poller.poll, events))
     concurrency, periodic = ConcurrencyCollector(), PeriodicCollector()

@@ -33,10 +33,10 @@ ADMIT, REFUND = Script("admit"), Script("refund")
 SLACK = 0.05
 #: Seconds until the next attempt: for a slot, which another worker may free at any time, and at most.
 SLOT_INTERVAL, MAX_INTERVAL = 0.1, 0.5
-#: Seconds for which Redis must be unreachable until rate limits and circuit breakers are suspended.
-OUTAGE_AFTER = 5
+#: Seconds for which Redis must be unreachable until rate limits and circuit breakers are suspended. A failover is shorter.
+OUTAGE_AFTER = 20
 #: After an error, Redis is skipped for this many times the attempt's duration, because the attempt has blocked the event loop.
-BACKOFF_FACTOR = 3
+BACKOFF_FACTOR, MAX_BACKOFF = 3, 10
 
 
 class Refusal(NamedTuple):
@@ -176,7 +176,7 @@ class Capacity:
             logger.warning("Cannot check the limits for %s: %s", ", ".join(sorted(set(filter(None, gate)))), error)
         if not isinstance(error, SlotsUnavailable):
             return
-        self._skip_until = now + max(SLOT_INTERVAL, min(BACKOFF_FACTOR * (now - started), 2 * OUTAGE_AFTER))
+        self._skip_until = now + max(SLOT_INTERVAL, min(BACKOFF_FACTOR * (now - started), MAX_BACKOFF))
         # No task arrives while the broker is down, so a suspension could only release the backlog when it returns.
         if not _is_outage(error.__cause__) or (self._store and self._store.is_broker):
             self._record_reply()

@@ -28,7 +28,7 @@ from celery_platform._core.constants import HELD_LANE_EVENT, LIMITS_STATE_EVENT
 from celery_platform._core.messages import MALFORMED_ERRORS
 from celery_platform._execution.pausing import paused_queues, queue_of
 from celery_platform._resilience.admission import Admission, is_obsolete
-from celery_platform._resilience.capacity import Capacity, Permit, Refusal
+from celery_platform._resilience.capacity import SLACK, Capacity, Permit, Refusal
 from celery_platform._resilience.gates import Gate
 from celery_platform._resilience.hold_writer import HoldWriter
 from celery_platform._resilience.runs import TICKET, ticket_for
@@ -60,6 +60,19 @@ def _is_early(fields: Mapping[str, Any]) -> bool:
     return True
 
 
+def _pool_size(consumer: Consumer) -> int:
+    """Return the number of tasks that the pool can run now."""
+    pool = consumer.pool
+    # The autoscaler adds a process only for a task that it sees.
+    if scaler := getattr(consumer.controller, "autoscaler", None):
+        return int(scaler.max_concurrency)
+    # The prefork pool lists the processes that have finished their initialisation.
+    if (ready := getattr(getattr(pool, "_pool", None), "_fileno_to_inq", None)) is not None:
+        return min(len(ready), int(pool.num_processes))
+    # A green pool's `num_processes` is the number of running tasks.
+    return int(pool.limit if pool.is_green else pool.num_processes)
+
+
 class Dispatcher:
     """The dispatcher of one worker."""
 
@@ -75,6 +88,10 @@ class Dispatcher:
         self._running: dict[Request, Permit | None] = {}
         #: While a released message is being delivered, the requests that Celery has submitted.
         self._delivered: list[Request] | None = None
+        #: The tasks that have a token and may not have started, each with the time (time.monotonic) at which it took the token.
+        self._starting: deque[tuple[Request, float]] = deque()
+        #: Whether a task has ended since the consumer last had a chance to fetch. A released task would use up the prefetch limit again.
+        self._owes_fetch = False
         self._prefers_held = self._is_dispatching = False
         self._ticks: Entry | None = None
         self._wake_up: Entry | None = None
@@ -86,6 +103,8 @@ class Dispatcher:
         self._admission = Admission(self._gates, self._capacity, lanes, self._consumer.hostname)
         self._writer = HoldWriter(self._consumer, self._settings, lanes)
         self._ticks = self._consumer.timer.call_repeatedly(TICK, self._in_loop(self._tick))
+        if self._consumer.hub:
+            self._consumer.hub.on_tick.add(self._before_poll)
         # Before the first message arrives, which must not overtake the held tasks.
         self._refresh()
 
@@ -128,13 +147,16 @@ class Dispatcher:
 
     # --- Timers ---
 
+    def _before_poll(self) -> None:
+        self._owes_fetch = False
+
     def _after_task(self, request: Request) -> None:
+        self._owes_fetch = bool(self._consumer.hub)
         if not _is_pending(request):
             self._forget(request)
         if self._waiting:
             self._wake(0)
         elif self._ticks:
-            # A released task uses up the prefetch limit again, so the consumer must get its chance first.
             self._wake(max(BREAK, self._next_release() - time.monotonic()))
 
     def _forget(self, request: Request) -> None:
@@ -191,10 +213,13 @@ class Dispatcher:
     # --- Starting tasks ---
 
     def _has_free_process(self) -> bool:
-        pool = self._consumer.pool
-        # The autoscaler adds a process for a task that it sees. A green pool's `num_processes` is the number of running tasks.
-        scaler = getattr(self._consumer.controller, "autoscaler", None)
-        return len(self._running) < int(scaler.max_concurrency if scaler else pool.limit if pool.is_green else pool.num_processes)
+        while self._starting and (self._starting[0][0].time_start or self._starting[0][0] not in self._running):
+            self._starting.popleft()
+        # Its process is being replaced. Further tasks would take their tokens one by one, and then start together.
+        if self._starting and time.monotonic() - self._starting[0][1] > SLACK:
+            self._wake(SLICE)
+            return False
+        return len(self._running) < _pool_size(self._consumer)
 
     def _lanes(self) -> list[Lane]:
         """Return the lanes that this worker may serve now. Tasks would pile up behind one that waits for Celery's own rate limit."""
@@ -220,8 +245,8 @@ class Dispatcher:
         try:
             while self._is_active() and self._has_free_process():
                 wait = self._next_release() - time.monotonic()
-                if wait > 0 and not self._waiting:
-                    self._wake(wait)
+                if not self._waiting and (wait > 0 or self._owes_fetch):
+                    self._wake(max(wait, BREAK))
                     return
                 # Nothing would renew the leases of a pending claim's messages while the solo pool runs a task.
                 if time.monotonic() > deadline or (blocks and getattr(self._consumer.task_consumer.channel, "is_claiming", False)):
@@ -306,6 +331,8 @@ class Dispatcher:
         self._running[request] = permit
         if permit:
             request.request_dict[TICKET] = ticket_for(permit)
+            if permit.gate.rate:
+                self._starting.append((request, time.monotonic()))
         try:
             self._execute(request)
         except Exception:

@@ -45,18 +45,21 @@ class Runs:
         self._skip_until = -math.inf
 
     def call(self, task: Task, gate: Gate, run: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
-        """Run a task's body. Raises Reject, which requeues the message, if the task was not admitted or has lost its slot."""
+        """Run a task's body. Raises Reject if the task was not admitted or has lost its slot."""
         request = task.request
         # A header is normally in both places, but tracing tools may replace `request.headers` with their own.
         (request.headers or {}).pop(TICKET, None)
-        if not (ticket := vars(request).pop(TICKET, None)):
-            raise Reject("The task has not been admitted", requeue=True)
-        with self.running(gate, ticket, request.id):
+        with ExitStack() as stack:
+            try:
+                stack.enter_context(self.running(gate, vars(request).pop(TICKET), request.id))
+            except (KeyError, FileNotFoundError) as error:
+                # An acknowledged message cannot be requeued, so it becomes a dead letter.
+                raise Reject("The task's admission is no longer valid", requeue=bool(task.acks_late)) from error
             return run(*args, **kwargs)
 
     @contextmanager
     def running(self, gate: Gate, ticket: tuple[bool, tuple[Any, ...]], id: str) -> Iterator[None]:
-        """Use a ticket until the block ends. An exception counts as a failure."""
+        """Use a ticket until the block ends. An exception counts as a failure. Raises FileNotFoundError if the slot is lost."""
         with ExitStack() as stack:
             if gate.concurrency and self._directory:
                 self._take_over(stack, self._directory, gate.concurrency, Holder(*ticket[1]), id)
@@ -76,8 +79,8 @@ class Runs:
         stack.callback(self._use_redis, lambda store: store.release(limit, [holder.encode()]))
         try:
             stack.enter_context(directory.take_over(limit, holder, id))
-        except FileNotFoundError as error:
-            raise Reject("The task has lost its slot", requeue=True) from error
+        except FileNotFoundError:
+            raise
         except OSError as error:
             logger.debug("The main process keeps the slot of task %s: %s", id, error)
 

@@ -19,7 +19,7 @@ from celery_platform._brokers.lanes import Lane
 
 EXCHANGE, INDEX = "held:tasks", "held:index"
 #: A task name that is used as it is. The name of a queue has at most 255 bytes.
-PLAIN_KEY = re.compile(r"[\w.-]{1,120}", re.ASCII)
+PLAIN_KEY = re.compile(r"[\w.-]{1,100}", re.ASCII)
 NAME = re.compile(rf"held:(.{{1,230}}):({PLAIN_KEY.pattern})", re.ASCII)
 #: Seconds to wait for the entries that other clients are reading.
 INDEX_TIMEOUT = 5

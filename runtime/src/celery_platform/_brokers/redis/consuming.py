@@ -101,7 +101,7 @@ class ConsumingChannel(extensions.Wrapper):
         """Return the next message of a queue, or None if there is none."""
         with self.conn_or_acquire() as client:
             keys, arguments = self._claim([queue], no_ack)
-            reply = CLAIM.run(client, keys, *arguments)
+            reply = CLAIM.run(client, keys, *arguments, 1, "h" * self.skips_held)
         if not isinstance(reply, list):
             return None
         self._claimed = parse_payload(reply[1], self._tag, queue)
