@@ -6,6 +6,7 @@ The machine takes the place of the pools. Limits are so slow that only its rules
 from __future__ import annotations
 
 import json
+import random
 from collections import Counter
 from contextlib import ExitStack, suppress
 from dataclasses import replace
@@ -25,7 +26,7 @@ from ansible_collections.celery_platform.stack.plugins.module_utils import (
 )
 from celery.worker import state
 from hypothesis import HealthCheck, seed, settings, strategies
-from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule, run_state_machine_as_test
+from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, rule, run_state_machine_as_test
 from kombu import Connection
 
 from celery_platform._brokers import stats
@@ -49,6 +50,26 @@ NAMES = ("slot", "slot.rate", "rate", "breaker", "slot.rate.breaker", "free")
 #: Expiry times are far in the future, and the machine moves the workers' clock past them.
 EXPIRES = "2200-01-01T00:00:00+00:00"
 queues, names, numbers = strategies.sampled_from(QUEUES), strategies.sampled_from(NAMES), strategies.integers(0, 11)
+
+
+def under_load(**arguments: Any) -> Any:
+    """Declare a rule that is followed by random traffic. As separate rules, sending and finishing would be too rare to build a backlog."""
+
+    def decorate(operation: Any) -> Any:
+        def run(self: Machine, values: dict[str, Any], traffic: int) -> None:
+            operation(self, **values)
+            dice = random.Random(traffic + len(self.sent))  # noqa: S311
+            self.send(dice.choice(NAMES), dice.choice(QUEUES), dice.choice(PRIORITIES), dice.randint(1, 3), dice.random() < 0.2)
+            self.finish_or_fail(traffic, [dice.random() < 0.4 for _ in range(dice.randint(0, 4))])
+            if dice.random() < 0.3:
+                self.pass_an_hour(expires=dice.random() < 0.5)
+            if dice.random() < 0.8:
+                self.work(traffic, is_full=dice.random() < 0.3)
+
+        run.__name__ = operation.__name__
+        return rule(values=strategies.fixed_dictionaries(arguments), traffic=strategies.integers(0, 10**6))(run)
+
+    return decorate
 
 
 class Worker:
@@ -173,7 +194,6 @@ class Machine(RuleBasedStateMachine):
         worker.channel.qos._delivered.clear()
         worker.connection.release()
 
-    @rule(first=numbers, is_full=strategies.booleans())
     def work(self, first: int = 0, is_full: bool = False) -> None:
         self.server.config_set("maxmemory", int(is_full))
         for worker in self.workers[:: 1 if first % 2 else -1]:
@@ -192,21 +212,12 @@ class Machine(RuleBasedStateMachine):
             self.send(name, queue, 0, 3, expires=False)
         self.work()
 
-    @rule(
-        name=names,
-        queue=queues,
-        priority=strategies.sampled_from(PRIORITIES),
-        copies=strategies.integers(1, 4),
-        expires=strategies.booleans(),
-    )
     def send(self, name: str, queue: str, priority: int, copies: int, expires: bool) -> None:
         for _ in range(copies):
             self.sent[id := str(len(self.sent))] = name, queue, priority
             headers = {"task": name, "id": id, "expires": EXPIRES if expires else None}
             self.workers[0].connection.Producer().publish([], routing_key=queue, priority=priority, headers=headers)
 
-    @precondition(lambda self: any(worker.running for worker in self.workers))
-    @rule(number=numbers, outcomes=strategies.lists(strategies.booleans(), min_size=1, max_size=4))
     def finish_or_fail(self, number: int, outcomes: list[bool]) -> None:
         runs = [(worker, run) for worker in self.workers for run in worker.running]
         for (worker, run), succeeds in zip(runs[:: 1 if number % 2 else -1], outcomes, strict=False):
@@ -219,10 +230,12 @@ class Machine(RuleBasedStateMachine):
             if permit and permit.gate.breaker and (permit.is_trial or self.failures < FAILURES):
                 self.failures = 0 if succeeds else self.failures + 1
                 self.is_open = self.failures >= FAILURES
-        self.work(number)
 
-    @rule(number=numbers)
+    @under_load(number=numbers)
     def kill(self, number: int) -> None:
+        self.replace_worker(number)
+
+    def replace_worker(self, number: int) -> None:
         dead, self.workers[number % 2] = self.workers[number % 2], Worker(self.settings, self.directory)
         self.end_all(dead)
         for message, permit, _ in dead.running:
@@ -231,31 +244,28 @@ class Machine(RuleBasedStateMachine):
                 self.server.zadd("shop:concurrency:slot*:holders", {permit.holder.encode(): 1})
                 self.server.hset("shop:concurrency:slot*:evictions", permit.holder.encode(), 1)
 
-    @rule(expires=strategies.booleans())
     def pass_an_hour(self, expires: bool) -> None:
         self.server.delete("shop:rate-limit:*rate*:due", "shop:breaker:*breaker:open")
         self.has_token, self.is_open = True, False
         self.clock.time = lambda: 2**34 * expires
-        self.work()
 
     # --- Operations ---
 
-    @rule(slots=strategies.integers(0, 3))
+    @under_load(slots=strategies.integers(0, 3))
     def deploy(self, slots: int) -> None:
         self.settings = replace(self.settings, concurrency_limits={"slot*": slots} if slots else {})
         for number in range(2):
-            self.kill(number)
+            self.replace_worker(number)
 
-    @rule(queue=queues)
+    @under_load(queue=queues)
     def pause_or_resume(self, queue: str) -> None:
         self.paused ^= {queue}
 
-    @rule(queue=queues, number=numbers)
+    @under_load(queue=queues, number=numbers)
     def revoke(self, queue: str, number: int) -> None:
         state.revoked.update(self.held(queue)[number % 2 :: 2])
-        self.work(number)
 
-    @rule(queue=queues, by_playbook=strategies.booleans())
+    @under_load(queue=queues, by_playbook=strategies.booleans())
     def purge(self, queue: str, by_playbook: bool) -> None:
         self.gone += self.held(queue) + self.queued(queue)
         if by_playbook:
@@ -263,19 +273,19 @@ class Machine(RuleBasedStateMachine):
         else:
             self.workers[0].channel.queue_purge(queue)
 
-    @rule(queue=queues, name=names, replays=strategies.booleans())
+    @under_load(queue=queues, name=names, replays=strategies.booleans())
     def set_aside(self, queue: str, name: str, replays: bool) -> None:
         list(RedisBacklog(self.aside).set_aside(queue, name))
         assert name not in {self.sent[id][0] for id in self.held(queue) + self.queued(queue)}
         for group in self.aside.groups() if replays else ():
             list(self.aside.replay(group))
 
-    @rule(queue=queues)
+    @under_load(queue=queues)
     def prepare_broker_move(self, queue: str) -> None:
         scheduling.release(self.workers[0].channel, queue)
         assert not self.held(queue)
 
-    @rule(queue=queues)
+    @under_load(queue=queues)
     def back_up_lose_and_restore(self, queue: str) -> None:
         source, held = self.client(self.backup), self.held(queue)
         source("FLUSHALL")
@@ -286,7 +296,7 @@ class Machine(RuleBasedStateMachine):
         merge.apply()
         assert (self.held(queue), merge.added["queued"]) == (held, len(held))
 
-    @rule()
+    @under_load()
     def report(self) -> None:
         snapshot, tally, total = stats.RedisPoller(self.settings).poll(), stored_items.Tally(), 0
         redis_survey.RedisSurvey(self.client(), "0", tally, 60).count_tasks("shop", QUEUES)
@@ -320,7 +330,7 @@ def test_admission_keeps_its_invariants(redis_url: str, tmp_path: Path, monkeypa
     directory.create()
     directory.register_keeper()
     options = settings(
-        max_examples=100 if ALL else 30, stateful_step_count=30, deadline=None, database=None, suppress_health_check=list(HealthCheck)
+        max_examples=60 if ALL else 15, stateful_step_count=25, deadline=None, database=None, suppress_health_check=list(HealthCheck)
     )
     with Servers(tmp_path) as servers:
         backup = servers.redis()

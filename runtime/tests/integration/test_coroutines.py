@@ -276,8 +276,9 @@ def test_breaker_and_rate_limit_apply_to_the_coroutine(shop):
     with shop.worker("--without-mingle"):
         assert [type(call("fails")) for _ in range(2)] == [ValueError] * 2
         assert call("add", 1, 2) == 3
-        for result in (app.send_task("fails"), app.send_task("add", (1, 2))):
-            wait_for("a deferred task", lambda result=result: result.state == "RETRY", why=shop.log)
+        results = app.send_task("fails"), app.send_task("add", (1, 2))
+        wait_for("both to be held", lambda: all(f"Holding tasks {name} " in shop.log() for name in ("fails", "add")), why=shop.log)
+        assert [result.state for result in results] == ["PENDING"] * 2
 
 
 @slow

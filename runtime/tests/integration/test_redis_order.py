@@ -53,16 +53,26 @@ def take(connection, count, queues=("work",), prepare=lambda channel: None):
     return bodies
 
 
-def test_due_tasks_run_in_due_order_before_any_backlog(redis_url, server):
+def test_due_tasks_run_in_due_order_before_their_backlog(redis_url, server):
     with connect(redis_url) as connection:
         send(connection, "backlog", priority=0)
         schedule(connection, server, "not due", time.time() + 600)
         # More than one batch of the script, sent in another order than they are due.
         for due in reversed(range(150)):
-            schedule(connection, server, due, due, queue=("work", "other")[due % 2], priority=9 - due % 10)
+            schedule(connection, server, due, due, priority=9 - due % 10)
         server.zadd(times_key("work"), {"0without a task": 70.5})
         assert take(connection, 151, ("work", "other")) == [*range(150), "backlog"]
     assert (server.zcard(times_key("work")), server.hlen(tasks_key("work")), server.hlen("unacked")) == (1, 1, 0)
+
+
+@pytest.mark.parametrize("priority", [0, 9])
+def test_due_tasks_take_turns_with_other_queues(redis_url, server, priority):
+    with connect(redis_url) as connection:
+        for number in range(6):
+            schedule(connection, server, "first", number)
+            schedule(connection, server, "second", 100 + number, queue="second")
+            send(connection, "queued", "other", priority=priority)
+        assert sorted(take(connection, 6, ("work", "second", "other"))) == sorted(["first", "second", "queued"] * 2)
 
 
 def test_due_task_stays_scheduled_if_it_cannot_be_recorded(redis_url, server):

@@ -599,6 +599,19 @@ def test_messages_without_a_wake_up_are_found(redis_url: str, monkeypatch: pytes
         assert {wait[-1] for wait in waits if wait} == {consuming.POLL_INTERVAL}
 
 
+def test_task_that_becomes_due_during_a_wait_starts_no_polling(redis_url, server, monkeypatch):
+    monkeypatch.setattr(consuming, "POLL_AT_START", 0)
+    with connect(redis_url) as connection:
+        send(connection, "countdown")
+        server.hset(keys.tasks_key("work"), "0tag", server.rpop("work"))
+        server.delete(keys.wake_key("work"))
+        taker = Taker(connection)
+        wait_for("the wait", lambda: taker.look(0.2) or taker.channel._wait)
+        server.zadd(keys.times_key("work"), {"0tag": 1})
+        assert taker.take(1) == ["countdown"]
+        assert wait_for("the next wait", lambda: taker.look(0.2) or taker.channel._wait)[-1] == consuming.IDLE_WAIT
+
+
 def test_worker_waits_only_until_the_next_scheduled_task(redis_url, server, monkeypatch):
     monkeypatch.setattr(consuming, "IDLE_WAIT", 600)
     monkeypatch.setattr(consuming, "POLL_AT_START", 0)
