@@ -34,6 +34,7 @@ nav:
       - docs/environments.md
       - docs/ci.md
       - docs/on-call.md
+      - docs/limits.md
       - docs/upgrading.md
       - docs/troubleshooting.md
       - Runbooks: [docs/runbooks/*.md]

@@ -15,10 +15,11 @@ from prometheus_client.metrics_core import Metric
 
 from celery_platform import cli
 from celery_platform._brokers.stats import BrokerStats
-from celery_platform._core.constants import SLOT_USAGE_EVENT
+from celery_platform._core.constants import LIMITS_STATE_EVENT, SLOT_USAGE_EVENT
 from celery_platform._core.patches import REGISTRY
 from celery_platform._core.patching import Patch
 from celery_platform._exporter import collector, concurrency, event_metrics, pauses, periodic, set_aside
+from celery_platform._exporter.limits import LimitsCollector
 from celery_platform._observability import periodic_report
 from celery_platform.settings import Settings
 
@@ -134,10 +135,14 @@ def exported_metrics() -> list[Metric]:
     broker = BrokerStats(
         lengths={("default", "0"): 1}, consumers=per_queue, unacknowledged=1, scheduled=per_queue, next_scheduled={"default": 1}
     )
+    broker.held = per_queue
     registry.register(collector.Collector(lambda: broker, events))
     limits = concurrency.ConcurrencyCollector()
     limits.record({"type": SLOT_USAGE_EVENT, "name": "limit", "slots": 1, "active": 1})
     registry.register(limits)
+    suspensions = LimitsCollector(per_queue)
+    suspensions.record({"type": LIMITS_STATE_EVENT, "hostname": "worker", "active": 1})
+    registry.register(suspensions)
     entries = periodic.PeriodicCollector()
     entries.report = periodic_report.Report("file", 1, {"id": periodic_report.Record("entry", "task", "", last_success=1)})
     registry.register(entries)

@@ -16,6 +16,7 @@ from uuid import uuid4
 import pytest
 from amqp import Message
 from amqp.exceptions import AccessRefused, NotAllowed, PreconditionFailed
+from ansible_collections.celery_platform.stack.plugins.module_utils import rabbitmq_survey, stored_items
 from celery import Celery
 from celery.events.event import event_exchange
 from kombu import Connection, Exchange, Queue
@@ -26,6 +27,7 @@ from celery_platform._brokers.pauses.model import Pause
 from celery_platform._brokers.pauses.rabbitmq_store import RabbitPauses
 from celery_platform._brokers.rabbitmq import transport
 from celery_platform._dead_letters.rabbitmq_store import RabbitStore
+from celery_platform._resilience import rabbitmq_lanes
 from celery_platform.settings import Settings
 from helpers import REPOSITORY
 from helpers.brokers import rabbitmq_node
@@ -124,6 +126,8 @@ def declare(rabbitmq_node: tuple[str, Control]) -> Callable[[str, list[str]], No
         with closing(RabbitPauses(app)) as pauses:
             for queue in queues:
                 pauses.add(queue, Pause())
+        with closing(rabbitmq_lanes.RabbitLanes(app, None, {})) as lanes:
+            lanes.refresh(queues)
 
     return declare_in
 
@@ -241,6 +245,39 @@ def test_a_queue_that_is_no_longer_wanted_goes_once_no_task_is_for_it(
     found = definitions(control, "retired")
     assert not [item for items in found.values() for item in items if "old" in item.values()]
     assert define(*fewer)["changes"] == []
+
+
+@only_in_test_all
+def test_held_tasks_are_returned_counted_kept_and_discarded(
+    define: Define, control: Control, rabbitmq_node: tuple[str, Control], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    queues = ["default", "mail.eu"]
+    define(USERS, {"lanes": queues})
+    app, url = Celery("shop", set_as_current=False), rabbitmq_node[0].replace("guest@", "orders@") + "/lanes"
+    settings = Settings(application="shop:app", broker_url=url, broker_password=password("orders"), queues=queues, declare_queues=False)
+    configuration.apply(app, settings)
+    transport.install(app, settings)
+    with app.connection_for_read(heartbeat=0) as connection, closing(rabbitmq_lanes.RabbitLanes(app, None, {})) as lanes:
+        for queue in queues:
+            app.send_task("shop.mail", queue=queue)
+            # RabbitMQ would drop the second return if it saw a dead-letter cycle.
+            for ttl in (0, 0, 3600):
+                monkeypatch.setattr(rabbitmq_lanes, "MIN_TTL", ttl)
+                lanes.hold(wait_for("the task", Queue(queue)(connection.default_channel).get), queue, "shop.mail", 0)
+
+    def rabbit(*arguments: str, **_: object) -> str:
+        return control(*arguments)
+
+    def queued() -> list[tuple[str, str, int]]:
+        rabbitmq_survey.count(rabbit, tally := stored_items.Tally(), "lanes", queues, "celery-platform")
+        return [(row["queue"], row["task"], row["count"]) for row in tally.rows() if row["kind"] == "queued"]
+
+    left = define(USERS, {"lanes": ["default"]})["left"]
+    assert [text.partition(": ")[0] for text in left] == ["queue lanes/held:mail.eu:shop.mail", "queue lanes/mail.eu"]
+    assert queued() == [(queue, "shop.mail", 1) for queue in queues]
+    rabbitmq_survey.discard(rabbit, "lanes", "mail.eu", "queued")
+    assert queued() == [("default", "shop.mail", 1)]
+    control("delete_vhost", "lanes")
 
 
 @only_in_test_all

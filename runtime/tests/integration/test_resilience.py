@@ -258,6 +258,58 @@ def test_tasks_run_while_redis_is_away(shop: Site) -> None:
     assert shop.log().count("while Redis is unavailable") == 1
 
 
+@only_in_test_all
+@pytest.mark.parametrize(
+    ("shop", "settings", "option"),
+    [
+        ("redis", {"redis_transport": "kombu"}, "--pool=prefork"),
+        ("redis", {}, "--autoscale=2,0"),
+        ("redis", {}, "--max-tasks-per-child=1"),
+        ("rabbitmq unrestricted", {"dead_letters": "false"}, "--pool=threads"),
+    ],
+    indirect=["shop"],
+)
+def test_held_countdowns_run_once_in_other_configurations(shop: Site, settings: dict[str, str], option: str) -> None:
+    shop.set(rate_limits='{"limited": "2/s"}', concurrency_limits='{"limited": 1}', **settings)
+    app = shop.producer()
+    with shop.worker(*QUIET, "--concurrency=2", option):
+        for number in range(8):
+            app.send_task("limited", task_id=str(number), countdown=number % 2 or None)
+        wait_for("all tasks", lambda: len(runs(shop)) >= 8, seconds=90, why=shop.log)
+    assert sorted(run["id"] for run in runs(shop)) == list("01234567")
+    assert "Holding tasks limited" in shop.log()
+    assert "Cannot " not in shop.log()
+
+
+@only_in_test_all
+@pytest.mark.parametrize("pool", ["prefork", "gevent"])
+def test_held_tasks_run_after_a_lost_connection(shop: Site, request: pytest.FixtureRequest, redis_url: str, pool: str) -> None:
+    shop.set(rate_limits='{"limited": "2/s"}', concurrency_limits='{"limited": 1}')
+    app = shop.producer()
+    for number in range(20):
+        app.send_task("limited", task_id=str(number), ignore_result=True)
+    with shop.worker(*QUIET, "--concurrency=2", f"--pool={pool}"):
+        wait_for("a released task", lambda: len(runs(shop)) > 1, why=shop.log)
+        if app.conf.broker_url.startswith("amqp"):
+            request.getfixturevalue("rabbitmq_node")[1]("close_all_user_connections", "shop", "test")
+        redis.Redis.from_url(redis_url).client_kill_filter(user="shop")
+        app.send_task("limited", task_id="later", ignore_result=True)
+        wait_for("all tasks", lambda: len({run["id"] for run in runs(shop)}) == 21, seconds=90, why=shop.log)
+
+
+@only_in_test_all
+@pytest.mark.parametrize("shop", ["rabbitmq unrestricted"], indirect=True)
+def test_tasks_are_delayed_if_the_user_may_not_declare_lanes(shop: Site, rabbitmq: tuple[str, Any], rabbitmq_node: tuple[str, Any]) -> None:
+    rabbitmq_node[1]("set_permissions", "--vhost", rabbitmq[0].rpartition("/")[2], "guest", *["^(?!held:)"] * 3)
+    shop.set(rate_limits='{"limited": "10/m"}')
+    app = shop.producer()
+    with shop.worker(*QUIET):
+        for _ in range(2):
+            app.send_task("limited")
+        wait_for("both tasks", lambda: len(runs(shop)) == 2, seconds=90, why=shop.log)
+    assert "needs all permissions on held:" in shop.log()
+
+
 def test_a_redis_that_does_not_answer_is_waited_for_once() -> None:
     with socket.create_server(("127.0.0.1", 0)) as silent:
         client = _deprecated_limits.shared_state_for(Settings(application="x", broker_url=f"redis://127.0.0.1:{silent.getsockname()[1]}/0"))

@@ -1,6 +1,6 @@
 """Marks the tasks of periodic entries with a header, and makes workers report when a marked task succeeds.
 
-The header tells apart two entries with the same task, and stays on the task through retries, deferrals and dead letters.
+The header tells apart two entries with the same task, and stays on the task through retries and dead letters.
 """
 
 from __future__ import annotations

@@ -29,7 +29,7 @@ class TooLarge(OperationalError, PlatformError):
 
 
 class RepublishFailed(Reject, PlatformError):
-    """A task whose retry or deferral could not be published."""
+    """A task whose retry could not be published."""
 
 
 def _causes(error: BaseException | None) -> Iterator[BaseException]:

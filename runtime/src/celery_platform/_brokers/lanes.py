@@ -61,6 +61,7 @@ class Lanes(Protocol):
 
     def close(self) -> None:
         """Close any connection of this object."""
+        return
 
 
 class NoLanes(Lanes):
@@ -72,6 +73,13 @@ class NoLanes(Lanes):
     def key(self, task: str) -> str:
         """See Lanes."""
         return task
+
+    def refresh(self, queues: Sequence[str]) -> None:
+        """See Lanes."""
+
+    def hold(self, message: Any, queue: str, task: str, since: float) -> None:
+        """Raise TypeError."""
+        raise TypeError("This broker cannot hold tasks")
 
     def take(self, lane: Lane) -> None:
         """See Lanes."""

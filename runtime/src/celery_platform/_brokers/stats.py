@@ -68,7 +68,7 @@ class RedisPoller:
         self.visibility_timeout = settings.visibility_timeout
 
     def poll(self) -> BrokerStats:
-        """Poll in one round trip. Scheduled tasks that are due count as waiting with priority 0, because workers take them first."""
+        """Poll the keys. Scheduled tasks that are due count as waiting with priority 0, because workers take them first."""
         now = time.time()
         with self.client.pipeline(transaction=False) as pipe:
             for key in self.lists.values():

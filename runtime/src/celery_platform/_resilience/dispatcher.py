@@ -260,6 +260,7 @@ class Dispatcher:
                     self._wake(0)
                     return
                 if blocks:
+                    self._owes_fetch = bool(self._consumer.hub)
                     self._wake(BREAK)
                     return
         finally:

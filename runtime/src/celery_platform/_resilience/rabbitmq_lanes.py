@@ -15,7 +15,7 @@ from contextlib import contextmanager, suppress
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from amqp.exceptions import ChannelError, RecoverableConnectionError
+from amqp.exceptions import ChannelError, PreconditionFailed, RecoverableConnectionError
 from celery import Celery, bootsteps
 from kombu.transport import pyamqp
 
@@ -121,7 +121,9 @@ class RabbitLanes(Lanes):
                 "x-dead-letter-routing-key": origin.routing_key,
             }
             # The subclass would skip these calls, because the deployment declares all other queues.
-            pyamqp.Channel.queue_declare(channel, name, durable=True, auto_delete=False, arguments=arguments)
+            # An existing lane has other arguments if `declare_queues` has changed.
+            with suppress(PreconditionFailed):
+                pyamqp.Channel.queue_declare(channel, name, durable=True, auto_delete=False, arguments=arguments)
             pyamqp.Channel.queue_bind(channel, name, held.EXCHANGE, name)
             self._index.update(channel)
         if lane not in self._index.lanes:

@@ -90,7 +90,7 @@ def may_wait(exchange: str, headers: Mapping[str, Any]) -> bool:
 
 
 def _is_holdable_retry(headers: Mapping[str, Any]) -> bool:
-    """Return whether a message is a retry or deferral of the running task, whose own message the worker can requeue instead."""
+    """Return whether a message is a retry of the running task, whose own message the worker can requeue instead."""
     task = get_current_worker_task()
     if not (alarm.holds_retries and task and task.acks_late and headers.get("id") == task.request.id):
         return False

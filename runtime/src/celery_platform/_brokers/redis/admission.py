@@ -58,7 +58,7 @@ def _task_share(id: str, size: int) -> float:
     if task is None:
         return HALF
     if id == task.request.id:
-        # A retry, a deferral or a replacement takes the place of the running task's message.
+        # A retry or a replacement takes the place of the running task's message.
         return UNLIMITED
     # By ID, because a refused publish is retried.
     sent = vars(task.request).setdefault("_celery_platform_sent", {})

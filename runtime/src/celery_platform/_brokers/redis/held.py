@@ -83,7 +83,7 @@ class RedisLanes(Lanes):
         channel, priority, payload = self._channel, 0, message._raw
         with suppress(OverflowError):
             priority = channel.priority(channel._get_message_priority(payload, reverse=False))
-        if is_number(payload.get(HELD_AT), 0, since):
+        if is_number(payload.get(HELD_AT), 0, math.ceil(since)):
             since = payload[HELD_AT]
         elif getattr(message, "was_started", False):
             since -= min(since, max(0, summarize(dumps(payload).encode()).age(since) or 0))
