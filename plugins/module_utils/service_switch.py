@@ -13,6 +13,7 @@ from ansible.module_utils.basic import AnsibleModule
 
 from . import overlap_units
 from .application_script import ScriptError, query_release
+from .deployed_revision import Revision
 from .overlap_units import copies_of, original_of
 from .revisions import linked_units, remove_unit, settings_digest, shared_digest, unit_text, units_of
 from .service_errors import ServicesFailed, explain
@@ -79,6 +80,15 @@ class Services:
         except ScriptError:
             return Facts()
         return Facts(True, **answer | {"broker_error": printable(answer["broker_error"])})
+
+    def requeue_held(self) -> str:
+        """Return the tasks that limits hold in RabbitMQ to their queues, if the current runtime cannot read them. Return any problem."""
+        try:
+            if Revision(self._current).settings().get("broker_url", "").startswith("amqp"):
+                query_release(self._module, self._application, "current", "requeue")
+        except (ScriptError, OSError, ValueError) as error:
+            return f"Tasks that a limit holds may be delayed (docs/limits.md), because they could not be requeued: {error}"
+        return ""
 
     def prepare(self, new_revision: bool, ask: bool = True) -> None:
         """Record the running processes and protect their stop timeouts. Call this before `current` changes."""

@@ -595,6 +595,8 @@ class Site:
             history.save()
         # The failed revision would keep its release from being pruned.
         self._remove_revisions()
+        if problem := self.services.requeue_held():
+            message += f"\n{problem}"
         raise UnitError(message) from error
 
     def _warn_untried(self, release: str) -> None:

@@ -54,7 +54,7 @@ class BrokerStats:
     #: The Unix time since which each queue's oldest held task has waited. Redis only.
     held_since: dict[str, float] = field(default_factory=dict)
     #: The length of each lane. RabbitMQ only.
-    lanes: dict[Lane, int] = field(default_factory=dict)
+    lanes: list[tuple[Lane, int]] = field(default_factory=list)
 
 
 class RedisPoller:
@@ -159,12 +159,13 @@ class RabbitMQPoller:
         for lane in self.list_lanes(channel):
             if lane.queue in stats.held:
                 try:
-                    stats.lanes[lane] = held.length(channel, lane)
+                    length = held.length(channel, lane)
                 except self.connection.channel_errors as error:
                     stats.errors[held.name_of(lane)] = str(error)
                     continue
-                stats.held[lane.queue] += stats.lanes[lane]
-                stats.lengths[lane.queue, ""] += stats.lanes[lane]
+                stats.lanes.append((lane, length))
+                stats.held[lane.queue] += length
+                stats.lengths[lane.queue, ""] += length
 
     def _close(self) -> None:
         connection, self.connection = self.connection, None
