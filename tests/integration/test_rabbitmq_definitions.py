@@ -618,7 +618,7 @@ def test_queues_that_an_application_leaves_hold_little_and_not_for_long(control:
 @only_in_test_all
 def test_connections_are_limited(define: Define, channel: Callable[..., Any]) -> None:
     applications = {"limited": ["default"]}
-    limits = {"rabbitmq_user_connections": 2, "rabbitmq_user_channels": 3, "rabbitmq_vhost_queues": 31}
+    limits = {"rabbitmq_user_connections": 2, "rabbitmq_user_channels": 3, "rabbitmq_vhost_queues": 32}
     define(USERS, applications, "-e", json.dumps(limits))
     first = channel("orders", "limited")
     own(first)

@@ -55,6 +55,8 @@ class Host:
             self.tests_run += 1
             fault = self.faults.get(self.letter())
             return fault if isinstance(fault, int) else 0, "", "Error: No reply from celery@default"
+        elif command[-1] == "requeue":
+            return 1, "", f"refused in {self.letter()}"
         elif "workers" in command:
             return 0, json.dumps({"celery-platform": {"broker_error": self.broker_errors.get(self.letter(), "")}}), ""
         elif command[:2] == ["systemctl", "show"]:
@@ -268,6 +270,12 @@ def test_commands_are_not_repeated_after_the_target_failed_to_start(host):
         roll_back(host)
     host.faults.clear()
     assert [roll_back(host), roll_back(host)] == ["b", "a!"]
+
+
+@pytest.mark.parametrize("scheme", ["amqp", "redis"])
+def test_failed_deploy_requeues_held_tasks_with_the_previous_release(host, scheme):
+    host.deploy("a", f"CELERY_PLATFORM_BROKER_URL={scheme}://broker")
+    assert ("could not be requeued: refused in a" in host.fail_to_deploy("b", "start")) == (scheme == "amqp")
 
 
 def test_table_shows_the_history(host):

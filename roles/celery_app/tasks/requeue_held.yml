@@ -8,6 +8,16 @@
     expand_argument_vars: false
   register: __celery_app_held
   changed_when: "__celery_app_held.stdout is search('celery-platform.: [1-9]')"
+  # A rollback must also succeed while the broker is down.
+  failed_when: false
   when:
     - inventory_hostname == site_app_first_host
     - celery_app_broker_url is match('amqp')
+
+- name: Show that held tasks may be delayed
+  ansible.builtin.debug:
+    msg: >-
+      Warning: tasks that a limit holds may be delayed (docs/limits.md), because they could not be requeued:
+      {{ __celery_app_held.stderr_lines | default([]) | last | default('') | truncate(300) | to_json }}.
+      When RabbitMQ is available, repeat the rollback with {{ 'TO=<release>' | celery_platform.stack.commands('rollback') }}.
+  when: __celery_app_held.rc | default(0) != 0

@@ -167,7 +167,10 @@ MOVED: dict[str, dict[str, str]] = {
         "_observability.stacks": "BELOW_TASK=WORKER_FRAMES STACK_ALL=TOTAL_TIMEOUT STACK_FIRST=FIRST_LINE_TIMEOUT "
         "STACK_NEXT=NEXT_LINE_TIMEOUT STACK_SIGNAL Stacks",
     },
-    "lua": {"_brokers.redis.lua": "ASK_CIRCUIT CLAIM COUNT_FAILURE FORGET_FAILURES RELEASE RENEW RESTORE SCHEDULE Script TAKE_TURN"},
+    "lua": {
+        "_brokers.redis.lua": "CLAIM COUNT_FAILURE FORGET_FAILURES RELEASE RENEW RESTORE SCHEDULE Script",
+        "_deprecated_limits": "ASK_CIRCUIT TAKE_TURN",
+    },
     "mailbox": {"_compat.mailbox": "ChangedMailbox change"},
     "masking": {"_core.masking": "Mask SECRET_KEYS SHORTEST_SECRET=MIN_SECRET_LENGTH URL_PASSWORD masker secrets_of without_secrets"},
     "messages": {

@@ -58,7 +58,7 @@ def under_load(**arguments: Any) -> Any:
     def decorate(operation: Any) -> Any:
         def run(self: Machine, values: dict[str, Any], traffic: int) -> None:
             operation(self, **values)
-            dice = random.Random(traffic + len(self.sent))  # noqa: S311
+            dice = random.Random(traffic + len(self.sent))
             self.send(dice.choice(NAMES), dice.choice(QUEUES), dice.choice(PRIORITIES), dice.randint(1, 3), dice.random() < 0.2)
             self.finish_or_fail(traffic, [dice.random() < 0.4 for _ in range(dice.randint(0, 4))])
             if dice.random() < 0.3:
