@@ -266,7 +266,8 @@ def test_held_tasks_are_returned_counted_kept_and_discarded(
                 lanes.hold(wait_for("the task", Queue(queue)(connection.default_channel).get), queue, "shop.mail", 0)
 
     def rabbit(*arguments: str, **_: object) -> str:
-        return control(*arguments)
+        # With a leading option, the fixture runs rabbitmqctl, which returns the printed lines too.
+        return control("--quiet", *arguments)
 
     def queued() -> list[tuple[str, str, int]]:
         rabbitmq_survey.count(rabbit, tally := stored_items.Tally(), "lanes", queues, "celery-platform")
