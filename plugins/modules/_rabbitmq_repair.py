@@ -63,13 +63,13 @@ def reload_certificates(rabbit: Rabbit, files: dict[str, str]) -> None:
 def is_out_of_service(rabbit: Rabbit, members: list[str], all_faulty: bool) -> bool:
     """Return whether a faulty node can be stopped without a quorum check."""
     try:
-        rabbit.cluster()
+        # A node whose database has stopped, as it does on a full disk, still responds but does not list itself.
+        return rabbit.node not in rabbit.cluster()["running_nodes"]
     except RabbitError as error:
         if len(members) == 1 or APPLICATION_STOPPED in str(error):
             return True
         views = rabbit.peer_views(members)
         return all(rabbit.node not in view["running_nodes"] for view in views.values()) if views else all_faulty
-    return False
 
 
 def recover(systemd: Systemd, rabbit: Rabbit, members: list[str], all_faulty: bool) -> str:

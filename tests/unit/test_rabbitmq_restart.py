@@ -111,3 +111,10 @@ def test_faulty_member_is_restarted_only_while_all_others_run():
     assert not rabbitmq_restart.check_quorum(unresponsive_node(NODES), NODES, 1, faulty=True)
     with pytest.raises(rabbitmq_restart.RabbitError, match="was not restarted"):
         rabbitmq_restart.check_quorum(unresponsive_node(NODES[:2]), NODES, 1, faulty=True)
+
+
+@pytest.mark.parametrize(("running", "stopped"), [([], True), (NODES, False)])
+def test_responding_node_is_stopped_only_if_its_database_is_down(running, stopped):
+    module = Mock(run_command=Mock(return_value=(0, json.dumps(json.loads(STATUS) | {"running_nodes": running}), "")))
+
+    assert _rabbitmq_repair.is_out_of_service(rabbitmq_restart.Rabbit(module, NODES[0]), NODES, all_faulty=True) == stopped
