@@ -54,7 +54,7 @@ LONGEST_GAP = 60_000
 #: What the exporter for Celery measures, with the labels that are asked for.
 OF_CELERY = re.compile(r'(?<!["\w])(celery_\w+)(?:{(.*?)})?')
 #: Selects the RabbitMQ queues that hold tasks.
-TASK_QUEUES = '{queue!~"celery_delayed_.*|celeryev.*|paused:.*|.*pidbox"}'
+TASK_QUEUES = '{queue!~"celery_delayed_.*|celeryev.*|paused:.*|held:index|.*pidbox"}'
 
 
 def query(expression: str, name: str = "__auto", letter: str = "A") -> prometheus.Dataquery:
@@ -308,11 +308,22 @@ OVERVIEW = [
     ),
     lines(
         "Concurrency slots",
-        "Slots in use and in total for each entry of concurrency_limits. While all slots are in use, further tasks are deferred.",
+        "Slots in use and in total for each entry of concurrency_limits. While all slots are in use, further tasks are held.",
         {
             "used {{limit}} {{application}}": or_none("max by (application, limit) (celery_concurrency_slots_used)", "limit"),
             "total {{limit}} {{application}}": or_none("max by (application, limit) (celery_concurrency_slots)", "limit"),
         },
+    ),
+    lines(
+        "Held tasks",
+        "Tasks that wait for a rate limit, a circuit breaker or a concurrency limit. They count towards the length of their queue.",
+        {"{{queue}} {{application}}": or_none("max by (application, queue) (celery_queue_held)", "queue")},
+    ),
+    lines(
+        "Suspended limits",
+        "1 while a worker cannot reach Redis, and therefore enforces no rate limit or circuit breaker.",
+        {"{{worker}} {{application}}": or_none("max by (application, worker) (celery_limits_suspended)", "worker")},
+        most=1,
     ),
     table(
         "Paused queues",

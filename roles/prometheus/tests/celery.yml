@@ -469,3 +469,50 @@ tests:
               description: Periodic task nightly was due 40m 0s ago and has not succeeded since.
               runbook_url: https://ops1/prometheus/user/runbooks/CeleryPeriodicTaskOverdue.html
       - {eval_time: 41m, alertname: CeleryPeriodicTaskOverdue, exp_alerts: []}
+
+  - name: held tasks make a queue late, and stalled only beside other tasks or without workers
+    interval: 1m
+    input_series:
+      - {series: 'celery_queue_length{queue="default", priority="0"}', values: "50x60"}
+      - {series: 'celery_queue_held{queue="default"}', values: "50x20 49x9 50x29"}
+      - {series: 'celery_queue_wait_seconds{queue="default"}', values: "0+60x60"}
+      - {series: 'celery_queue_last_success_timestamp_seconds{queue="default"}', values: "0x60"}
+      - {series: 'celery_worker_up{worker="celery@main.app1"}', values: "1x40 0x19"}
+    alert_rule_test:
+      - eval_time: 20m
+        alertname: CeleryQueueLate
+        exp_alerts:
+          - exp_labels: {queue: default, severity: ticket, topic: queue}
+            exp_annotations:
+              summary: Queue default is late
+              description: The oldest task in queue default has waited at least 20m 0s.
+              runbook_url: https://ops1/prometheus/user/runbooks/CeleryQueueLate.html
+      - {eval_time: 20m, alertname: CeleryQueueStalled, exp_alerts: []}
+      - eval_time: 30m
+        alertname: CeleryQueueStalled
+        exp_alerts: &stalled_with_held_tasks
+          - exp_labels: {queue: default, severity: page, topic: queue}
+            exp_annotations:
+              summary: Queue default is stalled
+              description: "No task from queue default has succeeded for ten minutes. Queue length: 50."
+              runbook_url: https://ops1/prometheus/user/runbooks/CeleryQueueStalled.html
+      - {eval_time: 40m, alertname: CeleryQueueStalled, exp_alerts: []}
+      - {eval_time: 50m, alertname: CeleryQueueStalled, exp_alerts: *stalled_with_held_tasks}
+
+  - name: two of three workers suspend their limits
+    interval: 1m
+    input_series:
+      - {series: 'celery_limits_suspended{worker="celery@a"}', values: "0x4 1x4 0x4"}
+      - {series: 'celery_limits_suspended{worker="celery@b"}', values: "0x4 1x4 0x4"}
+      - {series: 'celery_limits_suspended{worker="celery@c"}', values: "0x14"}
+    alert_rule_test:
+      - {eval_time: 5m, alertname: CeleryLimitsSuspended, exp_alerts: []}
+      - eval_time: 7m
+        alertname: CeleryLimitsSuspended
+        exp_alerts:
+          - exp_labels: {severity: ticket}
+            exp_annotations:
+              summary: Rate limits and circuit breakers are suspended
+              description: "Workers cannot reach Redis, so they run tasks without these limits. Affected workers: 2."
+              runbook_url: https://ops1/prometheus/user/runbooks/CeleryLimitsSuspended.html
+      - {eval_time: 11m, alertname: CeleryLimitsSuspended, exp_alerts: []}
