@@ -1,0 +1,192 @@
+"""Measures rate limits, circuit breakers and concurrency limits under a backlog.
+
+Every result is a ratio against a control from the same run. Timed turns alternate with their control, because the machine's load
+changes. docs/performance.md describes each measurement.
+"""
+
+from __future__ import annotations
+
+import argparse
+import json
+import os
+import signal
+import statistics
+import subprocess
+import sys
+import tempfile
+from bisect import bisect_left
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager
+from functools import partial
+from pathlib import Path
+from typing import Any, NamedTuple
+from uuid import uuid4
+
+import checkout  # noqa: F401
+import redis
+from celery import Celery
+
+from helpers.brokers import lasting_redis, running_rabbitmq, virtual_host
+from helpers.limited_site import LimitedSite
+from helpers.sites import Site, free_port, wait_for
+
+#: Tasks per second, and the seconds over which starts are counted.
+RATE, WINDOW = 20, 5
+POOLS = {"prefork": 4, "threads": 20, "gevent": 500, "solo": 1}
+Node = tuple[str, Callable[..., str]]
+
+
+class Deployment(LimitedSite):
+    """An application with its own Redis, and with its own vhost if a RabbitMQ node is given."""
+
+    def __init__(self, stack: ExitStack, node: Node | None) -> None:
+        site, port = Site(Path(stack.enter_context(tempfile.TemporaryDirectory()))), free_port()
+        stack.enter_context(lasting_redis(port, site.folder))
+        self.redis: Any = redis.Redis("127.0.0.1", port)
+        self.redis.config_set("save", "")
+        self.node, self.results = node, f"redis://127.0.0.1:{port}/0"
+        self.broker = stack.enter_context(virtual_host(*node))[0] if node else self.results
+        site.set(broker_url=self.broker, result_backend=self.results)
+        super().__init__(site)
+
+    def fill(self, tasks: int) -> None:
+        """Queue limited tasks. On Redis they are copies of one message, which saves minutes."""
+        id = self.send(tasks if self.node else 1)[0]
+        if not self.node:
+            (key,) = self.redis.keys("shop:default*")
+            text = self.redis.lindex(key, 0).decode()
+            template = text.replace(json.loads(text)["properties"]["delivery_tag"], id)
+            for start in range(1, tasks, 1000):
+                self.redis.lpush(key, *(template.replace(id, str(uuid4())) for _ in range(min(1000, tasks - start))))
+
+    def commands(self) -> int:
+        """Return the number of commands that Redis has run, including those in scripts. INFO is the benchmark's own."""
+        return sum(stats["calls"] for name, stats in self.redis.info("commandstats").items() if name != "cmdstat_info")
+
+    @contextmanager
+    def plain_worker(self) -> Iterator[subprocess.Popen[bytes]]:
+        """Run one process of plain Celery with its default settings, and send further tasks to it."""
+        self.app = Celery(broker=self.broker, set_as_current=False)
+        command = [sys.executable, "-m", "celery", "-A", "shop", "worker", "--concurrency=1", "--loglevel=INFO", "--logfile=worker.log"]
+        environment = os.environ | {"CELERY_BROKER_URL": self.broker, "CELERY_RESULT_BACKEND": self.results}
+        with subprocess.Popen(command, env=environment, cwd=self.site.folder, stdout=subprocess.DEVNULL) as worker:
+            try:
+                self.wait_for(self.send(1))
+                yield worker
+            finally:
+                worker.terminate()
+
+    def duration(self, worker: subprocess.Popen[bytes], tasks: int, task: str, **options: Any) -> float:
+        """Return the seconds from the first start to the last end of a batch, which is queued while the worker is suspended."""
+        self.file("events").write_text("")
+        worker.send_signal(signal.SIGSTOP)
+        try:
+            ids = self.send(tasks, task, **options)
+        finally:
+            worker.send_signal(signal.SIGCONT)
+        self.wait_for(ids)
+        times = [time for *_, time in self.events(ids)]
+        return max(times) - min(times)
+
+
+class Cost(NamedTuple):
+    """Redis commands per task, and the peaks of Redis' connections and of the worker's memory in MiB."""
+
+    commands: float
+    connections: int
+    memory: float
+
+
+def cost(shop: Deployment, backlog: int) -> Cost:
+    """Let a gevent worker hold a backlog, and then run a sample of it. A task costs its share of both phases."""
+    shop.limit(rate=f"{RATE}/s")
+    shop.fill(backlog)
+    last, connections = shop.send(1, "free"), []
+
+    def has_started(tasks: int, ids: list[str] | None = None) -> bool:
+        connections.append(shop.redis.info("clients")["connected_clients"])
+        return len(shop.started(ids)) >= tasks
+
+    queued = shop.commands()
+    with shop.worker("gevent", 100) as worker:
+        wait_for("the held backlog", partial(has_started, 1, last), seconds=900, every=0.5)
+        held, early = shop.commands(), len(shop.started())
+        wait_for("the sample", partial(has_started, early + min(200, backlog // 5)), every=0.5)
+        running = (shop.commands() - held) / (len(shop.started()) - early)
+        peak = Path(f"/proc/{worker.pid}/status").read_text().partition("VmHWM:")[2].split()[0]
+    return Cost((held - queued + running * (backlog - early)) / backlog, max(connections), int(peak) / 1024)
+
+
+def paired(numerator: Callable[[], float], denominator: Callable[[], float], pairs: int) -> str:
+    """Return the median and the range of the ratios of two measurements, which take turns in going first."""
+    ratios = []
+    for pair in range(pairs):
+        values = {side: side() for side in (numerator, denominator)[:: -1 if pair % 2 else 1]}
+        ratios.append(values[numerator] / values[denominator])
+    return f"{statistics.median(ratios):.2f} ({min(ratios):.2f} to {max(ratios):.2f})"
+
+
+def backlog(deploy: Callable[[], Deployment], options: argparse.Namespace) -> Iterator[str]:
+    """Compare the costs of two backlogs, and the throughput of another queue with and without the larger backlog."""
+    full, empty = deploy(), deploy()
+    tasks = options.rabbitmq_backlog if full.node else options.backlog
+    for name, small, large in zip(Cost._fields, cost(deploy(), tasks // 10), cost(full, tasks), strict=True):
+        yield f"{name}, backlog of {tasks} against {tasks // 10}: {large / small:.2f} ({large:.0f} and {small:.0f})"
+    with ExitStack() as stack:
+        turns = []
+        for shop in (empty, full):
+            shop.limit(reset=60)
+            shop.file("down").touch()
+            turns.append(partial(shop.duration, stack.enter_context(shop.worker("prefork")), 400, "free", queue="urgent"))
+        ratio = paired(turns[0], turns[1], options.pairs)
+    yield f"throughput of another queue, {full.counts()[0]} held against none: {ratio}"
+
+
+def serial(deploy: Callable[[], Deployment], options: argparse.Namespace) -> Iterator[str]:
+    """Compare four processes under a concurrency limit of 1 with one process of plain Celery."""
+    limited, plain = deploy(), deploy()
+    limited.limit(slots=1)
+    with limited.worker("prefork", 4) as worker, plain.plain_worker() as control:
+        turn = partial(Deployment.duration, tasks=200, task="api.call", kwargs={"seconds": 0.01})
+        ratio = paired(partial(turn, limited, worker), partial(turn, plain, control), options.pairs)
+    yield f"duration under a limit of 1, against one plain process: {ratio}"
+
+
+def rate(deploy: Callable[[], Deployment], options: argparse.Namespace) -> Iterator[str]:
+    """Count the starts in the busiest window of each pool. A window can have a start at both ends."""
+    allowed = RATE * WINDOW + 1
+    for pool, size in POOLS.items():
+        shop = deploy()
+        shop.limit(rate=f"{RATE}/s")
+        ids = shop.send(600, ignore_result=True)
+        with shop.worker(pool, size):
+            shop.wait_for(ids[: 2 * allowed])
+        starts = shop.start_times()
+        most = max(bisect_left(starts, start + WINDOW) - index for index, start in enumerate(starts))
+        yield f"starts in {WINDOW} s against the rate limit, {pool}: {most / allowed:.2f} ({most} of {allowed})"
+
+
+def main() -> None:
+    """Print each measurement for each broker."""
+    measurements = {function.__name__: function for function in (backlog, serial, rate)}
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--broker", choices=("redis", "rabbitmq"), action="append")
+    parser.add_argument("--only", choices=measurements, action="append")
+    parser.add_argument("--backlog", type=int, default=100_000, help="held tasks on Redis")
+    parser.add_argument("--rabbitmq-backlog", type=int, default=10_000, help="held tasks on RabbitMQ, which confirms each to disk")
+    parser.add_argument("--pairs", type=int, default=7)
+    options = parser.parse_args()
+    for broker in options.broker or ("redis", "rabbitmq"):
+        with ExitStack() as servers:
+            node = None
+            if broker == "rabbitmq":
+                folder, address = Path(servers.enter_context(tempfile.TemporaryDirectory())), f"127.0.0.1:{free_port()}"
+                node = f"amqp://guest@{address}", servers.enter_context(running_rabbitmq(folder, f"listeners.tcp.1 = {address}\n"))
+            for name in options.only or measurements:
+                with ExitStack() as stack:
+                    for line in measurements[name](partial(Deployment, stack, node), options):
+                        print(f"{broker}: {line}", flush=True)
+
+
+if __name__ == "__main__":
+    main()
