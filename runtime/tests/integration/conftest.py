@@ -12,7 +12,9 @@ import redis
 from kombu import pools
 
 from helpers.brokers import answers, rabbitmq, rabbitmq_node
+from helpers.limited_site import LimitedSite
 from helpers.permissions import rabbitmq_log, restricted_rabbitmq, restricted_redis
+from helpers.shop import use_broker
 from helpers.sites import Site, free_port, wait_for
 
 __all__ = ["rabbitmq", "rabbitmq_log", "rabbitmq_node", "restricted_rabbitmq"]
@@ -50,3 +52,11 @@ def site(tmp_path: Path) -> Iterator[Site]:
     folder.mkdir()
     yield Site(folder)
     shutil.rmtree(folder)
+
+
+@pytest.fixture(params=["redis", "rabbitmq"])
+def limited(request: pytest.FixtureRequest, site: Site, redis_url: str) -> LimitedSite:
+    """Return a site for tests of limits, on each broker, with its results in Redis."""
+    use_broker(request, site, redis_url)
+    site.set(result_backend=f"{redis_url}/1")
+    return LimitedSite(site)

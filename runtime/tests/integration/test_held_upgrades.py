@@ -1,0 +1,52 @@
+"""Limited tasks survive an upgrade from 0.3.0, a rolling deploy and a rollback."""
+
+import time
+
+import pytest
+
+from helpers.released_runtime import released_runtime
+from helpers.targets import only_in_test_all
+
+pytestmark = only_in_test_all
+
+
+@pytest.fixture(scope="module")
+def released(tmp_path_factory):
+    return released_runtime(tmp_path_factory.mktemp("released"), "601b4d3")
+
+
+def test_tasks_that_the_released_worker_deferred_run_once(limited, released):
+    limited.limit(rate="2/s", slots=1)
+    with limited.worker(runtime=released):
+        ids = limited.hold(30)
+    assert "Deferred" in limited.site.log()
+    assert len(limited.started(ids)) < len(ids)
+    with limited.worker():
+        limited.wait_for(ids)
+    assert sorted(limited.started(ids)) == sorted(ids)
+
+
+@pytest.mark.parametrize("limit", [{"rate": "5/s"}, {"slots": 1}], ids=["rate", "slots"])
+def test_mixed_workers_share_a_limit(limited, released, limit):
+    limited.limit(**limit)
+    with limited.worker(runtime=released), limited.worker():
+        sent = time.monotonic()
+        ids = limited.send(50, kwargs={"seconds": 0.1})
+        limited.wait_for(ids)
+    assert sorted(limited.started()) == sorted(ids)
+    if "slots" in limit:
+        assert limited.most_at_once(ids) == 1
+    else:
+        # 0.3.0 allows a burst of one second's tasks.
+        assert all(earlier <= 5 + 5 * (start - sent) for earlier, start in enumerate(limited.start_times()))
+
+
+def test_rollback_after_a_crash_strands_no_task(limited, released):
+    limited.limit(rate="1/h")
+    with limited.worker() as worker:
+        ids = limited.hold(15)
+        worker.kill()
+    limited.limit(slots=2)
+    with limited.worker(runtime=released):
+        limited.wait_for(ids)
+    assert sorted(limited.started(ids[1:])) == sorted(ids[1:])
