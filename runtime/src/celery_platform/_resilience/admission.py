@@ -85,6 +85,11 @@ class Admission:
         blocked = self._blocked.get(self._gate_of(lane))
         return blocked.until if blocked and lane not in self._obsolete else -math.inf
 
+    def slots_filled(self, gate: Gate) -> None:
+        """Skip the next attempt, which would fail because this worker's tasks occupy all slots."""
+        refusal, now = self._capacity.no_slot(gate), time.monotonic()
+        self._blocked[gate] = _Blocked(refusal, now, now + refusal.wait)
+
     def task_ended(self) -> None:
         """Try again at once, because a limited task may have freed a slot or closed a circuit."""
         for gate, blocked in self._blocked.items():

@@ -101,6 +101,11 @@ class Capacity:
             with suppress(SlotsUnavailable):
                 self._store.run(REFUND, self._keys(gate), gate.interval(self._settings), holder, int(permit.is_trial))
 
+    def no_slot(self, gate: Gate) -> Refusal:
+        """Return the refusal for a concurrency limit that is reached."""
+        slots = self._settings.concurrency_limits[str(gate.concurrency)]
+        return Refusal(f"the concurrency limit for {gate.concurrency} is {slots}", SLOT_INTERVAL)
+
     def probe(self) -> None:
         """Notice the end of an outage, even if no task asks for capacity."""
         if self._unreachable_since < math.inf:
@@ -157,8 +162,7 @@ class Capacity:
         if verdict == "rate":
             return Refusal(f"the rate limit for {gate.rate} is {settings.rate_limits[str(gate.rate)]}", min(wait, MAX_INTERVAL), True)
         if verdict == "concurrency":
-            slots = settings.concurrency_limits[str(gate.concurrency)]
-            return Refusal(f"the concurrency limit for {gate.concurrency} is {slots}", SLOT_INTERVAL)
+            return self.no_slot(gate)
         permit.is_trial = verdict == "trial"
         if permit.is_trial and permit.holder:
             log_state(str(gate.breaker), HALF_OPEN)

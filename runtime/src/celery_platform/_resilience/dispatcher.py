@@ -151,13 +151,15 @@ class Dispatcher:
         self._owes_fetch = False
 
     def _after_task(self, request: Request) -> None:
-        self._owes_fetch = bool(self._consumer.hub)
+        # Otherwise, the consumer was free to fetch while the task ran.
+        if request not in self._running or len(self._running) >= min(_pool_size(self._consumer), self._consumer.qos.value):
+            self._owes_fetch = bool(self._consumer.hub)
         if not _is_pending(request):
             self._forget(request)
         if self._waiting:
             self._wake(0)
         elif self._ticks:
-            self._wake(max(BREAK, self._next_release() - time.monotonic()))
+            self._wake(max(0, self._next_release() - time.monotonic()))
 
     def _forget(self, request: Request) -> None:
         if permit := self._running.pop(request, None):
@@ -328,10 +330,16 @@ class Dispatcher:
             self._capacity.refund(permit)
         self._waiting.extend(requests)
 
+    def _has_all_slots(self, limit: str) -> bool:
+        used = sum(permit.gate.concurrency == limit for permit in self._running.values() if permit)
+        return used >= self._settings.concurrency_limits[limit]
+
     def _run(self, request: Request, permit: Permit | None) -> None:
         self._running[request] = permit
         if permit:
             request.request_dict[TICKET] = ticket_for(permit)
+            if (limit := permit.gate.concurrency) and self._has_all_slots(limit):
+                self._admission.slots_filled(permit.gate)
             if permit.gate.rate:
                 self._starting.append((request, time.monotonic()))
         try:

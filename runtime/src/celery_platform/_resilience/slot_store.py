@@ -21,6 +21,8 @@ from celery_platform.settings import Settings
 RENEW_SLOTS, RELEASE_SLOTS = Script("renew_slots"), Script("release_slots")
 #: Seconds to wait for a reply, and for the replicas to confirm a slot.
 TIMEOUT, CONFIRM_TIMEOUT = 3, 2
+#: Seconds between two checks whether a server without replicas has gained one.
+REPLICA_CHECK_INTERVAL = 1
 
 
 class Holder(NamedTuple):
@@ -74,6 +76,8 @@ class SlotStore:
         #: Whether the server is also the broker, which `confirm_replicas` describes.
         self.is_broker = settings.uses_redis_broker and _server(settings.redis_store[0]) == _server(settings.broker_url)
         self._confirm_replicas = settings.confirm_replicas if self.is_broker else 0
+        #: Until this time (time.monotonic), the server is assumed to have no replica.
+        self._alone_until = 0.0
 
     def _keys(self, limit: str) -> list[str]:
         return [f"{self._settings.key_prefix}concurrency:{limit}:{name}" for name in ("holders", "evictions", "ids")]
@@ -105,12 +109,17 @@ class SlotStore:
         """Return how many replicas must confirm a slot: `confirm_replicas`, or else one if any is online."""
         if self._confirm_replicas:
             return self._confirm_replicas
+        if time.monotonic() < self._alone_until:
+            return 0
         try:
             info: Any = client.info("replication")
         except redis.ResponseError:
             # Some providers do not allow INFO.
-            return 0
-        return int(any(isinstance(replica, dict) and replica.get("state") == "online" for replica in info.values()))
+            info = {}
+        if any(isinstance(replica, dict) and replica.get("state") == "online" for replica in info.values()):
+            return 1
+        self._alone_until = time.monotonic() + REPLICA_CHECK_INTERVAL
+        return 0
 
     def renew(self, limit: str, holders: Mapping[str, str]) -> None:
         """Renew the leases of slots. Each holder maps to its task's ID, or to '' if the holder contains the ID."""
