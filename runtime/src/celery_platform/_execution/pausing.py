@@ -37,6 +37,8 @@ logger = logging.getLogger("celery_platform.pauses")
 POLL_INTERVAL, MAX_AGE = 2, 3
 #: After a failed poll, the next one waits this many times its duration, so that an unresponsive broker rarely blocks the event loop.
 BACKOFF_FACTOR = 4
+#: Seconds for which a cancelled subscription still accepts messages.
+LATE_DELIVERY_WINDOW = 60
 
 #: The queue of each consumer tag, which RabbitMQ adds to a delivery. kombu forgets a cancelled tag while its tasks are still running.
 queue_by_tag: dict[str, str] = {}
@@ -82,9 +84,13 @@ class SuspendableConsumer(extensions.Wrapper):
 
     def unsubscribe(self, name: str) -> None:
         """Cancel the subscription to a queue, but keep the queue in the list."""
-        queues = dict(self._queues)
+        queues, tag = dict(self._queues), self._active_tags.get(name)
         self.cancel_by_queue(name)
         self._queues: dict[str, Queue] = queues
+        if tag and self.pausing.settings.uses_rabbitmq:
+            # A quorum queue may deliver after it has confirmed the cancellation. py-amqp would requeue the message, which counts as a run.
+            self.channel.callbacks[tag] = self._receive_callback
+            self.pausing.consumer.timer.call_after(LATE_DELIVERY_WINDOW, self.channel.callbacks.pop, (tag, None))
 
     def _basic_consume(self, queue: Queue, *arguments: Any, **options: Any) -> str | None:
         if queue.name in self.suspended:

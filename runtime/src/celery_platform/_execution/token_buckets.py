@@ -29,8 +29,6 @@ if TYPE_CHECKING:
 PLAIN_MULTIPLIER: int = DEFAULTS["worker_prefetch_multiplier"]
 #: Seconds between two checks while tasks wait. Neither a pause nor a finished task notifies the buckets.
 CHECK_INTERVAL = 0.1
-#: Seconds for which a cancelled subscription still accepts messages.
-LATE_DELIVERY_WINDOW = 60
 
 
 def install(app: Celery, settings: Settings) -> None:
@@ -110,13 +108,5 @@ class _Resubscribing(extensions.Wrapper):
         for queue in tasks.queues:
             has_room = reserved_in[queue.name] < slots and waiting_in[queue.name] < PLAIN_MULTIPLIER * slots
             if has_room and tasks._active_tags.get(queue.name, "") in blocked_tags and not queue.auto_delete:
-                self._renew_subscription(queue.name)
-
-    def _renew_subscription(self, queue: str) -> None:
-        tasks = self.task_consumer
-        tag, callbacks = tasks._active_tags[queue], tasks.channel.callbacks
-        tasks.unsubscribe(queue)
-        # A quorum queue may deliver after it has confirmed the cancellation. py-amqp would requeue the message, which counts as a run.
-        callbacks[tag] = tasks._receive_callback
-        self.timer.call_after(LATE_DELIVERY_WINDOW, callbacks.pop, (tag, None))
-        tasks.subscribe()
+                tasks.unsubscribe(queue.name)
+                tasks.subscribe()
