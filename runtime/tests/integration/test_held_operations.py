@@ -1,12 +1,13 @@
 """Every operation treats a task that a limit holds as a waiting task."""
 
 import json
+from contextlib import nullcontext
 
 import pytest
 import redis
 
 from helpers import permissions
-from helpers.sites import wait_for
+from helpers.sites import Site, wait_for
 from helpers.targets import only_in_test_all
 from helpers.watchers import running
 
@@ -32,7 +33,7 @@ def assert_run_in_order(limited, ids):
     assert limited.counts() == (0, 0, 0)
 
 
-def test_commands_and_metrics_count_them_without_a_worker(limited, held, redis_url):
+def test_commands_and_metrics_count_them_without_a_worker(limited, held, redis_url, tmp_path):
     assert "no consumer" in limited.command("queues", status=1)
     rows = json.loads(limited.command("backlog count --queue=default --json"))["tasks"]
     assert [(row["waiting"], row["scheduled"] or 0) for row in rows] == [(10, 0)]
@@ -41,11 +42,15 @@ def test_commands_and_metrics_count_them_without_a_worker(limited, held, redis_u
         assert "0 scheduled tasks" in limited.command("scheduled list")
 
     permissions.add_redis_user(redis.Redis.from_url(redis_url), permissions.MONITORING)
-    limited.limit()
-    limited.site.set(broker_url=url.replace("shop@", f"{permissions.MONITORING}@"), application="celery_platform.monitor:bare")
-    limited.site.secret(broker_password=permissions.PASSWORD)
-    with running(limited.site) as metrics:
-        metrics.wait_for(10, "celery_queue_held", "default")
+    monitor = Site(tmp_path)
+    monitor.set(broker_url=url.replace("shop@", f"{permissions.MONITORING}@"), application="celery_platform.monitor:bare")
+    monitor.set(key_prefix="shop:", declare_queues="false")
+    monitor.secret(broker_password=permissions.PASSWORD)
+    limited.limit(rate="1/h")
+    with running(monitor) as metrics:
+        # On RabbitMQ, the exporter must hear of the held tasks from a worker once.
+        with nullcontext() if url.startswith("redis") else limited.worker():
+            metrics.wait_for(10, "celery_queue_held", "default")
         wait_for("a waiting time", lambda: metrics.scrape().get(("celery_queue_wait_seconds", "default"), 0) > 2, every=1)
         samples = metrics.scrape().items()
     assert [sum(value for key, value in samples if key[0] == name) for name in ("celery_queue_length", "celery_scheduled")] == [10, 0]

@@ -32,7 +32,9 @@ def test_held_tasks_run_in_order_and_waiting_leaves_no_trace(limited):
         limited.file("block-first").unlink()
         held += limited.send(5)
         limited.wait_for(held, "task_postrun")
-    assert limited.started(held) == held
+    # On RabbitMQ, task names take turns.
+    ordered = [id for id in held if limited.app.conf.broker_url.startswith("redis") or "other" not in id]
+    assert limited.started(ordered) == ordered
     for id in held:
         assert [event for event, *_ in limited.events([id])] == ONE_RUN
         assert limited.app.backend.get_result(id) == 0
@@ -114,8 +116,8 @@ def test_expired_and_revoked_tasks_spend_no_tokens(limited):
         time.sleep(3)
         limited.file("block-first").unlink()
         limited.wait_for(last)
+        wait_for("the states", lambda: {limited.app.backend.get_state(id) for id in revoked + expired} == {"REVOKED"}, every=1)
     assert limited.started(revoked + expired) == []
-    assert {limited.app.backend.get_state(id) for id in revoked} == {"REVOKED"}
     assert limited.counts()[:2] == (0, 0)
 
 

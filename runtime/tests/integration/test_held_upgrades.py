@@ -4,6 +4,7 @@ import time
 
 import pytest
 
+from helpers import REPOSITORY
 from helpers.released_runtime import released_runtime
 from helpers.targets import only_in_test_all
 
@@ -47,6 +48,10 @@ def test_rollback_after_a_crash_strands_no_task(limited, released):
         ids = limited.hold(15)
         worker.kill()
     limited.limit(slots=2)
-    with limited.worker(runtime=released):
+    limited.site.environment["PYTHONPATH"] = f"{released}:{limited.site.folder}"
+    with limited.worker():
+        if limited.app.conf.broker_url.startswith("amqp"):
+            # As roles/celery_app/tasks/requeue_held.yml does.
+            limited.site.run("python", "-c", (REPOSITORY / "plugins/module_utils/release_probe.py").read_text(), "requeue")
         limited.wait_for(ids)
     assert sorted(limited.started(ids[1:])) == sorted(ids[1:])
