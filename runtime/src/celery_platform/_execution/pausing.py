@@ -37,8 +37,6 @@ logger = logging.getLogger("celery_platform.pauses")
 POLL_INTERVAL, MAX_AGE = 2, 3
 #: After a failed poll, the next one waits this many times its duration, so that an unresponsive broker rarely blocks the event loop.
 BACKOFF_FACTOR = 4
-#: Seconds for which a cancelled subscription still accepts messages.
-LATE_DELIVERY_WINDOW = 60
 
 #: The queue of each consumer tag, which RabbitMQ adds to a delivery. kombu forgets a cancelled tag while its tasks are still running.
 queue_by_tag: dict[str, str] = {}
@@ -72,6 +70,8 @@ class SuspendableConsumer(extensions.Wrapper):
 
     suspended: frozenset[str] = frozenset()
     pausing: Pausing
+    #: The prefetch limit with which each queue was subscribed to. A quorum queue ignores later changes.
+    prefetch_limits: dict[str, int]
 
     def consume(self, *arguments: Any, **options: Any) -> None:
         """Subscribe to the queues that are not paused. Celery calls this after it connects, and for `add_consumer`."""
@@ -84,17 +84,16 @@ class SuspendableConsumer(extensions.Wrapper):
 
     def unsubscribe(self, name: str) -> None:
         """Cancel the subscription to a queue, but keep the queue in the list."""
-        queues, tag = dict(self._queues), self._active_tags.get(name)
+        queues = dict(self._queues)
         self.cancel_by_queue(name)
         self._queues: dict[str, Queue] = queues
-        if tag and self.pausing.settings.uses_rabbitmq:
-            # A quorum queue may deliver after it has confirmed the cancellation. py-amqp would requeue the message, which counts as a run.
-            self.channel.callbacks[tag] = self._receive_callback
-            self.pausing.consumer.timer.call_after(LATE_DELIVERY_WINDOW, self.channel.callbacks.pop, (tag, None))
 
     def _basic_consume(self, queue: Queue, *arguments: Any, **options: Any) -> str | None:
         if queue.name in self.suspended:
             return None
+        if queue.name not in self._active_tags:
+            consumer = self.pausing.consumer
+            self.prefetch_limits[queue.name] = consumer.qos.prev or consumer.initial_prefetch_count
         tag: str = super()._basic_consume(queue, *arguments, **options)
         queue_by_tag[tag] = queue.name
         return tag
@@ -134,7 +133,7 @@ class Pausing(bootsteps.StartStopStep):
         self.known = {}
         tasks = consumer.task_consumer
         tasks.__class__ = extensions.subclass(type(tasks), [SuspendableConsumer])
-        tasks.pausing = self
+        tasks.pausing, tasks.prefetch_limits = self, {}
         # Without an event loop, timers run in another thread, which must not use the connection.
         self.timer = consumer.timer.call_repeatedly(POLL_INTERVAL, self._poll if consumer.hub else partial(consumer.call_soon, self._poll))
 

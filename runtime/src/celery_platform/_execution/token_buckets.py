@@ -103,10 +103,16 @@ class _Resubscribing(extensions.Wrapper):
     def _prefetch_past(self, waiting: list[Message], slots: int) -> None:
         tasks = self.task_consumer
         reserved = [request.message for request in tuple(state.reserved_requests)]
-        blocked_tags = {message.delivery_info.get("consumer_tag") for message in waiting}
+        blocked, unacknowledged = _count_by_tag(waiting), _count_by_tag(waiting + reserved)
         waiting_in, reserved_in = Counter(map(queue_of, waiting)), Counter(map(queue_of, reserved))
         for queue in tasks.queues:
+            tag = tasks._active_tags.get(queue.name, "")
             has_room = reserved_in[queue.name] < slots and waiting_in[queue.name] < PLAIN_MULTIPLIER * slots
-            if has_room and tasks._active_tags.get(queue.name, "") in blocked_tags and not queue.auto_delete:
+            # Only a full subscription has no delivery in transit. A cancellation would requeue that message, which counts as a run.
+            if has_room and blocked[tag] and unacknowledged[tag] >= tasks.prefetch_limits[queue.name] and not queue.auto_delete:
                 tasks.unsubscribe(queue.name)
                 tasks.subscribe()
+
+
+def _count_by_tag(messages: list[Any]) -> Counter[str]:
+    return Counter(message.delivery_info.get("consumer_tag") for message in messages if not message.acknowledged)
