@@ -67,4 +67,5 @@ def test_no_task_names_a_make_target_without_the_filter():
         if re.search(rf"\bmake ({'|'.join(commands.TARGETS)})\b", text):
             found.append(str(file.relative_to(REPOSITORY)))
 
-    assert set(found) == checkout_only
+    # init.yml describes the Makefile that it creates.
+    assert set(found) == checkout_only | {"playbooks/init.yml"}
