@@ -9,8 +9,8 @@ import pytest
 from ansible.plugins.loader import init_plugin_loader
 from celery import _state
 
-from helpers import REPOSITORY
-from helpers.targets import default_selection
+from support import REPOSITORY
+from support.targets import default_selection
 
 # Lets tests import plugins as Ansible does, from ansible_collections.celery_platform.stack.
 init_plugin_loader([str(REPOSITORY / "collections")])

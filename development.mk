@@ -29,7 +29,7 @@ check-python: $(VENV)/test
 	$(BIN)/ruff check . && $(BIN)/ruff format --check .
 	$(BIN)/mypy
 	$(BIN)/lint-imports --no-cache
-	MYPYPATH=bench:bench/comparison/apps:molecule $(BIN)/mypy bench/against_release.py bench/peers.py bench/limits.py bench/comparison
+	MYPYPATH=bench:bench/comparison/apps:tests $(BIN)/mypy bench/against_release.py bench/peers.py bench/limits.py bench/comparison
 	cd runtime && ../$(BIN)/mypy && PYTHONPATH=src ../$(BIN)/lint-imports --no-cache
 
 lint: check-python ## Run linters and type checks

@@ -9,4 +9,4 @@ REPOSITORY = Path(__file__).resolve().parents[1]
 #: What has the package `celery_platform`.
 SOURCE = REPOSITORY / "runtime/src"
 
-sys.path[:0] = [str(SOURCE), str(REPOSITORY / "molecule")]
+sys.path[:0] = [str(SOURCE), str(REPOSITORY / "tests")]

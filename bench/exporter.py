@@ -22,7 +22,7 @@ import redis
 from celery import Celery
 from checkout import SOURCE
 
-from helpers.sites import free_port, wait_for
+from support.sites import free_port, wait_for
 
 #: Seconds that a task waits.
 WAIT = 10

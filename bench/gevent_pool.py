@@ -20,8 +20,8 @@ from pathlib import Path
 
 from checkout import SOURCE
 
-from helpers.brokers import lasting_redis, running_rabbitmq
-from helpers.sites import free_port, wait_for
+from support.brokers import lasting_redis, running_rabbitmq
+from support.sites import free_port, wait_for
 
 SHOP = """
 import time

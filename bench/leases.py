@@ -20,8 +20,8 @@ import kombu
 
 from celery_platform._brokers.redis import transport
 from celery_platform.settings import Settings
-from helpers.sentinels import Servers
-from helpers.sites import Site, wait_for
+from support.sentinels import Servers
+from support.sites import Site, wait_for
 
 SHOP = """
 import os, time

@@ -26,9 +26,9 @@ import checkout  # noqa: F401
 import redis
 from celery import Celery
 
-from helpers.brokers import lasting_redis, running_rabbitmq, virtual_host
-from helpers.limited_site import LimitedSite
-from helpers.sites import Site, free_port, wait_for
+from support.brokers import lasting_redis, running_rabbitmq, virtual_host
+from support.limited_site import LimitedSite
+from support.sites import Site, free_port, wait_for
 
 #: Tasks per second, and the seconds over which starts are counted.
 RATE, WINDOW = 20, 5

@@ -20,8 +20,8 @@ from rich.console import Console
 from rich.table import Table
 
 from celery_platform._brokers.redis import transport as redis_transport
-from helpers.sentinels import Servers
-from helpers.sites import Site, wait_for
+from support.sentinels import Servers
+from support.sites import Site, wait_for
 
 SHOP = """
 import os, time

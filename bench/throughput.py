@@ -25,7 +25,7 @@ from pathlib import Path
 import redis
 from checkout import SOURCE
 
-from helpers.sites import free_port, wait_for
+from support.sites import free_port, wait_for
 
 SHOP = """
 from celery import Celery

@@ -11,7 +11,7 @@ import pytest
 import testinfra.host
 from celery import Celery
 
-from helpers.nodes import Node
+from support.nodes import Node
 
 # testinfra runs Ansible, whether or not the virtual environment is active.
 os.environ["PATH"] = f"{Path(sys.executable).parent}:{os.environ['PATH']}"

@@ -15,10 +15,10 @@ from typing import Any, NamedTuple
 import amqp
 import redis
 
-from helpers.brokers import running_rabbitmq, virtual_host
-from helpers.sentinels import PASSWORD, Servers
-from helpers.sites import free_port
-from helpers.waiting import wait_for
+from support.brokers import running_rabbitmq, virtual_host
+from support.sentinels import PASSWORD, Servers
+from support.sites import free_port
+from support.waiting import wait_for
 
 from .contenders import Contender, Library
 

@@ -12,7 +12,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from helpers.waiting import wait_for
+from support.waiting import wait_for
 
 from . import processes
 from .brokers import RabbitMQ, Redis

@@ -6,8 +6,8 @@
   tasks:
     - name: Install the collection and run its site playbook
       ansible.builtin.command:
-        argv: ["{{ ansible_playbook_python }}", -m, helpers.collection, "{{ playbook_dir }}/inventory"]
-        chdir: "{{ playbook_dir | dirname }}"
+        argv: ["{{ ansible_playbook_python }}", -m, support.collection, "{{ playbook_dir }}/inventory"]
+        chdir: "{{ playbook_dir | dirname | dirname }}/tests"
       vars:
         ansible_become: false
         ansible_python_interpreter: "{{ ansible_playbook_python }}"

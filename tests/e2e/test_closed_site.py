@@ -15,7 +15,7 @@ from pathlib import Path
 
 import pytest
 
-from helpers import REPOSITORY
+from support import REPOSITORY
 
 #: As a host that was installed from a disc: it has neither lists nor files of packages, and no way out of its network.
 CUT_OFF = """

@@ -11,8 +11,8 @@ from pathlib import Path
 import pytest
 import yaml
 
-from helpers import REPOSITORY
-from helpers.collection import Project
+from support import REPOSITORY
+from support.collection import Project
 
 PREFIX = "celery_platform.stack."
 #: The team's own roles, which each play also runs.

@@ -13,8 +13,8 @@ from pathlib import Path
 import pytest
 import yaml
 
-from helpers import REPOSITORY
-from helpers.waiting import wait_for
+from support import REPOSITORY
+from support.waiting import wait_for
 
 INVENTORY = REPOSITORY / "inventories/compose"
 SHOP = """

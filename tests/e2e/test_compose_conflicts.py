@@ -8,7 +8,7 @@ import uuid
 
 import pytest
 
-from helpers import REPOSITORY
+from support import REPOSITORY
 
 LABEL = "--label=com.docker.compose.project"
 

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from helpers.controller import Controller
+from support.controller import Controller
 
 #: Debian's package, configured as its users do. The default listener on port 5672 is implicit.
 INSTALL = r"""set -e

@@ -7,7 +7,7 @@ import re
 import subprocess
 from pathlib import Path
 
-from helpers import REPOSITORY
+from support import REPOSITORY
 
 PART = re.compile(r"^(\S.*?\S) +(?:\d+ min )?\d+ s(?:   \d+ changed)?$", re.MULTILINE)
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from helpers.controller import Controller
+from support.controller import Controller
 
 #: What docs/application.md says under "From one host to several".
 SECRETS = ("pki_ca_passphrase", "redis_replication_password", "redis_sentinel_password")

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from helpers import REPOSITORY
+from support import REPOSITORY
 
 
 @pytest.fixture

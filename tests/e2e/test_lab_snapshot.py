@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from pathlib import Path
 
-from helpers.controller import Controller
+from support.controller import Controller
 
 
 def test_a_broken_lab_is_restored_with_the_tasks_that_waited(tmp_path: Path) -> None:

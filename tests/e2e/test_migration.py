@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from helpers.migration_site import BILLING, DROP_IN, MIGRATE, PASSWORD, STOPPING, UNITS, WORKERS, Migration
-from helpers.waiting import wait_for
+from support.migration_site import BILLING, DROP_IN, MIGRATE, PASSWORD, STOPPING, UNITS, WORKERS, Migration
+from support.waiting import wait_for
 
 
 @pytest.fixture(params=WORKERS)

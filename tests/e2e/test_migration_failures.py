@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 import yaml
 
-from helpers.migration_site import CELERY, OLD, OPTIONS, PASSWORD, STOPPING, UNIT, Migration
-from helpers.waiting import wait_for
+from support.migration_site import CELERY, OLD, OPTIONS, PASSWORD, STOPPING, UNIT, Migration
+from support.waiting import wait_for
 
 REAL_RUN = "migrate SURE=yes"
 NODES = "w1 w2 --pidfile=/srv/shop/%%n.pid --logfile=/srv/shop/%%n.log"

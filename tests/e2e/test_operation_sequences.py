@@ -9,8 +9,8 @@ import os
 
 import pytest
 
-from helpers.operated_site import OperatedSite
-from helpers.operations_model import Model
+from support.operated_site import OperatedSite
+from support.operations_model import Model
 
 SEEDS = [int(seed) for seed in os.environ.get("SEQUENCE_SEEDS", "1,2").split(",")]
 STEPS = int(os.environ.get("SEQUENCE_STEPS", "25"))

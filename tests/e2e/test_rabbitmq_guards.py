@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from helpers.operated_site import HOST, WITHOUT_BATCH, OperatedSite
+from support.operated_site import HOST, WITHOUT_BATCH, OperatedSite
 
 
 @pytest.fixture

@@ -7,7 +7,7 @@ import shutil
 import subprocess
 from pathlib import Path
 
-from helpers.controller import Controller
+from support.controller import Controller
 
 
 def test_a_lost_site_is_restored_from_the_repository_and_a_backup(tmp_path: Path) -> None:

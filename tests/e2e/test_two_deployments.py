@@ -9,8 +9,8 @@ import subprocess
 import pytest
 import yaml
 
-from helpers.controller import SEND, TASKS
-from helpers.released_site import TIMEOUT, ReleasedSite, run
+from support.controller import SEND, TASKS
+from support.released_site import TIMEOUT, ReleasedSite, run
 
 NAMES = ("production", "staging")
 STATE = """

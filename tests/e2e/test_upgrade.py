@@ -10,9 +10,9 @@ from dataclasses import dataclass, field
 
 import pytest
 
-from helpers.released_site import ReleasedSite
-from helpers.targets import only_in_test_all
-from helpers.waiting import wait_for
+from support.released_site import ReleasedSite
+from support.targets import only_in_test_all
+from support.waiting import wait_for
 
 #: Seconds from now at which countdowns are due. However long the upgrade takes, some are due during it and one soon after it.
 #: The last is due before version 0.1.0's visibility timeout of one hour, which would redeliver an abandoned task by itself.

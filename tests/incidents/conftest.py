@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from helpers.incidents.lab import Lab
+from support.incidents.lab import Lab
 
 COLUMNS = ["Incident", "Broker", "Runbook", "Seconds to recovery", "Tasks", "Lost", "Duplicated"]
 

@@ -14,9 +14,9 @@ from pathlib import Path
 import pytest
 import yaml
 
-from helpers.preflight import ONE_HOST, of_roles, site
-from helpers.sites import free_port, wait_for
-from helpers.targets import only_in_test_all
+from support.preflight import ONE_HOST, of_roles, site
+from support.sites import free_port, wait_for
+from support.targets import only_in_test_all
 
 ALERTS = ["CeleryPeriodicTaskOverdue", "CeleryQueueLate", "CeleryQueuePausedTooLong", "CeleryTasksSetAsideTooLong", "HostClockSkew"]
 

@@ -17,7 +17,7 @@ import pytest
 import yaml
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.filters import escape
 
-from helpers import REPOSITORY
+from support import REPOSITORY
 
 ROLE = REPOSITORY / "roles" / "prometheus"
 RUNBOOKS = REPOSITORY / "docs" / "runbooks"

@@ -10,8 +10,8 @@ from typing import Any
 import pytest
 import yaml
 
-from helpers.preflight import MAIN, ONE_HOST, VAULT, Site, site
-from helpers.targets import only_in_test_all
+from support.preflight import MAIN, ONE_HOST, VAULT, Site, site
+from support.targets import only_in_test_all
 
 RULES = "prometheus/templates/rules/celery.yml.j2"
 WAIT, OVERDUE = "celery_queue_wait_seconds", "celery_periodic_task_overdue_seconds"

@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from helpers import REPOSITORY
-from helpers.targets import only_in_test_all
+from support import REPOSITORY
+from support.targets import only_in_test_all
 
 
 def test_version_plugin_is_imported_first():

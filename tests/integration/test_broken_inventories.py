@@ -13,9 +13,9 @@ import pytest
 from ansible.errors import AnsibleError
 from ansible_collections.celery_platform.stack.plugins.action import check_settings
 
-from helpers import REPOSITORY
-from helpers.preflight import SECRET, Site, site
-from helpers.targets import only_in_test_all
+from support import REPOSITORY
+from support.preflight import SECRET, Site, site
+from support.targets import only_in_test_all
 
 #: Changes daily. The test ids show it; set SEED to repeat a sample.
 SEED = os.environ.get("SEED") or date.today().isoformat()

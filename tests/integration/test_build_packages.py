@@ -9,7 +9,7 @@ from ansible_collections.celery_platform.stack.plugins.module_utils.builds.build
 from ansible_collections.celery_platform.stack.plugins.module_utils.builds.build_packages import install, installed_packages
 from ansible_collections.celery_platform.stack.plugins.modules import gather_packages
 
-from helpers.targets import only_in_test_all
+from support.targets import only_in_test_all
 
 pytestmark = [only_in_test_all, pytest.mark.skipif(os.geteuid() != 0 or not shutil.which("apt-get"), reason="needs root and apt")]
 

@@ -19,10 +19,10 @@ from ansible_collections.celery_platform.stack.plugins.module_utils.builds impor
 from ansible_collections.celery_platform.stack.plugins.module_utils.releases import failed_builds
 from ansible_collections.celery_platform.stack.plugins.modules import celery_build
 
-from helpers import REPOSITORY
-from helpers.build_site import BACKEND, UV, Site, borrow_pip, offline_site, project, write
-from helpers.private_server import commit, serve
-from helpers.targets import only_in_test_all
+from support import REPOSITORY
+from support.build_site import BACKEND, UV, Site, borrow_pip, offline_site, project, write
+from support.private_server import commit, serve
+from support.targets import only_in_test_all
 
 
 @pytest.fixture

@@ -24,8 +24,8 @@ from ansible_collections.celery_platform.stack.plugins.modules import celery_rel
 from packaging.requirements import Requirement
 
 from celery_platform._brokers.redis import transport
-from helpers import REPOSITORY, private_server
-from helpers.targets import only_in_test_all
+from support import REPOSITORY, private_server
+from support.targets import only_in_test_all
 
 REQUIREMENTS = "celery==5.7.0\nredis==8.1.0\n"
 

@@ -14,7 +14,7 @@ from ansible_collections.celery_platform.stack.plugins.module_utils.host import 
 from ansible_collections.celery_platform.stack.plugins.module_utils.releases import application_removal, revisions
 from ansible_collections.celery_platform.stack.plugins.modules import celery_revision
 
-from helpers import preflight
+from support import preflight
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="only root can give files away")
 

@@ -15,7 +15,7 @@ import pytest
 from ansible_collections.celery_platform.stack.plugins.modules.certificate_check import check, describe, shows
 from cryptography.x509.oid import ExtendedKeyUsageOID
 
-from helpers.authority import Authority, Issued
+from support.authority import Authority, Issued
 
 NAMES = ["data1", "localhost", "192.0.2.1"]
 AUTHORITY = Authority()

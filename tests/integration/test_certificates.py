@@ -13,7 +13,7 @@ from ansible_collections.celery_platform.stack.plugins.plugin_utils.filters.cert
     certificates_are_due,
 )
 
-from helpers import preflight
+from support import preflight
 
 PROFILE = {
     "subject_ordered": [["commonName", "app1"]],

@@ -11,8 +11,8 @@ from pathlib import Path
 import pytest
 from ansible_collections.celery_platform.stack.plugins.action import check_inventory
 
-from helpers import REPOSITORY
-from helpers.targets import only_in_test_all
+from support import REPOSITORY
+from support.targets import only_in_test_all
 
 BIN = Path(sys.executable).parent
 

@@ -17,9 +17,9 @@ import pytest
 import yaml
 from ansible_collections.celery_platform.stack.plugins.action import check_settings
 
-from helpers import REPOSITORY
-from helpers.preflight import Site, site
-from helpers.targets import only_in_test_all
+from support import REPOSITORY
+from support.preflight import Site, site
+from support.targets import only_in_test_all
 
 GOOD_SECRET = "nX7cY2pK9mQ4wL8vD3fG6hJ1"
 

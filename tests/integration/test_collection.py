@@ -15,9 +15,9 @@ import pytest
 import yaml
 
 import celery_platform
-from helpers import REPOSITORY
-from helpers.collection import Project
-from helpers.targets import only_in_test_all
+from support import REPOSITORY
+from support.collection import Project
+from support.targets import only_in_test_all
 
 #: Files that an operator may keep in a checkout.
 PRIVATE = [

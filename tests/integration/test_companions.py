@@ -12,7 +12,7 @@ from ansible_collections.celery_platform.stack.plugins.module_utils.host.systemd
 from ansible_collections.celery_platform.stack.plugins.module_utils.releases import revisions, timers
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.filters.companions import companion_units
 
-from helpers import preflight
+from support import preflight
 
 COMPANIONS = [
     {"name": "web", "command": "gunicorn shop.wsgi --name '50% $off' ''"},

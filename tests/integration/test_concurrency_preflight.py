@@ -5,8 +5,8 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Any
 
-from helpers.preflight import ONE_HOST, SECRET, site
-from helpers.targets import only_in_test_all
+from support.preflight import ONE_HOST, SECRET, site
+from support.targets import only_in_test_all
 
 pytestmark = only_in_test_all
 

@@ -20,9 +20,9 @@ from typing import Any
 import pytest
 import yaml
 
-from helpers import REPOSITORY
-from helpers.modules import module_command
-from helpers.waiting import wait_for
+from support import REPOSITORY
+from support.modules import module_command
+from support.waiting import wait_for
 
 #: Who runs the tests, so that they need not be root.
 ME = {"owner": pwd.getpwuid(os.getuid()).pw_name, "group": grp.getgrgid(os.getgid()).gr_name}

@@ -7,7 +7,7 @@ import sys
 
 from ansible.parsing.vault import VaultLib, VaultSecret
 
-from helpers import REPOSITORY
+from support import REPOSITORY
 
 SETTINGS = """
 redis_requirepass: "{{ vault_redis }}"

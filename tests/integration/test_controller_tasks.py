@@ -12,9 +12,9 @@ from typing import Any
 import pytest
 import yaml
 
-from helpers import REPOSITORY
-from helpers.private_server import commit, serve
-from helpers.targets import only_in_test_all
+from support import REPOSITORY
+from support.private_server import commit, serve
+from support.targets import only_in_test_all
 
 BIN = Path(sys.executable).parent
 FILES = sorted(path for folder in ("playbooks", "roles", "molecule") for path in (REPOSITORY / folder).rglob("*.yml"))

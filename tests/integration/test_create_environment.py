@@ -14,8 +14,8 @@ import pytest
 import yaml
 from ansible_collections.celery_platform.stack.plugins.action import create_environment
 
-from helpers import REPOSITORY
-from helpers.targets import only_in_test_all
+from support import REPOSITORY
+from support.targets import only_in_test_all
 
 BIN = Path(sys.executable).parent
 

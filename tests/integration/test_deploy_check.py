@@ -11,8 +11,8 @@ import yaml
 from ansible_collections.celery_platform.stack.plugins.module_utils.host.systemd_units import UnitError
 from ansible_collections.celery_platform.stack.plugins.modules import celery_revision
 
-from helpers import REPOSITORY
-from helpers.preflight import ONE_HOST, site
+from support import REPOSITORY
+from support.preflight import ONE_HOST, site
 
 REDIS, RABBITMQ = "rediss://cache.example.net/0", "amqps://shop@mq.example.net/shop"
 WORKERS = [{"name": "mail", "queues": ["default"]}, {"name": "batch", "queues": ["default"], "time_limit": "3600"}]

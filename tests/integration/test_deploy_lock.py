@@ -15,8 +15,8 @@ import pytest
 import yaml
 from ansible_collections.celery_platform.stack.plugins.module_utils.host.audit_log import Store
 
-from helpers import REPOSITORY
-from helpers.waiting import wait_for
+from support import REPOSITORY
+from support.waiting import wait_for
 
 pytestmark = pytest.mark.slow
 

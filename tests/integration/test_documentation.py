@@ -10,9 +10,9 @@ from pathlib import Path
 
 import yaml
 
-from helpers import REPOSITORY
-from helpers.preflight import MAIN, PROBE, SECRET, Site
-from helpers.targets import only_in_test_all
+from support import REPOSITORY
+from support.preflight import MAIN, PROBE, SECRET, Site
+from support.targets import only_in_test_all
 
 LINK = re.compile(r"\]\((?!https?:|mailto:)([^)#\s]*)(?:#([^)\s]+))?\)")
 HEADING = re.compile(r"^#+ (.+)$", re.MULTILINE)

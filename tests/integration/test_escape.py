@@ -35,10 +35,10 @@ from ansible_collections.celery_platform.stack.plugins.plugin_utils.filters impo
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.model.deployment import SECTIONS
 from jinja2 import nodes
 
-from helpers import REPOSITORY
-from helpers.preflight import of_roles, site
-from helpers.sites import free_port
-from helpers.waiting import wait_for
+from support import REPOSITORY
+from support.preflight import of_roles, site
+from support.sites import free_port
+from support.waiting import wait_for
 
 #: What Ansible or the inventory says of a lonely host.
 HOST: dict[str, Any] = {

@@ -6,7 +6,7 @@ import os
 import subprocess
 import sys
 
-from helpers import REPOSITORY
+from support import REPOSITORY
 
 #: Runs Ansible as its command does, until the first playbook is read.
 SCRIPT = """

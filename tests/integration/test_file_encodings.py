@@ -24,7 +24,7 @@ from ansible.vars.manager import VariableManager
 from ansible_collections.celery_platform.stack.plugins.action import generate_secrets
 from ansible_collections.celery_platform.stack.plugins.plugin_utils import scope
 
-from helpers import REPOSITORY
+from support import REPOSITORY
 
 PLUGINS = ["host_list", "script", "auto", "yaml", "celery_platform.stack.ini_with_bom", "ini", "toml"]
 STYLES = {"crlf": ("\r\n", "utf-8"), "bom": ("\n", "utf-8-sig"), "both": ("\r\n", "utf-8-sig")}

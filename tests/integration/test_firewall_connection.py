@@ -5,8 +5,8 @@ import sys
 
 import pytest
 
-from helpers import REPOSITORY, preflight
-from helpers.collection import Project
+from support import REPOSITORY, preflight
+from support.collection import Project
 
 
 def test_connection_is_known_after_facts_were_gathered_with_sudo(tmp_path):

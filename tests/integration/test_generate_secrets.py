@@ -13,9 +13,9 @@ import yaml
 from ansible_collections.celery_platform.stack.plugins.action import generate_secrets
 
 from celery_platform.settings import Settings
-from helpers import REPOSITORY
-from helpers.targets import only_in_test_all
-from helpers.terminal import typed
+from support import REPOSITORY
+from support.targets import only_in_test_all
+from support.terminal import typed
 
 BIN = Path(sys.executable).parent
 EXAMPLE = "---\n# Names of secrets.\nvault_one:\nvault_two: # the second\nvault_webhook: https://hooks.example.org/services\n"

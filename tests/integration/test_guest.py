@@ -5,10 +5,10 @@ from __future__ import annotations
 import pytest
 import yaml
 
-from helpers import REPOSITORY
-from helpers.collection import Project
-from helpers.preflight import MAIN, VAULT, site
-from helpers.targets import only_in_test_all
+from support import REPOSITORY
+from support.collection import Project
+from support.preflight import MAIN, VAULT, site
+from support.targets import only_in_test_all
 
 TEAM = """
 - hosts: localhost

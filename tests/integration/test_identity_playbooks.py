@@ -7,8 +7,8 @@ import sys
 
 import pytest
 
-from helpers import REPOSITORY
-from helpers.collection import Project
+from support import REPOSITORY
+from support.collection import Project
 
 CLAIM = {"celery_platform.stack._deployment": {"step": "claim"}}
 SHARED = {"import_role": {"name": "celery_platform.stack.site"}}

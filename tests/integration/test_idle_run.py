@@ -19,7 +19,7 @@ from ansible_collections.celery_platform.stack.plugins.module_utils.host import 
 from ansible_collections.celery_platform.stack.plugins.module_utils.host.systemd_units import Systemd, replace_link
 from ansible_collections.celery_platform.stack.plugins.modules import config_files
 
-from helpers import REPOSITORY
+from support import REPOSITORY
 
 
 @pytest.mark.parametrize(("options", "repeated"), [([], False), (["--tags=redis"], True), (["--skip-tags=untagged"], True)])

@@ -12,9 +12,9 @@ import pytest
 import yaml
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.inspection import installation, inventory, proposal
 
-from helpers import REPOSITORY, preflight
-from helpers.build_site import write
-from helpers.targets import only_in_test_all
+from support import REPOSITORY, preflight
+from support.build_site import write
+from support.targets import only_in_test_all
 
 DJANGO = {
     "manage.py": "import os\nos.environ.setdefault('DJANGO_SETTINGS_MODULE', 'talks.settings')\n",

@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from helpers import REPOSITORY
-from helpers.targets import only_in_test_all
+from support import REPOSITORY
+from support.targets import only_in_test_all
 
 SECRET = "Zq8vT3nB6yH1kW5r"
 #: Of each mistake in a vault: its text, the line that is named, and what is said.

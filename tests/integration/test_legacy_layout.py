@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 from ansible_collections.celery_platform.stack.plugins.module_utils.releases import legacy_layout
 
-from helpers.systemctl import systemd_in
+from support.systemctl import systemd_in
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="only root can give files away")
 

@@ -13,7 +13,7 @@ from ansible_collections.celery_platform.stack.plugins.module_utils.builds impor
 from ansible_collections.celery_platform.stack.plugins.module_utils.builds.requirements_file import BadRequirements, unpinned
 from ansible_collections.celery_platform.stack.plugins.modules import celery_release
 
-from helpers.targets import only_in_test_all
+from support.targets import only_in_test_all
 
 PROJECT = """
 [project]

@@ -7,8 +7,8 @@ import sys
 
 import pytest
 
-from helpers import REPOSITORY
-from helpers.collection import Project
+from support import REPOSITORY
+from support.collection import Project
 
 #: Logs the arguments of each call in one line.
 SSH = """#!/bin/sh

@@ -9,10 +9,10 @@ import tarfile
 import pytest
 from ansible_collections.celery_platform.stack.plugins.module_utils.builds import release_reuse
 
-from helpers import REPOSITORY
-from helpers.build_site import BACKEND, UV, borrow_pip, offline_site, project, write
-from helpers.modules import module_command
-from helpers.targets import only_in_test_all
+from support import REPOSITORY
+from support.build_site import BACKEND, UV, borrow_pip, offline_site, project, write
+from support.modules import module_command
+from support.targets import only_in_test_all
 
 PROJECT = """
 [project]

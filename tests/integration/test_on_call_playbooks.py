@@ -12,9 +12,9 @@ import sys
 import pytest
 import yaml
 
-from helpers import REPOSITORY
-from helpers.collection import Project
-from helpers.sites import free_port
+from support import REPOSITORY
+from support.collection import Project
+from support.sites import free_port
 
 pytestmark = pytest.mark.slow
 

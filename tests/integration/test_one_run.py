@@ -13,9 +13,9 @@ from ansible import context
 from ansible.errors import AnsibleActionFail
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.run import run_lock
 
-from helpers import REPOSITORY
-from helpers.targets import only_in_test_all
-from helpers.waiting import wait_for
+from support import REPOSITORY
+from support.targets import only_in_test_all
+from support.waiting import wait_for
 
 PLAY = """
 - hosts: localhost

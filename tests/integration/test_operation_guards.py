@@ -11,7 +11,7 @@ import pytest
 import yaml
 from ansible_collections.celery_platform.stack.plugins.module_utils.host.audit_log import Store
 
-from helpers import REPOSITORY
+from support import REPOSITORY
 
 pytestmark = pytest.mark.slow
 

@@ -15,8 +15,8 @@ from ansible_collections.celery_platform.stack.plugins.module_utils.host.listene
 from ansible_collections.celery_platform.stack.plugins.modules import probe_host, probe_ownership
 
 from celery_platform._serialization.keyring import generate_key
-from helpers import REPOSITORY, preflight
-from helpers.systemctl import systemd_in
+from support import REPOSITORY, preflight
+from support.systemctl import systemd_in
 
 FOREIGN = "# Ansible managed\n[Service]\nExecStart=/srv/venv/bin/celery -A shop flower\n"
 FINGERPRINT = "[Service]\nExecStartPost=-+/bin/ln -sfT 1.2 /run/%n.fingerprint\n"

@@ -9,9 +9,9 @@ import tarfile
 import pytest
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.filters.sources import application_source, packaged_source
 
-from helpers import preflight
-from helpers.build_site import offline_site
-from helpers.modules import module_command
+from support import preflight
+from support.build_site import offline_site
+from support.modules import module_command
 
 
 @pytest.fixture

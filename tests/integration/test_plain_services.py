@@ -20,11 +20,11 @@ from ansible_collections.celery_platform.stack.plugins.module_utils.migration.pl
 from ansible_collections.celery_platform.stack.plugins.module_utils.migration.plain_selection import Selection
 from ansible_collections.celery_platform.stack.plugins.modules._redis_takeover_info import Preview
 
-from helpers.brokers import lasting_redis, rabbitmq, rabbitmq_node
-from helpers.plain_celery import PlainCelery
-from helpers.sites import free_port
-from helpers.targets import only_in_test_all
-from helpers.waiting import wait_for
+from support.brokers import lasting_redis, rabbitmq, rabbitmq_node
+from support.plain_celery import PlainCelery
+from support.sites import free_port
+from support.targets import only_in_test_all
+from support.waiting import wait_for
 
 __all__ = ["rabbitmq", "rabbitmq_node"]
 

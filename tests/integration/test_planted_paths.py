@@ -22,7 +22,7 @@ from ansible_collections.celery_platform.stack.plugins.module_utils.redis.takeov
 from ansible_collections.celery_platform.stack.plugins.module_utils.releases.deployed_revision import Revision
 from ansible_collections.celery_platform.stack.plugins.module_utils.releases.legacy_layout import LegacyLayout
 
-from helpers.modules import module_command
+from support.modules import module_command
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="changes owners")
 DAEMON, NOBODY = 1, 65534

@@ -15,8 +15,8 @@ import pytest
 import yaml
 from ansible_collections.celery_platform.stack.plugins.callback.progress import NAME_WIDTH
 
-from helpers import REPOSITORY
-from helpers.targets import only_in_test_all
+from support import REPOSITORY
+from support.targets import only_in_test_all
 
 OPERATIONS = sorted(path for path in REPOSITORY.glob("playbooks/operations/*.yml") if path.name != "move_broker.yml")
 PLAYBOOKS = [path for path in REPOSITORY.glob("playbooks/**/*.yml") if not path.is_relative_to(REPOSITORY / "playbooks/files")]

@@ -26,9 +26,9 @@ from hypothesis import strategies as st
 from celery_platform._brokers import options
 from celery_platform.exceptions import BadSettings
 from celery_platform.settings import Settings, load_settings
-from helpers import REPOSITORY
-from helpers.preflight import MAIN, ONE_HOST, PROBE, SECRET, VAULT, Site, site
-from helpers.targets import ALL, only_in_test_all
+from support import REPOSITORY
+from support.preflight import MAIN, ONE_HOST, PROBE, SECRET, VAULT, Site, site
+from support.targets import ALL, only_in_test_all
 
 KEY = "A" * 43
 #: As providers choose them: shorter than ours must be.

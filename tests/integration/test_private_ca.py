@@ -8,11 +8,11 @@ import pytest
 from ansible import constants
 from ansible_collections.celery_platform.stack.plugins.module_utils.host.certificate_fields import key_ids
 
-from helpers import REPOSITORY
-from helpers.authority import Authority
-from helpers.collection import Project
-from helpers.layouts import SCRIPT, Repository
-from helpers.preflight import ONE_HOST, SECRET, site
+from support import REPOSITORY
+from support.authority import Authority
+from support.collection import Project
+from support.layouts import SCRIPT, Repository
+from support.preflight import ONE_HOST, SECRET, site
 
 OLD, NEW = (Authority(f"Celery Platform production 2026-01-0{day} 03:04:05").certificate.decode() for day in (1, 2))
 

@@ -13,8 +13,8 @@ import pytest
 import yaml
 from ansible_collections.celery_platform.stack.plugins.callback.progress import duration
 
-from helpers import REPOSITORY
-from helpers.targets import only_in_test_all
+from support import REPOSITORY
+from support.targets import only_in_test_all
 
 PLAYS = """
 - name: Prepare the host

@@ -18,8 +18,8 @@ from ansible_collections.celery_platform.stack.plugins.modules.rabbitmq_check im
     check_takeover,
 )
 
-from helpers.preflight import site
-from helpers.targets import only_in_test_all
+from support.preflight import site
+from support.targets import only_in_test_all
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="the files are evaluated as RabbitMQ's account")
 

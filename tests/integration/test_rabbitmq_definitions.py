@@ -30,11 +30,11 @@ from celery_platform._brokers.rabbitmq import transport
 from celery_platform._dead_letters.rabbitmq_store import RabbitStore
 from celery_platform._resilience import rabbitmq_lanes
 from celery_platform.settings import Settings
-from helpers import REPOSITORY
-from helpers.brokers import rabbitmq_node
-from helpers.sites import Site
-from helpers.targets import only_in_test_all
-from helpers.waiting import wait_for
+from support import REPOSITORY
+from support.brokers import rabbitmq_node
+from support.sites import Site
+from support.targets import only_in_test_all
+from support.waiting import wait_for
 
 __all__ = ["rabbitmq_node"]
 

@@ -10,10 +10,10 @@ import pytest
 from ansible_collections.celery_platform.stack.plugins.module_utils.rabbitmq import health as rabbitmq_health
 from ansible_collections.celery_platform.stack.plugins.module_utils.rabbitmq.health import listener_fault
 
-from helpers.authority import Authority
-from helpers.brokers import running_rabbitmq
-from helpers.sites import free_port
-from helpers.waiting import wait_for
+from support.authority import Authority
+from support.brokers import running_rabbitmq
+from support.sites import free_port
+from support.waiting import wait_for
 
 AUTHORITY = Authority()
 

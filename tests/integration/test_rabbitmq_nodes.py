@@ -11,9 +11,9 @@ from pathlib import Path
 import pytest
 from ansible_collections.celery_platform.stack.plugins.modules.probe_host import has_ipv4
 
-from helpers.authority import Authority
-from helpers.preflight import MAIN, PROBE, Site
-from helpers.sites import free_port
+from support.authority import Authority
+from support.preflight import MAIN, PROBE, Site
+from support.sites import free_port
 
 #: Asks the port mapper of the other's host, and calls the other until it answers.
 CALL = """

@@ -18,10 +18,10 @@ import pytest
 from ansible_collections.celery_platform.stack.plugins.module_utils.rabbitmq.cli import Rabbit
 from ansible_collections.celery_platform.stack.plugins.modules.rabbitmq_rebalance import Queue, transfer
 
-from helpers import REPOSITORY
-from helpers.brokers import running_rabbitmq
-from helpers.targets import only_in_test_all
-from helpers.waiting import wait_for
+from support import REPOSITORY
+from support.brokers import running_rabbitmq
+from support.targets import only_in_test_all
+from support.waiting import wait_for
 
 Control = Callable[..., str]
 

@@ -31,7 +31,7 @@ from celery_platform._brokers.redis.set_aside import Group, SetAsideStore
 from celery_platform._core.layout import SET_ASIDE_OWNER, tasks_key, times_key
 from celery_platform._dead_letters import redis_store
 from celery_platform._dead_letters.model import NAME
-from helpers.sites import free_port, wait_for
+from support.sites import free_port, wait_for
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="starts servers as another user")
 

@@ -13,9 +13,9 @@ from pathlib import Path
 import pytest
 import redis
 
-from helpers import REPOSITORY
-from helpers.sentinels import Servers
-from helpers.sites import free_port, wait_for
+from support import REPOSITORY
+from support.sentinels import Servers
+from support.sites import free_port, wait_for
 
 pytestmark = [pytest.mark.skipif(os.geteuid() != 0 or not shutil.which("age"), reason="needs root and age")]
 

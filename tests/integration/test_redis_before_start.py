@@ -9,8 +9,8 @@ import sys
 import pytest
 from ansible_collections.celery_platform.stack.plugins.modules import broker_status
 
-from helpers import REPOSITORY
-from helpers.sentinels import Servers
+from support import REPOSITORY
+from support.sentinels import Servers
 
 SCRIPT = REPOSITORY / "roles/redis/files/host/before_start.py"
 PUSH = b"*3\r\n$5\r\nRPUSH\r\n$5\r\nqueue\r\n$4\r\nlate\r\n"

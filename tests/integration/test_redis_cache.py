@@ -14,10 +14,10 @@ import yaml
 from django.conf import settings
 from django.core.cache.backends.redis import RedisCache
 
-from helpers import REPOSITORY
-from helpers.authority import Authority
-from helpers.preflight import SECRET, Site, site
-from helpers.sites import free_port, wait_for
+from support import REPOSITORY
+from support.authority import Authority
+from support.preflight import SECRET, Site, site
+from support.sites import free_port, wait_for
 
 #: The examples of that chapter, by language.
 CHAPTER = (REPOSITORY / "roles/redis/README.md").read_text().partition("\n## A cache\n")[2].partition("\n## ")[0]

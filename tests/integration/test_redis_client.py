@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 from ansible_collections.celery_platform.stack.plugins.module_utils.redis.client import Client, speaks_tls
 
-from helpers.sentinels import Servers
-from helpers.sites import free_port
+from support.sentinels import Servers
+from support.sites import free_port
 
 LISTEN = """
 import socket

@@ -3,8 +3,8 @@
 import pytest
 import yaml
 
-from helpers import REPOSITORY
-from helpers.preflight import PROBE, SECRET, site
+from support import REPOSITORY
+from support.preflight import PROBE, SECRET, site
 
 HOSTS = ["one", "two", "three"]
 GROUPS = {"redis": HOSTS, "redis_sentinel": HOSTS, "pki": HOSTS}

@@ -16,10 +16,10 @@ from ansible_collections.celery_platform.stack.plugins.modules import broker_sta
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.filters.status import site_status
 
 from celery_platform._brokers.redis.lua import CLAIM
-from helpers import REPOSITORY
-from helpers.sentinels import MASTER, Servers
-from helpers.targets import only_in_test_all
-from helpers.waiting import wait_for
+from support import REPOSITORY
+from support.sentinels import MASTER, Servers
+from support.targets import only_in_test_all
+from support.waiting import wait_for
 
 SCRIPT = REPOSITORY / "roles/redis/files/host/disk_guard.py"
 SETTINGS = {"requirepass": "secret", "masterauth": "secret", "appendonly": "yes", "maxmemory": "100mb"}

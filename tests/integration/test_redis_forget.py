@@ -8,9 +8,9 @@ import pytest
 from ansible_collections.celery_platform.stack.plugins.module_utils.redis.client import Client, strangers
 from ansible_collections.celery_platform.stack.plugins.modules import redis_forget
 
-from helpers.sentinels import MASTER, Servers
-from helpers.targets import only_in_test_all
-from helpers.waiting import wait_for
+from support.sentinels import MASTER, Servers
+from support.targets import only_in_test_all
+from support.waiting import wait_for
 
 
 @only_in_test_all

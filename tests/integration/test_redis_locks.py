@@ -8,10 +8,10 @@ import pytest
 import redis
 import yaml
 
-from helpers import REPOSITORY
-from helpers.brokers import answers
-from helpers.preflight import SECRET, site
-from helpers.sites import Site, cli, free_port, wait_for
+from support import REPOSITORY
+from support.brokers import answers
+from support.preflight import SECRET, site
+from support.sites import Site, cli, free_port, wait_for
 
 README = (REPOSITORY / "roles/redis/README.md").read_text()
 INVENTORY, RECIPE = re.findall(r"```\w+\n(.*?)```", README.partition("\n## A cache without a key prefix\n")[2], re.DOTALL)[:2]

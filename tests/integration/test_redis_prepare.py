@@ -19,9 +19,9 @@ from ansible_collections.celery_platform.stack.plugins.module_utils.redis.takeov
 from ansible_collections.celery_platform.stack.plugins.module_utils.redis.trial import Rejected
 from ansible_collections.celery_platform.stack.plugins.modules import redis_inspect, redis_live, redis_prepare
 
-from helpers.preflight import SECRET, site
-from helpers.sites import free_port
-from helpers.targets import only_in_test_all
+from support.preflight import SECRET, site
+from support.sites import free_port
+from support.targets import only_in_test_all
 
 HASH = hashlib.sha256(SECRET.encode()).hexdigest()
 DEFAULT = f"user default on #{HASH} ~* &* +@all\n"

@@ -16,9 +16,9 @@ from ansible_collections.celery_platform.stack.plugins.module_utils.redis.client
 from ansible_collections.celery_platform.stack.plugins.module_utils.redis.repair import Replication, repair
 from ansible_collections.celery_platform.stack.plugins.modules.redis_prepare import Preparation, Refused
 
-from helpers.authority import Authority
-from helpers.process_units import ProcessUnit
-from helpers.sites import free_port
+from support.authority import Authority
+from support.process_units import ProcessUnit
+from support.sites import free_port
 
 USERS = "user default on >secret ~* &* +@all\n"
 TASKS = [f"task-{number}" for number in range(50)]

@@ -12,10 +12,10 @@ from typing import Any
 import pytest
 from ansible_collections.celery_platform.stack.plugins.modules import redis_restart
 
-from helpers.sentinels import MASTER, Servers
-from helpers.sites import free_port
-from helpers.targets import only_in_test_all
-from helpers.waiting import wait_for
+from support.sentinels import MASTER, Servers
+from support.sites import free_port
+from support.targets import only_in_test_all
+from support.waiting import wait_for
 
 
 def arguments_for(master: int, sentinel: int, state: str) -> dict[str, Any]:

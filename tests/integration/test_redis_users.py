@@ -11,8 +11,8 @@ import pytest
 import redis
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.filters.topology import redis_acl_rule
 
-from helpers.preflight import SECRET, site
-from helpers.sentinels import Servers
+from support.preflight import SECRET, site
+from support.sentinels import Servers
 
 
 def add_user(server: redis.Redis, folder: Path, purpose: str) -> None:

@@ -14,9 +14,9 @@ import pytest
 from ansible_collections.celery_platform.stack.plugins.module_utils.builds import build_packages, shared_environment
 from ansible_collections.celery_platform.stack.plugins.module_utils.builds.build_errors import BuildError
 
-from helpers.build_site import BACKEND, UV, Site, borrow_pip, offline_site, project, write
-from helpers.private_server import commit, serve
-from helpers.targets import only_in_test_all
+from support.build_site import BACKEND, UV, Site, borrow_pip, offline_site, project, write
+from support.private_server import commit, serve
+from support.targets import only_in_test_all
 
 REQUIREMENTS = "tool==1.0\n"
 EDITS = itertools.count(2)

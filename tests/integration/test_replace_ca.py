@@ -8,10 +8,10 @@ from pathlib import Path
 
 import pytest
 
-from helpers import REPOSITORY
-from helpers.authority import expire
-from helpers.collection import Project
-from helpers.preflight import SECRET
+from support import REPOSITORY
+from support.authority import expire
+from support.collection import Project
+from support.preflight import SECRET
 
 pytestmark = pytest.mark.slow
 

@@ -17,8 +17,8 @@ from ansible_collections.celery_platform.stack.plugins.module_utils.builds.requi
 from ansible_collections.celery_platform.stack.plugins.modules.celery_release import subdirectory_of
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.python_match import Build
 
-from helpers import REPOSITORY, preflight
-from helpers.targets import only_in_test_all
+from support import REPOSITORY, preflight
+from support.targets import only_in_test_all
 
 PROJECT = '[project]\nname = "shop"\nversion = "1"\nrequires-python = "{}"\n'
 POETRY = '[tool.poetry.dependencies]\npython = "^3.14"\n[build-system]\nbuild-backend = "poetry.core.masonry.api"\n'

@@ -13,7 +13,7 @@ import pytest
 import yaml
 from ansible_collections.celery_platform.stack.plugins.module_utils.host.systemd_units import replace_link
 
-from helpers import REPOSITORY
+from support import REPOSITORY
 
 pytestmark = [pytest.mark.slow, pytest.mark.skipif(os.geteuid() != 0, reason="the modules lock a file in /run")]
 

@@ -10,8 +10,8 @@ from ansible_collections.celery_platform.stack.plugins.module_utils.host import 
 from ansible_collections.celery_platform.stack.plugins.module_utils.host.systemd_units import UnitError
 from ansible_collections.celery_platform.stack.plugins.modules.systemd_units import converge
 
-from helpers.process_units import ProcessUnit
-from helpers.sites import free_port
+from support.process_units import ProcessUnit
+from support.sites import free_port
 
 SERVER = """
 import signal, sys, time, wsgiref.simple_server

@@ -17,7 +17,7 @@ from ansible_collections.celery_platform.stack.plugins.plugin_utils.filters.work
 )
 from kombu import Connection
 
-from helpers.preflight import SECRET, site
+from support.preflight import SECRET, site
 
 WORKER = {"name": "a", "queues": ["default"]}
 

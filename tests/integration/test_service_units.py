@@ -2,7 +2,7 @@
 
 import pytest
 
-from helpers.preflight import ONE_HOST, site
+from support.preflight import ONE_HOST, site
 
 TWO_BEATS = ONE_HOST | {"celery_beat": ["one", "two"]}
 DATABASE = "django_celery_beat.schedulers:DatabaseScheduler"

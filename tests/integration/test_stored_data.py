@@ -20,8 +20,8 @@ from ansible_collections.celery_platform.stack.plugins.plugin_utils.filters.esca
 from celery_platform._brokers.redis.backlog import RedisBacklog
 from celery_platform._brokers.redis.set_aside import SetAsideStore
 from celery_platform._serialization.keyring import KeyRing, generate_key
-from helpers.brokers import lasting_redis, rabbitmq_node
-from helpers.sites import Site, free_port
+from support.brokers import lasting_redis, rabbitmq_node
+from support.sites import Site, free_port
 
 __all__ = ["rabbitmq_node"]
 

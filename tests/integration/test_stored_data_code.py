@@ -16,10 +16,10 @@ from ansible_collections.celery_platform.stack.plugins.plugin_utils.filters.esca
 from celery_platform._brokers.pauses.model import Pause
 from celery_platform._brokers.pauses.redis_store import RedisPauses
 from celery_platform.settings import load_settings
-from helpers.brokers import lasting_redis
-from helpers.released_runtime import released_runtime
-from helpers.sites import Site, free_port
-from helpers.targets import only_in_test_all
+from support.brokers import lasting_redis
+from support.released_runtime import released_runtime
+from support.sites import Site, free_port
+from support.targets import only_in_test_all
 
 APPLICATION = """
 from celery import Celery

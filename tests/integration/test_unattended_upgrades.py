@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from helpers.preflight import site
+from support.preflight import site
 
 pytestmark = pytest.mark.skipif(not shutil.which("apt-config") or not shutil.which("perl"), reason="needs apt and Perl")
 

@@ -12,7 +12,7 @@ from ansible_collections.celery_platform.stack.plugins.plugin_utils.filters.size
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.filters.sources import application_source
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.filters.workers import queues_by_time_limit
 
-from helpers.preflight import Site, site
+from support.preflight import Site, site
 
 WORKER = {"name": "a", "queues": ["default"]}
 

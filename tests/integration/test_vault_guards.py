@@ -22,7 +22,7 @@ from ansible.vars.hostvars import HostVars
 from ansible.vars.manager import VariableManager
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.inventories import unsaved_vaults
 
-from helpers import REPOSITORY
+from support import REPOSITORY
 
 OLD, NEW = "nX7cY2pK9mQ4wL8vD3fG6hJ1", "Zq8wN3vB6mK1xC5rT9yH2jL7"
 VAULT = f"vault_redis: {OLD}\n"

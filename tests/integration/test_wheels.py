@@ -13,7 +13,7 @@ from ansible_collections.celery_platform.stack.plugins.module_utils.builds impor
 from ansible_collections.celery_platform.stack.plugins.module_utils.builds.requirements_file import BadRequirements
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.filters.python_targets import python_targets
 
-from helpers.targets import only_in_test_all
+from support.targets import only_in_test_all
 
 TARGETS = ["3.11.2-x86_64", "3.13.5-x86_64"]
 

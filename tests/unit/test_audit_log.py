@@ -13,7 +13,7 @@ from ansible_collections.celery_platform.stack.plugins.module_utils.host import 
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.filters.history import history_table, merged_history
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.run import run_lock, run_record, run_state
 
-from helpers import REPOSITORY
+from support import REPOSITORY
 
 
 def run(name, **fields):

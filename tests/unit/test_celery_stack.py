@@ -11,8 +11,8 @@ from ansible.cli.playbook import PlaybookCLI
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.cli import ansible_options
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.operations.registry import OPERATIONS
 
-from helpers import REPOSITORY
-from helpers.terminal import typed
+from support import REPOSITORY
+from support.terminal import typed
 
 RECORDER = f"""#!{sys.executable} -S
 import json, os, sys

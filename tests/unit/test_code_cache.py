@@ -5,7 +5,7 @@ import sys
 
 import pytest
 
-from helpers import REPOSITORY
+from support import REPOSITORY
 
 SCRIPT = """
 import os, runpy, sys

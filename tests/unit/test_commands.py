@@ -7,7 +7,7 @@ from ansible import context
 from ansible_collections.celery_platform.stack.plugins.plugin_utils import commands, paths
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.operations.registry import OPERATIONS
 
-from helpers import REPOSITORY
+from support import REPOSITORY
 
 
 @pytest.mark.parametrize(("inventory", "option"), [("inventories/production", "-e production"), ("my site", "-i 'my site'")])

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import yaml
 
-from helpers import REPOSITORY, preflight
+from support import REPOSITORY, preflight
 
 INVENTORY = REPOSITORY / "inventories/compose"
 

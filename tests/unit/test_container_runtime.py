@@ -6,7 +6,7 @@ import shlex
 import pytest
 import yaml
 
-from helpers import preflight
+from support import preflight
 
 
 def container_site(folder, *options):

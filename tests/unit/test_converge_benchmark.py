@@ -8,7 +8,7 @@ import sys
 
 import pytest
 
-from helpers import REPOSITORY
+from support import REPOSITORY
 
 
 @pytest.fixture

@@ -13,7 +13,7 @@ from ansible_collections.celery_platform.stack.plugins.module_utils.builds impor
 from ansible_collections.celery_platform.stack.plugins.module_utils.builds.environment_inputs import Inputs, installer_settings
 from ansible_collections.celery_platform.stack.plugins.modules import celery_release
 
-from helpers.build_site import write
+from support.build_site import write
 
 COMMIT = "0123456789" * 4
 FILES = {

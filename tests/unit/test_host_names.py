@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 from ansible_collections.celery_platform.stack.plugins.modules.probe_host import is_foreign
 
-from helpers.preflight import MAIN, PROBE, SECRET, VAULT, Site, site
+from support.preflight import MAIN, PROBE, SECRET, VAULT, Site, site
 
 NAME = "Web-01.Shop"
 

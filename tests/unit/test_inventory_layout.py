@@ -9,8 +9,8 @@ from ansible_collections.celery_platform.stack.plugins.module_utils.host.generat
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.filters.local_state import _compose_directory, _lab_location
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.run import run_lock
 
-from helpers import REPOSITORY
-from helpers.layouts import LAYOUTS, Repository, hosts_file
+from support import REPOSITORY
+from support.layouts import LAYOUTS, Repository, hosts_file
 
 
 @pytest.fixture

@@ -4,7 +4,7 @@ import pytest
 import yaml
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.filters.lab import lab_containers, lab_id, stale_lab_containers
 
-from helpers import REPOSITORY
+from support import REPOSITORY
 
 CONFINED = "containers-default-0.62.2"
 

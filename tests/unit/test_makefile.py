@@ -14,8 +14,8 @@ from ansible.parsing.dataloader import DataLoader
 from ansible.template import Templar, trust_as_template
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.operations.registry import OPERATIONS
 
-from helpers import REPOSITORY
-from helpers.terminal import typed
+from support import REPOSITORY
+from support.terminal import typed
 
 
 @pytest.mark.parametrize(("forbidden", "option"), [("1", "--compile"), ("", "--no-compile")])

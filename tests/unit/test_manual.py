@@ -14,8 +14,8 @@ import click
 import pytest
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.cli.main import stack
 
-from helpers import REPOSITORY
-from helpers.incidents import runbook
+from support import REPOSITORY
+from support.incidents import runbook
 
 DOCS = REPOSITORY / "docs"
 RUN_TWICE = """

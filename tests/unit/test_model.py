@@ -11,7 +11,7 @@ from ansible_collections.celery_platform.stack.plugins.plugin_utils.model.deploy
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.model.inputs import StaticInputs, UndefinedError
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.model.section import as_data
 
-from helpers import REPOSITORY
+from support import REPOSITORY
 
 HOSTS = {
     "data": {"ansible_host": "fd00::1"},

@@ -12,7 +12,7 @@ from ansible.template import Templar, trust_as_template
 from ansible.vars.hostvars import HostVars
 from ansible_collections.celery_platform.stack.plugins.plugin_utils import model_inputs, model_store
 
-from helpers.preflight import MAIN, SECRET, VAULT, Site
+from support.preflight import MAIN, SECRET, VAULT, Site
 
 GROUPS = {"redis": ["data"], "celery_worker": ["alias", "one", "three", "two"], "celery_alias": ["alias"]}
 APPLICATIONS = {"alias": "billing", "one": "orders", "three": "billing", "two": "orders"}

@@ -3,7 +3,7 @@
 import json
 import subprocess
 
-from helpers.modules import module_command
+from support.modules import module_command
 
 
 def run(name, **arguments):

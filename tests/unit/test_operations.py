@@ -19,7 +19,7 @@ from ansible_collections.celery_platform.stack.plugins.plugin_utils.operations i
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.operations.options import Audit, Lock, RefusedError
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.operations.registry import FAULTS, OPERATIONS
 
-from helpers import REPOSITORY
+from support import REPOSITORY
 
 PLAYBOOKS = REPOSITORY / "playbooks"
 

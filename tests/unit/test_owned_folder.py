@@ -4,7 +4,7 @@ import json
 import subprocess
 import sys
 
-from helpers import REPOSITORY
+from support import REPOSITORY
 
 
 def run(path, **arguments):

@@ -20,7 +20,7 @@ from tornado.httpserver import HTTPServer
 from tornado.ioloop import IOLoop
 from tornado.testing import bind_unused_port
 
-from helpers import REPOSITORY
+from support import REPOSITORY
 
 PROXY = REPOSITORY / "roles/monitoring_proxy"
 RUNBOOKS = REPOSITORY / "docs/runbooks"

@@ -9,7 +9,7 @@ import sys
 
 import pytest
 
-from helpers import REPOSITORY
+from support import REPOSITORY
 
 PARTS = runpy.run_path(str(REPOSITORY / "tests/run_part.py"))["TABLE"]["parts"]
 COMMANDS = " ".join(part["command"] for part in PARTS.values())

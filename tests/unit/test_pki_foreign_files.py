@@ -3,8 +3,8 @@
 import pytest
 from ansible_collections.celery_platform.stack.plugins.modules.pki_foreign_files import foreign_files
 
-from helpers.authority import Authority
-from helpers.preflight import ONE_HOST, PROBE, SECRET, site
+from support.authority import Authority
+from support.preflight import ONE_HOST, PROBE, SECRET, site
 
 GENERATED = Authority("Celery Platform production 2026-01-02 03:04:05")
 COMPANY = Authority("Example Inc. CA")

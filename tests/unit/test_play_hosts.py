@@ -9,7 +9,7 @@ from ansible.inventory.manager import InventoryManager
 from ansible.parsing.dataloader import DataLoader
 from ansible.template import Templar, trust_as_template
 
-from helpers import REPOSITORY, preflight  # noqa: F401 - loads the collection's filters
+from support import REPOSITORY, preflight  # noqa: F401 - loads the collection's filters
 
 
 def selected(hosts, groups):

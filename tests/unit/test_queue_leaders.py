@@ -5,7 +5,7 @@ from collections import Counter
 import pytest
 from ansible_collections.celery_platform.stack.plugins.modules.rabbitmq_rebalance import Queue, plan
 
-from helpers.preflight import site
+from support.preflight import site
 
 TASK_QUEUES = {"shop": ["0", "1", "2"]}
 

@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
-from helpers import preflight
-from helpers.preflight import ONE_HOST, SECRET, site
+from support import preflight
+from support.preflight import ONE_HOST, SECRET, site
 
 #: What Ansible finds on such hosts: distribution_major_version, distribution_version and python_version.
 FACTS = {

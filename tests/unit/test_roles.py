@@ -14,7 +14,7 @@ import pytest
 import yaml
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.model import site
 
-from helpers import REPOSITORY
+from support import REPOSITORY
 
 ROLES = sorted(path.name for path in (REPOSITORY / "roles").iterdir())
 #: Those that no other needs to know of, or that know all others.

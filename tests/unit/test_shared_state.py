@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from helpers.modules import module_command
+from support.modules import module_command
 
 pytestmark = [pytest.mark.slow, pytest.mark.skipif(os.geteuid() != 0, reason="changes owners")]
 OWNER = pwd.getpwnam("daemon")

@@ -8,7 +8,7 @@ import pytest
 import yaml
 from ansible_collections.celery_platform.stack.plugins.action.check_settings import ROLES
 
-from helpers.preflight import SECRET, Site, site
+from support.preflight import SECRET, Site, site
 
 GROUPS = {group: ["one"] for group in ("redis", "redis_sentinel", "rabbitmq", "celery_worker", "celery_flower", "monitoring", "pki")}
 REQUIRED = dict.fromkeys(

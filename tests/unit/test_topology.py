@@ -11,8 +11,8 @@ import pytest
 import yaml
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.filters import topology
 
-from helpers import REPOSITORY
-from helpers.preflight import SECRET, VAULT, Site
+from support import REPOSITORY
+from support.preflight import SECRET, VAULT, Site
 
 APPLICATIONS = {
     "orders": {"celery_app_redis_password": SECRET[1:] + "0", "celery_producer_redis_password": SECRET[1:] + "1"},

@@ -10,7 +10,7 @@ from ansible_collections.celery_platform.stack.plugins.plugin_utils.model.deploy
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.model.section import attributes
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.model_inputs import REFERENCE
 
-from helpers import REPOSITORY
+from support import REPOSITORY
 
 ROLES = REPOSITORY / "roles"
 INTERNAL = r"(?:__[a-z]|site_)\w*"

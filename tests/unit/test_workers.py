@@ -17,7 +17,7 @@ from ansible_collections.celery_platform.stack.plugins.plugin_utils.filters.work
 )
 from celery.bin import celery, worker
 
-from helpers.preflight import site
+from support.preflight import site
 
 
 def test_each_worker_has_a_unit() -> None:

@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 from celery import Celery
 
-from helpers import vm_image
-from helpers.vm import QEMU, Machine
+from support import vm_image
+from support.vm import QEMU, Machine
 
 REDIS = "redis-server redis-server-disk-guard"
 WORKERS = "celery-native-worker@default celery-boxed-worker@default"

@@ -2,7 +2,7 @@
 
 import pytest
 
-from helpers.waiting import wait_for
+from support.waiting import wait_for
 
 pytestmark = pytest.mark.parametrize("application", ["native", "boxed"])
 

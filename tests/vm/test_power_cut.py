@@ -7,7 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 from kombu.exceptions import OperationalError
 from redis import RedisError
 
-from helpers.waiting import wait_for
+from support.waiting import wait_for
 
 LOAD_SECONDS = 20
 TASKS_PER_SECOND = 25

@@ -4,7 +4,7 @@ import shlex
 
 import yaml
 
-from helpers import vm_image
+from support import vm_image
 
 SANDBOXED = (
     "systemd-run --wait --pipe --quiet -p User=nobody -p ProtectSystem=strict -p PrivateTmp=yes -p PrivateUsers=yes "

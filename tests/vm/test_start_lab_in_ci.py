@@ -4,9 +4,9 @@ import shlex
 
 import yaml
 
-from helpers import REPOSITORY
-from helpers.vm_image import run
-from helpers.waiting import wait_for
+from support import REPOSITORY
+from support.vm_image import run
+from support.waiting import wait_for
 
 HOST = (
     "podman run --detach --tty --name=host --runtime=runc --network=lab --systemd=always --cap-add=SYS_ADMIN,NET_ADMIN "

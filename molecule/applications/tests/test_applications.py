@@ -14,8 +14,8 @@ import pytest
 import testinfra
 import yaml
 
-from helpers.flower_client import Flower
-from helpers.nodes import Node, wait_for
+from support.flower_client import Flower
+from support.nodes import Node, wait_for
 
 INVENTORY = Path(__file__).parents[1] / "inventory"
 APPLICATIONS = ("orders", "library")

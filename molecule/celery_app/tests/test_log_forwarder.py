@@ -11,8 +11,8 @@ import yaml
 from celery import Celery
 from cryptography.x509.oid import ExtendedKeyUsageOID
 
-from helpers.authority import Authority
-from helpers.nodes import Node, wait_for
+from support.authority import Authority
+from support.nodes import Node, wait_for
 
 testinfra_hosts = ["ansible://celery_worker"]
 

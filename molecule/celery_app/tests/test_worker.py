@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 
-from helpers.nodes import Node
+from support.nodes import Node
 
 testinfra_hosts = ["ansible://celery_worker"]
 

@@ -6,7 +6,7 @@ import re
 
 import pytest
 
-from helpers.nodes import Node
+from support.nodes import Node
 
 testinfra_hosts = ["ansible://celery_worker"]
 

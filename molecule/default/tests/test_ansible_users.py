@@ -10,9 +10,9 @@ from pathlib import Path
 
 import pytest
 
-from helpers import REPOSITORY
-from helpers.nodes import Node
-from helpers.targets import only_in_test_all
+from support import REPOSITORY
+from support.nodes import Node
+from support.targets import only_in_test_all
 
 testinfra_hosts = ["ansible://celery_worker"]
 

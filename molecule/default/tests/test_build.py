@@ -7,8 +7,8 @@ import io
 import json
 import tarfile
 
-from helpers.nodes import Node
-from helpers.targets import only_in_test_all
+from support.nodes import Node
+from support.targets import only_in_test_all
 
 testinfra_hosts = ["ansible://celery_worker"]
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import shlex
 
-from helpers.nodes import Node
+from support.nodes import Node
 
 testinfra_hosts = ["ansible://celery_worker"]
 

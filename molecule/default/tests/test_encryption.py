@@ -11,9 +11,9 @@ from pathlib import Path
 import pytest
 
 from celery_platform._serialization.keyring import generate_key
-from helpers.encryption import key_id
-from helpers.nodes import Node, wait_for
-from helpers.targets import only_in_test_all
+from support.encryption import key_id
+from support.nodes import Node, wait_for
+from support.targets import only_in_test_all
 
 testinfra_hosts = ["ansible://celery_worker"]
 

@@ -14,9 +14,9 @@ from pathlib import Path
 import pytest
 from celery import Celery
 
-from helpers import REPOSITORY
-from helpers.nodes import Node, wait_for
-from helpers.targets import only_in_test_all
+from support import REPOSITORY
+from support.nodes import Node, wait_for
+from support.targets import only_in_test_all
 
 testinfra_hosts = ["ansible://celery_worker"]
 UNITS = ["celery-orders-beat", "celery-orders-worker@batch", "celery-orders-worker@critical", "celery-orders-worker@default"]

@@ -12,8 +12,8 @@ from pathlib import Path
 import pytest
 from celery import Celery
 
-from helpers.nodes import Node, wait_for
-from helpers.targets import only_in_test_all
+from support.nodes import Node, wait_for
+from support.targets import only_in_test_all
 
 testinfra_hosts = ["ansible://celery_worker"]
 

@@ -9,10 +9,10 @@ from pathlib import Path
 
 import pytest
 
-from helpers import REPOSITORY
-from helpers.nodes import Node
-from helpers.targets import only_in_test_all
-from helpers.terminal import typed
+from support import REPOSITORY
+from support.nodes import Node
+from support.targets import only_in_test_all
+from support.terminal import typed
 
 testinfra_hosts = ["ansible://celery_worker"]
 WORKERS = "celery-orders-worker@critical celery-orders-worker@default celery-orders-worker@batch"

@@ -8,8 +8,8 @@ from collections.abc import Iterator
 
 import pytest
 
-from helpers.nodes import Node, wait_for
-from helpers.targets import only_in_test_all
+from support.nodes import Node, wait_for
+from support.targets import only_in_test_all
 
 testinfra_hosts = ["ansible://celery_worker"]
 

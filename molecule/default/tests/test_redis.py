@@ -9,7 +9,7 @@ import time
 import pytest
 import redis
 
-from helpers.nodes import REDIS_IMPLEMENTATION, Node, wait_for
+from support.nodes import REDIS_IMPLEMENTATION, Node, wait_for
 
 testinfra_hosts = ["ansible://redis"]
 

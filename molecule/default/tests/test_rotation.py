@@ -10,8 +10,8 @@ import pytest
 import yaml
 from redis.exceptions import AuthenticationError
 
-from helpers.nodes import Node
-from helpers.targets import only_in_test_all
+from support.nodes import Node
+from support.targets import only_in_test_all
 
 testinfra_hosts = ["ansible://celery_worker"]
 

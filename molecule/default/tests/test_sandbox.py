@@ -10,8 +10,8 @@ import pytest
 from ansible.plugins.filter.core import combine, flatten
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.filters import escape
 
-from helpers import REPOSITORY
-from helpers.nodes import Node
+from support import REPOSITORY
+from support.nodes import Node
 
 testinfra_hosts = ["ansible://celery_worker"]
 

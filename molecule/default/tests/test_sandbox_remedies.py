@@ -7,8 +7,8 @@ import shlex
 
 import pytest
 
-from helpers import REPOSITORY
-from helpers.preflight import site
+from support import REPOSITORY
+from support.preflight import site
 
 testinfra_hosts = ["ansible://celery_worker"]
 pytestmark = pytest.mark.slow

@@ -8,7 +8,7 @@ import string
 import pytest
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.filters import escape
 
-from helpers.nodes import Node, texts
+from support.nodes import Node, texts
 
 testinfra_hosts = ["ansible://celery_worker"]
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 
-from helpers.nodes import Node, wait_for
+from support.nodes import Node, wait_for
 
 testinfra_hosts = ["ansible://celery_worker"]
 WORKER = "celery-orders-worker@default"

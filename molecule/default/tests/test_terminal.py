@@ -8,7 +8,7 @@ from collections.abc import Iterator
 import pytest
 from celery import Celery
 
-from helpers.nodes import Node, wait_for
+from support.nodes import Node, wait_for
 
 testinfra_hosts = ["ansible://celery_worker"]
 

@@ -7,9 +7,9 @@ from contextlib import contextmanager
 
 import pytest
 
-from helpers.nodes import wait_for
-from helpers.packages import newer_packages
-from helpers.targets import only_in_test_all
+from support.nodes import wait_for
+from support.packages import newer_packages
+from support.targets import only_in_test_all
 
 testinfra_hosts = ["ansible://celery_worker"]
 pytestmark = only_in_test_all

@@ -10,9 +10,9 @@ from pathlib import Path
 import pytest
 import yaml
 
-from helpers import web as servers
-from helpers.nodes import Node
-from helpers.rabbit import RabbitCluster
+from support import web as servers
+from support.nodes import Node
+from support.rabbit import RabbitCluster
 
 
 @pytest.fixture(scope="module")

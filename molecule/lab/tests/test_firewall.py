@@ -15,9 +15,9 @@ from pathlib import Path
 import pytest
 import testinfra
 
-from helpers import REPOSITORY
-from helpers.nodes import Node, wait_for
-from helpers.targets import only_in_test_all
+from support import REPOSITORY
+from support.nodes import Node, wait_for
+from support.targets import only_in_test_all
 
 pytestmark = pytest.mark.lab_security
 

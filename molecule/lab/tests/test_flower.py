@@ -10,10 +10,10 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from helpers.flower_client import Flower
-from helpers.nodes import Node, texts, wait_for
-from helpers.rabbit import SERVICE, RabbitCluster
-from helpers.targets import only_in_drills, only_in_test_all
+from support.flower_client import Flower
+from support.nodes import Node, texts, wait_for
+from support.rabbit import SERVICE, RabbitCluster
+from support.targets import only_in_drills, only_in_test_all
 
 testinfra_hosts = ["ansible://ops1"]
 pytestmark = [pytest.mark.lab_monitoring, pytest.mark.broker("rabbitmq")]

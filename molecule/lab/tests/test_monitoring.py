@@ -11,13 +11,13 @@ from typing import Any
 
 import pytest
 
-from helpers import REPOSITORY
-from helpers.cluster import Cluster
-from helpers.incidents import runbook
-from helpers.nodes import Node, wait_for
-from helpers.prometheus import Prometheus
-from helpers.rabbit import SERVICE, RabbitCluster
-from helpers.targets import only_in_drills, only_in_test_all
+from support import REPOSITORY
+from support.cluster import Cluster
+from support.incidents import runbook
+from support.nodes import Node, wait_for
+from support.prometheus import Prometheus
+from support.rabbit import SERVICE, RabbitCluster
+from support.targets import only_in_drills, only_in_test_all
 
 testinfra_hosts = ["ansible://ops1"]
 pytestmark = [pytest.mark.lab_monitoring, pytest.mark.broker("rabbitmq")]

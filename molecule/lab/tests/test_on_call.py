@@ -17,12 +17,12 @@ from typing import Any
 import pytest
 import yaml
 
-from helpers import REPOSITORY, flood
-from helpers.cluster import Cluster
-from helpers.drills import QUEUE, WORKER, Report, Stream
-from helpers.nodes import Node, wait_for
-from helpers.prometheus import Prometheus
-from helpers.targets import FULL, only_in_test_all
+from support import REPOSITORY, flood
+from support.cluster import Cluster
+from support.drills import QUEUE, WORKER, Report, Stream
+from support.nodes import Node, wait_for
+from support.prometheus import Prometheus
+from support.targets import FULL, only_in_test_all
 
 testinfra_hosts = ["ansible://ops1"]
 pytestmark = [pytest.mark.lab_on_call, pytest.mark.broker("redis"), only_in_test_all]

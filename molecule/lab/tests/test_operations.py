@@ -10,12 +10,12 @@ from pathlib import Path
 
 import pytest
 
-from helpers import REPOSITORY
-from helpers.cluster import Cluster
-from helpers.drills import WORKER, drill, restarted_senders
-from helpers.nodes import wait_for
-from helpers.packages import newer_packages
-from helpers.targets import only_in_drills, only_in_test_all
+from support import REPOSITORY
+from support.cluster import Cluster
+from support.drills import WORKER, drill, restarted_senders
+from support.nodes import wait_for
+from support.packages import newer_packages
+from support.targets import only_in_drills, only_in_test_all
 
 testinfra_hosts = ["ansible://app1"]
 pytestmark = [pytest.mark.lab_operations, pytest.mark.broker("rabbitmq")]

@@ -10,9 +10,9 @@ import pytest
 import testinfra
 from selenium.webdriver.common.keys import Keys
 
-from helpers import REPOSITORY
-from helpers.browser import Browser
-from helpers.nodes import Node, wait_for
+from support import REPOSITORY
+from support.browser import Browser
+from support.nodes import Node, wait_for
 
 testinfra_hosts = ["ansible://ops1"]
 pytestmark = [pytest.mark.lab_monitoring, pytest.mark.broker("rabbitmq")]

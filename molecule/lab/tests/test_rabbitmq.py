@@ -15,11 +15,11 @@ from typing import Any
 import amqp
 import pytest
 
-from helpers.authority import Authority
-from helpers.nodes import Node, texts, with_groups
-from helpers.packages import newer_packages
-from helpers.rabbit import AMQPS, DISTRIBUTION, METRICS, SERVICE, VHOST, RabbitCluster
-from helpers.targets import only_in_drills, only_in_test_all
+from support.authority import Authority
+from support.nodes import Node, texts, with_groups
+from support.packages import newer_packages
+from support.rabbit import AMQPS, DISTRIBUTION, METRICS, SERVICE, VHOST, RabbitCluster
+from support.targets import only_in_drills, only_in_test_all
 
 testinfra_hosts = ["ansible://data1"]
 pytestmark = [pytest.mark.lab_rabbitmq, pytest.mark.broker("rabbitmq")]

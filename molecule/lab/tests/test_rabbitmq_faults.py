@@ -13,11 +13,11 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from helpers import web as servers
-from helpers.drills import BROKERS_KILLED, QUEUE, RECOVERY, WORKER, Report, cut_off, drill, kill_workers
-from helpers.nodes import Node, wait_for
-from helpers.rabbit import SERVICE, RabbitCluster
-from helpers.targets import FULL, only_in_drills, only_in_test_all
+from support import web as servers
+from support.drills import BROKERS_KILLED, QUEUE, RECOVERY, WORKER, Report, cut_off, drill, kill_workers
+from support.nodes import Node, wait_for
+from support.rabbit import SERVICE, RabbitCluster
+from support.targets import FULL, only_in_drills, only_in_test_all
 
 testinfra_hosts = ["ansible://app1"]
 pytestmark = [pytest.mark.lab_rabbitmq, pytest.mark.broker("rabbitmq")]

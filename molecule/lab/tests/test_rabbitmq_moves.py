@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from helpers.cluster import Cluster
-from helpers.drills import Stream
-from helpers.nodes import wait_for
-from helpers.targets import only_in_test_all
+from support.cluster import Cluster
+from support.drills import Stream
+from support.nodes import wait_for
+from support.targets import only_in_test_all
 
 testinfra_hosts = ["ansible://app1"]
 pytestmark = [pytest.mark.lab_rabbitmq, pytest.mark.broker("rabbitmq", leaves="redis")]

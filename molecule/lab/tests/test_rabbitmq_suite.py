@@ -12,11 +12,11 @@ from pathlib import Path
 import pytest
 import yaml
 
-from helpers import REPOSITORY, celery_source
-from helpers.celery_source import FOLDER
-from helpers.rabbit import AMQPS, RabbitCluster
-from helpers.sentinels import Servers
-from helpers.targets import only_in_drills
+from support import REPOSITORY, celery_source
+from support.celery_source import FOLDER
+from support.rabbit import AMQPS, RabbitCluster
+from support.sentinels import Servers
+from support.targets import only_in_drills
 
 testinfra_hosts = ["ansible://data1"]
 pytestmark = pytest.mark.lab_rabbitmq
@@ -75,7 +75,7 @@ def environment(cluster: RabbitCluster, tmp_path_factory: pytest.TempPathFactory
         port = servers.redis()
         results = f"redis://127.0.0.1:{port}/0"
         yield {
-            "PYTHONPATH": f"{FOLDER}:{REPOSITORY}/molecule",
+            "PYTHONPATH": f"{FOLDER}:{REPOSITORY}/tests",
             "CELERY_PLATFORM_APPLICATION": "t:app",
             "CELERY_PLATFORM_BROKER_URL": ";".join(f"amqps://{NAME}@{node}" for node in nodes),
             "CELERY_PLATFORM_RESULT_BACKEND": results,
@@ -108,7 +108,7 @@ def test_celerys_own_tests_pass(cluster: RabbitCluster, python: Path, environmen
         if file.stem in OTHER_SERVERS:
             continue
         report = FOLDER / f"{file.stem}.xml"
-        command = [python, "-m", "pytest", "-p", "helpers.celery_suite", "--tb=short", "-q", f"--junitxml={report}", file]
+        command = [python, "-m", "pytest", "-p", "support.celery_suite", "--tb=short", "-q", f"--junitxml={report}", file]
         with report.with_suffix(".txt").open("w") as output:
             subprocess.run(command, cwd=FOLDER, env=os.environ | environment, stdout=output, stderr=output, timeout=LIMIT)
         for name, outcome in celery_source.outcomes(report).items():

@@ -7,10 +7,10 @@ import json
 import pytest
 import redis
 
-from helpers.authority import Authority
-from helpers.cluster import MASTER, PASSWORDS, REDIS, SENTINEL, Cluster
-from helpers.nodes import Node, wait_for
-from helpers.targets import only_in_test_all, redis_broker_in_test_all
+from support.authority import Authority
+from support.cluster import MASTER, PASSWORDS, REDIS, SENTINEL, Cluster
+from support.nodes import Node, wait_for
+from support.targets import only_in_test_all, redis_broker_in_test_all
 
 testinfra_hosts = ["ansible://data1"]
 pytestmark = [pytest.mark.lab_redis, *redis_broker_in_test_all]

@@ -14,9 +14,9 @@ from collections.abc import Callable
 import pytest
 
 from celery_platform.settings import Settings
-from helpers.cluster import Cluster
-from helpers.drills import BROKERS_KILLED, RECOVERY, Report, cut_off, drill, kill_workers
-from helpers.targets import FULL, only_in_drills, only_in_test_all
+from support.cluster import Cluster
+from support.drills import BROKERS_KILLED, RECOVERY, Report, cut_off, drill, kill_workers
+from support.targets import FULL, only_in_drills, only_in_test_all
 
 testinfra_hosts = ["ansible://app1"]
 pytestmark = [pytest.mark.lab_redis, pytest.mark.broker("redis")]

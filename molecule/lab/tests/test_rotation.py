@@ -11,11 +11,11 @@ import pytest
 import yaml
 from amqp.exceptions import AccessRefused
 
-from helpers.cluster import PASSWORDS, Cluster
-from helpers.drills import restarted_senders
-from helpers.nodes import texts, wait_for
-from helpers.rabbit import RabbitCluster
-from helpers.targets import only_in_test_all
+from support.cluster import PASSWORDS, Cluster
+from support.drills import restarted_senders
+from support.nodes import texts, wait_for
+from support.rabbit import RabbitCluster
+from support.targets import only_in_test_all
 
 testinfra_hosts = ["ansible://app1"]
 pytestmark = [pytest.mark.lab_rotation, pytest.mark.broker("rabbitmq")]

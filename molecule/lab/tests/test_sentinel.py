@@ -11,12 +11,12 @@ from typing import Any
 import pytest
 import redis
 
-from helpers import web as servers
-from helpers.cluster import PASSWORDS, REDIS, SENTINEL, Cluster
-from helpers.drills import RECOVERY, Stream, nothing_went_wrong
-from helpers.flower_client import Flower
-from helpers.nodes import Node, wait_for
-from helpers.targets import only_in_drills, only_in_test_all, redis_broker_in_test_all
+from support import web as servers
+from support.cluster import PASSWORDS, REDIS, SENTINEL, Cluster
+from support.drills import RECOVERY, Stream, nothing_went_wrong
+from support.flower_client import Flower
+from support.nodes import Node, wait_for
+from support.targets import only_in_drills, only_in_test_all, redis_broker_in_test_all
 
 testinfra_hosts = ["ansible://app1"]
 pytestmark = [pytest.mark.lab_sentinel, *redis_broker_in_test_all]

@@ -6,10 +6,10 @@ from pathlib import Path
 
 import pytest
 
-from helpers.cluster import SENTINEL, Cluster
-from helpers.drills import Stream, nothing_went_wrong
-from helpers.nodes import with_groups
-from helpers.targets import only_in_test_all, redis_broker_in_test_all
+from support.cluster import SENTINEL, Cluster
+from support.drills import Stream, nothing_went_wrong
+from support.nodes import with_groups
+from support.targets import only_in_test_all, redis_broker_in_test_all
 
 testinfra_hosts = ["ansible://app1"]
 pytestmark = [pytest.mark.lab_members, *redis_broker_in_test_all]

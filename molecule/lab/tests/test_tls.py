@@ -21,10 +21,10 @@ from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 from cryptography.x509.oid import ExtendedKeyUsageOID
 
-from helpers import REPOSITORY
-from helpers.authority import Authority, Issued
-from helpers.nodes import Node, wait_for
-from helpers.targets import only_in_drills, only_in_test_all
+from support import REPOSITORY
+from support.authority import Authority, Issued
+from support.nodes import Node, wait_for
+from support.targets import only_in_drills, only_in_test_all
 
 testinfra_hosts = ["ansible://data1"]
 pytestmark = pytest.mark.lab_security

@@ -13,10 +13,10 @@ import pytest
 import redis
 import testinfra.host
 
-from helpers.authority import Authority
-from helpers.brokers import running_rabbitmq
-from helpers.nodes import Node, wait_for
-from helpers.proxy import ask, page
+from support.authority import Authority
+from support.brokers import running_rabbitmq
+from support.nodes import Node, wait_for
+from support.proxy import ask, page
 
 testinfra_hosts = ["ansible://celery_worker"]
 

@@ -9,8 +9,8 @@ from typing import Any
 
 import pytest
 
-from helpers.nodes import Node, wait_for
-from helpers.proxy import ask, page
+from support.nodes import Node, wait_for
+from support.proxy import ask, page
 
 testinfra_hosts = ["ansible://monitoring"]
 

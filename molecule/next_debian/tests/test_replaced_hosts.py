@@ -8,8 +8,8 @@ import subprocess
 import pytest
 import testinfra
 
-from helpers.drills import restarted_senders
-from helpers.nodes import Node
+from support.drills import restarted_senders
+from support.nodes import Node
 
 testinfra_hosts = ["ansible://app1"]
 

@@ -11,9 +11,9 @@ from typing import Any
 import pytest
 import testinfra.host
 
-from helpers import web as servers
-from helpers.nodes import Node, wait_for
-from helpers.web import SERVERS
+from support import web as servers
+from support.nodes import Node, wait_for
+from support.web import SERVERS
 
 testinfra_hosts = ["ansible://celery_producer"]
 

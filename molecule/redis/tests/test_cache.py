@@ -8,8 +8,8 @@ from collections.abc import Iterator
 import pytest
 import redis
 
-from helpers.nodes import REDIS_IMPLEMENTATION, Node, wait_for
-from helpers.targets import only_in_test_all
+from support.nodes import REDIS_IMPLEMENTATION, Node, wait_for
+from support.targets import only_in_test_all
 
 testinfra_hosts = ["ansible://redis"]
 

@@ -6,7 +6,7 @@ import json
 
 import pytest
 
-from helpers.nodes import REDIS_IMPLEMENTATION
+from support.nodes import REDIS_IMPLEMENTATION
 
 testinfra_hosts = ["ansible://redis"]
 

@@ -3,10 +3,10 @@
 import re
 import socket
 
-from helpers.drills import drill
-from helpers.nodes import wait_for
-from helpers.prometheus import Prometheus
-from helpers.rabbit import AMQPS, SERVICE
+from support.drills import drill
+from support.nodes import wait_for
+from support.prometheus import Prometheus
+from support.rabbit import AMQPS, SERVICE
 
 testinfra_hosts = ["ansible://ops1"]
 

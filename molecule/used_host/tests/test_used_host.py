@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 import yaml
 
-from helpers.targets import only_in_test_all
-from helpers.waiting import wait_for
+from support.targets import only_in_test_all
+from support.waiting import wait_for
 
 testinfra_hosts = ["used"]
 

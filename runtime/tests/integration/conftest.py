@@ -11,11 +11,11 @@ import pytest
 import redis
 from kombu import pools
 
-from helpers.brokers import answers, rabbitmq, rabbitmq_node
-from helpers.limited_site import LimitedSite
-from helpers.permissions import rabbitmq_log, restricted_rabbitmq, restricted_redis
-from helpers.shop import use_broker
-from helpers.sites import Site, free_port, wait_for
+from support.brokers import answers, rabbitmq, rabbitmq_node
+from support.limited_site import LimitedSite
+from support.permissions import rabbitmq_log, restricted_rabbitmq, restricted_redis
+from support.shop import use_broker
+from support.sites import Site, free_port, wait_for
 
 __all__ = ["rabbitmq", "rabbitmq_log", "rabbitmq_node", "restricted_rabbitmq"]
 

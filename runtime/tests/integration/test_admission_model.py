@@ -40,8 +40,8 @@ from celery_platform._resilience.gates import Gate
 from celery_platform._resilience.runs import Runs, ticket_for
 from celery_platform._resilience.slot_files import SlotDirectory
 from celery_platform.settings import Breaker, Settings
-from helpers.sentinels import Servers
-from helpers.targets import ALL
+from support.sentinels import Servers
+from support.targets import ALL
 
 QUEUES, PRIORITIES, PROCESSES, FAILURES = ("default", "other"), (0, 6), 2, 2
 NAMES = ("slot", "slot.rate", "rate", "breaker", "slot.rate.breaker", "free")

@@ -22,8 +22,8 @@ from celery_platform._core import masking
 from celery_platform._observability import webhook as observability_webhook
 from celery_platform.exceptions import BadSettings
 from celery_platform.settings import SecretStr, Settings, load_settings
-from helpers.sites import Site, wait_for
-from helpers.targets import only_in_test_all
+from support.sites import Site, wait_for
+from support.targets import only_in_test_all
 
 SHOP = """
 import os, signal, time

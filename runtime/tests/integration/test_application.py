@@ -17,10 +17,10 @@ from celery_platform._bootstrap import diagnostics
 from celery_platform._core import sd_notify
 from celery_platform._core.layout import wake_key
 from celery_platform._serialization.keyring import generate_key
-from helpers.sentinels import Servers
-from helpers.shop import store_of
-from helpers.sites import Site, cli, free_port, wait_for
-from helpers.targets import on_redis_first, only_in_test_all
+from support.sentinels import Servers
+from support.shop import store_of
+from support.sites import Site, cli, free_port, wait_for
+from support.targets import on_redis_first, only_in_test_all
 
 GOOD = """
 from celery import Celery

@@ -3,8 +3,8 @@
 import pytest
 import redis
 
-from helpers.permissions import PRODUCER, add_redis_user
-from helpers.sites import cli, wait_for
+from support.permissions import PRODUCER, add_redis_user
+from support.sites import cli, wait_for
 
 pytestmark = pytest.mark.slow
 

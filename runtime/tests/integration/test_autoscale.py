@@ -7,10 +7,10 @@ import signal
 from pathlib import Path
 
 from celery_platform._dead_letters.redis_store import RedisStore
-from helpers.liveness import wait_for_signs
-from helpers.managers import Manager
-from helpers.sites import Site, wait_for
-from helpers.targets import only_in_test_all
+from support.liveness import wait_for_signs
+from support.managers import Manager
+from support.sites import Site, wait_for
+from support.targets import only_in_test_all
 
 SHOP = """
 import os, time

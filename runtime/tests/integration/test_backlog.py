@@ -24,12 +24,12 @@ from celery_platform._core.layout import list_key
 from celery_platform._exporter.set_aside import SetAsideCollector
 from celery_platform._operations import backlog
 from celery_platform.settings import Settings
-from helpers import permissions
-from helpers.brokers import lasting_redis
-from helpers.shop import shop
-from helpers.sites import cli, free_port, wait_for
-from helpers.targets import only_in_test_all
-from helpers.watchers import running
+from support import permissions
+from support.brokers import lasting_redis
+from support.shop import shop
+from support.sites import cli, free_port, wait_for
+from support.targets import only_in_test_all
+from support.watchers import running
 
 __all__ = ["shop"]
 

@@ -9,7 +9,7 @@ import redis
 
 from celery_platform._brokers.redis import consuming, leases
 from celery_platform._core import layout
-from helpers.sites import wait_for
+from support.sites import wait_for
 
 TRANSPORT = "celery_platform._brokers.redis.transport:Transport"
 APPLICATION = """

@@ -6,10 +6,10 @@ from contextlib import ExitStack
 
 import pytest
 
-from helpers.released_runtime import released_runtime
-from helpers.sentinels import MASTER, Servers
-from helpers.sites import wait_for
-from helpers.targets import only_in_test_all
+from support.released_runtime import released_runtime
+from support.sentinels import MASTER, Servers
+from support.sites import wait_for
+from support.targets import only_in_test_all
 
 pytestmark = only_in_test_all
 

@@ -14,9 +14,9 @@ from typing import IO
 import pytest
 import redis
 
-from helpers.liveness import wait_for_signs
-from helpers.managers import Manager
-from helpers.sites import Site, wait_for
+from support.liveness import wait_for_signs
+from support.managers import Manager
+from support.sites import Site, wait_for
 
 SHOP = """
 from celery import Celery

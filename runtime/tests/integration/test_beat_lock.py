@@ -12,9 +12,9 @@ from pathlib import Path
 import pytest
 import redis
 
-from helpers.liveness import wait_for_signs
-from helpers.managers import Manager
-from helpers.sites import wait_for
+from support.liveness import wait_for_signs
+from support.managers import Manager
+from support.sites import wait_for
 
 pytestmark = pytest.mark.slow
 

@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from helpers import REPOSITORY
-from helpers.targets import only_in_test_all
+from support import REPOSITORY
+from support.targets import only_in_test_all
 
 
 def run(benchmark: Path, folder: Path, *arguments: str) -> str:

@@ -17,10 +17,10 @@ from redbeat.schedulers import get_redis
 from celery_platform._beat import redbeat_config
 from celery_platform._brokers import connections, options
 from celery_platform.settings import SecretStr, Settings
-from helpers.sentinels import MASTER, Servers
-from helpers.sentinels import PASSWORD as SERVERS_PASSWORD
-from helpers.sites import Site, wait_for
-from helpers.targets import only_in_test_all
+from support.sentinels import MASTER, Servers
+from support.sentinels import PASSWORD as SERVERS_PASSWORD
+from support.sites import Site, wait_for
+from support.targets import only_in_test_all
 
 SHOP = """
 from celery import Celery

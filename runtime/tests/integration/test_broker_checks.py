@@ -4,8 +4,8 @@ import pytest
 
 from celery_platform._checks import brokers
 from celery_platform.settings import Settings
-from helpers.sentinels import MASTER, Servers
-from helpers.sites import cli, free_port
+from support.sentinels import MASTER, Servers
+from support.sites import cli, free_port
 
 SHOP = """
 from celery import Celery

@@ -8,9 +8,9 @@ from contextlib import ExitStack
 
 import pytest
 
-from helpers import REPOSITORY, celery_source
-from helpers.brokers import virtual_host
-from helpers.sentinels import Servers
+from support import REPOSITORY, celery_source
+from support.brokers import virtual_host
+from support.sentinels import Servers
 
 pytestmark = pytest.mark.slow
 
@@ -28,12 +28,12 @@ def python():
 def run_suite(python, report, broker_url, redis_port, *, runtime):
     results = f"redis://127.0.0.1:{redis_port}/0"
     environment = {"TEST_BROKER": broker_url, "TEST_BACKEND": results, "REDIS_HOST": "127.0.0.1", "REDIS_PORT": str(redis_port)}
-    environment["PYTHONPATH"] = f"{celery_source.FOLDER}:{REPOSITORY}/molecule"
+    environment["PYTHONPATH"] = f"{celery_source.FOLDER}:{REPOSITORY}/tests"
     if runtime:
         settings = {"APPLICATION": "t:app", "BROKER_URL": broker_url, "RESULT_BACKEND": results}
         settings |= {"QUEUES": '["celery"]', "DEFAULT_QUEUE": "celery"}
         environment |= {f"CELERY_PLATFORM_{name}": value for name, value in settings.items()}
-    plugin = ["-p", "helpers.celery_suite"] if runtime else []
+    plugin = ["-p", "support.celery_suite"] if runtime else []
     command = [python, "-m", "pytest", *plugin, "-p", "no:cacheprovider", "--tb=short", "-v", f"--junitxml={report}", *FILES]
     with report.with_suffix(".txt").open("w") as log:
         subprocess.run(command, cwd=celery_source.FOLDER, env=os.environ | environment, stdout=log, stderr=log, timeout=TIMEOUT)

@@ -9,8 +9,8 @@ import pytest
 import redis
 from celery import chain, chord, group, signature
 
-from helpers.sites import Site, wait_for
-from helpers.targets import only_in_test_all
+from support.sites import Site, wait_for
+from support.targets import only_in_test_all
 
 SHOP = """
 import json

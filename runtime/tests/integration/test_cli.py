@@ -11,9 +11,9 @@ import time
 
 import pytest
 
-from helpers.shop import SHOP, letter, shop, store_of
-from helpers.sites import Site, cli
-from helpers.targets import on_redis_first, only_in_test_all
+from support.shop import SHOP, letter, shop, store_of
+from support.sites import Site, cli
+from support.targets import on_redis_first, only_in_test_all
 
 __all__ = ["shop"]
 

@@ -14,8 +14,8 @@ from pathlib import Path
 
 import pytest
 
-from helpers import REPOSITORY
-from helpers.targets import only_in_test_all
+from support import REPOSITORY
+from support.targets import only_in_test_all
 
 sys.path.append(str(REPOSITORY / "bench"))
 

@@ -20,11 +20,11 @@ import pytest
 import redis
 from celery import chain, chord
 
-from helpers.brokers import lasting_redis
-from helpers.shop import store_of, use_broker
-from helpers.sites import Site, cli, free_port, wait_for
-from helpers.targets import only_in_test_all
-from helpers.watchers import running
+from support.brokers import lasting_redis
+from support.shop import store_of, use_broker
+from support.sites import Site, cli, free_port, wait_for
+from support.targets import only_in_test_all
+from support.watchers import running
 
 pytestmark = only_in_test_all
 

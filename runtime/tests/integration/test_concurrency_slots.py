@@ -19,9 +19,9 @@ from celery_platform._resilience.slot_keeper import Keeper
 from celery_platform._resilience.slot_store import Holder, SlotStore
 from celery_platform.exceptions import SlotsUnavailable
 from celery_platform.settings import Settings
-from helpers.sentinels import MASTER, Servers
-from helpers.sites import free_port, wait_for
-from helpers.targets import only_in_test_all
+from support.sentinels import MASTER, Servers
+from support.sites import free_port, wait_for
+from support.targets import only_in_test_all
 
 HOLDERS, EVICTIONS = (f"shop:concurrency:x:{name}" for name in ("holders", "evictions"))
 

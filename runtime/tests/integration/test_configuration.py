@@ -6,8 +6,8 @@ import re
 
 import pytest
 
-from helpers.sites import Site
-from helpers.targets import only_in_test_all
+from support.sites import Site
+from support.targets import only_in_test_all
 
 
 def test_bad_settings_end_a_service_before_it_starts(site: Site) -> None:

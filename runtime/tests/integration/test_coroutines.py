@@ -9,7 +9,7 @@ import pytest
 from celery import chord
 from celery.exceptions import SoftTimeLimitExceeded, TimeLimitExceeded
 
-from helpers.sites import cli, wait_for
+from support.sites import cli, wait_for
 
 SHOP = """
 import asyncio, contextvars, functools, os, sys, time

@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from helpers.postgres import postgres
-from helpers.sites import wait_for
+from support.postgres import postgres
+from support.sites import wait_for
 
 __all__ = ["postgres"]
 

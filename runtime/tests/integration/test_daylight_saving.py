@@ -20,10 +20,10 @@ from redbeat.decoder import RedBeatJSONEncoder
 from celery_platform._beat import daylight_saving
 from celery_platform._core import patching
 from celery_platform.settings import load_settings
-from helpers import REPOSITORY
-from helpers.clock import Clock
-from helpers.sites import Site
-from helpers.targets import only_in_test_all
+from support import REPOSITORY
+from support.clock import Clock
+from support.sites import Site
+from support.targets import only_in_test_all
 
 START, END = datetime(2026, 1, 1, tzinfo=UTC), datetime(2027, 1, 1, tzinfo=UTC)
 STEP = timedelta(minutes=5)
@@ -167,7 +167,7 @@ from django.utils import timezone
 
 from celery_platform._beat import daylight_saving
 from celery_platform.settings import load_settings
-from helpers.clock import Clock
+from support.clock import Clock
 from test_daylight_saving import START, ZONES, schedules, spans
 
 settings.configure(

@@ -26,10 +26,10 @@ from celery_platform._dead_letters.rabbitmq_store import RabbitStore
 from celery_platform._dead_letters.redis_store import RedisStore
 from celery_platform._execution import consumer
 from celery_platform.settings import load_settings
-from helpers.brokers import lasting_redis
-from helpers.shop import SHOP, letter, shop, store_of
-from helpers.sites import Site, cli, free_port, wait_for
-from helpers.targets import on_redis_first, only_in_test_all
+from support.brokers import lasting_redis
+from support.shop import SHOP, letter, shop, store_of
+from support.sites import Site, cli, free_port, wait_for
+from support.targets import on_redis_first, only_in_test_all
 
 __all__ = ["shop"]
 

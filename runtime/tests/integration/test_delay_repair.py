@@ -20,9 +20,9 @@ from celery_platform._brokers.rabbitmq import transport
 from celery_platform._compat.delayed_delivery import calculate_routing_key, level_name
 from celery_platform._legacy import delay_cycles
 from celery_platform._operations.transfer import deliver_delayed
-from helpers.shop import shop, store_of
-from helpers.sites import Site, cli, wait_for
-from helpers.targets import only_in_test_all
+from support.shop import shop, store_of
+from support.sites import Site, cli, wait_for
+from support.targets import only_in_test_all
 
 __all__ = ["shop"]
 pytestmark = pytest.mark.parametrize("shop", ["rabbitmq unrestricted"], indirect=True)

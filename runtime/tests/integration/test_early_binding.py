@@ -8,9 +8,9 @@ import signal
 
 import pytest
 
-from helpers.early_binding import OWN_OPTIONS, assert_same_as_unused, observe
-from helpers.sites import Site, wait_for
-from helpers.targets import only_in_test_all
+from support.early_binding import OWN_OPTIONS, assert_same_as_unused, observe
+from support.sites import Site, wait_for
+from support.targets import only_in_test_all
 
 
 @pytest.mark.parametrize("role", ["worker", "producer", "imported-first"])

@@ -23,11 +23,11 @@ import redis
 from celery import Celery
 
 from celery_platform._exporter.receiver import receive
-from helpers.managers import Manager
-from helpers.sentinels import MASTER, Servers
-from helpers.sites import Site, cli, free_port, wait_for
-from helpers.targets import on_redis_first, only_in_test_all
-from helpers.watchers import PASSWORD, SHOP, USER, monitoring, running, sites
+from support.managers import Manager
+from support.sentinels import MASTER, Servers
+from support.sites import Site, cli, free_port, wait_for
+from support.targets import on_redis_first, only_in_test_all
+from support.watchers import PASSWORD, SHOP, USER, monitoring, running, sites
 
 __all__ = ["monitoring", "sites"]
 

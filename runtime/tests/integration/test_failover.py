@@ -17,8 +17,8 @@ from celery_platform._brokers.redis import failover
 from celery_platform._compat import backports
 from celery_platform._results import redis_backend
 from celery_platform.settings import Settings
-from helpers.sentinels import Servers
-from helpers.sites import cli, free_port, wait_for
+from support.sentinels import Servers
+from support.sites import cli, free_port, wait_for
 
 OURS, KOMBUS = "celery_platform._brokers.redis.transport:Transport", "kombu.transport.redis:Transport"
 

@@ -12,10 +12,10 @@ import pytest
 import redis
 from celery import VERSION, chord
 
-from helpers import REPOSITORY, permissions
-from helpers.sentinels import MASTER, Servers
-from helpers.sites import Site, cli, wait_for
-from helpers.watchers import running
+from support import REPOSITORY, permissions
+from support.sentinels import MASTER, Servers
+from support.sites import Site, cli, wait_for
+from support.watchers import running
 
 MIB = 2**20
 SHOP = """

@@ -5,8 +5,8 @@ import signal
 
 import pytest
 
-from helpers.sites import wait_for
-from helpers.targets import only_in_test_all
+from support.sites import wait_for
+from support.targets import only_in_test_all
 
 APPLICATION = """
 import os

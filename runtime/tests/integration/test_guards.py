@@ -40,9 +40,9 @@ from celery_platform._brokers.rabbitmq import channel as rabbitmq_channel
 from celery_platform._brokers.rabbitmq import transport
 from celery_platform._execution import exits
 from celery_platform.settings import Settings
-from helpers.silent_port import silent_port
-from helpers.sites import Site, wait_for
-from helpers.targets import only_in_test_all
+from support.silent_port import silent_port
+from support.sites import Site, wait_for
+from support.targets import only_in_test_all
 
 RabbitMQ = tuple[str, Callable[..., str]]
 

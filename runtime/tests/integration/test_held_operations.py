@@ -6,10 +6,10 @@ from contextlib import nullcontext
 import pytest
 import redis
 
-from helpers import permissions
-from helpers.sites import Site, wait_for
-from helpers.targets import only_in_test_all
-from helpers.watchers import running
+from support import permissions
+from support.sites import Site, wait_for
+from support.targets import only_in_test_all
+from support.watchers import running
 
 pytestmark = only_in_test_all
 on_redis = pytest.mark.parametrize("limited", ["redis"], indirect=True)

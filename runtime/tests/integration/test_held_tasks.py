@@ -7,13 +7,13 @@ import pytest
 import redis
 
 from celery_platform._serialization.keyring import generate_key
-from helpers import permissions
-from helpers.brokers import lasting_redis
-from helpers.limited_site import LimitedSite
-from helpers.sentinels import MASTER, Servers
-from helpers.sites import free_port, wait_for
-from helpers.targets import only_in_test_all
-from helpers.watchers import running
+from support import permissions
+from support.brokers import lasting_redis
+from support.limited_site import LimitedSite
+from support.sentinels import MASTER, Servers
+from support.sites import free_port, wait_for
+from support.targets import only_in_test_all
+from support.watchers import running
 
 ONE_RUN = ["task_received", "task_prerun", "start", "end", "task_success", "task_postrun"]
 

@@ -4,9 +4,9 @@ import time
 
 import pytest
 
-from helpers import REPOSITORY
-from helpers.released_runtime import released_runtime
-from helpers.targets import only_in_test_all
+from support import REPOSITORY
+from support.released_runtime import released_runtime
+from support.targets import only_in_test_all
 
 pytestmark = only_in_test_all
 

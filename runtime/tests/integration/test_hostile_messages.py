@@ -18,11 +18,11 @@ import redis
 from celery import Celery
 
 from celery_platform._brokers.rabbitmq import decoding, transport
-from helpers.hostile import Hostile
-from helpers.hostile_messages import RAW, Sent, in_redis, messages, publish
-from helpers.shop import shop, store_of
-from helpers.sites import Site, cli, wait_for
-from helpers.targets import only_in_test_all
+from support.hostile import Hostile
+from support.hostile_messages import RAW, Sent, in_redis, messages, publish
+from support.shop import shop, store_of
+from support.sites import Site, cli, wait_for
+from support.targets import only_in_test_all
 
 __all__ = ["shop"]
 

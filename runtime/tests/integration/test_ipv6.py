@@ -7,9 +7,9 @@ from pathlib import Path
 
 import pytest
 
-from helpers.sentinels import MASTER, PASSWORD, Servers
-from helpers.sites import Site, wait_for
-from helpers.targets import only_in_test_all
+from support.sentinels import MASTER, PASSWORD, Servers
+from support.sites import Site, wait_for
+from support.targets import only_in_test_all
 
 SHOP = """
 from celery import Celery

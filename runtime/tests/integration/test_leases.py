@@ -10,8 +10,8 @@ import pytest
 import redis
 from kombu import Connection, Consumer, Exchange, Queue
 
-from helpers.sites import Site, wait_for
-from helpers.targets import only_in_test_all
+from support.sites import Site, wait_for
+from support.targets import only_in_test_all
 
 LEASE = 3
 SHOP = """

@@ -7,7 +7,7 @@ import time
 
 import redis
 
-from helpers.sites import cli, wait_for
+from support.sites import cli, wait_for
 
 SHOP = """
 import os, time

@@ -14,8 +14,8 @@ import redis
 from celery import Celery
 
 from celery_platform._dead_letters.redis_store import RedisStore
-from helpers.sites import Site, wait_for
-from helpers.targets import only_in_test_all
+from support.sites import Site, wait_for
+from support.targets import only_in_test_all
 
 SHOP = """
 import os, time

@@ -12,8 +12,8 @@ from pathlib import Path
 import pytest
 import redis
 
-from helpers import REPOSITORY
-from helpers.waiting import wait_for
+from support import REPOSITORY
+from support.waiting import wait_for
 
 PAGE = (REPOSITORY / "docs/local-testing.md").read_text()
 ENVIRONMENT = {"PATH": f"{Path(sys.executable).parent}:{os.defpath}", "PYTHONPATH": str(REPOSITORY / "runtime/src")}

@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from helpers.sites import wait_for
+from support.sites import wait_for
 
 SECRET = "https://chat.example/s3cret"
 HEAD = """

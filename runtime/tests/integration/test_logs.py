@@ -14,8 +14,8 @@ from typing import Any
 
 import pytest
 
-from helpers.sites import Site, wait_for
-from helpers.targets import only_in_test_all
+from support.sites import Site, wait_for
+from support.targets import only_in_test_all
 
 PASSWORD = "s3cret/of+redis"
 

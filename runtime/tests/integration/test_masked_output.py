@@ -7,8 +7,8 @@ import pytest
 
 from celery_platform._core.masking import masked
 from celery_platform.settings import MASK
-from helpers.shop import letter, shop, store_of
-from helpers.sites import cli
+from support.shop import letter, shop, store_of
+from support.sites import cli
 
 __all__ = ["shop"]
 SECRET = 'k3y"with\\escapes-é'

@@ -11,10 +11,10 @@ import pytest
 import redis
 
 from celery_platform._serialization.keyring import generate_key
-from helpers.brokers import lasting_redis, virtual_host
-from helpers.plain_celery import PlainCelery
-from helpers.sites import Site, cli, free_port, wait_for
-from helpers.targets import only_in_test_all
+from support.brokers import lasting_redis, virtual_host
+from support.plain_celery import PlainCelery
+from support.sites import Site, cli, free_port, wait_for
+from support.targets import only_in_test_all
 
 PASSWORD = "p@ss/word of the shop"
 

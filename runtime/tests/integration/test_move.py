@@ -7,8 +7,8 @@ from collections import Counter
 
 import pytest
 
-from helpers.sites import Site, wait_for
-from helpers.targets import only_in_test_all
+from support.sites import Site, wait_for
+from support.targets import only_in_test_all
 
 SHOP = """
 import os, time

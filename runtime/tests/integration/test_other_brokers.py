@@ -6,7 +6,7 @@ import json
 import pytest
 import redis
 
-from helpers.sites import cli
+from support.sites import cli
 
 SHOP = """
 import os

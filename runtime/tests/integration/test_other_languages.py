@@ -8,9 +8,9 @@ import amqp
 import pytest
 import redis
 
-from helpers import REPOSITORY
-from helpers.permissions import PASSWORD, PRODUCER, add_redis_user
-from helpers.sites import wait_for
+from support import REPOSITORY
+from support.permissions import PASSWORD, PRODUCER, add_redis_user
+from support.sites import wait_for
 
 AMQP_MESSAGE, REDIS_MESSAGE = re.findall(r"```json\n(.*?)```", (REPOSITORY / "docs/other-languages.md").read_text(), re.DOTALL)
 SHOP = """

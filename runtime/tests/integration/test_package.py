@@ -11,9 +11,9 @@ from pathlib import Path
 import pytest
 
 import celery_platform
-from helpers import REPOSITORY
-from helpers.sites import Site
-from helpers.targets import only_in_test_all
+from support import REPOSITORY
+from support.sites import Site
+from support.targets import only_in_test_all
 
 RUNTIME = REPOSITORY / "runtime"
 USE = """

@@ -2,7 +2,7 @@
 
 import pytest
 
-from helpers.differential import Scenario, assert_parity
+from support.differential import Scenario, assert_parity
 
 
 @pytest.mark.parametrize(

@@ -5,7 +5,7 @@ import json
 import pytest
 
 from celery_platform._core.patches import REGISTRY
-from helpers.sites import cli
+from support.sites import cli
 
 #: Records the libraries before the runtime package is imported. `changes()` returns the targets that have been replaced since.
 AUDIT = """

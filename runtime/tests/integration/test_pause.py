@@ -21,14 +21,14 @@ from celery_platform._brokers.pauses.redis_store import RedisPauses
 from celery_platform._execution.pausing import MAX_AGE
 from celery_platform.cli import main
 from celery_platform.settings import Settings
-from helpers import permissions
-from helpers.managers import Manager
-from helpers.released_runtime import released_runtime
-from helpers.sentinels import Servers
-from helpers.shop import store_of, use_broker
-from helpers.sites import Site, cli, wait_for
-from helpers.targets import only_in_test_all
-from helpers.watchers import running
+from support import permissions
+from support.managers import Manager
+from support.released_runtime import released_runtime
+from support.sentinels import Servers
+from support.shop import store_of, use_broker
+from support.sites import Site, cli, wait_for
+from support.targets import only_in_test_all
+from support.watchers import running
 
 SHOP = """
 import time

@@ -19,11 +19,11 @@ from celery_platform._brokers.pauses.redis_store import RedisPauses
 from celery_platform._brokers.rabbitmq.channel import Channel
 from celery_platform._exporter.pauses import PauseCollector
 from celery_platform.settings import Settings
-from helpers import permissions
-from helpers.sentinels import MASTER, Servers
-from helpers.shop import shop
-from helpers.sites import Site, wait_for
-from helpers.targets import on_redis_first, only_in_test_all
+from support import permissions
+from support.sentinels import MASTER, Servers
+from support.shop import shop
+from support.sites import Site, wait_for
+from support.targets import on_redis_first, only_in_test_all
 
 __all__ = ["shop"]
 

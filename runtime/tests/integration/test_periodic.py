@@ -18,10 +18,10 @@ from typing import Any
 import pytest
 import redis
 
-from helpers import permissions
-from helpers.managers import Manager
-from helpers.sites import Site, cli, wait_for
-from helpers.watchers import Exporter, running
+from support import permissions
+from support.managers import Manager
+from support.sites import Site, cli, wait_for
+from support.watchers import Exporter, running
 
 pytestmark = pytest.mark.slow
 

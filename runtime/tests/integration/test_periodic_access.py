@@ -13,12 +13,12 @@ from celery_platform._beat.report_store import OLD_QUEUE, QUEUE, FileStore, publ
 from celery_platform._observability.periodic_channel import EXCHANGE, ReleaseSurvey
 from celery_platform._observability.periodic_report import EVENT_FIELD, REPORT_EVENT, SUCCESS_EVENT, Record, Report
 from celery_platform.settings import Settings
-from helpers import permissions
-from helpers.released_runtime import released_runtime
-from helpers.shop import shop
-from helpers.sites import wait_for
-from helpers.targets import on_redis_first
-from helpers.watchers import running
+from support import permissions
+from support.released_runtime import released_runtime
+from support.shop import shop
+from support.sites import wait_for
+from support.targets import on_redis_first
+from support.watchers import running
 
 __all__ = ["shop"]
 

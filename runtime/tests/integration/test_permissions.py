@@ -1,6 +1,6 @@
 """Every `celery-platform` command works as the restricted user that the roles create, on each broker that it supports.
 
-The fixtures fail a test if a broker denies anything, even if the command ignores the error (helpers/permissions.py).
+The fixtures fail a test if a broker denies anything, even if the command ignores the error (tests/support/permissions.py).
 """
 
 from __future__ import annotations
@@ -14,11 +14,11 @@ import redis
 from amqp.exceptions import AccessRefused
 
 from celery_platform.cli import main
-from helpers import permissions
-from helpers.shop import letter, shop, store_of
-from helpers.sites import Site, cli, wait_for
-from helpers.targets import only_in_test_all
-from helpers.watchers import running
+from support import permissions
+from support.shop import letter, shop, store_of
+from support.sites import Site, cli, wait_for
+from support.targets import only_in_test_all
+from support.watchers import running
 
 __all__ = ["shop"]
 

@@ -12,8 +12,8 @@ from pathlib import Path
 import pytest
 import redis
 
-from helpers.brokers import lasting_redis, running_rabbitmq
-from helpers.sites import cli, free_port, wait_for
+from support.brokers import lasting_redis, running_rabbitmq
+from support.sites import cli, free_port, wait_for
 
 SHOP = """
 import ctypes, os, sys, time

@@ -15,11 +15,11 @@ import redis
 from celery import Celery
 
 from celery_platform._serialization.keyring import generate_key
-from helpers.permissions import PASSWORD, PRODUCER, add_redis_user
-from helpers.sentinels import Servers
-from helpers.silent_port import silent_port
-from helpers.sites import Site, wait_for
-from helpers.targets import on_redis_first, only_in_test_all
+from support.permissions import PASSWORD, PRODUCER, add_redis_user
+from support.sentinels import Servers
+from support.silent_port import silent_port
+from support.sites import Site, wait_for
+from support.targets import on_redis_first, only_in_test_all
 
 #: What a worker runs, and what producers import. Its own broker is one of a developer's machine.
 TASKS = """

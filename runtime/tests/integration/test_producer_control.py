@@ -5,8 +5,8 @@ import json
 import pytest
 import redis
 
-from helpers.permissions import APPLICATION, PRODUCER, add_redis_user, redis_denials
-from helpers.sites import wait_for
+from support.permissions import APPLICATION, PRODUCER, add_redis_user, redis_denials
+from support.sites import wait_for
 
 SHOP = """
 import time

@@ -10,10 +10,10 @@ import redis
 
 from celery_platform._operations import queue_status
 from celery_platform.settings import Settings
-from helpers.permissions import redis_denials
-from helpers.shop import SHOP, letter, shop, store_of
-from helpers.sites import Site, cli, wait_for
-from helpers.targets import only_in_test_all
+from support.permissions import redis_denials
+from support.shop import SHOP, letter, shop, store_of
+from support.sites import Site, cli, wait_for
+from support.targets import only_in_test_all
 
 __all__ = ["shop"]
 

@@ -3,8 +3,8 @@
 import pytest
 import redis
 
-from helpers.permissions import APPLICATION, PRODUCER, add_redis_user
-from helpers.sites import cli
+from support.permissions import APPLICATION, PRODUCER, add_redis_user
+from support.sites import cli
 
 SHOP = """
 from celery import Celery

@@ -7,9 +7,9 @@ import time
 import pytest
 from celery import Celery
 
-from helpers.sites import Site, wait_for
-from helpers.targets import only_in_test_all
-from helpers.watchers import SHOP, Exporter, monitoring, running, sites
+from support.sites import Site, wait_for
+from support.targets import only_in_test_all
+from support.watchers import SHOP, Exporter, monitoring, running, sites
 
 __all__ = ["monitoring", "sites"]
 

@@ -6,10 +6,10 @@ from contextlib import ExitStack, contextmanager
 
 import pytest
 
-from helpers.busy_site import BusySite
-from helpers.managers import Manager
-from helpers.sites import cli, wait_for
-from helpers.targets import only_in_test_all
+from support.busy_site import BusySite
+from support.managers import Manager
+from support.sites import cli, wait_for
+from support.targets import only_in_test_all
 
 #: The function that sets each limit, a value that raises the alarm, and the default.
 LIMITS = {

@@ -12,8 +12,8 @@ from kombu import Connection, Consumer, Exchange, Producer, Queue
 from celery_platform._brokers.rabbitmq import transport as rabbitmq_transport
 from celery_platform._brokers.rabbitmq.channel import Channel
 from celery_platform.settings import Settings
-from helpers.shop import shop
-from helpers.sites import wait_for
+from support.shop import shop
+from support.sites import wait_for
 
 __all__ = ["shop"]
 pytestmark = pytest.mark.slow

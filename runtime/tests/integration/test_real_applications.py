@@ -16,9 +16,9 @@ import pytest
 import redis
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.inspection import installation, search
 
-from helpers import permissions
-from helpers.postgres import postgres
-from helpers.sites import free_port, wait_for
+from support import permissions
+from support.postgres import postgres
+from support.sites import free_port, wait_for
 
 __all__ = ["postgres"]
 

@@ -17,7 +17,7 @@ from celery_platform._brokers.redis.scheduling import release
 from celery_platform._core.layout import list_key, tasks_key, times_key
 from celery_platform._operations.queue_status import waiting_tasks
 from celery_platform.settings import QueueSetting, Settings
-from helpers.sites import cli
+from support.sites import cli
 
 OURS, KOMBUS = "celery_platform._brokers.redis.transport:Transport", "kombu.transport.redis:Transport"
 TEN = list(range(10))

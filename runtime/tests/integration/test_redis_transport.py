@@ -49,11 +49,11 @@ from celery_platform._dead_letters.redis_store import RedisStore
 from celery_platform._results import chords
 from celery_platform.exceptions import BadSettings
 from celery_platform.settings import load_settings
-from helpers import REPOSITORY
-from helpers.brokers import lasting_redis
-from helpers.sentinels import MASTER, PASSWORD, Servers
-from helpers.sites import Site, free_port, wait_for
-from helpers.targets import only_in_test_all
+from support import REPOSITORY
+from support.brokers import lasting_redis
+from support.sentinels import MASTER, PASSWORD, Servers
+from support.sites import Site, free_port, wait_for
+from support.targets import only_in_test_all
 
 OURS = "celery_platform._brokers.redis.transport:Transport"
 KOMBUS = "kombu.transport.redis:Transport"

@@ -20,9 +20,9 @@ from celery_platform._dead_letters import redis_store
 from celery_platform._dead_letters.model import CODEC_HEADER, DeadLetter
 from celery_platform._operations import transfer
 from celery_platform.settings import Settings
-from helpers.shop import SHOP, letter, shop, store_of
-from helpers.sites import Site, wait_for
-from helpers.targets import on_redis_first, only_in_test_all
+from support.shop import SHOP, letter, shop, store_of
+from support.sites import Site, wait_for
+from support.targets import on_redis_first, only_in_test_all
 
 __all__ = ["shop"]
 

@@ -17,11 +17,11 @@ from celery import Celery
 from celery.events.event import get_exchange
 
 from celery_platform._control import authorization
-from helpers.hostile import Hostile, deep, liar
-from helpers.shop import store_of
-from helpers.sites import Site, wait_for
-from helpers.targets import on_redis_first, only_in_test_all
-from helpers.watchers import monitoring, running, sites
+from support.hostile import Hostile, deep, liar
+from support.shop import store_of
+from support.sites import Site, wait_for
+from support.targets import on_redis_first, only_in_test_all
+from support.watchers import monitoring, running, sites
 
 __all__ = ["monitoring", "sites"]
 

@@ -11,9 +11,9 @@ from urllib.parse import quote
 import pytest
 from celery.worker.control import Panel
 
-from helpers.sentinels import MASTER, Servers
-from helpers.sites import Site, wait_for
-from helpers.targets import only_in_test_all
+from support.sentinels import MASTER, Servers
+from support.sites import Site, wait_for
+from support.targets import only_in_test_all
 
 #: Each needs quoting in a URL, and none is part of a word.
 SECRETS = {"broker_password": "br0ker/p@ss", "sentinel_password": "s3ntinel/p@ss", "result_backend_password": "res/ult p@ss"}

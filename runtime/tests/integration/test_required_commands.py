@@ -7,9 +7,9 @@ import pytest
 from celery_platform._checks.brokers import BROKER, RESULT_BACKEND
 from celery_platform._checks.commands import COMMANDS, Beat, check_commands
 from celery_platform.settings import Settings
-from helpers import REPOSITORY
-from helpers.sentinels import MASTER, Servers
-from helpers.sites import cli
+from support import REPOSITORY
+from support.sentinels import MASTER, Servers
+from support.sites import cli
 
 ALL = {command for commands in COMMANDS.values() for command in commands.split()}
 FEATURES = {"concurrency_limits": {"*": 1}, "rate_limits": {"*": "1/s"}, "breakers": {"*": {}}}

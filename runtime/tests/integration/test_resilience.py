@@ -27,9 +27,9 @@ from celery_platform._resilience import capacity, protection
 from celery_platform._resilience.circuit_breaker import CLOSED, HALF_OPEN
 from celery_platform.exceptions import TaskDeferred
 from celery_platform.settings import Breaker, Settings
-from helpers.shop import use_broker
-from helpers.sites import Site, free_port, wait_for
-from helpers.targets import on_redis_first, only_in_test_all
+from support.shop import use_broker
+from support.sites import Site, free_port, wait_for
+from support.targets import on_redis_first, only_in_test_all
 
 SHOP = """
 import json, os

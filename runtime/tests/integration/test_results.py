@@ -10,10 +10,10 @@ from celery import Celery, chord, signals
 
 from celery_platform._results import redis_backend, retries
 from celery_platform.settings import Settings
-from helpers.brokers import lasting_redis
-from helpers.sentinels import MASTER, Servers
-from helpers.sites import Site, free_port, wait_for
-from helpers.targets import only_in_test_all
+from support.brokers import lasting_redis
+from support.sentinels import MASTER, Servers
+from support.sites import Site, free_port, wait_for
+from support.targets import only_in_test_all
 
 SHOP = """
 import time

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from helpers.hostile import liar
-from helpers.sites import Site, wait_for
-from helpers.targets import only_in_test_all
+from support.hostile import liar
+from support.sites import Site, wait_for
+from support.targets import only_in_test_all
 
 SHOP = """
 from celery import Celery

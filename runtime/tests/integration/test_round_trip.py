@@ -10,7 +10,7 @@ import pytest
 from celery import Celery, signals
 
 from celery_platform._control import ping
-from helpers.sites import Site
+from support.sites import Site
 
 WORKER = "celery@one"
 

@@ -17,8 +17,8 @@ from celery_platform._control.scheduled_replies import MAX_TASKS
 from celery_platform._core.layout import tasks_key, times_key
 from celery_platform._serialization.keyring import generate_key
 from celery_platform.settings import MASK
-from helpers.sites import Site, cli, wait_for
-from helpers.targets import only_in_test_all
+from support.sites import Site, cli, wait_for
+from support.targets import only_in_test_all
 
 SHOP = """
 import time

@@ -9,8 +9,8 @@ from celery.events.event import get_exchange
 from kombu import Queue
 
 from celery_platform._brokers.redis import unawaited
-from helpers.sentinels import Servers
-from helpers.sites import free_port, wait_for
+from support.sentinels import Servers
+from support.sites import free_port, wait_for
 
 
 def application(url, transport, **options):

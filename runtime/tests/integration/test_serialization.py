@@ -26,9 +26,9 @@ from celery_platform._serialization import encryption
 from celery_platform._serialization.encryption import CONTENT_TYPE, NAME
 from celery_platform._serialization.keyring import KEY_ID_SIZE, RESULT, KeyRing, bound_to
 from celery_platform.settings import MASK, load_settings
-from helpers.encryption import NEW, OLD, SECRET, forget_serializer, key_id, keys, settings
-from helpers.sites import Site, wait_for
-from helpers.targets import on_redis_first, only_in_test_all
+from support.encryption import NEW, OLD, SECRET, forget_serializer, key_id, keys, settings
+from support.sites import Site, wait_for
+from support.targets import on_redis_first, only_in_test_all
 
 __all__ = ["forget_serializer"]
 

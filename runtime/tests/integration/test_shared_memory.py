@@ -2,7 +2,7 @@
 
 import json
 
-from helpers.sites import wait_for
+from support.sites import wait_for
 
 APPLICATION = """
 import gc, json, os, re

@@ -12,10 +12,10 @@ from pathlib import Path
 
 import pytest
 
-from helpers.liveness import wait_for_signs
-from helpers.managers import Manager
-from helpers.sites import Site, free_port, wait_for
-from helpers.targets import only_in_test_all
+from support.liveness import wait_for_signs
+from support.managers import Manager
+from support.sites import Site, free_port, wait_for
+from support.targets import only_in_test_all
 
 SHOP = """
 import ctypes, os, time

@@ -11,7 +11,7 @@ from celery import Celery
 from celery.events.event import get_exchange
 from kombu import Consumer, Queue
 
-from helpers.sites import Site, wait_for
+from support.sites import Site, wait_for
 
 SHOP = """
 import os, time

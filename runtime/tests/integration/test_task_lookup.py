@@ -8,9 +8,9 @@ from celery_platform._brokers.redis.backlog import RedisBacklog
 from celery_platform._brokers.redis.search import Search
 from celery_platform._brokers.redis.set_aside import SetAsideStore
 from celery_platform._brokers.redis.walking import PAGE
-from helpers.shop import SHOP, shop
-from helpers.sites import cli, wait_for
-from helpers.targets import only_in_test_all
+from support.shop import SHOP, shop
+from support.sites import cli, wait_for
+from support.targets import only_in_test_all
 
 __all__ = ["shop"]
 

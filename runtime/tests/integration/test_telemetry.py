@@ -15,8 +15,8 @@ from opentelemetry.instrumentation import auto_instrumentation
 from opentelemetry.proto.collector.trace.v1.trace_service_pb2 import ExportTraceServiceRequest
 
 from celery_platform._serialization.keyring import generate_key
-from helpers.sites import Site, cli, wait_for
-from helpers.targets import only_in_test_all
+from support.sites import Site, cli, wait_for
+from support.targets import only_in_test_all
 
 SHOP = """
 import sentry_sdk

@@ -1,7 +1,7 @@
 """The main process of a prefork pool frees the timers of finished tasks, and keeps the others."""
 
-from helpers.sites import wait_for
-from helpers.targets import only_in_test_all
+from support.sites import wait_for
+from support.targets import only_in_test_all
 
 APPLICATION = """
 from celery import Celery

@@ -18,11 +18,11 @@ from celery_platform._bootstrap.configuration import celery_config
 from celery_platform._brokers.connections import redis_client
 from celery_platform._operations.transfer import source_app
 from celery_platform.settings import load_settings
-from helpers import preflight
-from helpers.authority import Authority
-from helpers.released_runtime import released_runtime
-from helpers.sentinels import MASTER, Servers
-from helpers.sites import free_port
+from support import preflight
+from support.authority import Authority
+from support.released_runtime import released_runtime
+from support.sentinels import MASTER, Servers
+from support.sites import free_port
 
 APP, MONITOR, PRODUCER = "celery_app/templates/celery", "celery_monitor/templates/monitor", "celery_producer/templates/producer"
 REJECTED, ANONYMOUS, IDENTIFIED = "rejected", "no client certificate", "client certificate"

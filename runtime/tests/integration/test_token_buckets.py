@@ -2,10 +2,10 @@
 
 import pytest
 
-from helpers.busy_site import APPLICATION, BusySite
-from helpers.shop import use_broker
-from helpers.sites import cli, wait_for
-from helpers.targets import only_in_test_all
+from support.busy_site import APPLICATION, BusySite
+from support.shop import use_broker
+from support.sites import cli, wait_for
+from support.targets import only_in_test_all
 
 LIMITED = """
 app.task(name="hourly", rate_limit="1/h")(note.run)

@@ -6,10 +6,10 @@ import signal
 import pytest
 import redis
 
-from helpers.busy_site import BusySite
-from helpers.shop import use_broker
-from helpers.sites import wait_for
-from helpers.targets import only_in_test_all
+from support.busy_site import BusySite
+from support.shop import use_broker
+from support.sites import wait_for
+from support.targets import only_in_test_all
 
 
 @pytest.fixture

@@ -13,7 +13,7 @@ import celery
 import pytest
 
 from celery_platform._core import patches
-from helpers import REPOSITORY
+from support import REPOSITORY
 
 # With `--dist=loadgroup`, the reproductions run only once.
 pytestmark = pytest.mark.xdist_group("upstream")

@@ -16,12 +16,12 @@ from pathlib import Path
 import pytest
 import redis
 
-from helpers import REPOSITORY
-from helpers.differential import Scenario, assert_parity
-from helpers.early_binding import assert_same_as_unused
-from helpers.permissions import APPLICATION, PRODUCER, add_redis_user
-from helpers.sites import Site, wait_for
-from helpers.targets import only_in_test_all
+from support import REPOSITORY
+from support.differential import Scenario, assert_parity
+from support.early_binding import assert_same_as_unused
+from support.permissions import APPLICATION, PRODUCER, add_redis_user
+from support.sites import Site, wait_for
+from support.targets import only_in_test_all
 
 RUNTIME = REPOSITORY / "runtime"
 UV = Path(sys.executable).with_name("uv")

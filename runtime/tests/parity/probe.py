@@ -1,6 +1,6 @@
 """Runs a scenario, and gives it workers and a place for notes. Like the scenarios, it imports nothing from the runtime package.
 
-A scenario is a module in this directory with a Celery application `app`, a literal `SITE` (see `helpers.differential.Scenario`) and a
+A scenario is a module in this directory with a Celery application `app`, a literal `SITE` (see `support.differential.Scenario`) and a
 generator `run()` that yields pairs of a name and a JSON value. `python -m probe SCENARIO` writes them to `observations.json`.
 """
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from helpers.differential import DIFFERENCES, Scenario, compare
+from support.differential import DIFFERENCES, Scenario, compare
 
 TABLE = [{"subject": "Queue", "observed": [{"scenario": "a", "name": "queue", "plain": "celery", "runtime": "default", "broker": "redis"}]}]
 

@@ -8,7 +8,7 @@ import sys
 import pytest
 from kombu.exceptions import OperationalError
 
-from helpers import REPOSITORY
+from support import REPOSITORY
 
 PAGES = ("*.md", "docs/**/*.md", "roles/*/README.md", "runtime/README.md", "examples/*/README.md")
 SOURCE = REPOSITORY / "runtime/src"

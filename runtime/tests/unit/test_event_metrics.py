@@ -14,7 +14,7 @@ from celery_platform._brokers.stats import BrokerStats
 from celery_platform._exporter import event_metrics
 from celery_platform._exporter.collector import Collector
 from celery_platform.settings import Settings
-from helpers.sites import wait_for
+from support.sites import wait_for
 
 # --- What it remembers ---
 

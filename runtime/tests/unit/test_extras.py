@@ -10,7 +10,7 @@ from celery import Celery
 from celery_platform._bootstrap import preload
 from celery_platform._serialization.keyring import KeyRing
 from celery_platform.exceptions import BadSettings
-from helpers import REPOSITORY
+from support import REPOSITORY
 
 
 @pytest.fixture(autouse=True)

@@ -16,7 +16,7 @@ from celery_platform._brokers.errors import Unconfirmed
 from celery_platform._core import messages
 from celery_platform._execution.watchdog import PoolWatch
 from celery_platform.exceptions import TaskDeferred, TaskExited
-from helpers import REPOSITORY
+from support import REPOSITORY
 
 PACKAGE = Path(celery_platform.__file__).parent
 SOURCES = {path: path.read_text() for path in PACKAGE.rglob("*.py")}

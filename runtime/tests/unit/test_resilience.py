@@ -18,7 +18,7 @@ from celery.exceptions import Reject
 from celery_platform._resilience import protection
 from celery_platform._resilience.retries import is_connection_error
 from celery_platform.settings import Settings
-from helpers.sites import free_port
+from support.sites import free_port
 
 
 @pytest.mark.parametrize(

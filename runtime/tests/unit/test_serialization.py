@@ -15,7 +15,7 @@ from celery_platform._serialization.encryption import CONTENT_TYPE, NAME
 from celery_platform._serialization.keyring import HEADER_SIZE, RESULT, TASK, KeyRing, bound_to
 from celery_platform.exceptions import BadSettings
 from celery_platform.settings import load_settings
-from helpers.encryption import NEW, OLD, SECRET, forget_serializer, key_id, keys, settings
+from support.encryption import NEW, OLD, SECRET, forget_serializer, key_id, keys, settings
 
 __all__ = ["forget_serializer"]
 

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from helpers.incidents import runbook
-from helpers.incidents.lab import Lab
-from helpers.waiting import wait_for
+from support.incidents import runbook
+from support.incidents.lab import Lab
+from support.waiting import wait_for
 
 #: These need the firewall, backup recipients or a time service.
 OPTIONAL = ("nft ", "celery-stack -e production backup", "timedatectl timesync-status")

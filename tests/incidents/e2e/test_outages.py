@@ -9,10 +9,10 @@ from collections.abc import Callable
 import pytest
 import yaml
 
-from helpers.incidents.lab import APPLICATIONS, HOST, Lab
-from helpers.incidents.model import Incident
-from helpers.released_site import run
-from helpers.waiting import wait_for
+from support.incidents.lab import APPLICATIONS, HOST, Lab
+from support.incidents.model import Incident
+from support.released_site import run
+from support.waiting import wait_for
 
 SECOND_HOST = "app2"
 

@@ -7,10 +7,10 @@ from collections.abc import Callable
 
 import pytest
 
-from helpers.authority import expire
-from helpers.incidents.lab import Lab
-from helpers.incidents.model import Incident
-from helpers.waiting import wait_for
+from support.authority import expire
+from support.incidents.lab import Lab
+from support.incidents.model import Incident
+from support.waiting import wait_for
 
 PKI = "/etc/ssl/celery-platform"
 LIMIT = 100

@@ -10,12 +10,12 @@ from pathlib import Path
 import pytest
 import redis
 
-from helpers import REPOSITORY, permissions
-from helpers.incidents import runbook
-from helpers.incidents.model import Deployment, Incident
-from helpers.released_site import run
-from helpers.sentinels import Servers
-from helpers.sites import Site
+from support import REPOSITORY, permissions
+from support.incidents import runbook
+from support.incidents.model import Deployment, Incident
+from support.released_site import run
+from support.sentinels import Servers
+from support.sites import Site
 
 ADMINISTRATOR_PASSWORD = "password-of-the-administrator"
 
@@ -31,7 +31,7 @@ class Loopback(Deployment):
         self.server = redis.Redis("127.0.0.1", port, password=ADMINISTRATOR_PASSWORD)
         permissions.add_redis_user(self.server, permissions.APPLICATION)
         url = f"redis://{permissions.APPLICATION}@127.0.0.1:{port}/0"
-        self.site.write((REPOSITORY / "molecule/helpers/incidents/application.py").read_text())
+        self.site.write((REPOSITORY / "tests/support/incidents/application.py").read_text())
         self.site.secret(broker_password=permissions.PASSWORD, result_backend_password=permissions.PASSWORD)
         self.site.set(broker_url=url, result_backend=url, key_prefix="shop:", publish_timeout="1")
         self.site.set(queues='["critical", "batch"]', default_queue="critical")

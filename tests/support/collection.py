@@ -1,0 +1,70 @@
+"""A team's project outside the checkout, with the collection installed by ansible-galaxy.
+
+    python -m support.collection INVENTORY
+
+installs the tarball in a temporary project, and deploys the inventory with it.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+import subprocess
+import sys
+import tempfile
+from pathlib import Path
+
+from support import REPOSITORY
+
+BIN = Path(sys.executable).parent
+
+
+class Project:
+    """A directory in which a user types Ansible's commands, with no configuration from the checkout."""
+
+    def __init__(self, folder: Path, ansible: Path = BIN) -> None:
+        self.folder = folder / "project"
+        self.folder.mkdir(parents=True)
+        self.home = folder / "home"
+        self.collection = self.home / "collections/ansible_collections/celery_platform/stack"
+        self.environment = {name: value for name, value in os.environ.items() if not name.startswith(("ANSIBLE_", "PYTHONPATH"))}
+        self.environment |= {"ANSIBLE_HOME": str(self.home), "ANSIBLE_NOCOLOR": "1", "PATH": f"{ansible}:{os.environ['PATH']}"}
+
+    def attempt(self, *command: str | Path, **environment: str) -> tuple[int, str]:
+        """Return the exit status and the output of a command."""
+        options = {"stdin": subprocess.DEVNULL, "stdout": subprocess.PIPE, "stderr": subprocess.STDOUT}
+        done = subprocess.run(command, cwd=self.folder, env=self.environment | environment, text=True, **options)
+        return done.returncode, done.stdout
+
+    def run(self, *command: str | Path, **environment: str) -> str:
+        """Return the output of a command that must succeed."""
+        status, output = self.attempt(*command, **environment)
+        assert status == 0, output[-6000:]
+        return output
+
+    def play(self, playbook: str, *options: str | Path) -> list[str]:
+        """Run a playbook, and return the names of the tasks that changed something."""
+        tasks = self.run("ansible-playbook", playbook, *options).split("\nTASK [")[1:]
+        return [task.partition("]")[0] for task in tasks if re.search("(?m)^changed: ", task)]
+
+    def write(self, files: dict[str, str]) -> None:
+        for name, text in files.items():
+            (self.folder / name).parent.mkdir(parents=True, exist_ok=True)
+            (self.folder / name).write_text(text)
+
+    def build(self, checkout: Path = REPOSITORY) -> Path:
+        """Return the tarball of a checkout."""
+        self.run("ansible-galaxy", "collection", "build", checkout, "--output-path", self.home)
+        (tarball,) = self.home.glob("*.tar.gz")
+        return tarball
+
+    def install(self, source: str | Path, *options: str) -> None:
+        self.run("ansible-galaxy", "collection", "install", source, *options)
+
+
+if __name__ == "__main__":
+    with tempfile.TemporaryDirectory() as temporary:
+        project = Project(Path(temporary))
+        project.install(project.build())
+        project.play("celery_platform.stack.init")
+        assert project.play("celery_platform.stack.site", "-i", sys.argv[1])

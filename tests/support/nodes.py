@@ -1,0 +1,160 @@
+"""A host under test, as the tests of all scenarios see it."""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+import shlex
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+from typing import Any
+
+import redis
+import testinfra.host
+import yaml
+
+from support import REPOSITORY
+from support.waiting import wait_for as wait_for
+
+#: What the scenario `redis` runs with, as its inventory says: redis or valkey.
+REDIS_IMPLEMENTATION = os.environ.get("REDIS_IMPLEMENTATION") or "redis"
+
+
+def texts(secrets: dict[str, Any]) -> dict[str, str]:
+    """Return each text that a vault holds by its name, those of lists (`vault_celery_app_encryption_keys`) by their numbers."""
+    listed = {name: value if isinstance(value, list) else [value] for name, value in secrets.items()}
+    return {f"{name}[{number}]": str(value) for name, values in listed.items() for number, value in enumerate(values)}
+
+
+class Node:
+    """A host under test: what its inventory says of it, and what is asked of it beyond testinfra."""
+
+    def __init__(self, host: testinfra.host.Host, inventory: Path) -> None:
+        self.host = host
+        self.inventory = inventory
+        self.variables: dict[str, Any] = host.ansible.get_variables()
+        self.address: str = self.variables["ansible_host"]
+        self.secrets: dict[str, Any] = yaml.safe_load((inventory / "group_vars/all/vault.yml").read_text())
+
+    def python(self, script: str, *arguments: str) -> str:
+        """Run a Python script as root; it comes by standard input, so that its secrets are in no command line."""
+        return subprocess.run(self.ssh("python3", "-", *arguments), input=script, text=True, check=True, capture_output=True).stdout
+
+    def ssh(self, *command: str) -> list[str]:
+        """Return the command that runs a command on the host, as root."""
+        key, options = self.variables["ansible_ssh_private_key_file"], shlex.split(self.variables["ansible_ssh_common_args"])
+        return ["ssh", "-i", key, *options, f"root@{self.address}", shlex.join(command)]
+
+    def booted(self) -> None:
+        """Wait until the host has booted, and none of its units has failed."""
+
+        def up() -> bool:
+            try:
+                return self.host.run("systemctl is-system-running").rc == 0
+            except RuntimeError:
+                return False  # ssh is not there yet
+
+        wait_for("the host", up, seconds=60)
+
+    def celery_python(self, script: str) -> str:
+        """Run a Python script as the application's services run; it has the application as `app`. Return what it prints."""
+        script = f"from celery_platform.worker import app\n{script}"
+        return self.host.run_expect([0], "celery-exec python -c %s", script).stdout.strip()
+
+    def write(self, path: str, text: str) -> None:
+        """Write a file that all may read, and the folders above it."""
+        self.host.check_output("install -D -m 0644 /dev/null %s && printf %%s %s > %s", path, text, path)
+
+    def show(self, unit: str, *properties: str) -> dict[str, str]:
+        """Return properties of a unit as systemd prints them."""
+        out = self.host.check_output("systemctl show %s --property=%s", unit, ",".join(properties))
+        return dict(line.split("=", 1) for line in out.splitlines() if "=" in line)
+
+    def process(self, unit: str) -> str:
+        """Return the process of a unit's service; of one in a container systemd knows only the process that watches it."""
+        script = "[ $(cat /proc/$0/comm) != conmon ] && echo $0 || pgrep --oldest --parent $0"
+        return self.host.check_output("sh -c %s %s", script, self.show(unit, "MainPID")["MainPID"]).strip()
+
+    def converge(self, *arguments: str, playbook: str = "site.yml") -> dict[str, Any]:
+        """Run a playbook against the inventory under test; return Ansible's own counts for this host, and its tasks.
+
+        Raises AssertionError, with the messages, if a task failed.
+        """
+        run = self.run_playbook(*arguments, playbook=playbook, callback="ansible.posix.json")
+        assert run.stdout.startswith("{"), run.stdout + run.stderr
+        result = json.loads(run.stdout)
+        tasks = {(t["task"]["name"], name): outcome for p in result["plays"] for t in p["tasks"] for name, outcome in t["hosts"].items()}
+        assert run.returncode == 0, [(task, outcome.get("msg")) for task, outcome in tasks.items() if outcome.get("failed")]
+        changed = [task.removeprefix("celery_platform.stack.") for (task, _), outcome in tasks.items() if outcome.get("changed")]
+        return {"changed": changed, **result["stats"]}
+
+    def stranded_results(self, change: str, *arguments: str) -> int:
+        """Run site.yml, which must refuse the change that the pattern `change` describes, and return the number of affected results."""
+        run = self.run_playbook(*arguments)
+        assert run.returncode == 2, run.stdout[-3000:]
+        found = re.search(rf"{change}\. Affected: (?:\d+ [a-z ]+, )*(\d+) results?\. ", " ".join(run.stdout.split()))
+        assert found, run.stdout[-3000:]
+        return int(found[1])
+
+    def run_playbook(
+        self, *arguments: str, playbook: str = "site.yml", callback: str = "ansible.builtin.default"
+    ) -> subprocess.CompletedProcess[str]:
+        """Run a playbook against the inventory under test, whatever comes of it."""
+        return subprocess.run(
+            [Path(sys.executable).with_name("ansible-playbook"), "-i", self.inventory, playbook, *arguments],
+            cwd=REPOSITORY,
+            env=os.environ | {"ANSIBLE_STDOUT_CALLBACK": callback, "ANSIBLE_CONFIG": str(REPOSITORY / "ansible.cfg")},
+            text=True,
+            capture_output=True,
+        )
+
+    def start_playbook(self, playbook: str, *arguments: str) -> subprocess.Popen[bytes]:
+        """Begin to run a playbook against the inventory under test, and do not wait for it."""
+        command = [Path(sys.executable).with_name("ansible-playbook"), "-i", self.inventory, playbook, *arguments]
+        environment = os.environ | {"ANSIBLE_CONFIG": str(REPOSITORY / "ansible.cfg")}
+        return subprocess.Popen(command, cwd=REPOSITORY, env=environment, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+
+    def run_step(self, role: str, tasks: str) -> subprocess.CompletedProcess[str]:
+        """Run one file of a role's tasks on the hosts with workers, whatever comes of it."""
+        arguments = ["--inventory", self.inventory, "--become", "celery_worker", "-m", "include_role"]
+        return subprocess.run(
+            [Path(sys.executable).with_name("ansible"), *arguments, "-a", f"name={role} tasks_from={tasks}"],
+            cwd=REPOSITORY,
+            env=os.environ | {"ANSIBLE_CONFIG": str(REPOSITORY / "ansible.cfg")},
+            text=True,
+            capture_output=True,
+        )
+
+    def type_make(self, target: str, keys: str = "") -> tuple[str, int]:
+        """Return what a terminal shows of a target of the Makefile, without colours, and its exit code; `keys` are typed into it."""
+        make = f"make --no-print-directory {target} INVENTORY={self.inventory.relative_to(REPOSITORY)}"
+        run = subprocess.run(
+            ["script", "-qec", make, "/dev/null"], cwd=REPOSITORY, input=keys, text=True, capture_output=True, timeout=1800
+        )
+        shown = re.sub(r"\x1b\[[0-9;]*m", "", run.stdout.replace("\r\n", "\n"))
+        return "\n".join(line.split("\x1b[K")[-1] for line in shown.split("\n")), run.returncode
+
+    def redis(self, user: str | None, password: str | None, **options: Any) -> redis.Redis:
+        """Return a client that comes from the controller, over the network."""
+        return redis.Redis(self.address, 6379, username=user, password=password, decode_responses=True, socket_timeout=5, **options)
+
+    def deployment_id(self) -> str:
+        """Return the ID that a second inventory for this host must confirm."""
+        return str(self.host.check_output("head -n 1 /etc/celery-platform-deployment"))
+
+    def redis_admin(self) -> redis.Redis:
+        """Return a client of the all-powerful user."""
+        return self.redis("default", self.secrets["vault_redis_requirepass"])
+
+
+def with_groups(inventory: Path, folder: Path, **groups: list[str]) -> Path:
+    """Return a copy of an inventory, in a folder that does not exist yet, in which other hosts are in some groups."""
+    shutil.copytree(inventory, folder)
+    content = yaml.safe_load((folder / "hosts.yml").read_text())
+    for group, hosts in groups.items():
+        content["all"]["children"][group]["hosts"] = dict.fromkeys(hosts)
+    (folder / "hosts.yml").write_text(yaml.safe_dump(content))
+    return folder
