@@ -150,35 +150,16 @@
           {{ 'The old workers are still running.' if __migrate_stops else 'It found no old worker running.' }}
       when: __migrate_confirmed
 
-# The steps of site.yml follow. Those that cannot disturb the old workers come before the switch.
-- name: Install system packages
-  import_playbook: ../packages.yml
+- name: Configure the hosts and the new brokers
+  import_playbook: ../_servers.yml
+  vars:
+    __site_deferred:
+      # An existing firewall must admit the new hosts. A new firewall could block the old workers, so it follows the switch.
+      firewall: "{{ not __migrate_has_firewall }}"
+      # A takeover restarts the server, so it is part of the switch.
+      redis: "{{ __migrate_takes_redis }}"
+      rabbitmq: "{{ __migrate_takes_rabbitmq }}"
   when: __migrate_deploys
-
-- name: Create host certificates
-  import_playbook: ../pki.yml
-  when: __migrate_deploys
-
-# An existing firewall must admit the new hosts. A new firewall could block the old workers, so it follows the switch.
-- name: Configure the existing firewall
-  import_playbook: ../firewall.yml
-  when: __migrate_deploys and __migrate_has_firewall
-
-- name: Install the new application revision
-  import_playbook: ../prepare.yml
-  when: __migrate_deploys
-
-- name: Remove retired applications
-  import_playbook: ../retire.yml
-  when: __migrate_deploys
-
-- name: Configure Redis
-  import_playbook: ../redis.yml
-  when: __migrate_deploys and not __migrate_takes_redis
-
-- name: Configure RabbitMQ
-  import_playbook: ../rabbitmq.yml
-  when: __migrate_deploys and not __migrate_takes_rabbitmq
 
 - name: Check that the application starts
   hosts: "{{ groups | celery_platform.stack._hosts('celery_worker:celery_beat') }}"
@@ -202,28 +183,8 @@
   import_playbook: ../firewall.yml
   when: __migrate_deploys
 
-- name: Start the application services
-  import_playbook: ../celery.yml
-  when: __migrate_deploys
-
-- name: Configure producer services
-  import_playbook: ../producers.yml
-  when: __migrate_deploys
-
-- name: Configure Flower and the proxy
-  import_playbook: ../flower.yml
-  when: __migrate_deploys
-
-- name: Configure monitoring
-  import_playbook: ../monitoring.yml
-  when: __migrate_deploys
-
-- name: Stop services removed from the inventory
-  import_playbook: ../cleanup.yml
-  when: __migrate_deploys
-
-- name: Create the record of the deployed settings
-  import_playbook: ../record.yml
+- name: Start the services
+  import_playbook: ../_services.yml
   when: __migrate_deploys
 
 - name: Move the remaining tasks and results

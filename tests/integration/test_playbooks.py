@@ -174,4 +174,4 @@ def test_migration_runs_every_step_of_a_deploy():
         for name in ("playbooks/site.yml", "playbooks/operations/migrate.yml")
     )
 
-    assert set(migration) == {*site, "hosts.yml", "_cutover.yml"}
+    assert set(migration) == {*site, "hosts.yml", "_cutover.yml", "firewall.yml"}
