@@ -2,7 +2,7 @@
 include:
   - local: .ci/gitlab-job.yml
 
-# Create a pipeline schedule to run the parts every night, or start them with "New pipeline".
+# Create a pipeline schedule to run the suites every night, or start them with "New pipeline".
 .nightly:
   rules:
     - if: $CI_PIPELINE_SOURCE == "schedule" || $CI_PIPELINE_SOURCE == "web"
@@ -15,16 +15,16 @@ lab:
   extends: .job
   script: [make test-lab]
 
-list-parts:
+list-suites:
   extends: [.job, .nightly]
   stage: build
-  script: [.ci/gitlab-parts > parts.yml]
+  script: [.ci/gitlab-suites > suites.yml]
   artifacts:
-    paths: [parts.yml]
+    paths: [suites.yml]
 
-parts:
+suites:
   extends: .nightly
   trigger:
     include:
-      - {artifact: parts.yml, job: list-parts}
+      - {artifact: suites.yml, job: list-suites}
     strategy: depend

@@ -1,5 +1,5 @@
 # Targets for developers of Celery Platform. The Makefile includes this file.
-.PHONY: lab-snapshot lab-restore check check-unit check-python test parts test-runtime test-vm redises packages debian-packages lint unit coverage molecule test-all drills bench bench-converge bench-scale docs docs-site collection
+.PHONY: lab-snapshot lab-restore check check-unit check-python test suites parts test-lab test-runtime test-vm redises packages debian-packages lint unit coverage molecule test-all drills bench bench-converge bench-scale docs docs-site collection
 
 ##@ Develop
 lab-snapshot: $(VENV)/controller ## Take a snapshot of the lab hosts
@@ -66,22 +66,26 @@ molecule: scenario-default-bookworm scenario-lab-trixie ## Test the quickstart o
 scenario-%: packages
 	@PATH="$(CURDIR)/$(BIN):$$PATH" molecule/run $(subst -,:,$*)
 
-test-all: packages ## Run every part that has not passed with its current inputs (hours)
-	@$(MAKE) --no-print-directory --old-file=packages --keep-going check lint $$($(PYTHON) tests/run_part.py | sed 's/^/test-/')
+test-lab: scenario-lab-trixie ## Run the quick tests of the six-host lab
 
-parts: ## List the parts of test-all; run one with make test-<part>
-	@$(PYTHON) tests/run_part.py
+test-all: packages ## Run the linters and every suite (hours)
+	@$(MAKE) --no-print-directory --old-file=packages --keep-going lint $$($(PYTHON) tests/run_suite.py | sed 's/^/test-/')
+
+suites: ## List the suites of test-all; run one with make test-<suite>
+	@$(PYTHON) tests/run_suite.py
+
+parts: suites
 
 test-%: packages
-	@$(BIN)/python tests/run_part.py $*
+	@$(BIN)/python tests/run_suite.py $*
 
 test-runtime test-real-applications: test-%: packages
 	@$(call install,postgresql)
-	@$(BIN)/python tests/run_part.py $*
+	@$(BIN)/python tests/run_suite.py $*
 
 test-vm: packages ## Boot a deployed host under QEMU, and cut its power
 	@$(call install,$(VM_PACKAGES))
-	@$(BIN)/python tests/run_part.py vm
+	@$(BIN)/python tests/run_suite.py vm
 
 redises: packages
 	@PATH="$(CURDIR)/$(BIN):$$PATH"; first=0; molecule/run redis:bookworm || first=1; \

@@ -5,6 +5,7 @@ on: # yamllint disable-line rule:truthy
   workflow_call:
     inputs:
       command: {type: string, required: true}
+      minutes: {type: number, default: 90}
 permissions: {contents: read}
 jobs:
   run:
@@ -15,7 +16,7 @@ jobs:
       options: --privileged --init
       # Podman cannot store images on the container's own overlay file system.
       volumes: [/var/lib/containers]
-    timeout-minutes: 90
+    timeout-minutes: ${{ inputs.minutes }}
     env:
       LANG: C.UTF-8
     steps:

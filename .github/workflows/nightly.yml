@@ -10,24 +10,25 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: 5
     outputs:
-      parts: ${{ steps.parts.outputs.parts }}
+      suites: ${{ steps.suites.outputs.suites }}
     steps:
       - uses: actions/checkout@v5
         with: {persist-credentials: false}
-      - id: parts
+      - id: suites
         # Naming the shell turns on pipefail.
         shell: bash
         run: |
-          parts=$(make --silent parts | jq --raw-input --null-input --compact-output '[inputs]')
-          echo "parts=$parts" >> "$GITHUB_OUTPUT"
+          suites=$(make --silent suites | jq --raw-input --null-input --compact-output '[inputs]')
+          echo "suites=$suites" >> "$GITHUB_OUTPUT"
 
-  part:
-    name: ${{ matrix.part }}
+  suite:
+    name: ${{ matrix.suite }}
     needs: list
     strategy:
       fail-fast: false
       matrix:
-        part: ${{ fromJSON(needs.list.outputs.parts) }}
+        suite: ${{ fromJSON(needs.list.outputs.suites) }}
     uses: ./.github/workflows/job.yml
     with:
-      command: make test-${{ matrix.part }}
+      command: make test-${{ matrix.suite }}
+      minutes: 360

@@ -6,7 +6,7 @@ scenario:
   test_sequence:
     - destroy
     - create
-    # Check mode on six new hosts takes minutes, so only one part of `make test-all` sets LAB_DRY_RUN=check.
+    # Check mode on six new hosts takes minutes, so only `make test-clusters` sets LAB_DRY_RUN=check.
     - ${LAB_DRY_RUN:-syntax}
     - converge
     - verify

@@ -7,6 +7,7 @@ import json
 import socket
 import ssl
 import subprocess
+from collections.abc import Sequence
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
@@ -46,9 +47,11 @@ def restarts(node: Node) -> list[tuple[int, int]]:
 class Cluster:
     """All data hosts of an inventory, and a client of them that has a certificate of the site's CA."""
 
-    def __init__(self, inventory: Path, folder: Path) -> None:
-        self.nodes = {name: self.host(inventory, name) for name in ("data1", "data2", "data3")}
-        self.workers = [self.host(inventory, name) for name in ("app1", "app2")]
+    def __init__(
+        self, inventory: Path, folder: Path, data: Sequence[str] = ("data1", "data2", "data3"), workers: Sequence[str] = ("app1", "app2")
+    ) -> None:
+        self.nodes = {name: self.host(inventory, name) for name in data}
+        self.workers = [self.host(inventory, name) for name in workers]
         self.application = self.workers[0]
         self.inventory, self.folder = inventory, folder
         self.authority = inventory / "pki" / "ca.crt"

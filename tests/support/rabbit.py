@@ -10,6 +10,7 @@ from typing import Any
 import amqp
 
 from support.cluster import Cluster
+from support.drills import unrest
 from support.nodes import wait_for
 
 AMQPS, METRICS, DISTRIBUTION = 5671, 15691, 25672
@@ -43,6 +44,14 @@ class RabbitCluster(Cluster):
             )
 
         wait_for("a whole cluster", complete, seconds=120, every=1)
+
+    def booted(self) -> None:
+        """Wait until both brokers and the workers have recovered from a reboot of all hosts."""
+        for node in (*self.nodes.values(), *self.workers):
+            node.booted()
+        self.whole()
+        self.replicas_follow()
+        wait_for("the workers", lambda: not unrest(self.workers), seconds=120, every=2, why=lambda: unrest(self.workers))
 
     def queues(self, name: str) -> list[dict[str, Any]]:
         """Return the quorum queues of the application as a host's node sees them: name, leader, members, online, messages."""

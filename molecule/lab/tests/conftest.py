@@ -13,6 +13,8 @@ import yaml
 from support import web as servers
 from support.nodes import Node
 from support.rabbit import RabbitCluster
+from support.snapshots import Snapshot
+from support.targets import ALL
 
 
 @pytest.fixture(scope="module")
@@ -21,13 +23,28 @@ def cluster(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFac
     return RabbitCluster(Path(request.config.getoption("ansible_inventory")).resolve(), tmp_path_factory.mktemp("client"))
 
 
+@pytest.fixture(scope="session")
+def snapshot(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Snapshot:
+    return Snapshot(Path(request.config.getoption("ansible_inventory")).resolve(), tmp_path_factory.mktemp("snapshot"))
+
+
 @pytest.fixture(scope="module", autouse=True)
-def broker(request: pytest.FixtureRequest) -> None:
-    """Switch the lab to the broker that the module's `broker` marker names, whichever modules ran before."""
-    if marker := request.node.get_closest_marker("broker"):
-        cluster = request.getfixturevalue("cluster")
-        if cluster.broker() != marker.args[0]:
-            cluster.move_to(marker.args[0])
+def broker(request: pytest.FixtureRequest, snapshot: Snapshot) -> None:
+    """Switch the lab to the broker that the module's `broker` marker names, whichever modules ran before.
+
+    Slow tests remove hosts and replace secrets, so with them each module starts from a snapshot.
+    """
+    if snapshot.exists:
+        snapshot.restore()
+    cluster = request.getfixturevalue("cluster")
+    if snapshot.exists:
+        cluster.booted()
+    marker = request.node.get_closest_marker("broker")
+    if switches := marker and cluster.broker() != marker.args[0]:
+        cluster.move_to(marker.args[0])
+    if ALL and (switches or not snapshot.exists):
+        snapshot.save()
+        cluster.booted()
 
 
 @pytest.hookimpl(trylast=True)

@@ -19,8 +19,6 @@ from support import REPOSITORY
 from support.nodes import Node, wait_for
 from support.targets import only_in_test_all
 
-pytestmark = pytest.mark.lab_security
-
 TABLE = "nft --stateless --terse list table inet celery_platform"
 #: A service that nobody declared listens here, on every host.
 UNDECLARED = 8099

@@ -16,7 +16,7 @@ from support.rabbit import SERVICE, RabbitCluster
 from support.targets import only_in_drills, only_in_test_all
 
 testinfra_hosts = ["ansible://ops1"]
-pytestmark = [pytest.mark.lab_monitoring, pytest.mark.broker("rabbitmq")]
+pytestmark = pytest.mark.broker("rabbitmq")
 
 PATHS = ["/", "/index.html", "/nothing", "/prometheus/", "/prometheus/-/healthy", "/alertmanager/", "/alertmanager/api/v2/status"]
 PATHS += [f"/flower{path}" for path in ("", "/", "/metrics", "/healthcheck", "/tasks", "/broker", "/api/workers", "/api/tasks")]

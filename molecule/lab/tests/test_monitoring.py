@@ -20,7 +20,7 @@ from support.rabbit import SERVICE, RabbitCluster
 from support.targets import only_in_drills, only_in_test_all
 
 testinfra_hosts = ["ansible://ops1"]
-pytestmark = [pytest.mark.lab_monitoring, pytest.mark.broker("rabbitmq")]
+pytestmark = pytest.mark.broker("rabbitmq")
 
 FILES = "/etc/ssl/celery-platform"
 

@@ -25,7 +25,7 @@ from support.prometheus import Prometheus
 from support.targets import FULL, only_in_test_all
 
 testinfra_hosts = ["ansible://ops1"]
-pytestmark = [pytest.mark.lab_on_call, pytest.mark.broker("redis"), only_in_test_all]
+pytestmark = [pytest.mark.broker("redis"), only_in_test_all]
 
 #: Tasks per second. The deploy shares the processors with the stream.
 RATE = 5

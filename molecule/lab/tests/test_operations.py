@@ -18,7 +18,7 @@ from support.packages import newer_packages
 from support.targets import only_in_drills, only_in_test_all
 
 testinfra_hosts = ["ansible://app1"]
-pytestmark = [pytest.mark.lab_operations, pytest.mark.broker("rabbitmq")]
+pytestmark = pytest.mark.broker("rabbitmq")
 
 
 @only_in_test_all

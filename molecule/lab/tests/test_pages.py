@@ -15,7 +15,7 @@ from support.browser import Browser
 from support.nodes import Node, wait_for
 
 testinfra_hosts = ["ansible://ops1"]
-pytestmark = [pytest.mark.lab_monitoring, pytest.mark.broker("rabbitmq")]
+pytestmark = pytest.mark.broker("rabbitmq")
 
 #: Pages that only have to be there, by a text in them: those that the start page links to, and others.
 LINKED = {

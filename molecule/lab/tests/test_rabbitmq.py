@@ -22,7 +22,7 @@ from support.rabbit import AMQPS, DISTRIBUTION, METRICS, SERVICE, VHOST, RabbitC
 from support.targets import only_in_drills, only_in_test_all
 
 testinfra_hosts = ["ansible://data1"]
-pytestmark = [pytest.mark.lab_rabbitmq, pytest.mark.broker("rabbitmq")]
+pytestmark = pytest.mark.broker("rabbitmq")
 
 ONLY = "--tags=rabbitmq"
 QUEUE = "critical"

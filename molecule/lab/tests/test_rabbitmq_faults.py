@@ -20,7 +20,7 @@ from support.rabbit import SERVICE, RabbitCluster
 from support.targets import FULL, only_in_drills, only_in_test_all
 
 testinfra_hosts = ["ansible://app1"]
-pytestmark = [pytest.mark.lab_rabbitmq, pytest.mark.broker("rabbitmq")]
+pytestmark = pytest.mark.broker("rabbitmq")
 
 Fault = Callable[[RabbitCluster], None]
 

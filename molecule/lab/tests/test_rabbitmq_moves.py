@@ -10,7 +10,7 @@ from support.nodes import wait_for
 from support.targets import only_in_test_all
 
 testinfra_hosts = ["ansible://app1"]
-pytestmark = [pytest.mark.lab_rabbitmq, pytest.mark.broker("rabbitmq", leaves="redis")]
+pytestmark = pytest.mark.broker("rabbitmq", leaves="redis")
 
 
 @only_in_test_all

@@ -19,7 +19,6 @@ from support.sentinels import Servers
 from support.targets import only_in_drills
 
 testinfra_hosts = ["ansible://data1"]
-pytestmark = pytest.mark.lab_rabbitmq
 
 NAME = "suite"
 #: Seconds for a file of tests; all but `test_canvas` take less than two minutes.

@@ -13,7 +13,7 @@ from support.nodes import Node, wait_for
 from support.targets import only_in_test_all, redis_broker_in_test_all
 
 testinfra_hosts = ["ansible://data1"]
-pytestmark = [pytest.mark.lab_redis, *redis_broker_in_test_all]
+pytestmark = redis_broker_in_test_all
 
 BOTH = pytest.mark.parametrize("port", [REDIS, SENTINEL])
 

@@ -19,7 +19,7 @@ from support.drills import BROKERS_KILLED, RECOVERY, Report, cut_off, drill, kil
 from support.targets import FULL, only_in_drills, only_in_test_all
 
 testinfra_hosts = ["ansible://app1"]
-pytestmark = [pytest.mark.lab_redis, pytest.mark.broker("redis")]
+pytestmark = pytest.mark.broker("redis")
 
 #: Seconds, the shipped default.
 LEASE = Settings.__dataclass_fields__["lease"].default

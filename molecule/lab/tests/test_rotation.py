@@ -18,7 +18,7 @@ from support.rabbit import RabbitCluster
 from support.targets import only_in_test_all
 
 testinfra_hosts = ["ansible://app1"]
-pytestmark = [pytest.mark.lab_rotation, pytest.mark.broker("rabbitmq")]
+pytestmark = pytest.mark.broker("rabbitmq")
 
 #: Secrets that no rotation replaces.
 KEPT = {"vault_pki_ca_passphrase", "vault_rabbitmq_cookie"}

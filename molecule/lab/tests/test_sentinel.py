@@ -19,7 +19,7 @@ from support.nodes import Node, wait_for
 from support.targets import only_in_drills, only_in_test_all, redis_broker_in_test_all
 
 testinfra_hosts = ["ansible://app1"]
-pytestmark = [pytest.mark.lab_sentinel, *redis_broker_in_test_all]
+pytestmark = redis_broker_in_test_all
 
 ONLY_REDIS = "--tags=redis,redis_sentinel"
 

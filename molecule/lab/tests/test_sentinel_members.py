@@ -12,7 +12,7 @@ from support.nodes import with_groups
 from support.targets import only_in_test_all, redis_broker_in_test_all
 
 testinfra_hosts = ["ansible://app1"]
-pytestmark = [pytest.mark.lab_members, *redis_broker_in_test_all]
+pytestmark = redis_broker_in_test_all
 
 
 @only_in_test_all

@@ -27,7 +27,6 @@ from support.nodes import Node, wait_for
 from support.targets import only_in_drills, only_in_test_all
 
 testinfra_hosts = ["ansible://data1"]
-pytestmark = pytest.mark.lab_security
 
 FOLDER = "/etc/ssl/celery-platform"
 CERTIFICATE, KEY, CA = (f"{FOLDER}/{name}" for name in ("host.crt", "host.key", "ca.crt"))
