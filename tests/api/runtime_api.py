@@ -156,7 +156,7 @@ def _metrics() -> set[str]:
 # --- Python names ---
 
 
-def _defined(body: list[ast.stmt]) -> Iterator[tuple[str, ast.stmt]]:
+def defined_names(body: list[ast.stmt]) -> Iterator[tuple[str, ast.stmt]]:
     """Yield the public names that statements define. Imported names belong to their own module."""
     for node in body:
         if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef | ast.ClassDef):
@@ -167,7 +167,7 @@ def _defined(body: list[ast.stmt]) -> Iterator[tuple[str, ast.stmt]]:
         else:
             found = []
             if isinstance(node, ast.If | ast.Try | ast.With):
-                yield from _defined(node.body)
+                yield from defined_names(node.body)
         yield from ((name, node) for name in found if not name.startswith("_") and name != "logger")
 
 
@@ -188,7 +188,7 @@ def _python_names() -> Iterator[str]:
     for module in (PACKAGE, *(f"{PACKAGE}.{found.name}" for found in pkgutil.iter_modules(package.__path__) if found.name[0] != "_")):
         loaded = importlib.import_module(module)
         yield module
-        defined = dict(_defined(ast.parse(inspect.getsource(loaded)).body))
+        defined = dict(defined_names(ast.parse(inspect.getsource(loaded)).body))
         yield from (f"{module}:{name}" for name in getattr(loaded, "__all__", ()) if name not in defined)
         for name, node in defined.items():
             if not hasattr(loaded, name):
@@ -196,7 +196,7 @@ def _python_names() -> Iterator[str]:
             value = getattr(loaded, name)
             own_constructor = isinstance(node, ast.ClassDef) and ("__init__" in vars(value) or hasattr(value, "_fields"))
             yield f"{module}:{name}{_signature(value) if own_constructor or isinstance(node, ast.FunctionDef) else ''}"
-            for member, definition in dict(_defined(node.body) if isinstance(node, ast.ClassDef) else ()).items():
+            for member, definition in dict(defined_names(node.body) if isinstance(node, ast.ClassDef) else ()).items():
                 yield f"{module}:{name}.{member}{_signature(getattr(value, member)) if isinstance(definition, ast.FunctionDef) else ''}"
 
 

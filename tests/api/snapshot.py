@@ -31,7 +31,7 @@ def enter(tree: Path) -> list[ModuleType]:
     os.environ |= {"ANSIBLE_CONFIG": str(tree / "ansible.cfg"), "ANSIBLE_HOST_PATTERN_MISMATCH": "ignore"}
     sys.path.insert(0, str(tree / "runtime" / "src"))
     # Imported only now, because Ansible reads its configuration on import.
-    return [importlib.import_module(name) for name in ("make_api", "ansible_api", "runtime_api")]
+    return [importlib.import_module(name) for name in ("make_api", "ansible_api", "runtime_api", "plugin_api")]
 
 
 def record(commit: str) -> None:

@@ -24,7 +24,7 @@ from support.targets import only_in_test_all
 COLLECTION = "celery_platform.stack"
 PLUGINS = REPOSITORY / "plugins"
 KINDS = ["module", "filter", "lookup", "callback", "vars"]
-#: Tasks cannot name this action. meta/runtime.yml routes modules to it.
+#: Tasks cannot name this action. 0.3.0 routed modules to it.
 WRAPPER = "with_commands"
 
 

@@ -1,5 +1,6 @@
 """Every public name of a released commit still works. tests/api/snapshot.py explains how to record a release."""
 
+import re
 import subprocess
 import sys
 from pathlib import Path
@@ -28,6 +29,9 @@ CONTROLS = [
     "option celery-platform dead-letters list --never-released",
     "playbook playbooks/never_released.yml",
     "playbook-variable never_released",
+    "plugin-code module_utils.never_released",
+    "plugin-code module_utils.redis_client:connect(never_released)",
+    "plugin-code plugin_utils.run_lock:never_released",
     "python celery_platform.never_released",
     "python celery_platform.settings:Settings.never_released",
     "python celery_platform.settings:load_settings(never_released)",
@@ -88,3 +92,27 @@ def test_plugins_with_a_leading_underscore_are_not_recorded(tmp_path):
     code = f"import sys; sys.path.insert(0, {str(API)!r}); import ansible_api; print(sorted(set(ansible_api.public_plugins())))"
     shown = subprocess.check_output([sys.executable, "-c", code], cwd=tmp_path, text=True)
     assert shown.strip() == str([("filter", "public"), ("lookup", "public"), ("module", "public")])
+
+
+def released_module_utils(commit):
+    paths = {entry.split()[1] for entry in entries(API / "releases" / f"{commit}.txt") if kind_of(entry) == "plugin-code"}
+    # application_variables needs the controller, so no module could import it.
+    return sorted(path for path in paths if path.startswith("module_utils.") and ":" not in path and "application_variables" not in path)
+
+
+def test_own_module_can_import_released_module_utils(tmp_path):
+    # On a host, only the files that Ansible has packed with the module are importable.
+    paths = [f"ansible_collections.celery_platform.stack.plugins.{path}" for path in released_module_utils("601b4d3")]
+    paths += [f"ansible.{path}" for path in released_module_utils("ce70bec")]
+    (tmp_path / "own.py").write_text(
+        "".join(f"import {path}\n" for path in paths)
+        + "from ansible.module_utils.basic import AnsibleModule\n"
+        + "from ansible.module_utils.redis_client import RedisError as Short\n"
+        + "from ansible_collections.celery_platform.stack.plugins.module_utils import redis_client\n"
+        + "from ansible_collections.celery_platform.stack.plugins.module_utils.redis_client import RedisError\n"
+        + "AnsibleModule({}).exit_json(same=Short is RedisError is redis_client.RedisError)\n"
+    )
+    command = [Path(sys.executable).with_name("ansible"), "localhost", "-i", "localhost,", "-c", "local", "-M", tmp_path, "-m", "own"]
+    command += ["-e", f"ansible_python_interpreter={sys.executable}"]
+    result = subprocess.run(command, cwd=API.parents[1], capture_output=True, text=True, stdin=subprocess.DEVNULL)
+    assert re.search(r'same"?: true', result.stdout), result.stdout + result.stderr

@@ -25,7 +25,11 @@ def query_release(module: AnsibleModule, application: str, revision: str, *argum
     Raises:
         ScriptError: if it fails, or gives no answer within `timeout` seconds.
     """
-    script = inspect.getsource(release_probe)
+    return run_script(module, application, revision, inspect.getsource(release_probe), *arguments, timeout=timeout)
+
+
+def run_script(module: AnsibleModule, application: str, revision: str, script: str, *arguments: str, timeout: int = TIMEOUT) -> Any:
+    """Run Python source in a revision, and return the value that it prints as `{"celery-platform": value}`. See `query_release`."""
     command = ["timeout", str(timeout), "celery-exec", "--application", application, "python", "-c", script, *arguments]
     code, out, errors = module.run_command(command, environ_update={"CELERY_REVISION": revision}, expand_user_and_vars=False)
     for line in reversed(out.splitlines()) if code == 0 else ():

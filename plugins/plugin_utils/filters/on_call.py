@@ -31,6 +31,10 @@ def on_call_report(results: Mapping[str, on_call.Result], plan: Mapping[str, Any
 
 on_call_changed = on_call.changed
 on_call_hosts = on_call.usable_hosts
+# Released names.
+InvalidRequestError = RefusedError
+Result = on_call.Result
+ERROR_LENGTH, PLAIN_WORD, PROGRESS = on_call.ERROR_LENGTH, on_call.PLAIN_WORD, on_call.PROGRESS
 
 
 class FilterModule:

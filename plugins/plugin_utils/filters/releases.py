@@ -11,6 +11,8 @@ from ..operations.releases import Release, release_table
 
 #: The lines of a failed command's output that are shown.
 OUTPUT_LINES = 40
+#: A released name.
+PREVIOUS = rollback.PREVIOUS
 
 
 def release_states(releases: Sequence[Release]) -> list[list[Any]]:

@@ -126,9 +126,10 @@ def has_died(name: str) -> bool:
     return found is not None and found[1] == _process_space() and not is_running(name)
 
 
-def describe(pid: int, variables: Mapping[str, Any]) -> Record:
-    """Return a new record for the ansible-playbook process `pid`. `variables` are those of a task."""
-    options, inventory = context.CLIARGS, inventory_layout.environment(variables).directory
+def describe(pid: int, inventory: Mapping[str, Any] | str | None) -> Record:
+    """Return a new record for the ansible-playbook process `pid`. `inventory` is a task's variables, or the inventory's directory."""
+    variables = inventory if isinstance(inventory, Mapping) else {"inventory_dir": inventory}
+    options, directory = context.CLIARGS, inventory_layout.environment(variables).directory
     tags = [tag for tag in sorted(options.get("tags") or ()) if tag != "all"]
     record = {
         "id": os.urandom(8).hex(),
@@ -144,7 +145,7 @@ def describe(pid: int, variables: Mapping[str, Any]) -> Record:
     # AWX may copy a project without its Git directory.
     if commit := _awx(variables, "project_revision"):
         return cleaned(record | {"revision": commit})
-    return cleaned(record | revision(inventory, project_directory()))
+    return cleaned(record | revision(directory, project_directory()))
 
 
 def holder(record: Mapping[str, Any]) -> str:
