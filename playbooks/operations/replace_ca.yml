@@ -85,6 +85,8 @@
       ansible.builtin.debug:
         msg: >-
           The hosts use the new CA, which the repository still holds as next.crt. Before the next deploy, run
-          `{{ __pki_replacement.promotion }}` in your checkout, then commit and push.
+          `{{ __promotion }}` in your checkout, then commit and push.
+      vars:
+        __promotion: "{{ lookup('celery_platform.stack._private_ca', 'replacement').promotion }}"
       run_once: true
-      when: not ansible_check_mode and __pki_replacement.promotion != ''
+      when: not ansible_check_mode and __promotion != ''

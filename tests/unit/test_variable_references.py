@@ -28,6 +28,16 @@ def variables(role: str, part: str) -> set[str]:
     return {name for path in (ROLES / role / part).rglob("*.yml") for name in yaml.load(path.read_text(), yaml.CBaseLoader) or ()}
 
 
+def scopes(path: Path, text: str) -> list[tuple[list[str], str]]:
+    """Return the parts of a file, each with the roles whose `vars/` it sees. A play sees only those of the roles that it imports itself."""
+    if path.is_relative_to(ROLES):
+        role, folder = path.relative_to(ROLES).parts[:2]
+        # The site role offers every role's defaults to all plays.
+        return [([] if folder == "defaults" else [role], text)]
+    parts = re.split(r"(?m)^(?=- )", text) if re.search(r"(?m)^  hosts:", text) else [text]
+    return [(re.findall(r"(?:name|role): celery_platform\.stack\.(\w+)", part), part) for part in parts]
+
+
 def test_every_internal_variable_is_defined_where_it_is_read() -> None:
     files = [path for folder in ("playbooks", "roles") for path in (REPOSITORY / folder).rglob("*") if path.suffix in (".yml", ".j2")]
     texts = {path: code(path) for path in files if not path.is_symlink() and path.name != "argument_specs.yml"}
@@ -45,16 +55,13 @@ def test_every_internal_variable_is_defined_where_it_is_read() -> None:
 
     unknown = set()
     for path, text in texts.items():
-        # A playbook sees the variables of the roles that it imports.
-        roles = (
-            [path.relative_to(ROLES).parts[0]] if path.is_relative_to(ROLES) else re.findall(r"name: celery_platform\.stack\.(\w+)", text)
-        )
-        known = shared.union(*(of_role[role] for role in roles))
-        unknown |= {
-            f"{path.relative_to(REPOSITORY)}: {name}"
-            for name in READ.findall(text)
-            if name and name not in known and not name.endswith("__")
-        }
+        for roles, part in scopes(path, text):
+            known = shared.union(*(of_role[role] for role in roles))
+            unknown |= {
+                f"{path.relative_to(REPOSITORY)}: {name}"
+                for name in READ.findall(part)
+                if name and name not in known and not name.endswith("__")
+            }
     assert len(texts) > 200
     hint = "Derived values are attributes of the model, such as __redis.service, __celery_app.units and __site.applications"
     assert not unknown, "\n".join([hint, *sorted(unknown)])
