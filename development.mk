@@ -13,9 +13,10 @@ check: $(VENV)/test ## Run the unit tests and the Python linters (no root, about
 
 # Two at a time, the longest first: each job spends half of its time waiting for a server.
 TWO_AT_A_TIME = $(MAKE) --no-print-directory --jobs=2 --output-sync=target --old-file=packages
+TEST_JOBS := unit scenario-default-bookworm scenario-single_host-trixie lint
 test: ## Run what CI runs
 	@$(MAKE) --no-print-directory --jobs=2 packages
-	@$(TWO_AT_A_TIME) unit scenario-default-bookworm scenario-single_host-trixie lint
+	@$(TWO_AT_A_TIME) $(TEST_JOBS)
 
 # Tests start Python thousands of times. Many CI images set this variable, which would recompile the sources each time.
 check test unit coverage molecule drills: export PYTHONDONTWRITEBYTECODE :=
@@ -125,6 +126,7 @@ docs: $(VENV)/test ## Generate the tables of variables and settings, the dashboa
 	@PYTHONPATH=collections $(BIN)/python docs/runtime_settings.py
 	@$(BIN)/python docs/all_settings.py
 	@PYTHONPATH=runtime/src $(BIN)/python docs/generate_reference.py
+	@$(BIN)/python tests/promises.py
 	@$(BIN)/python roles/dashboards/dashboards.py
 	@$(BIN)/python scripts/embed_erlang.py
 	@$(BIN)/python scripts/build_ignore.py

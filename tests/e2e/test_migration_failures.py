@@ -148,6 +148,7 @@ def test_migration_from_supervisord(site: Migration) -> None:
 
 
 @pytest.mark.parametrize("site", ["celery_worker"], indirect=True)
+@pytest.mark.promise("A migration from plain Celery fails")
 def test_failures_leave_celery_multi_or_the_new_workers_running(site: Migration) -> None:
     start_multi(site)
     site.edit(celery_app_environment={"FAULT": "import"})

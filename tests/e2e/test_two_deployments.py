@@ -57,6 +57,7 @@ def team(tmp_path):
         team.set_lab("absent")
 
 
+@pytest.mark.promise("The inventory lists a host of")
 def test_operations_on_staging_do_not_change_production(team):
     for name in NAMES:
         team.write_inventory(name, f"{name}1")

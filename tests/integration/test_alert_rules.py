@@ -95,6 +95,7 @@ def test_promtool_takes_the_rules(tmp_path: Path, site: dict[str, Any]) -> None:
 
 
 @pytest.mark.parametrize("name", FILES)
+@pytest.mark.promise("Each alert rule passes")
 def test_alerts_fire_when_they_should(tmp_path: Path, name: str) -> None:
     rendered(tmp_path)
     shutil.copy(ROLE / "tests" / f"{name}.yml", tmp_path / f"test_{name}.yml")

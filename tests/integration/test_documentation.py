@@ -37,6 +37,12 @@ def test_links_lead_somewhere() -> None:
     assert dead == []
 
 
+def test_every_guarantee_names_the_run_that_tests_it() -> None:
+    checked = subprocess.run([sys.executable, REPOSITORY / "tests/promises.py", "--check"], text=True, capture_output=True)
+
+    assert checked.returncode == 0, checked.stderr
+
+
 def test_readme_inventory_passes_preflight(tmp_path: Path) -> None:
     blocks = re.findall(r"```yaml\n# inventories/shop/(\S+)\n(.*?)```", (REPOSITORY / "README.md").read_text(), re.DOTALL)
     files = {name: yaml.safe_load(text) for name, text in blocks}

@@ -63,6 +63,7 @@ def team(tmp_path):
 
 
 @pytest.mark.parametrize("layout", ["file", *(pytest.param(name, marks=pytest.mark.slow) for name in ("directory", "several", "script"))])
+@pytest.mark.promise("The inventory lists a host of")
 def test_host_of_another_deployment_is_used_only_after_a_move(team, layout):
     team.layout = layout
     assert team.deploy(*team.inventory("production", "p1 p2", "s1")) == ["p1", "p2"]

@@ -43,6 +43,7 @@ def copies(servers):
     [bytes(512), PUSH[:-3], PUSH[:20] + bytes(4096), bytes(9) + PUSH[9:], b"\xff garbage\r\n", b"*1\r\n$5\r\nMULTI\r\n" + PUSH + bytes(7)],
     ids=["zeros", "truncated", "half zeros", "zeroed header", "garbage", "open transaction"],
 )
+@pytest.mark.promise("The host loses power, which damages")
 def test_damaged_tail_is_copied_and_cut(crashed, tail):
     servers, port, aof = crashed
     intact = aof.read_bytes()

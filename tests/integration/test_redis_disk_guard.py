@@ -120,6 +120,7 @@ def test_reserve_counts_as_free_and_stopped_guard_leaves_redis_writable(stack, t
     assert refuses(client, "SET", "key", "value") == ""
 
 
+@pytest.mark.promise("The disk is almost full")
 def test_full_disk_refuses_senders_lets_workers_drain_and_resumes(stack, tmp_path):
     servers = small_disk(stack, tmp_path / "disk", 40)
     port = servers.redis(**SETTINGS)
@@ -169,6 +170,7 @@ def test_disk_filled_by_the_append_only_file_is_freed(stack, tmp_path):
 
 @only_in_test_all
 @pytest.mark.parametrize("shared", [True, False], ids=["shared disk", "master's disk"])
+@pytest.mark.promise("The master's disk is almost full")
 def test_no_accepted_task_is_lost_with_sentinel(stack, tmp_path, shared):
     first = small_disk(stack, tmp_path / "first", 80)
     others = first if shared else small_disk(stack, tmp_path / "others", 80)

@@ -17,6 +17,7 @@ def oom_kills(vm, application):
     return int(events["oom_kill"])
 
 
+@pytest.mark.promise("The worker exceeds `memory_max`")
 def test_process_over_memory_max_is_killed_and_its_task_is_redelivered(vm, producer, application):
     before = oom_kills(vm, application)
     # Twice the worker's memory_max, and far less than the machine has.

@@ -4,6 +4,7 @@ import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 
+import pytest
 from kombu.exceptions import OperationalError
 from redis import RedisError
 
@@ -30,6 +31,7 @@ def publish(app, accepted, cut):
         time.sleep(1 / TASKS_PER_SECOND)
 
 
+@pytest.mark.promise("The host loses power under load")
 def test_redis_restarts_and_loses_only_the_last_writes(vm, producer):
     accepted, cut = {}, threading.Event()
     # The two files are a control: the cut must discard unsynced writes, and only those.

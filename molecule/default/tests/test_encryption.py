@@ -81,6 +81,7 @@ def rotate(node: Node, tmp_path: Path) -> Iterator[Callable[..., None]]:
 
 
 @only_in_test_all
+@pytest.mark.promise("Someone reads Redis")
 def test_a_key_is_rotated_under_load_and_redis_holds_no_argument_in_plain_text(
     node: Node, rotate: Callable[..., None], tmp_path: Path
 ) -> None:

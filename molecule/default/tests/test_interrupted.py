@@ -82,6 +82,7 @@ def serves(node: Node, orders: Celery) -> None:
 
 
 @only_in_test_all
+@pytest.mark.promise("A deployment, rollback, drain")
 def test_a_run_killed_at_any_of_ten_moments_harms_nothing(node: Node, orders: Celery, tmp_path: Path) -> None:
     for number, (task, seconds) in enumerate(MOMENTS):
         # New code and new settings each time, so that there is everything to do.

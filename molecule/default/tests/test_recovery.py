@@ -47,6 +47,7 @@ def faults(node: Node) -> Iterator[None]:
     node.host.check_output("systemctl daemon-reload && systemctl restart 'celery-orders-worker@*'")
 
 
+@pytest.mark.promise("The worker's event loop hangs")
 def test_a_stuck_worker_is_restarted_by_the_watchdog(node: Node) -> None:
     before = node.show(UNIT, "MainPID", "NRestarts")
     since = node.host.check_output("date +%s.%N")
@@ -65,6 +66,7 @@ def test_a_stuck_worker_is_restarted_by_the_watchdog(node: Node) -> None:
 
 
 @only_in_test_all
+@pytest.mark.promise("Redis is unavailable")
 def test_nobody_is_restarted_while_the_broker_is_away(node: Node) -> None:
     """For three periods of the watchdog."""
     units = [*(f"celery-orders-worker@{name}" for name in ("critical", "default", "batch")), "celery-orders-beat"]
@@ -79,6 +81,7 @@ def test_nobody_is_restarted_while_the_broker_is_away(node: Node) -> None:
     assert [node.show(unit, "MainPID", "NRestarts") for unit in units] == before
 
 
+@pytest.mark.promise("It crashes its process every time")
 def test_a_task_that_kills_its_process_is_kept_and_succeeds_once_when_it_is_fixed(node: Node) -> None:
     def runs(line: str) -> int:
         return node.host.file("/var/log/celery/orders/batch.log").content_string.count(f"{task}{line}")

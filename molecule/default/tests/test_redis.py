@@ -82,6 +82,7 @@ def test_it_is_reachable_on_the_named_addresses_only(node: Node) -> None:
         "PSUBSCRIBE *",
     ],
 )
+@pytest.mark.promise("The application is compromised")
 def test_the_application_may_do_only_its_work(node: Node, command: str) -> None:
     application = node.redis("orders", node.secrets["vault_celery_app_redis_password"])
     # DEBUG is switched off for everyone, which Redis says before it looks at the user.
@@ -96,6 +97,7 @@ def test_the_application_may_use_its_own_keys(node: Node) -> None:
     application.delete("orders:test")
 
 
+@pytest.mark.promise("Redis is killed")
 def test_it_keeps_what_it_acknowledged_when_it_is_killed(node: Node) -> None:
     admin = node.redis_admin()
     settings = admin.config_get("*")

@@ -83,6 +83,7 @@ def test_the_application_can_write_where_it_is_told_and_at_home(node: Node) -> N
     assert "Read-only file system" in node.host.run("celery-exec touch /srv/uploads/x").stderr
 
 
+@pytest.mark.promise("The application is compromised")
 def test_the_application_cannot_write_where_it_runs(node: Node) -> None:
     denied = node.host.run("celery-exec sh -c 'for d in . /etc /usr; do touch $d/x && echo $d; done'")
     assert denied.stdout == ""
@@ -124,6 +125,7 @@ def test_celery_exec_tells_why_systemd_could_not_start_a_command(node: Node) -> 
         node.host.check_output(f"rm -r {folder} && systemctl daemon-reload")
 
 
+@pytest.mark.promise("A local user searches for secrets")
 def test_no_secret_is_readable_by_others(node: Node) -> None:
     """Look where secrets leak: command lines, environments, units, the journal, and every file that `nobody` can read.
 

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import json
 
+import pytest
+
 from support.nodes import Node, wait_for
 
 testinfra_hosts = ["ansible://celery_worker"]
@@ -26,6 +28,7 @@ def activate(node: Node) -> str:
     return run.stdout
 
 
+@pytest.mark.promise("A release is switched during a long task")
 def test_new_revision_serves_the_queue_while_a_long_task_finishes(node: Node) -> None:
     def state(unit: str) -> str:
         return node.show(unit, "ActiveState")["ActiveState"]

@@ -38,11 +38,13 @@ def test_a_failing_task_is_reported_as_failed(orders: Celery) -> None:
     assert result.state == "FAILURE"
 
 
+@pytest.mark.promise("It exceeds its time limit")
 def test_a_slow_task_is_interrupted_at_its_soft_limit(orders: Celery) -> None:
     result = orders.send_task("orders.tasks.batch_import", (60,))
     assert re.fullmatch(r"interrupted with 5\d s to go", result.get(timeout=30))
 
 
+@pytest.mark.promise("The worker is killed during a task")
 def test_a_task_is_run_again_when_its_worker_is_killed(node: Node, orders: Celery) -> None:
     unit = "celery-orders-worker@batch.service"
     log = node.host.file("/var/log/celery/orders/batch.log")
@@ -61,6 +63,7 @@ def test_a_task_is_run_again_when_its_worker_is_killed(node: Node, orders: Celer
     assert int(after["NRestarts"]) == int(before["NRestarts"]) + 1
 
 
+@pytest.mark.promise("The worker is stopped or restarted")
 def test_a_stopping_worker_finishes_its_task(node: Node, orders: Celery) -> None:
     log = node.host.file("/var/log/celery/orders/batch.log")
     result = orders.send_task("orders.tasks.batch_import", (4,))
@@ -75,6 +78,7 @@ def test_a_stopping_worker_finishes_its_task(node: Node, orders: Celery) -> None
     assert log.content_string.count(f"{result.id} #1] import started") == 1
 
 
+@pytest.mark.promise("Beat is stopped, killed or restarted")
 def test_beat_stops_and_starts_without_touching_a_worker_and_keeps_its_schedule(node: Node) -> None:
     def workers() -> list[dict[str, str]]:
         return [
@@ -107,6 +111,7 @@ def test_beat_stops_and_starts_without_touching_a_worker_and_keeps_its_schedule(
 
 
 @only_in_test_all
+@pytest.mark.promise("Logs are rotated")
 def test_logs_rotated_under_a_stream_of_tasks_lose_no_line(node: Node, orders: Celery) -> None:
     units = [f"celery-orders-worker@{name}" for name in ("critical", "default", "batch")]
     before = [node.show(unit, "MainPID", "NRestarts") for unit in units]

@@ -136,6 +136,7 @@ def abandon(lab: Lab, name: str, rollback_seconds: int) -> None:
             os.killpg(run.pid, signal.SIGKILL)
 
 
+@pytest.mark.promise("One host scans another")
 def test_a_scan_of_all_hosts_from_each_other_finds_only_the_declared_ports(lab: Lab) -> None:
     targets = lab.listening_all()
     assert {port for _, port in targets.values()} >= {

@@ -126,6 +126,7 @@ OF_OTHER_SITES = ('job="redis_cache"', "celery_scheduled", "celery_periodic_task
 
 
 @pytest.mark.parametrize("dashboard", ["overview", "workers", "brokers"])
+@pytest.mark.promise("Every dashboard panel has data")
 def test_no_panel_is_empty(prometheus: Prometheus, traffic: None, dashboard: str) -> None:
     """The page gives what the repository has, and each of its queries has a result."""
     text = prometheus.get(f"user/dashboards/{dashboard}.json")
@@ -245,6 +246,7 @@ except Exception as error:
     ).strip()
 
 
+@pytest.mark.promise("Web interfaces and exporters refuse")
 def test_nobody_is_let_in_without_password_or_certificate(cluster: Cluster, node: Node) -> None:
     """Pages are asked for from another host; metrics from the one host that a firewall lets through."""
     pages = [
@@ -326,6 +328,7 @@ def webhook(cluster: Cluster, node: Node) -> Iterator[Webhook]:
 
 
 @only_in_drills
+@pytest.mark.promise("Nine simultaneous faults")
 def test_what_breaks_is_told_of_and_that_it_is_over(cluster: RabbitCluster, webhook: Webhook, traffic: None) -> None:
     """The dead letter of `traffic` is the first of them. Each repair is what its runbook says."""
     data, app = cluster.nodes, cluster.workers
@@ -360,6 +363,7 @@ def test_what_breaks_is_told_of_and_that_it_is_over(cluster: RabbitCluster, webh
 
 
 @only_in_drills
+@pytest.mark.promise("The loss of two of three")
 def test_a_broker_that_is_down_is_one_alert(cluster: RabbitCluster, webhook: Webhook) -> None:
     """Not one per queue, worker and node."""
     cluster.whole()

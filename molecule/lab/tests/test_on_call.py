@@ -145,6 +145,7 @@ def paused(cluster: Cluster, prometheus: Prometheus) -> SimpleNamespace:
     return seen
 
 
+@pytest.mark.promise("A queue is paused across")
 def test_no_task_runs_during_a_pause_and_all_run_afterwards(paused: SimpleNamespace) -> None:
     assert (paused.pause["changed"], paused.resume["changed"]) == (True, True)
     assert paused.last_end < (paused.since + 6 if FULL else paused.confirmed_at)
@@ -197,6 +198,7 @@ def set_aside_ids(cluster: Cluster, task: str) -> list[str]:
     ]
 
 
+@pytest.mark.promise("A flood is set aside")
 def test_flood_is_set_aside_while_other_tasks_flow(cluster: Cluster, prometheus: Prometheus) -> None:
     # The workers finish at most eight tasks of the flood per second, so they never reach the tasks in its middle and at its end.
     half = FLOOD_SIZE // 2
@@ -313,6 +315,7 @@ def overlaps(spans: list[tuple[float, float]]) -> int:
     return sum(start < end for (_, end), (start, _) in pairwise(spans))
 
 
+@pytest.mark.promise("The process or worker that holds")
 def test_limited_tasks_never_overlap_when_the_holder_is_killed(cluster: Cluster) -> None:
     with Stream(cluster.application, cluster.workers, rate=RATE) as stream:
         spans = [*overlap_drill(cluster, "process"), *overlap_drill(cluster, "worker")]

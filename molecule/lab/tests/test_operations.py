@@ -49,6 +49,7 @@ def test_no_drill_fills_the_disk_that_all_share(cluster: Cluster) -> None:
 
 
 @only_in_test_all
+@pytest.mark.promise("A release is deployed under load")
 def test_no_task_waits_while_a_release_is_deployed(cluster: Cluster) -> None:
     tags = "--tags=celery_app,celery_worker,celery_beat"
     deploy = [tags, "-e", json.dumps({"celery_app_environment": {"DEPLOYED": str(time.time())}})]
@@ -62,6 +63,7 @@ def test_no_task_waits_while_a_release_is_deployed(cluster: Cluster) -> None:
 
 
 @only_in_test_all
+@pytest.mark.promise("A deployment, rollback, drain")
 def test_a_rollback_that_was_interrupted_is_finished_by_the_next_one(cluster: Cluster) -> None:
     hosts, node = cluster.workers, cluster.application
 
@@ -86,6 +88,7 @@ def test_a_rollback_that_was_interrupted_is_finished_by_the_next_one(cluster: Cl
 
 
 @only_in_test_all
+@pytest.mark.promise("A deployment, rollback, drain")
 def test_a_drain_that_was_interrupted_goes_on_by_itself(cluster: Cluster) -> None:
     node, drained = cluster.workers
 

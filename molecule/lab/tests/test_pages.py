@@ -60,6 +60,7 @@ def worker_host(node: Node) -> Node:
 
 
 @pytest.mark.parametrize(("path", "text"), (LINKED | OTHERS).items())
+@pytest.mark.promise("All Prometheus targets are up")
 def test_a_page_is_there(browser: Browser, path: str, text: str) -> None:
     browser.open(path)
     browser.shows("body", text)

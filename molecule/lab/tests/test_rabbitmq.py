@@ -148,6 +148,7 @@ def test_a_client_may_verify_each_node_by_the_name_that_all_share(cluster: Rabbi
 
 
 @pytest.mark.parametrize("port", [AMQPS, DISTRIBUTION, METRICS])
+@pytest.mark.promise("A client connects to a broker")
 def test_strangers_are_refused(cluster: RabbitCluster, port: int) -> None:
     stranger = cluster.save("stranger", Authority().issue(["orders"]))
     for node in cluster.nodes.values():
@@ -258,6 +259,7 @@ def test_a_new_certificate_is_shown_without_a_restart(cluster: RabbitCluster) ->
 
 
 @only_in_drills
+@pytest.mark.promise("A node is rebuilt or added")
 def test_a_node_whose_disk_was_replaced_joins_again(cluster: RabbitCluster, kept: Callable[[], int]) -> None:
     processes = pids(cluster)
     # The first one, which the others once joined.
@@ -271,6 +273,7 @@ def test_a_node_whose_disk_was_replaced_joins_again(cluster: RabbitCluster, kept
 
 
 @only_in_drills
+@pytest.mark.promise("A node is rebuilt or added")
 def test_a_node_leaves_and_comes_with_the_inventory(
     cluster: RabbitCluster, kept: Callable[[], int], other_inventory: Callable[[list[str]], Node]
 ) -> None:

@@ -110,11 +110,11 @@ def workers_stopped(cluster: RabbitCluster) -> None:
         pytest.param(workers_killed, marks=only_in_test_all),
         pytest.param(workers_stopped, marks=only_in_drills),
         pytest.param(two_nodes_killed_in_turn, marks=only_in_drills),
-        pytest.param(leader_cut_off, marks=only_in_test_all),
-        pytest.param(leader_alone_with_a_producer, marks=only_in_drills),
-        pytest.param(disk_full, marks=only_in_test_all),
-        pytest.param(nodes_restarted, marks=only_in_drills),
-        pytest.param(hosts_rebooted_at_once, marks=only_in_drills),
+        pytest.param(leader_cut_off, marks=[only_in_test_all, pytest.mark.promise("A node is partitioned")]),
+        pytest.param(leader_alone_with_a_producer, marks=[only_in_drills, pytest.mark.promise("A node and a producer")]),
+        pytest.param(disk_full, marks=[only_in_test_all, pytest.mark.promise("A disk is full")]),
+        pytest.param(nodes_restarted, marks=[only_in_drills, pytest.mark.promise("Nodes restart in turn")]),
+        pytest.param(hosts_rebooted_at_once, marks=[only_in_drills, pytest.mark.promise("Nodes restart in turn")]),
     ],
 )
 def test_nothing_acknowledged_is_lost(cluster: RabbitCluster, fault: Fault) -> None:
@@ -126,6 +126,7 @@ def test_nothing_acknowledged_is_lost(cluster: RabbitCluster, fault: Fault) -> N
         test_a_run_after_all_that_changes_nothing(cluster)
 
 
+@pytest.mark.promise("A node is killed")
 def test_tasks_flow_again_soon_after_the_leader_was_killed(cluster: RabbitCluster) -> None:
     reports = [rabbit_drill(cluster, leader_killed) for _ in range(BROKERS_KILLED)]
     assert [report.lost for report in reports] == [[]] * BROKERS_KILLED

@@ -14,6 +14,7 @@ pytestmark = pytest.mark.broker("rabbitmq", leaves="redis")
 
 
 @only_in_test_all
+@pytest.mark.promise("The deployment switches brokers")
 def test_a_site_moves_to_redis_while_tasks_flow(cluster: Cluster) -> None:
     send = "print(app.send_task('orders.tasks.send_email', (4711,), countdown=100, ignore_result=True).id)"
     later = cluster.application.celery_python(send)

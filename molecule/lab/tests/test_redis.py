@@ -31,6 +31,7 @@ def test_two_replicas_have_what_the_master_was_told(cluster: Cluster) -> None:
 
 
 @BOTH
+@pytest.mark.promise("A client connects to a broker")
 def test_who_has_no_certificate_of_the_site_is_refused(cluster: Cluster, port: int) -> None:
     stranger = cluster.save("stranger", Authority().issue(["data1"]))
     for name in cluster.nodes:
@@ -41,6 +42,7 @@ def test_who_has_no_certificate_of_the_site_is_refused(cluster: Cluster, port: i
 
 
 @BOTH
+@pytest.mark.promise("A client connects to a broker")
 def test_who_has_no_password_is_refused(cluster: Cluster, port: int) -> None:
     for login in ("AUTH wrong", "AUTH default wrong", "AUTH orders wrong", "AUTH sentinel wrong", "AUTH nobody wrong"):
         refused, still_refused = cluster.say("data1", port, login, "INFO", certificate=cluster.certificate)

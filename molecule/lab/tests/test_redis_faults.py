@@ -89,12 +89,12 @@ def all_kinds_killed_in_turn(cluster: Cluster) -> None:
 @pytest.mark.parametrize(
     "fault",
     [
-        pytest.param(master_frozen, marks=only_in_test_all),
+        pytest.param(master_frozen, marks=[only_in_test_all, pytest.mark.promise("The master freezes")]),
         pytest.param(workers_killed, marks=only_in_test_all),
         pytest.param(worker_host_frozen, marks=only_in_test_all),
         pytest.param(sentinel_and_master_killed, marks=only_in_test_all),
-        pytest.param(master_alone_with_a_producer, marks=only_in_drills),
-        pytest.param(hosts_rebooted_in_turn, marks=only_in_drills),
+        pytest.param(master_alone_with_a_producer, marks=[only_in_drills, pytest.mark.promise("The master and a producer")]),
+        pytest.param(hosts_rebooted_in_turn, marks=[only_in_drills, pytest.mark.promise("Hosts reboot one at a time")]),
     ],
 )
 def test_nothing_acknowledged_is_lost(cluster: Cluster, fault: Fault) -> None:
@@ -102,6 +102,7 @@ def test_nothing_acknowledged_is_lost(cluster: Cluster, fault: Fault) -> None:
 
 
 @only_in_test_all
+@pytest.mark.promise("The master is killed")
 def test_tasks_flow_again_soon_after_the_master_was_killed(cluster: Cluster) -> None:
     reports = [redis_drill(cluster, master_killed) for _ in range(BROKERS_KILLED)]
     assert [report.lost for report in reports] == [[]] * BROKERS_KILLED

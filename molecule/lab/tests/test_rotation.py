@@ -49,6 +49,7 @@ def test_passwords_of_any_characters_work(cluster: Cluster) -> None:
 
 
 @only_in_test_all
+@pytest.mark.promise("Passwords or the encryption key are rotated")
 def test_all_secrets_are_rotated(cluster: RabbitCluster) -> None:
     node = cluster.application
     vault = node.inventory / "group_vars/all/vault.yml"
@@ -86,6 +87,7 @@ def test_all_secrets_are_rotated(cluster: RabbitCluster) -> None:
 
 
 @only_in_test_all
+@pytest.mark.promise("A deployment, rollback, drain")
 def test_the_ca_is_replaced(cluster: Cluster) -> None:
     node, folder = cluster.application, cluster.application.inventory / "pki"
     trusted, shown = "/etc/ssl/celery-platform/ca.crt", "/etc/ssl/celery-platform/host.crt"

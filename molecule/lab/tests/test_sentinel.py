@@ -37,6 +37,7 @@ def failed_over(cluster: Cluster) -> dict[str, Any]:
         return {"before": before, "after": after, "report": stream.report()}
 
 
+@pytest.mark.promise("The master is killed")
 def test_tasks_flow_on_when_the_master_is_killed(failed_over: dict[str, Any]) -> None:
     assert nothing_went_wrong(failed_over["report"])
     assert failed_over["report"].longest_pause <= RECOVERY
@@ -73,6 +74,7 @@ def test_web_servers_send_on_when_the_master_is_killed(cluster: Cluster, web: No
 
 
 @pytest.mark.usefixtures("failed_over")
+@pytest.mark.promise("`site.yml` runs after a failover")
 def test_a_run_after_a_failover_changes_nothing(cluster: Cluster) -> None:
     master = cluster.master()
     assert cluster.application.converge()["changed"] == []
@@ -91,6 +93,7 @@ def test_a_check_tells_what_would_change_and_changes_nothing(cluster: Cluster) -
 
 
 @only_in_test_all
+@pytest.mark.promise("A host is rebuilt or removed")
 def test_a_host_that_is_down_is_left_out_and_one_that_was_rebuilt_joins_the_master(cluster: Cluster) -> None:
     cluster.client(cluster.master()).set("test:before", "yes")
     lost = "data1" if cluster.master() != "data1" else "data2"

@@ -193,6 +193,7 @@ def test_new_names_are_a_new_certificate_which_a_service_must_load(node: Node, s
 
 
 @only_in_test_all
+@pytest.mark.promise("A host gets a certificate")
 def test_a_host_gets_a_new_key_and_no_secret_is_seen_on_the_way(node: Node, peer: Node, serve: Callable[..., None]) -> None:
     """Look for keys and passphrase in the output, in command lines, and in the files that are left on the controller."""
 

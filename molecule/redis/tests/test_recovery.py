@@ -39,6 +39,7 @@ def test_immutable_setting_restarts_redis_and_keeps_other_users(node):
     ],
     ids=["invalid", "fails at the start"],
 )
+@pytest.mark.promise("A Redis setting would prevent")
 def test_bad_setting_leaves_a_configuration_that_starts(node, settings, message):
     before = node.host.file(CONFIG).content
     run = node.run_playbook("-e", json.dumps({"redis_settings": settings}), playbook=PLAYBOOK, callback="progress")

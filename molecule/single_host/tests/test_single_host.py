@@ -3,6 +3,8 @@
 import re
 import socket
 
+import pytest
+
 from support.drills import drill
 from support.nodes import wait_for
 from support.prometheus import Prometheus
@@ -25,6 +27,7 @@ def test_status_reports_no_problem(node):
     assert re.search(rf"^\S+ +{SERVICE} +running", shown, re.MULTILINE), shown
 
 
+@pytest.mark.promise("All Prometheus targets are up")
 def test_every_prometheus_target_is_up(node):
     prometheus = Prometheus(node)
     jobs = {"alertmanager", "blackbox", "celery", "certificates", "node", "prometheus", "rabbitmq", "rabbitmq_detailed", "redis"}
@@ -63,6 +66,7 @@ def test_status_reports_a_disk_alarm(node):
     assert re.search(r"\bcritical +\d", shown), shown
 
 
+@pytest.mark.promise("The node of a single-host deployment is killed")
 def test_no_accepted_task_is_lost_when_rabbitmq_is_killed(node):
     def kill():
         before = node.show(SERVICE, "InvocationID")

@@ -66,6 +66,7 @@ def refusal(node):
     return " ".join(run.stdout.split())
 
 
+@pytest.mark.promise("A host has services, units or files")
 def test_redis_in_use_is_refused_before_anything_changes(node, assert_unharmed):
     before = node.host.check_output(LIST_TIMES)
 
@@ -77,6 +78,7 @@ def test_redis_in_use_is_refused_before_anything_changes(node, assert_unharmed):
     assert_unharmed()
 
 
+@pytest.mark.promise("A host has services, units or files")
 def test_allowed_takeover_runs_tasks_and_keeps_the_teams_services(node, assert_unharmed):
     configure(node, "group_vars/all/test_takeover.yml", site_takeover=["redis"], celery_app_keep_releases=0)
 
@@ -157,6 +159,7 @@ def test_proxy_and_flower_run_beside_those_of_the_team(node, assert_unharmed):
         ({"monitoring_proxy_bind": ["127.0.0.999"]}, "monitoring_proxy", "failed validation, so no file was changed"),
     ],
 )
+@pytest.mark.promise("A monitoring service fails to start")
 def test_rejected_setting_leaves_the_service_running(node, setting, tag, message):
     paths = "/etc/systemd/system /etc/celery-platform-flower /etc/nginx /etc/prometheus"
     before = files(node, paths)

@@ -90,6 +90,7 @@ def drill(site, tmp_path):
         yield Drill(site, servers, workers)
 
 
+@pytest.mark.promise("The worker or the Redis master fails")
 def test_killed_worker_loses_nothing(drill):
     drill.fill()
     for _ in range(3):

@@ -78,6 +78,7 @@ def test_a_scheduler_of_the_application_that_does_not_run_is_told_once(shop: Sit
     assert text.count("overrides the application's beat_scheduler") == text.count(f"PersistentScheduler instead of {own}") == told
 
 
+@pytest.mark.promise("The active beat dies")
 def test_one_of_several_beats_is_active_and_another_takes_over(shop: Site, redis_url: str, tmp_path: Path) -> None:
     queue = redis.Redis.from_url(f"{redis_url}/0")
 

@@ -44,6 +44,7 @@ def packages(tmp_path_factory):
 
 
 @pytest.mark.parametrize(("library", "pool"), [("django", "prefork"), ("django", "threads"), ("sqlalchemy", "prefork")])
+@pytest.mark.promise("A database result backend")
 def test_result_is_stored_after_a_database_restart(site, redis_url, postgres, packages, library, pool):
     site.environment["PYTHONPATH"] += f":{packages}"
     site.set(broker_url=f"{redis_url}/0", queues='["default"]')

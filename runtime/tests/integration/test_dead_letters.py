@@ -67,6 +67,7 @@ def test_the_oldest_go_before_they_fill_redis(shop: Site) -> None:
     assert [letter.id for letter in store.list()] == ["3", "4", "1"]
 
 
+@pytest.mark.promise("It fails permanently")
 def test_every_kind_of_failure_is_kept_and_replayed_once(shop: Site) -> None:
     app = shop.producer()
     store = store_of(app)
@@ -249,6 +250,7 @@ def answer(request, exc, traceback):
     ],
     indirect=["shop"],
 )
+@pytest.mark.promise("It calls `sys.exit()`")
 def test_a_task_that_exits_has_failed_and_takes_no_slot(shop: Site, pool: str) -> None:
     shop.write(SHOP + EXITS)
     shop.set(max_runs="2")

@@ -88,6 +88,7 @@ def endpoint(request, tmp_path, monkeypatch):
 
 
 @pytest.mark.parametrize("transport", [OURS, KOMBUS])
+@pytest.mark.promise("The primary becomes a replica")
 def test_publish_waits_until_the_endpoint_leads_to_a_primary(endpoint, transport):
     errors = []
 
@@ -179,6 +180,7 @@ def work(name, hold=False):
 @pytest.mark.slow
 @pytest.mark.parametrize("endpoint", [True], indirect=True)
 @pytest.mark.parametrize(("transport", "pool"), [("atomic", "prefork"), ("atomic", "threads"), ("kombu", "prefork")])
+@pytest.mark.promise("The same happens while tasks run")
 def test_worker_survives_and_no_good_task_fails(site, endpoint, transport, pool):
     site.write(SHOP)
     site.set(broker_url=f"{endpoint.url}/0", result_backend=f"{endpoint.url}/1", queues='["default"]', redis_transport=transport)

@@ -400,6 +400,7 @@ def test_small_results_stop_at_the_headroom_if_another_server_is_the_broker(inci
         incident.wait("a dead letter", lambda: incident.servers.client(port).hlen("shop:dead-letters"))
 
 
+@pytest.mark.promise("The memory is full")
 def test_queue_drains_beyond_the_headroom(incident):
     incident.site.set(dead_letters_max="2")
     for number in range(3):

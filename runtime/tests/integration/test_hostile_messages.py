@@ -59,6 +59,7 @@ def peak(pid: int) -> int:
 
 @pytest.mark.parametrize("shop", ["redis", pytest.param("rabbitmq unrestricted", marks=only_in_test_all)], indirect=True)
 @pytest.mark.parametrize("count", [100, pytest.param(3000, marks=only_in_test_all)])
+@pytest.mark.promise("The message is malformed")
 def test_no_message_ends_a_worker(shop: Site, count: int) -> None:
     hostile = Hostile(int(os.environ.get("SEED", "1")))
     app, store = shop.producer(), store_of(shop.producer())

@@ -67,6 +67,7 @@ def test_a_task_that_takes_longer_than_its_lease_runs_once(shop: Site, pool: str
         assert lines(shop.folder / "ran") == ["x"]
 
 
+@pytest.mark.promise("The worker briefly loses")
 def test_a_task_that_runs_while_the_broker_is_lost_runs_once(shop: Site, redis_url: str) -> None:
     """Also if the application wants such tasks killed."""
     shop.write(f"{SHOP}\napp.conf.worker_cancel_long_running_tasks_on_connection_loss = True\n")

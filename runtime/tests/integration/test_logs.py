@@ -313,6 +313,7 @@ def pay(card, file):
 
 
 @pytest.mark.parametrize("pool", ["prefork", pytest.param("threads", marks=only_in_test_all), pytest.param("solo", marks=only_in_test_all)])
+@pytest.mark.promise("One of the application's log handlers")
 def test_a_handler_of_the_application_finds_all_of_a_record_and_its_errors_fail_no_task(site: Site, redis_url: str, pool: str) -> None:
     site.write(HANDLERS)
     site.set(broker_url=redis_url)

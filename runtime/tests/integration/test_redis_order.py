@@ -53,6 +53,7 @@ def take(connection, count, queues=("work",), prepare=lambda channel: None):
     return bodies
 
 
+@pytest.mark.promise("A countdown or retry becomes due")
 def test_due_tasks_run_in_due_order_before_their_backlog(redis_url, server):
     with connect(redis_url) as connection:
         send(connection, "backlog", priority=0)

@@ -95,6 +95,7 @@ def take(app: Celery) -> Any:
 
 
 @pytest.mark.parametrize("shop", ["rabbitmq", pytest.param("redis", marks=only_in_test_all)], indirect=True)
+@pytest.mark.promise("Its dead letter exceeds")
 def test_large_task_becomes_a_replayable_dead_letter(limited: Site) -> None:
     """Escaping makes the arguments too large for a dead letter, and the exception repeats them."""
     app, document = limited.producer(), '"' * 370_000 + "end"

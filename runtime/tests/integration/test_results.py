@@ -31,6 +31,7 @@ def slow():
 
 
 @pytest.mark.parametrize("pool", ["prefork", pytest.param("solo", marks=only_in_test_all)])
+@pytest.mark.promise("The Redis result backend is unavailable")
 def test_a_task_does_not_fail_while_the_result_backend_is_away(site: Site, redis_url: str, tmp_path: Path, pool: str) -> None:
     port = free_port()
     site.set(broker_url=f"{redis_url}/0", queues='["default"]', result_backend=f"redis://127.0.0.1:{port}/0")

@@ -47,6 +47,7 @@ def ran(site: Site) -> dict[float, float]:
     return {float(due): float(late) for due, late in lines}
 
 
+@pytest.mark.promise("A task has a long countdown")
 def test_tasks_wait_in_the_broker_and_run_once_at_their_time(site: Site, redis_url: str) -> None:
     site.write(SHOP)
     site.set(broker_url=f"{redis_url}/0", queues='["default"]', key_prefix="shop:")

@@ -159,6 +159,7 @@ def test_a_worker_whose_children_do_not_work_is_not_alive(systemd_site: tuple[Si
     assert "This worker is stuck: " in site.log()
 
 
+@pytest.mark.promise("Redis is unavailable")
 def test_a_worker_without_broker_is_alive(site: Site, tmp_path: Path) -> None:
     site.write(SHOP)
     port = free_port()

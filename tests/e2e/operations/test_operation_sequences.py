@@ -34,6 +34,7 @@ def model(tmp_path):
 
 
 @pytest.mark.parametrize("seed", SEEDS)
+@pytest.mark.promise("Operations run in any order")
 def test_random_sequence_keeps_the_invariants(model, seed):
     for step in model.random_steps(seed, STEPS):
         model.apply(step)

@@ -168,5 +168,6 @@ INCIDENTS = [
 
 
 @pytest.mark.parametrize("incident", INCIDENTS, ids=str)
+@pytest.mark.promise("A release is deployed or rolled back while the memory is full")
 def test_runbook_resolves_incident(incident: Incident, lab: Lab, record_property: Callable[[str, object], None]) -> None:
     incident.run(lab, record_property)
