@@ -1,13 +1,19 @@
 """`celery-platform task` on real brokers, as the application's restricted user."""
 
 import json
+from itertools import chain
+from types import SimpleNamespace
 
 import redis
+from celery import Celery
 
 from celery_platform._brokers.redis.backlog import RedisBacklog
 from celery_platform._brokers.redis.search import Search
 from celery_platform._brokers.redis.set_aside import SetAsideStore
 from celery_platform._brokers.redis.walking import PAGE
+from celery_platform._dead_letters.redis_store import INDEX_PAGE
+from celery_platform._operations import task_lookup
+from celery_platform.settings import Settings
 from support.shop import SHOP, shop
 from support.sites import cli, wait_for
 from support.targets import only_in_test_all
@@ -53,6 +59,50 @@ def test_search_finds_a_task_in_every_place(redis_url):
 
 def look_up(site, id):
     return json.loads(cli(site, "task", id, "--json").stdout)
+
+
+def test_every_command_of_a_search_reads_a_bounded_page(site, redis_url):
+    site.set(broker_url=f"{redis_url}/0", key_prefix="shop:", queues='["default"]')
+    site.write(SHOP)
+    server = redis.Redis.from_url(redis_url)
+    tasks = {f"task-{number}": message(f"task-{number}") for number in range(3 * PAGE)}
+    server.lpush("shop:default", *tasks.values())
+    server.zadd("shop:scheduled:default", dict.fromkeys(tasks, 3e9))
+    server.hset("shop:scheduled-tasks:default", mapping=tasks)
+    settings = server.config_get("slowlog-*")
+    server.config_set("slowlog-max-len", 100_000, "slowlog-log-slower-than", 0)
+    server.slowlog_reset()
+    try:
+        assert look_up(site, "absent")["state"] == "unknown"
+        # The log has the commands of a script just before the script.
+        commands = [entry["command"].decode().split() for entry in sorted(server.slowlog_get(100_000), key=lambda entry: entry["id"])]
+    finally:
+        server.config_set(*chain(*settings.items()))
+
+    messages, pages = 0, []
+    for name, *arguments in commands:
+        assert name not in ("KEYS", "HGETALL", "HKEYS", "HVALS", "LPOS", "LREM")
+        if "BYSCORE" in name or "BYSCORE" in arguments:
+            assert "LIMIT" in arguments, arguments
+        # The index of set-aside tasks has one member per task name.
+        elif name in ("LRANGE", "ZRANGE") and "set-aside" not in arguments[0]:
+            assert 0 <= int(arguments[2]) - int(arguments[1]) < INDEX_PAGE, arguments
+        messages += int(arguments[2]) - int(arguments[1]) + 1 if name == "LRANGE" else name == "HGET"
+        if name == "EVALSHA":
+            pages, messages = [*pages, messages], 0
+    assert sum(pages) >= 2 * len(tasks)
+    # A step through a list also reads the message that marks its position.
+    assert max(pages) <= PAGE + 1
+
+
+def test_replayed_task_is_not_reported_as_ended_on_rabbitmq():
+    app = Celery(broker="memory://", backend="cache+memory://", set_as_current=False)
+    app.backend.mark_as_failure("7", ValueError("no stock"))
+    app.control.inspect = lambda **_: SimpleNamespace(query_task=lambda _: None)
+
+    found = task_lookup.look_up(app, Settings(application="shop:app", broker_url="amqp://broker"), {}, "7")
+
+    assert (found["result_state"], "may be waiting" in found["meaning"]) == ("FAILURE", True)
 
 
 @only_in_test_all

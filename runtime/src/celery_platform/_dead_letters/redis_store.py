@@ -42,6 +42,8 @@ logger = logging.getLogger("celery_platform.dead_letters")
 INDEX = layout.DEAD_LETTER_INDEX
 #: Maximum number of old dead letters that are removed when one is added.
 MAX_REMOVED = 1000
+#: Keys that one command reads from the index, so that a raised `dead_letters_max` does not block Redis.
+INDEX_PAGE = 16_384
 
 
 class RedisStore(DocumentStore):
@@ -91,7 +93,11 @@ class RedisStore(DocumentStore):
 
     def _keys(self, client: Any) -> dict[str, bytes]:
         """Return the keys by display ID, oldest first. Another client may have written arbitrary bytes as a key."""
-        keys = {key.decode(errors="surrogateescape"): key for key in client.zrange(INDEX, 0, -1)}
+        listed = page = client.zrange(INDEX, 0, INDEX_PAGE - 1)
+        while len(page) == INDEX_PAGE:
+            page = client.zrange(INDEX, len(listed), len(listed) + INDEX_PAGE - 1)
+            listed = [*listed, *page]
+        keys = {key.decode(errors="surrogateescape"): key for key in listed}
         return {id: keys[key] for key, id in ids_by_key(keys).items()}
 
     def list(self) -> Letters:

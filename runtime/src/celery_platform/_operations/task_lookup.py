@@ -39,6 +39,7 @@ MEANINGS = {
         "The task is not running, and has no dead letter and no final result. RabbitMQ cannot search its queues, so it may be waiting."
     ),
 }
+PERHAPS_REPLAYED = "The task has failed, and has no dead letter. If it was replayed, it may be waiting: RabbitMQ cannot search its queues."
 
 Fields = dict[str, Any]
 
@@ -61,6 +62,8 @@ def look_up(app: Celery, settings: Settings, letters: Store, id: str) -> Fields:
     if not found:
         ended = result.get("result_state") in states.READY_STATES
         found = {"state": FINISHED if ended else UNKNOWN if settings.uses_redis_broker else UNDETERMINED}
+        if result.get("result_state") == states.FAILURE and not settings.uses_redis_broker:
+            found["meaning"] = PERHAPS_REPLAYED
     fields = {"id": id, "state": found["state"], "meaning": MEANINGS[found["state"]]} | result | found
     return {name: value for name, value in fields.items() if value is not None}
 
