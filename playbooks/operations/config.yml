@@ -1,5 +1,5 @@
 ---
-# Shows each host's resolved settings with their sources, and without secrets. It contacts no host.
+# Shows each host's settings and model with their sources, and without secrets. It contacts no host.
 #   -e 'config_pattern=redis_*'
 #   -e config_format=json
 - name: Read the groups

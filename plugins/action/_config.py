@@ -1,8 +1,9 @@
-"""Action plugin `_config`: resolve a host's public variables, with their sources and without secrets."""
+"""Action plugin `_config`: resolve a host's public variables and its model, with their sources and without secrets."""
 
 from __future__ import annotations
 
 import fnmatch
+import functools
 import re
 from pathlib import Path
 from typing import Any
@@ -13,8 +14,11 @@ from ansible.plugins.action import ActionBase
 from ansible.utils.vars import load_extra_vars
 from ansible_collections.celery_platform.stack.plugins.action.check_settings import defining_file
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.inventories.inventory_layout import existing
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.model.deployment import SECTIONS
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.model.section import as_data, attributes
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.model_inputs import TaskInputs
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.operations import config
-from ansible_collections.celery_platform.stack.plugins.plugin_utils.variable_names import PREFIX, role_options
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.variable_names import PREFIX, all_options, role_options
 
 #: Variables that Ansible adds to those of the inventory.
 MAGIC = re.compile(r"(ansible|inventory)_(?!.*pass)|(groups|group_names|playbook_dir|omit)$|__")
@@ -27,23 +31,70 @@ class ActionModule(ActionBase):
     _requires_connection = False
 
     def run(self, tmp: str | None = None, task_vars: dict[str, Any] | None = None) -> dict[str, Any]:
-        """Return the settings."""
+        """Return the settings and the model's attributes."""
         result: dict[str, Any] = super().run(tmp, task_vars)
         self._variables = variables = task_vars or {}
         given = {name: self._source(name) for name in variables["hostvars"][variables["inventory_hostname"]] if not MAGIC.match(name)}
+        self._given, self._inputs = given, TaskInputs(self._templar, variables)
         # What no plain file defines may come from an encrypted one.
-        hidden = {name for name, source in given.items() if not source or isinstance(variables[name], EncryptedString)}
-        secret_names = hidden | {name for name in given if config.SECRET.search(name)}
-        secrets = {text for name in secret_names for text in config.strings(self._resolved(name))}
-        names = {name for role in ("site", *self._task.args["roles"]) for name in role_options(role)}
-        settings = {}
-        for name in sorted(fnmatch.filter(names, self._task.args["pattern"])):
-            defined_as = next((one for one in (PREFIX + name, name) if one in given), "")
-            default = "derived" if "{{" in str(variables.get(name)) else "default"
-            settings[name] = {"source": (given[defined_as] or "an encrypted or dynamic source") if defined_as else default}
-            if (value := self._resolved(name)) is not UNREADABLE:
-                settings[name]["value"] = config.masked(name, value, secrets, hidden=defined_as in hidden)
-        return result | {"changed": False, "settings": settings}
+        self._hidden = {name for name, source in given.items() if not source or isinstance(variables[name], EncryptedString)}
+        secret_names = self._hidden | {name for name in given if config.SECRET.search(name)}
+        self._secrets = {text for name in secret_names for text in config.strings(self._resolved(name))}
+        self._has_secret = functools.cache(self._find_secret)
+        roles, pattern = ("site", *self._task.args["roles"]), self._task.args["pattern"]
+        names = sorted({name for role in roles for name in role_options(role)})
+        settings = {name: self._setting(name) for name in fnmatch.filter(names, pattern)}
+        keys = [f"{role}.{name}" for role in roles if role in SECTIONS for name in sorted(attributes(SECTIONS[role]))]
+        model = {key: found for key in fnmatch.filter(keys, pattern) if (found := self._attribute(*key.split(".")))}
+        return result | {"changed": False, "settings": settings | model}
+
+    def _setting(self, name: str) -> dict[str, Any]:
+        defined_as = self._defined_as(name)
+        behind = self._inputs.variables_behind_variable(name) - {name, defined_as}
+        if defined_as:
+            source = self._given[defined_as] or config.UNKNOWN_SOURCE
+        else:
+            source = self._origin(behind) if "{{" in str(self._variables.get(name)) else "default"
+        if (value := self._resolved(name)) is UNREADABLE or (not defined_as and self._needs_host(behind)):
+            return {"source": source}
+        # A template may have encoded a secret, so searching for its text is not enough.
+        hidden = defined_as in self._hidden or any(map(self._has_secret, behind))
+        return {"source": source, "value": config.masked(name, value, self._secrets, hidden=hidden)}
+
+    def _attribute(self, section: str, name: str) -> dict[str, Any] | None:
+        """Return an attribute of the model, or None if only a deploy can compute it."""
+        behind = self._inputs.variables_behind(section, name)
+        if self._needs_host(behind):
+            return None
+        try:
+            value = as_data(getattr(getattr(self._inputs.model, section), name))
+        # An attribute assumes that the preflight has passed, and that the host has the services that read it.
+        except Exception:
+            return None
+        is_secret = any(map(self._has_secret, behind)) and not isinstance(value, bool)
+        return {"source": self._origin(behind), "value": config.MASK if is_secret else config.masked("", value, self._secrets)}
+
+    def _defined_as(self, name: str) -> str:
+        return next((one for one in (PREFIX + name, name) if one in self._given), "")
+
+    def _origin(self, behind: set[str]) -> str:
+        chosen = {name: self._given[defined_as] for name in sorted(behind) if (defined_as := self._defined_as(name))}
+        return config.origin(chosen, reads_groups=bool(behind & {"groups", "group_names", "hostvars"}))
+
+    def _needs_host(self, behind: set[str]) -> bool:
+        """Return whether any of the variables is a fact or the result of a task."""
+        return any(name == "ansible_facts" or (name.startswith("__") and name not in self._variables) for name in behind)
+
+    def _find_secret(self, name: str) -> bool:
+        """Return whether a variable holds something to hide. Only its name is known if it belongs to another host."""
+        if name in self._hidden or PREFIX + name in self._hidden:
+            return True
+        if MAGIC.match(name) or not (name in self._given or name in all_options() or config.SECRET.search(name)):
+            return False
+        value = self._resolved(name)
+        if config.SECRET.search(name) or value is UNREADABLE:
+            return bool(config.SECRET.search(name) or config.FREE_TEXT.search(name))
+        return [*config.strings(config.masked(name, value, self._secrets))] != [*config.strings(value)]
 
     def _resolved(self, name: str) -> Any:
         try:

@@ -3,12 +3,12 @@
 DOCUMENTATION = r"""
 module: _config
 author: Celery Platform
-short_description: Resolve a host's public variables, with their sources and without secrets
+short_description: Resolve a host's public variables and its model, with their sources and without secrets
 description:
   - Private to the collection. It contacts no host, so a value that depends on facts is omitted.
 options:
   roles: {description: The roles whose variables to resolve., type: list, elements: str, required: true}
-  pattern: {description: A glob that selects variables by name., type: str, required: true}
+  pattern: {description: A glob that selects variables and attributes by name., type: str, required: true}
 """
 
 EXAMPLES = r"""
@@ -20,7 +20,7 @@ EXAMPLES = r"""
 
 RETURN = r"""
 settings:
-  description: The C(source) and the C(value) of each variable, by name.
+  description: The C(source) and the C(value) of each variable and of each attribute (C(redis.service)), by name.
   returned: always
   type: dict
 """

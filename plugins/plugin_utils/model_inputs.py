@@ -138,6 +138,11 @@ class TaskInputs:
         trace = self._trace_of_attribute(section, attribute)
         return {path[0] for path in trace.paths} | trace.of_hosts
 
+    def variables_behind_variable(self, name: str) -> set[str]:
+        """Return the names of the variables that a variable's templates name, directly or through the model."""
+        trace = self._trace_of((name,))
+        return {path[0] for path in trace.paths} | trace.of_hosts
+
     def _use(self, outcome: Outcome) -> Any:
         if self._running:
             next(reversed(self._running.values())).include(outcome.trace)

@@ -9,6 +9,7 @@ from ansible.parsing.vault import VaultLib, VaultSecret
 
 from support import REPOSITORY
 
+MAIN = "inventory/group_vars/all/main.yml"
 SETTINGS = """
 redis_requirepass: "{{ vault_redis }}"
 redis_port: 7000
@@ -17,6 +18,7 @@ celery_app_name: shop
 celery_app_source: git+https://ci:hunter2-login@git.example.org/shop?token=hunter2-query
 celery_app_environment: {DSN: hunter2-free-text}
 celery_app_application: "shop.{{ from_encrypted_file }}:app"
+redis_backup_identity: "{{ vault_redis | b64encode }}"
 """
 
 
@@ -41,8 +43,14 @@ def test_settings_have_their_sources_and_no_secrets(tmp_path):
 
     assert (done.returncode, "hunter2" in done.stdout + done.stderr) == (0, False), done.stdout + done.stderr
     settings = json.loads(done.stdout)["one"]
-    assert settings["redis_port"] == {"value": 7000, "source": "inventory/group_vars/all/main.yml"}
+    assert settings["redis_port"] == {"value": 7000, "source": MAIN}
     assert settings["redis_appendfsync"] == {"value": "always", "source": "--extra-vars"}
-    assert settings["celery_app_home"] == {"value": "/opt/celery/shop", "source": "derived"}
-    assert settings["celery_app_application"]["value"] == "shop.********:app"
+    assert settings["celery_app_home"] == {"value": "/opt/celery/shop", "source": f"derived from celery_app_name ({MAIN})"}
+    assert settings["celery_app_application"]["value"] == settings["redis_backup_identity"]["value"] == "********"
+    assert settings["celery_app.etc"] == {"value": "/etc/celery/shop", "source": f"derived from celery_app_name ({MAIN})"}
+    assert settings["redis.service"] == {"value": "redis-server.service", "source": "derived from the defaults"}
+    assert settings["redis.endpoints"]["value"] == ["one:7000"]
+    assert settings["redis.users"]["value"] == "********"
+    # Only the host knows these.
+    assert not {"site.python_suffix", "redis.directory"} & settings.keys()
     assert "rabbitmq_port" not in settings

@@ -1,4 +1,4 @@
-"""The operation `config`: hide the secrets in the resolved settings, and format them."""
+"""The operation `config`: hide the secrets in the resolved settings and the model, and format them."""
 
 from __future__ import annotations
 
@@ -8,8 +8,10 @@ from collections.abc import Collection, Iterator, Mapping
 from typing import Any
 
 from ...module_utils.host.text import printable
+from .options import RefusedError
 
 MASK = "********"
+UNKNOWN_SOURCE = "an encrypted or dynamic source"
 #: The names of variables and keys that hold secrets.
 SECRET = re.compile(
     r"(?i)pass(word|phrase)?s?$|cookie$|secret|token|credential|(api|access|private|encryption)_keys?$|webhook|watchdog_url|^vault_"
@@ -54,10 +56,21 @@ def _masked_items(value: Mapping[Any, Any], secrets: Collection[str], hidden: bo
     return {str(key): masked(str(key), item, secrets, hidden=hidden) for key, item in value.items()}
 
 
+def origin(chosen: Mapping[str, str], *, reads_groups: bool) -> str:
+    """Return the source of a derived value. `chosen` has the source of each variable behind it that the operator has set."""
+    by_source: dict[str, list[str]] = {}
+    for name, source in chosen.items():
+        by_source.setdefault(source or UNKNOWN_SOURCE, []).append(name)
+    parts = [f"{', '.join(names)} ({source})" for source, names in by_source.items()] + ["the hosts and groups"] * reads_groups
+    return f"derived from {'; '.join(parts) or 'the defaults'}"
+
+
 def report(options: Mapping[str, Any], *, hosts: Mapping[str, Mapping[str, Any]]) -> dict[str, str]:
     """Return the `output` for each host's settings. As text, a setting that equals the first host's is listed only there."""
     if options["format"] == "json":
         return {"output": json.dumps(hosts, indent=2)}
+    if not any(hosts.values()):
+        raise RefusedError(f"Nothing matches {printable(options['pattern'])}. Use a glob, such as 'redis*'.")
     lines, first = [], next(iter(hosts))
     for host, settings in hosts.items():
         lines.append(f"{host}:" if host == first else f"\n{host}, where it differs from {first}:")

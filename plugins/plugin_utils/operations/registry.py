@@ -132,9 +132,9 @@ INSPECT = (
     Operation(
         "config",
         "operations.config",
-        "Show each host's resolved settings with their sources, and without secrets.",
+        "Show each host's settings and derived values with their sources, and without secrets.",
         (
-            Option("pattern", "config_pattern", "A glob that selects settings by name.", default="*", positional=True),
+            Option("pattern", "config_pattern", "A glob that selects values by name.", default="*", positional=True),
             _format("config_format", make=""),
         ),
         **_READS,
