@@ -8,184 +8,172 @@ module: _uninstall
 author: Celery Platform
 short_description: Remove the services and files that the roles have put on a host
 description:
-  - Private to the collection. The applications and the firewall must have been removed before.
+  - Private to the collection. The caller must have checked that the host has the deployment's ID.
   - A unit or file is removed only with proof that a role wrote it. A broker that was taken over keeps running with its files.
-  - It does nothing on a host without a deployment ID. The ID is removed last, so that the next run can finish an interrupted one.
+  - Each proof is removed after the paths that it covers, and the ID last, so that the next run can finish an interrupted one.
 options:
+  part:
+    description: The applications' services and revisions, or afterwards everything else except the firewall.
+    type: str
+    choices: [applications, rest]
+    required: true
   homes: {description: The directory of each application's releases by its name., type: dict, default: {}}
-  certificates: {description: The host's certificate and key files., type: list, elements: path, default: []}
+  certificates: {description: The certificate and key files that the private CA has issued., type: list, elements: path, default: []}
   purge: {description: Whether to delete the data and the logs too., type: bool, default: false}
 """
 
 EXAMPLES = r"""
 - name: Remove everything but the data
   celery_platform.stack._uninstall:
+    part: "{{ item }}"
     homes: {orders: /opt/celery/orders}
+  loop: [applications, rest]
 """
 
 RETURN = r"""
+applications:
+  description: The applications whose workers, beat and revisions were removed.
+  returned: for the part C(applications)
+  type: list
+producers:
+  description: The applications whose producer configuration was removed.
+  returned: for the part C(applications)
+  type: list
+firewall:
+  description: Whether the host has the role's firewall.
+  returned: for the part C(applications)
+  type: bool
+stopped:
+  description: The units that were stopped and disabled.
+  returned: for the part C(rest)
+  type: list
+returned:
+  description: The units that were taken over, and now run with their own configuration again.
+  returned: for the part C(rest)
+  type: list
+shared:
+  description: The brokers that were taken over, and keep running.
+  returned: for the part C(rest)
+  type: list
 removed:
-  description: The removed paths.
-  returned: success
+  description: The removed paths, without the data.
+  returned: for the part C(rest)
+  type: list
+deleted:
+  description: The deleted data.
+  returned: for the part C(rest)
   type: list
 kept:
-  description: The data, and the services that were taken over.
-  returned: success
-  type: list
+  description: The paths that stay, each with the reason. The reason is empty for data that I(purge) would have deleted.
+  returned: for the part C(rest)
+  type: dict
 """
 
-import glob
 import os
-import re
-from pathlib import Path
 from typing import Any
 
 from ansible.module_utils.basic import AnsibleModule
 
 from ..module_utils.host.deployment_record import MARKER
-from ..module_utils.host.ownership import RECORDS, UNITS, contains, is_own_release, remove_if_empty, takeover_record
-from ..module_utils.host.systemd_units import DRAINED, Systemd, result_of
-
-#: Other programs depend on a broker that was taken over, and it could not read its data with its former configuration.
-BROKERS = {
-    "redis-server.service": (
-        "/etc/redis/*",
-        "/usr/local/lib/celery-platform-redis",
-        "/etc/celery-platform-redis-*",
-        "/var/lib/redis/*",
-        "*/redis-server*",
-    ),
-    "valkey-server.service": (
-        "/etc/valkey/*",
-        "/usr/local/lib/celery-platform-redis",
-        "/etc/celery-platform-redis-*",
-        "/var/lib/valkey/*",
-        "*/valkey-server*",
-    ),
-    "redis-sentinel.service": ("/etc/redis/*", "/usr/local/lib/celery-platform-redis", "*/redis-sentinel*"),
-    "valkey-sentinel.service": ("/etc/valkey/*", "/usr/local/lib/celery-platform-redis", "*/valkey-sentinel*"),
-    "rabbitmq-server.service": ("/etc/rabbitmq/*", "/etc/rabbitmq/*/*", "*/rabbitmq-server*", "*/epmd*"),
-}
-#: The data of a service that a role has set up.
-DATA = {
-    "redis-server.service": ("/var/lib/redis/appendonlydir", "/var/lib/redis/dump.rdb"),
-    "valkey-server.service": ("/var/lib/valkey/appendonlydir", "/var/lib/valkey/dump.rdb"),
-    # The node finds its data by the name in its configuration.
-    "rabbitmq-server.service": (
-        *("/var/lib/rabbitmq/mnesia", "/var/lib/rabbitmq/.erlang.cookie", "/etc/rabbitmq/rabbitmq.conf", "/etc/rabbitmq/rabbitmq-env.conf"),
-        *("/etc/rabbitmq/inter_node_tls.config", "/etc/rabbitmq/no-definitions.json"),
-    ),
-    "prometheus.service": ("/var/lib/prometheus/metrics2",),
-    "prometheus-alertmanager.service": ("/var/lib/prometheus/alertmanager",),
-}
-#: Paths whose name is their proof.
-NAMED = (
-    *(f"/etc/{name}/celery-platform*" for name in ("apt", "celery", "nginx", "prometheus", "rabbitmq", "redis", "valkey")),
-    *("/etc/celery-platform-[!d]*", "/etc/*/*/zz-celery-platform*", "/etc/sysctl.d/*-celery-platform-*"),
-    *("/etc/grafana/provisioning/*/celery-platform.yml", "/usr/local/lib/celery-platform*", "/usr/local/share/celery-platform*"),
-    *("/var/cache/celery-platform", "/var/lib/apt/celery-platform"),
-)
-#: The secrets of a service that a role has configured.
-SECRETS = {
-    "prometheus-alertmanager.service": ("/etc/prometheus/credentials/alertmanager-webhook",),
-    "prometheus-redis-exporter.service": ("/etc/prometheus/credentials/redis.json",),
-    "redis-sentinel.service": ("/var/lib/redis/sentinel-state.conf",),
-    "valkey-sentinel.service": ("/var/lib/valkey/sentinel-state.conf",),
-}
-#: Paths with a file that proves that a role wrote them.
-PROVEN = {
-    "/etc/redis/users.acl": "/etc/redis/users.acl.celery-platform.json",
-    "/etc/redis/users.acl.celery-platform.json": "/etc/redis/users.acl.celery-platform.json",
-    "/etc/valkey/users.acl": "/etc/valkey/users.acl.celery-platform.json",
-    "/etc/valkey/users.acl.celery-platform.json": "/etc/valkey/users.acl.celery-platform.json",
-    "/var/lib/redis/state.conf": "/etc/redis/celery-platform.conf",
-    "/var/lib/valkey/state.conf": "/etc/valkey/celery-platform.conf",
-    "/opt/celery-monitor": "/etc/celery-monitor/credentials/broker_password",
-    "/etc/celery-monitor": "/etc/celery-monitor/credentials/broker_password",
-}
-#: Files with a text that proves that a role wrote them.
-SIGNED = {
-    "/usr/local/sbin/celery-exec": "celery_platform.worker:app",
-    "/etc/flower/flowerconfig.py": '"flower_users"',
-    "/etc/log-forwarder/rsyslog.conf": "/var/lib/log-forwarder",
-    DRAINED: "celery_host_drained 1",
-}
-PARENTS = (
-    "/etc/celery",
-    "/etc/log-forwarder",
-    "/opt/celery",
-    "/var/lib/celery",
-    "/var/lib/celery-beat",
-    "/var/log/celery",
-    "/var/cache/celery-build",
-    RECORDS,
-)
+from ..module_utils.host.ownership import UNITS, is_own_unit_file, remove_if_empty, takeover_record
+from ..module_utils.host.systemd_units import Systemd, result_of
+from ..module_utils.releases import uninstall
+from ..module_utils.releases.application_removal import remove_others, remove_producers
+from ..module_utils.releases.release_pruning import image_names
 
 
-def existing(*patterns: str) -> list[str]:
-    """Return the paths that match any of the globs."""
-    return sorted({path for pattern in patterns for path in glob.glob(pattern)})
+def remove_applications(module: AnsibleModule) -> dict[str, Any]:
+    """Remove the applications, and return the module's result. Raises UnitError if a unit does not stop, and OSError."""
+    systemd = Systemd(module)
+    applications = remove_others("/etc/celery", [], systemd, module.check_mode)
+    producers = remove_producers([], systemd, module.check_mode)
+    firewall = is_own_unit_file(f"{UNITS}/nftables-celery.service")
+    return {"changed": bool(applications or producers), "applications": applications, "producers": producers, "firewall": firewall}
 
 
-def _is_mount_point(path: str) -> bool:
-    # os.path.ismount() misses a bind mount from the same file system.
-    return os.path.realpath(path) in {line.split()[4] for line in Path("/proc/self/mountinfo").read_text().splitlines()}
+class Removal:
+    """The removal of everything else. Its methods raise UnitError if a unit does not stop, and OSError."""
 
+    def __init__(self, module: AnsibleModule) -> None:
+        self._module, self._systemd, self._check = module, Systemd(module), module.check_mode
+        self._mounts = uninstall.mount_points()
+        self._shared = uninstall.shared_brokers()
+        self._stopped: list[str] = []
+        self._returned: list[str] = []
+        self._deleted: list[str] = []
+        self._kept: dict[str, str] = {}
 
-def release_files(name: str, home: str) -> list[str]:
-    """Return an application's releases, with the files that describe and build them."""
-    releases = [path for path in existing(f"{glob.escape(home)}/releases/*") if is_own_release(path)]
-    support = [f"{home}/releases/{file}" for file in (".history.json", ".building")] + [f"/var/cache/celery-build/celery-{name}"]
-    return releases + [path for path in support if os.path.lexists(path)]
+    def run(self) -> dict[str, Any]:
+        """Remove the services, files and records, and return the module's result."""
+        homes = self._module.params["homes"]
+        all_homes = homes | uninstall.retired_homes(homes)
+        for unit in uninstall.units(self._shared):
+            self._remove_unit(unit)
+        for name, home in all_homes.items():
+            doubt = "" if name in homes else f"the inventory no longer assigns {name} to this host"
+            self._discard(*self._purged(uninstall.application_data(name, home), doubt))
+        self._discard(*self._purged(uninstall.existing("/var/lib/prometheus/celery-platform")))
+        for name, home in [*all_homes.items(), ("monitor", uninstall.MONITOR_HOME)]:
+            self._remove_releases(name, home)
+        self._discard(*uninstall.files(self._shared), *([] if self._shared else self._module.params["certificates"]))
+        self._discard(*uninstall.records(self._shared))
+        self._remove_empty(*uninstall.PARENTS)
+        self._discard(MARKER, f"{MARKER}.lock", f"{MARKER}.json")
+        removed = [path for path in self._systemd.removed if path not in self._deleted]
+        units = {"stopped": self._stopped, "returned": self._returned, "shared": self._shared}
+        return {"changed": bool(self._systemd.removed), "removed": removed, "deleted": self._deleted, "kept": self._kept} | units
 
+    def _removable(self, paths: list[str]) -> list[str]:
+        self._kept |= {path: reason for path in paths if (reason := uninstall.obstacle(path, self._mounts))}
+        return [path for path in paths if path not in self._kept]
 
-def work(module: AnsibleModule) -> dict[str, Any]:
-    """Remove everything, and return the module's result. Raises UnitError if a unit does not stop, and OSError."""
-    if not os.path.exists(MARKER):
-        return {"changed": False, "removed": [], "kept": []}
-    systemd, check, homes = Systemd(module), module.check_mode, module.params["homes"]
-    shared = [unit for unit in BROKERS if os.path.exists(takeover_record(unit))]
+    def _discard(self, *paths: str) -> None:
+        self._systemd.discard(*self._removable(uninstall.existing(*paths)), check=self._check)
 
-    def is_needed(path: str) -> bool:
-        return any(Path(path).match(pattern) for unit in shared for pattern in BROKERS[unit])
+    def _purged(self, data: list[str], doubt: str = "") -> list[str]:
+        if doubt or not self._module.params["purge"]:
+            self._kept |= dict.fromkeys(data, doubt)
+        self._deleted += (deleted := self._removable(data))
+        return deleted
 
-    own = [unit for unit in DATA if systemd.manages(unit) and not os.path.exists(takeover_record(unit))]
-    data = existing(*(pattern for unit in own for pattern in DATA[unit]), "/var/lib/prometheus/celery-platform")
-    data += existing(*(f"{parent}/{name}" for parent in ("/var/lib/celery", "/var/lib/celery-beat", "/var/log/celery") for name in homes))
-    files = [path for path, proof in PROVEN.items() if os.path.lexists(path) and os.path.isfile(proof)]
-    files += [path for path, signature in SIGNED.items() if contains(path, signature)] + existing(*NAMED)
-    files += [path for name, home in homes.items() for path in release_files(name, home)]
-    files += [] if shared else module.params["certificates"]
-    purged = data if module.params["purge"] else []
+    def _remove_unit(self, unit: str) -> None:
+        if self._systemd.manages(unit):
+            (self._returned if os.path.exists(takeover_record(unit)) else self._stopped).append(unit)
+            files = self._removable(uninstall.existing(*uninstall.OF_SERVICE.get(unit, ())))
+            self._systemd.remove(unit, self._check, files + self._purged(*uninstall.service_data(unit)))
+        else:
+            self._systemd.remove(unit, self._check)
 
-    units = {re.sub(r"\.d$", "", path) for path in existing(f"{UNITS}/*.*")}
-    # Brokers come last, because the other services use them.
-    for unit in sorted((os.path.basename(path) for path in units if not is_needed(path)), key=lambda unit: (unit in BROKERS, unit)):
-        # The data goes before the drop-in that proves whose it is.
-        systemd.remove(unit, check, files=existing(*SECRETS.get(unit, ()), *(DATA[unit] if purged and unit in own else ())))
-    systemd.discard(*(path for path in files if not is_needed(path)), *purged, check=check)
-    systemd.discard(*(f"{RECORDS}/{name}" for name in ("installed", "secrets", "settings")), check=check)
-    systemd.discard(*([] if shared else [f"{RECORDS}/taken-over"]), MARKER, f"{MARKER}.json", f"{MARKER}.lock", check=check)
-    if not check:
-        emptied = [f"{home}/releases" for home in homes.values()] + [os.path.dirname(path) for path in module.params["certificates"]]
-        remove_if_empty(*(path for path in (*emptied, *homes.values(), *PARENTS) if not _is_mount_point(path)))
-    kept = [f"{unit}, which was taken over, with its current configuration" for unit in shared] + ([] if purged else data)
-    # A real run has removed these with `celery_revision`.
-    revisions = existing(*(f"/etc/celery/{name}/{part}" for name in homes for part in ("next", "revisions"))) if check else []
-    return {"changed": bool(systemd.removed), "removed": list(dict.fromkeys(revisions + systemd.removed)), "kept": kept}
+    def _remove_releases(self, name: str, home: str) -> None:
+        if not (releases := uninstall.releases(home)):
+            return
+        for release in releases:
+            if os.path.exists(f"{release}/image") and not self._check:
+                self._module.run_command(["podman", "image", "rm", "--ignore", *image_names(release)])
+        if os.path.islink(link := f"{home}/venv") and os.path.dirname(os.path.realpath(link)) in map(os.path.realpath, releases):
+            self._systemd.discard(link, check=self._check)
+        self._discard(*uninstall.release_files(name, home))
+        self._remove_empty(f"{home}/releases", home)
+
+    def _remove_empty(self, *directories: str) -> None:
+        # The roles create these as root, so another owner has made the directory.
+        for path in [] if self._check else uninstall.existing(*directories):
+            if os.lstat(path).st_uid == 0 and not uninstall.obstacle(path, self._mounts):
+                remove_if_empty(path)
 
 
 def main() -> None:
     """Run the module."""
     module = AnsibleModule(
         {
+            "part": {"type": "str", "choices": ["applications", "rest"], "required": True},
             "homes": {"type": "dict", "default": {}},
             "certificates": {"type": "list", "elements": "path", "default": []},
             "purge": {"type": "bool", "default": False},
         },
         supports_check_mode=True,
     )
-    result_of(module, lambda: work(module))
+    result_of(module, lambda: remove_applications(module) if module.params["part"] == "applications" else Removal(module).run())
 
 
 if __name__ == "__main__":

@@ -128,6 +128,11 @@ class Node:
             capture_output=True,
         )
 
+    def celery_stack(self, *arguments: str) -> subprocess.CompletedProcess[str]:
+        """Run `celery-stack` against the inventory under test, without a terminal."""
+        command = [sys.executable, "scripts/celery_stack.py", "-i", str(self.inventory), *arguments]
+        return subprocess.run(command, cwd=REPOSITORY, stdin=subprocess.DEVNULL, text=True, capture_output=True)
+
     def type_make(self, target: str, keys: str = "") -> tuple[str, int]:
         """Return what a terminal shows of a target of the Makefile, without colours, and its exit code; `keys` are typed into it."""
         make = f"make --no-print-directory {target} INVENTORY={self.inventory.relative_to(REPOSITORY)}"

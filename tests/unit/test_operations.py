@@ -208,6 +208,34 @@ def test_task_report_has_the_application_that_knows_it_and_its_attempts():
     assert [(run["attempt"], run["host"], run["last"][17:19]) for run in found["attempts"]] == [(1, "a", "02"), (2, "b", "09")]
 
 
+def uninstall_plan(records, deployed=()):
+    deployment = {"id": "d1", "former": ["d0"], "departed": ["left", "lost"]}
+    revisions = {host: ["shop"] * (host in deployed) for host in records}
+    return uninstall.plan({}, missing=[], deployment=deployment, records=records, deployed=revisions, applications=[], elsewhere=[])
+
+
+def test_uninstall_changes_only_hosts_with_the_deployment_id():
+    records = {"a": {"record": {"id": "d1"}}, "b": {"record": {"id": "d0"}}, "new": {"record": {}}, "left": {"skipped": True}}
+
+    plan = uninstall_plan(records, deployed=["a"])
+
+    assert (plan["members"], plan["deployed"]) == (["a", "b", "left"], ["shop"])
+    assert plan["warnings"][0].endswith(": lost")
+
+
+@pytest.mark.parametrize(
+    ("answer", "deployed", "problem"),
+    [
+        ({"record": {"id": "d2"}}, [], "not this deployment's ID: a"),
+        ({"record": {}}, ["a"], "not this deployment's ID: a"),
+        ({"outage": {"unreachable": True}}, [], "unreachable: a"),
+    ],
+)
+def test_uninstall_refuses_a_host_of_unproven_origin(answer, deployed, problem):
+    with pytest.raises(RefusedError, match=problem):
+        uninstall_plan({"a": answer}, deployed)
+
+
 def stored(kind):
     return [{"id": "redis", "rows": [{"application": "shop", "kind": kind, "count": 2}]}]
 

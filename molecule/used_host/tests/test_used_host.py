@@ -186,3 +186,29 @@ def test_leaving_the_groups_names_what_is_removed_and_hands_prometheus_back(node
     wait_for("the team's Prometheus", lambda: PROMETHEUS in get(node, 9090, "/api/v1/status/flags"), seconds=60)
     assert node.show("prometheus-node-exporter", "ActiveState", "DropInPaths") == {"ActiveState": "active", "DropInPaths": ""}
     assert_unharmed()
+
+
+def test_uninstall_leaves_everything_of_the_team_unchanged(node, assert_unharmed):
+    accounts_and_packages = "cat /etc/passwd /etc/group; dpkg-query --show"
+    before = node.host.check_output(accounts_and_packages), node.show("redis-server", "MainPID")
+    everything = node.host.check_output(LIST_TIMES)
+
+    unconfirmed = node.celery_stack("uninstall", "--purge", "--abandon=orders")
+
+    assert (unconfirmed.returncode, "Add --yes" in unconfirmed.stderr) == (2, True), unconfirmed.stdout + unconfirmed.stderr
+    assert "the application orders" in unconfirmed.stdout
+    assert node.host.check_output(LIST_TIMES) == everything
+
+    run = node.celery_stack("uninstall", "--purge", "--abandon=orders", "--yes")
+
+    assert run.returncode == 0, run.stdout + run.stderr
+    assert "redis-server.service, which was taken over" in run.stdout
+    assert node.show("celery-orders-worker@default", "LoadState") == {"LoadState": "not-found"}
+    assert node.host.check_output("ls -A /etc/celery /opt/celery/orders/releases /var/log/celery").split() == [
+        *("/etc/celery:", "billing", "shop.py", "/opt/celery/orders/releases:", "20240101120000", "/var/log/celery:", "shop.log")
+    ]
+    assert (node.host.check_output(accounts_and_packages), node.show("redis-server", "MainPID")) == before
+    assert_unharmed()
+    # Redis still has every file that it needs to start.
+    node.host.check_output("systemctl restart redis-server")
+    assert_unharmed()

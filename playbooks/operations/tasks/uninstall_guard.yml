@@ -9,7 +9,7 @@
   celery_platform.stack._operation:
     name: uninstall
     call: uninstall.guard
-    facts: {surveys: "{{ __uninstall_surveys }}", answers: "{{ __stored_answers }}", deployed: "{{ __uninstall_deployed }}"}
+    facts: {surveys: "{{ __uninstall_surveys }}", answers: "{{ __stored_answers }}", deployed: "{{ __uninstall.deployed }}"}
   run_once: true
   register: __uninstall_guard_result
 
