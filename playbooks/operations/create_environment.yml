@@ -1,5 +1,5 @@
 ---
-# make environment ENV=shop [FROM=quickstart|compose] [SOURCE=../shop]: copy an example inventory, and describe the application in it.
+# Copies an example inventory, and describes the application in it. The options are the environment variables ENV, FROM and SOURCE.
 - name: Create an environment
   hosts: localhost
   vars_files: "{{ lookup('celery_platform') }}"
@@ -8,6 +8,7 @@
   vars:
     ansible_become: false
     __name: "{{ lookup('ansible.builtin.env', 'ENV') }}"
+    __selector: -e {{ __name }}
     __source: "{{ lookup('ansible.builtin.env', 'FROM') | default('production', true) }}"
     __application: "{{ lookup('ansible.builtin.env', 'SOURCE') }}"
   tasks:
@@ -44,15 +45,15 @@
           {% endfor %}
           Then run:
           {% if __source == 'compose' %}
-            make compose ENV={{ __name }}
+            {{ 'compose' | celery_platform.stack._command(__selector) }}
           {% else %}
-            make secrets ENV={{ __name }}
+            {{ 'secrets' | celery_platform.stack._command(__selector) }}
           {% if __source == 'production' %}
             # Set vault_alertmanager_webhook in inventories/{{ __name }}/group_vars/all/vault.yml to the URL that receives alerts.
           {% endif %}
-            .venv/bin/ansible-vault encrypt inventories/{{ __name }}/group_vars/all/vault.yml
-            make deploy ENV={{ __name }} ARGS=--ask-vault-pass
+            {{ 'vault encrypt' | celery_platform.stack._command(__selector) }} inventories/{{ __name }}/group_vars/all/vault.yml
+            {{ 'deploy --ask-vault-pass' | celery_platform.stack._command(__selector) }}
           {% if __source == 'production' %}
-            # Run `make backup ENV={{ __name }}` daily. docs/runbooks/SaveAndRestore.md has the cron job.
+            # Run `{{ 'backup' | celery_platform.stack._command(__selector) }}` daily. docs/runbooks/SaveAndRestore.md has the cron job.
           {% endif %}
           {% endif %}

@@ -250,7 +250,7 @@ OVERVIEW = [
     ),
     stat(
         "Dead letters",
-        "Number of tasks that failed permanently and have not been replayed or purged. List them with make dead-letters.",
+        "Number of tasks that failed permanently and have not been replayed or purged. List them with celery-stack dead-letters.",
         "sum(celery_dead_letters)",
         levels={None: "green", 1: "orange", 10: "red"},
     ),
@@ -327,7 +327,7 @@ OVERVIEW = [
     ),
     table(
         "Paused queues",
-        "Workers take no tasks from a paused queue. make status shows the reason, and make resume ends the pause.",
+        "Workers take no tasks from a paused queue. celery-stack status shows the reason, and celery-stack resume ends the pause.",
         {"queue": "Queue", "application": "Application"},
         [
             Value(
@@ -341,7 +341,7 @@ OVERVIEW = [
     ),
     table(
         "Set-aside tasks",
-        "Tasks that were taken out of their queues, and have not been replayed or deleted. List them with make backlog DO=list.",
+        "Tasks that were taken out of their queues, and have not been replayed or deleted. List them with celery-stack backlog list.",
         {"task": "Task", "application": "Application"},
         [
             Value(

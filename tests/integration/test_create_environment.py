@@ -51,6 +51,7 @@ def make(checkout: Path, *arguments: str) -> tuple[int, str]:
 def test_an_environment_of_ones_own_is_made_filled_in_and_passes(checkout: Path, source: str, hosts: int) -> None:
     code, output = make(checkout, "environment", "ENV=shop", *([] if source == "production" else [f"FROM={source}"]))
     assert code == 0, output
+    assert "celery-stack -e shop secrets" in output
 
     shop = checkout / "inventories/shop"
     files = sorted(str(path.relative_to(shop)) for path in shop.rglob("*") if path.is_file())

@@ -217,7 +217,7 @@ def test_kombu_transport_strands_scheduled_tasks_only_in_redis(deployment):
 def test_switch_of_brokers_needs_the_move_operation(deployment, monkeypatch):
     monkeypatch.setitem(deployment.groups, "rabbitmq", ["app"])
     other = "amqp://shop@127.0.0.1/shop" if deployment.broker == "redis" else "redis://shop@127.0.0.1/0"
-    assert "move_broker.yml" in deployment.findings(broker_url=other)
+    assert "celery-stack move-broker" in deployment.findings(broker_url=other)
     assert deployment.findings(broker_url=other, moving=True) == ""
 
 

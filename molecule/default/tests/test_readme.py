@@ -47,14 +47,14 @@ def test_secrets_are_encrypted_and_deployed_with_their_password(shop: Path) -> N
     blocks = [block for language, block in re.findall(r"```(\w*)\n(.*?)```", section, re.DOTALL) if not language]
     lines = [line.partition("#")[0].split() for block in blocks for line in block.splitlines()]
     commands = [words for words in lines if words and words[1] != "environment"]
-    assert [words[:2][-1] for words in commands] == ["secrets", "encrypt", "-i", "-i", "status"]
+    assert [words[1] for words in commands] == ["-e", "encrypt", "-i", "-i", "-e"]
 
     place = str(shop.relative_to(REPOSITORY))
     prompts = dict.fromkeys(["New Vault password: ", "Confirm New Vault password: ", "Vault password: "], "typed by hand")
     shown = {}
     for words in commands:
-        there = [word.replace("inventories/shop", place).replace("ENV=shop", f"ENV=../{place}") for word in words]
-        code, shown[words[:2][-1]] = typed(there, prompts)
+        there = " ".join(words).replace("inventories/shop", place).replace("-e shop", f"-i {place}").split()
+        code, shown[words[1]] = typed(there, prompts)
         assert code == 0, shown
     assert (shop / "group_vars/all/vault.yml").read_text().startswith("$ANSIBLE_VAULT;1.1;AES256\n")
     assert re.search(r"changed=0 .*failed=0", shown["-i"]), shown["-i"]

@@ -123,7 +123,7 @@ def _by_content(test: Callable[[Row], bool | None]) -> Callable[[Row], bool | No
 def _locations(before: Profile, after: Profile, moving: bool) -> Iterator[Change]:
     switches = before.broker.managed and after.broker.managed and before.broker.broker != after.broker.broker
     if switches and not moving:
-        remedy = "Run playbooks/operations/move_broker.yml instead, which moves the tasks to the new broker."
+        remedy = "Run `celery-stack move-broker` instead, which moves the tasks to the new broker."
         yield Change("tasks", f"celery_broker changes from {before.broker.broker} to {after.broker.broker}", remedy, lambda _: True)
     elif switches and after.broker.broker == "rabbitmq":
         description = "celery_broker changes to rabbitmq, which cannot hold set-aside tasks"

@@ -224,7 +224,7 @@ def _obstacle(row: Facts, survey: Facts, profile: Any) -> tuple[str, bool] | Non
     if (survey["broker"], row["database"], survey["managed"]) != (profile.broker.broker, profile.broker.database, profile.broker.managed):
         if row["kind"] == SET_ASIDE and profile.broker.broker == "rabbitmq":
             return "in Redis, which cannot move to RabbitMQ. Switch back to Redis and replay them", True
-        return f"in a broker that it no longer uses ({survey['broker']}). Run playbooks/operations/move_broker.yml", True
+        return f"in a broker that it no longer uses ({survey['broker']}). Run `{command('move-broker')}`", True
     if row["kind"] in ("queued", "scheduled", SET_ASIDE) and row["queue"] and row["queue"] not in profile.queues:
         # In RabbitMQ, the scheduled tasks of all queues share the delay queues.
         can_delete = survey["managed"] and (survey["broker"], row["kind"]) != ("rabbitmq", "scheduled")

@@ -93,7 +93,7 @@ celery_app_encryption_keys: []
 celery_app_alert_webhook: ""
 # Commands to run on one host before a new release starts, and when they or the application's environment change.
 celery_app_deploy_commands: []
-# Commands that undo what the release that runs has changed in a database, run by it on one host before `make rollback` leaves it
+# Commands that undo what the release that runs has changed in a database, run by it on one host before `celery-stack rollback` leaves it
 # (python manage.py migrate orders 0007).
 celery_app_rollback_commands: []
 # How many hosts switch to a new revision at once: a number, a share (50%), or a list of them, one after the other: with [1, 100%] one host

@@ -261,8 +261,8 @@ argument_specs:
         default: 1
       celery_app_rollback_commands:
         description: >-
-          Commands that undo the active release's database changes, such as C(python manage.py migrate orders 0007). C(make rollback) runs
-          them on one host, with the active release, before it switches releases.
+          Commands that undo the active release's database changes, such as C(python manage.py migrate orders 0007).
+          C(celery-stack rollback) runs them on one host, with the active release, before it switches releases.
         type: list
         elements: str
         default: []

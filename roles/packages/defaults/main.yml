@@ -1,5 +1,5 @@
 ---
-# Whether packages come from this machine, where `make vendor` has gathered them: for hosts that reach no mirror.
+# Whether packages come from this machine, where `celery-stack vendor` has gathered them: for hosts that reach no mirror.
 packages_vendor: false
 # Where packages come from instead of the hosts' own sources: lines of sources.list(5).
 packages_sources: []

@@ -7,8 +7,8 @@ argument_specs:
     options:
       packages_vendor:
         description: >-
-          Whether to copy Debian packages from the controller, for hosts that cannot reach a mirror. Run C(make vendor) first to download
-          the packages.
+          Whether to copy Debian packages from the controller, for hosts that cannot reach a mirror. Run C(celery-stack vendor) first to
+          download the packages.
         type: bool
         default: false
       packages_sources:

@@ -45,7 +45,7 @@ redis_appendfsync: everysec
 redis_min_replicas_to_write: "{{ (groups['redis'] | default([]) | length - 1) // 2 }}"
 # Seconds without a sign of life after which a replica counts as out of touch.
 redis_min_replicas_max_lag: 5
-# Who can decrypt what `make backup` saves: public keys of age (age1…) or ssh (ssh-ed25519 …).
+# Who can decrypt what `celery-stack backup` saves: public keys of age (age1…) or ssh (ssh-ed25519 …).
 redis_backup_recipients: []
 # Folder on the controller for it, and how many files are kept there.
 redis_backup_directory: "{{ lookup('celery_platform.stack._backups') }}"
@@ -54,7 +54,7 @@ redis_backup_keep: 14
 redis_backup_upload_command: []
 # Seconds after which a backup is overdue: a day, and two hours for the cron job to finish. 0 disables the check and the alert.
 redis_backup_max_age: 93600
-# The private key on the controller that `make restore` decrypts with.
+# The private key on the controller that `celery-stack restore` decrypts with.
 redis_backup_identity: ~/.ssh/id_ed25519
 # Any other redis.conf setting, as name: value; wins over everything above. One that is taken out again goes back to
 # its default at the next restart.

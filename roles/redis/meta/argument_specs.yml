@@ -150,7 +150,7 @@ argument_specs:
         type: int
         default: 5
       redis_backup_recipients:
-        description: Public keys for which C(make backup) encrypts backups, in age (C(age1…)) or SSH (C(ssh-ed25519 …)) format.
+        description: Public keys for which C(celery-stack backup) encrypts backups, in age (C(age1…)) or SSH (C(ssh-ed25519 …)) format.
         type: list
         elements: str
         default: []
@@ -172,12 +172,12 @@ argument_specs:
         default: 14
       redis_backup_max_age:
         description: >-
-          Seconds after which a backup is overdue, so that C(make status) fails and the alert RedisBackupOverdue fires. The default is 26
-          hours, for daily backups. 0 disables both. Applies only if C(redis_backup_recipients) is set.
+          Seconds after which a backup is overdue, so that C(celery-stack status) fails and the alert RedisBackupOverdue fires. The default
+          is 26 hours, for daily backups. 0 disables both. Applies only if C(redis_backup_recipients) is set.
         type: int
         default: 93600
       redis_backup_identity:
-        description: Path on the controller of the private key that C(make restore) uses to decrypt a backup.
+        description: Path on the controller of the private key that C(celery-stack restore) uses to decrypt a backup.
         type: path
         default: ~/.ssh/id_ed25519
       redis_settings:

@@ -6,8 +6,8 @@ argument_specs:
     description:
       - Loads the defaults and variables of all other roles, so that every role can read their names, ports and users in any play.
       - All roles depend on this role, which has no tasks. An inventory sets only C(site_allow_untested_releases) and C(site_takeover).
-        C(site_keep_release) and C(site_abandon_data) apply to one run, and C(make rotate) writes C(site_previous_secrets).
-      - The C(migrate_) variables describe the plain Celery deployment that C(make migrate) replaces.
+        C(site_keep_release) and C(site_abandon_data) apply to one run, and C(celery-stack rotate) writes C(site_previous_secrets).
+      - The C(migrate_) variables describe the plain Celery deployment that C(celery-stack migrate) replaces.
     options:
       site_allow_untested_releases:
         description: >-
@@ -37,14 +37,14 @@ argument_specs:
         default: ""
       site_keep_release:
         description: >-
-          Whether hosts keep the release that they run (C(make deploy KEEP_RELEASE=yes)). Settings are deployed, but C(celery_app_source) is
-          not read and no deploy command runs.
+          Whether hosts keep the release that they run (C(celery-stack deploy --keep-release)). Settings are deployed, but
+          C(celery_app_source) is not read and no deploy command runs.
         type: bool
         default: false
       site_abandon_data:
         description: >-
-          Applications whose waiting tasks, dead letters and results a run may make unreachable or unreadable (C(make deploy
-          ABANDON=orders)). The data is not deleted. Set this for one run, not in the inventory.
+          Applications whose waiting tasks, dead letters and results a run may make unreachable or unreadable (C(celery-stack deploy
+          --abandon orders)). The data is not deleted. Set this for one run, not in the inventory.
         type: list
         elements: str
         default: []
@@ -68,8 +68,8 @@ argument_specs:
         default: false
       site_previous_secrets:
         description: >-
-          Maps each new password to the password that it replaces during a rotation. C(make rotate) adds this variable to the vault and
-          removes it afterwards.
+          Maps each new password to the password that it replaces during a rotation. C(celery-stack rotate) adds this variable to the vault
+          and removes it afterwards.
         type: dict
         default: {}
       site_roles:
@@ -153,6 +153,7 @@ argument_specs:
         type: str
         default: ""
       migrate_sure:
-        description: Whether to migrate (C(make migrate SURE=yes)) instead of doing a dry run. Set this for one run, not in the inventory.
+        description: >-
+          Whether to migrate (C(celery-stack migrate --yes)) instead of doing a dry run. Set this for one run, not in the inventory.
         type: bool
         default: false

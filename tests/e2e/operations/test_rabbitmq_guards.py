@@ -33,7 +33,7 @@ def test_changes_that_strand_tasks_in_rabbitmq_are_refused(site):
         (WITHOUT_BATCH, "no longer contains batch. Affected: 1 dead letter, 1 queued task, 2 scheduled tasks"),
         ({"celery_app_name": "store"}, rf"\(celery_app_name\). Affected: (({everything}), ){{3}}\d+ results"),
         ({"celery_app_encryption_keys": [], "celery_app_settings": {}}, f"no longer contains the key .* Affected: (({everything}), ){{3}}"),
-        ({"celery_broker": "redis"}, "from rabbitmq to redis. Affected: .*move_broker.yml"),
+        ({"celery_broker": "redis"}, "from rabbitmq to redis. Affected: .*move-broker"),
     ):
         site.edit(**changes)
         site.type("site.yml", refused=said)

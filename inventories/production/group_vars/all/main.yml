@@ -41,7 +41,7 @@ celery_app_routes:
 # celery_app_timezone: UTC
 
 # Encrypt task arguments and results (see docs/operations.md). To generate a key, add vault_celery_app_encryption_keys to
-# vault.yml.example and run `make secrets`.
+# vault.yml.example and run `celery-stack secrets`.
 # celery_app_settings: {encryption: "on"}
 # celery_app_encryption_keys: "{{ vault_celery_app_encryption_keys }}"
 
@@ -89,15 +89,16 @@ redis_operator_password: "{{ vault_redis_operator_password }}"
 # redis_appendfsync: always
 
 # --- Backups ----------------------------------------------------------------------------------------------------
-# `make backup` encrypts backups of Redis for these age or SSH public keys. Set it to [] to run without backups.
-# Run it daily, as docs/runbooks/SaveAndRestore.md describes: `make status` fails and an alert fires after 26 hours without a backup.
+# `celery-stack backup` encrypts backups of Redis for these age or SSH public keys. Set it to [] to run without backups.
+# Run it daily, as docs/runbooks/SaveAndRestore.md describes: `celery-stack status` fails and an alert fires after 26 hours without a
+# backup.
 redis_backup_recipients: [ssh-ed25519 PASTE-YOUR-PUBLIC-KEY backup@example.org]
-# The private key on the controller. Only `make restore` needs it.
+# The private key on the controller. Only `celery-stack restore` needs it.
 # redis_backup_identity: ~/.ssh/id_ed25519
 # redis_backup_max_age: 93600
 
 # --- Producers: your services that send tasks, on the hosts in the celery_producer group ------------------------
-# Producers have separate passwords. Add the two vault_ names below to vault.yml.example and run `make secrets`.
+# Producers have separate passwords. Add the two vault_ names below to vault.yml.example and run `celery-stack secrets`.
 # celery_producer_units: [gunicorn.service]
 # celery_producer_rabbitmq_password: "{{ vault_celery_producer_rabbitmq_password }}"
 # celery_producer_redis_password: "{{ vault_celery_producer_redis_password }}"
@@ -135,7 +136,8 @@ firewall_state: present
 # celery_app_build_environment:
 #   HTTPS_PROXY: http://proxy.example.org:3128
 #   PIP_INDEX_URL: https://mirror.example.org/simple
-# For air-gapped hosts, run `make vendor ENV=<name>` before `make deploy` to download them on the controller (see roles/packages):
+# For air-gapped hosts, run `celery-stack -e <name> vendor` before `celery-stack deploy` to download them on the controller (see
+# roles/packages):
 # packages_vendor: true
 # celery_app_vendor: true
 

@@ -4,7 +4,7 @@ redis_requirepass: "{{ vault_redis_requirepass }}"
 # The password of the read-only `operator` user, which the runbooks use.
 redis_operator_password: "{{ vault_redis_operator_password | default('') }}"
 
-# To enable `make backup`, list the age or SSH public keys to encrypt backups for. See docs/runbooks/SaveAndRestore.md.
+# To enable `celery-stack backup`, list the age or SSH public keys to encrypt backups for. See docs/runbooks/SaveAndRestore.md.
 # redis_backup_recipients: [ssh-ed25519 AAAA…]
 
 # On a shared network, drop all incoming traffic except SSH and the connections that the services declare.

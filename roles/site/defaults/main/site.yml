@@ -18,7 +18,7 @@ site_disposable_controller: "{{ lookup('celery_platform.stack._runs_in_job') }}"
 site_vault_save_command: []
 # Whether a run may bring back passwords and keys that the hosts have replaced. Set it for one run.
 site_reuse_secrets: false
-# While passwords are rotated, the one before each new one, by the new one: `make rotate` writes it into the vault, and removes it.
+# While passwords are rotated, the one before each new one, by the new one: `celery-stack rotate` writes it into the vault, and removes it.
 site_previous_secrets: {}
 # The roles of a host in the order in which they are judged, by its groups. An alias has only those of its application.
 site_roles: "{{ __site.roles }}"
@@ -35,7 +35,7 @@ site_flows:
   exporters_flows: "{{ exporters_flows }}"
   monitoring_proxy_flows: "{{ monitoring_proxy_flows }}"
 
-# The plain Celery deployment that `make migrate` replaces. It also needs migrate_broker_url and migrate_result_backend.
+# The plain Celery deployment that `celery-stack migrate` replaces. It also needs migrate_broker_url and migrate_result_backend.
 migrate_broker_password: "" # noqa: var-naming[no-role-prefix]
 migrate_key_prefix: "" # noqa: var-naming[no-role-prefix]
 migrate_result_key_prefix: "" # noqa: var-naming[no-role-prefix]
