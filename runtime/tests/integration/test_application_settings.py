@@ -6,8 +6,6 @@ import redis
 from support.permissions import PRODUCER, add_redis_user
 from support.sites import cli, wait_for
 
-pytestmark = pytest.mark.slow
-
 SHOP = """
 import os
 from celery import Celery
@@ -41,6 +39,7 @@ def runs(site):
     return sorted((site.folder / "ran").read_text().split()) if (site.folder / "ran").exists() else []
 
 
+@pytest.mark.slow
 def test_json_results_stay_readable_with_another_serializer(site, redis_url):
     site.set(broker_url=f"{redis_url}/0", result_backend=f"{redis_url}/1")
     site.write(SHOP.format(settings=""))
@@ -50,6 +49,7 @@ def test_json_results_stay_readable_with_another_serializer(site, redis_url):
     assert send(site, "app.AsyncResult('earlier').get(timeout=30)") == "{'total': 3}"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("broker", ["redis", "rabbitmq"])
 def test_worker_direct_works_for_web_servers_and_on_managed_rabbitmq(site, redis_url, broker, request):
     site.write(SHOP.format(settings="worker_direct=True"))

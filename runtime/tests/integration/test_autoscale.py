@@ -23,6 +23,13 @@ def nap(seconds):
     time.sleep(seconds)
     return os.getpid(), begun, time.time()
 
+@app.task(name="meet")
+def meet(name, other):
+    open(name, "w").close()
+    while not os.path.exists(other):
+        time.sleep(0.05)
+    return os.getpid()
+
 @app.task(name="die")
 def die():
     os.kill(os.getpid(), 9)
@@ -32,6 +39,17 @@ def die():
 def children(pid: int) -> list[int]:
     """Return the processes that a process has started and that are not done."""
     return [int(child) for child in Path(f"/proc/{pid}/task/{pid}/children").read_text().split()]
+
+
+def test_added_process_runs_a_waiting_task(site: Site, redis_url: str) -> None:
+    site.write(SHOP)
+    site.set(broker_url=f"{redis_url}/0", result_backend=f"{redis_url}/1", key_prefix="shop:")
+    producer = site.producer()
+    with site.worker("--queues=default", "--autoscale=2,1") as worker:
+        assert len(children(worker.pid)) == 1
+        # Neither task can finish before the other has started.
+        results = [producer.send_task("meet", names) for names in (("a", "b"), ("b", "a"))]
+        assert len({result.get(timeout=120) for result in results}) == 2
 
 
 @only_in_test_all

@@ -16,8 +16,6 @@ from support.liveness import wait_for_signs
 from support.managers import Manager
 from support.sites import wait_for
 
-pytestmark = pytest.mark.slow
-
 ACTIVE, STANDBY = "STATUS=Next task", "STATUS=Standing by"
 LOCK = "shop:redbeat::lock"
 SHOP = """
@@ -92,6 +90,7 @@ def wait_for_more(server, task, count=2):
     wait_for(f"more of {task}", lambda: sent(server)[task] >= before + count)
 
 
+@pytest.mark.slow
 def test_database_scheduler_is_kept_and_taken_over_after_kill(site, server, beat):
     (site.folder / "shop_settings.py").write_text(DJANGO)
     site.environment["DJANGO_SETTINGS_MODULE"] = "shop_settings"
@@ -141,6 +140,7 @@ def test_file_scheduler_repeats_nothing_after_a_takeover(site, server, beat):
     assert sent(server)["daily"] == 1
 
 
+@pytest.mark.slow
 def test_suspended_beat_exits_without_sending(site, server, beat):
     site.write(f"{SHOP}\napp.conf.beat_scheduler = 'celery.beat:PersistentScheduler'")
     process, manager = beat("one")
@@ -156,6 +156,7 @@ def test_suspended_beat_exits_without_sending(site, server, beat):
     assert server.get(LOCK) == b"another beat"
 
 
+@pytest.mark.slow
 def test_beat_exits_when_it_cannot_renew_the_lock(server, beat):
     process, manager = beat("one", locked="celery.beat:PersistentScheduler")
     wait_for("a tick", lambda: manager.last(ACTIVE))
@@ -166,6 +167,7 @@ def test_beat_exits_when_it_cannot_renew_the_lock(server, beat):
         server.client_unpause()
 
 
+@pytest.mark.slow
 def test_redbeat_stays_the_default_and_excludes_other_schedulers(site, server, beat):
     # Importing RedBeat first must not keep a standby from reporting that it is ready.
     site.write(f"import redbeat\n{SHOP}")
@@ -191,6 +193,7 @@ app.conf.update(beat_scheduler=Own, beat_schedule_filename="own")
 """
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("code", "defaults", "expected"),
     [

@@ -37,7 +37,6 @@ def told(request, error, traceback):
 
 
 @pytest.mark.parametrize(("broker", "pool"), [("redis", "prefork"), pytest.param("rabbitmq", "threads", marks=only_in_test_all)])
-@only_in_test_all
 def test_a_chord_waits_longer_than_results_are_kept_and_tells_when_it_is_dropped(
     request: pytest.FixtureRequest, site: Site, redis_url: str, broker: str, pool: str
 ) -> None:

@@ -23,10 +23,8 @@ from celery import chain, chord
 from support.brokers import lasting_redis
 from support.shop import store_of, use_broker
 from support.sites import Site, cli, free_port, wait_for
-from support.targets import only_in_test_all
+from support.targets import on_redis_first, only_in_test_all
 from support.watchers import running
-
-pytestmark = only_in_test_all
 
 SHOP = """
 import asyncio, ctypes, fcntl, json, os, signal, time
@@ -172,6 +170,7 @@ def start_holder(site: Site, *args: object, **options: object) -> int:
     return pid
 
 
+@on_redis_first("shop")
 def test_limit_holds_across_workers_for_every_kind_of_task(shop: Site) -> None:
     shop.set(concurrency_limits='{"one.*": 2, "one.sleeps": 9}', max_runs="1")
     shop.environment["SLOTS"] = "2"
@@ -195,6 +194,7 @@ def test_limit_holds_across_workers_for_every_kind_of_task(shop: Site) -> None:
     wait_for("the keepers to delete their directories", lambda: not list(shop.folder.glob("celery-slots-*")))
 
 
+@only_in_test_all
 @on_redis
 @pytest.mark.parametrize("pool", ["prefork", "threads", "solo", "gevent"])
 def test_task_that_holds_the_gil_keeps_its_slot(shop: Site, pool: str) -> None:
@@ -208,6 +208,7 @@ def test_task_that_holds_the_gil_keeps_its_slot(shop: Site, pool: str) -> None:
     assert HELD in shop.log()
 
 
+@only_in_test_all
 def test_slot_expires_after_the_whole_worker_is_killed(shop: Site) -> None:
     with two_workers(shop) as worker:
         child = start_holder(shop)
@@ -222,6 +223,7 @@ def test_slot_expires_after_the_whole_worker_is_killed(shop: Site) -> None:
     assert ids(shop, "start") == ["holder", "waiter", "holder"]
 
 
+@only_in_test_all
 @on_redis
 def test_child_that_outlives_its_parent_keeps_the_slot(shop: Site) -> None:
     with two_workers(shop) as worker:
@@ -237,6 +239,7 @@ def test_child_that_outlives_its_parent_keeps_the_slot(shop: Site) -> None:
         wait_for("the waiter", lambda: ids(shop, "end") == ["waiter"])
 
 
+@only_in_test_all
 @on_redis
 @pytest.mark.parametrize("cause", ["kill of the child", "kill of the parent", "time limit", "terminate"])
 def test_slot_of_a_killed_process_is_freed_before_its_lease_ends(shop: Site, cause: str) -> None:
@@ -250,6 +253,7 @@ def test_slot_of_a_killed_process_is_freed_before_its_lease_ends(shop: Site, cau
         wait_for("the waiter", lambda: ids(shop, "end") == ["waiter"])
 
 
+@only_in_test_all
 @on_redis
 def test_killed_keeper_is_replaced_and_the_slot_is_kept(shop: Site, redis_url: str) -> None:
     shop.set(lease="6")
@@ -263,6 +267,7 @@ def test_killed_keeper_is_replaced_and_the_slot_is_kept(shop: Site, redis_url: s
         assert ids(shop, "start") == ["holder"]
 
 
+@only_in_test_all
 @on_redis
 def test_holding_does_not_reset_the_run_count_of_a_task_that_kills_its_process(shop: Site) -> None:
     # After the first run, the rate limit holds each redelivery.
@@ -276,6 +281,7 @@ def test_holding_does_not_reset_the_run_count_of_a_task_that_kills_its_process(s
     assert [event["headers"] for event in events(shop, "start")] == [[]] * 3
 
 
+@only_in_test_all
 @on_redis
 def test_waiting_for_a_slot_uses_up_no_rate_and_holds_no_process(shop: Site) -> None:
     shop.set(rate_limits='{"one.sleeps": "1/h"}', breakers='{"one.*": {"failures": 1, "reset": 600}}')
@@ -288,6 +294,7 @@ def test_waiting_for_a_slot_uses_up_no_rate_and_holds_no_process(shop: Site) -> 
         wait_for("the waiter", lambda: ids(shop, "end") == ["holder", "waiter"])
 
 
+@only_in_test_all
 @on_redis
 def test_direct_and_eager_calls_take_no_slot(shop: Site) -> None:
     shop.environment["SLOTS"] = "2"
@@ -297,6 +304,7 @@ def test_direct_and_eager_calls_take_no_slot(shop: Site) -> None:
         assert ids(shop, "end") == [None, "eager"]
 
 
+@only_in_test_all
 @on_rabbitmq
 @pytest.mark.parametrize("pool", ["prefork", "gevent"])
 def test_tasks_are_held_while_redis_is_unavailable(shop: Site, tmp_path: Path, pool: str) -> None:
@@ -316,6 +324,7 @@ def test_tasks_are_held_while_redis_is_unavailable(shop: Site, tmp_path: Path, p
     assert shop.log().count("Cannot check the limits for one.*") == 1
 
 
+@only_in_test_all
 @on_rabbitmq
 def test_broadcast_runs_once_on_each_worker_without_overlap(shop: Site) -> None:
     queues = "from kombu import Queue\nfrom kombu.common import Broadcast\napp.conf.task_queues = (Queue('default'), Broadcast('all'))"
@@ -326,6 +335,7 @@ def test_broadcast_runs_once_on_each_worker_without_overlap(shop: Site) -> None:
     assert len({event["pid"] for event in events(shop, "end")}) == shop.log().count("] received") == 2
 
 
+@only_in_test_all
 def test_command_and_gauges_show_the_holder(shop: Site) -> None:
     with shop.worker("--hostname=first@test", *QUIET), running(shop) as metrics:
         metrics.wait_for(1, "celery_concurrency_slots", "one.*")
@@ -341,6 +351,7 @@ def test_command_and_gauges_show_the_holder(shop: Site) -> None:
     assert table.splitlines()[1] == f"one.*\t1/1\tone.holds\tholder\N{REPLACEMENT CHARACTER}[2J\tfirst@test\t{since}\t"
 
 
+@only_in_test_all
 def test_check_refuses_limits_that_cannot_be_enforced(site: Site) -> None:
     site.write(f"{SHOP}\napp.conf.worker_pool_start_method = 'spawn'")
     site.set(broker_url=f"amqp://shop@127.0.0.1:{free_port()}/shop", concurrency_limits='{"one.*": 1}')

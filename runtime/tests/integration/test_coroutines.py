@@ -199,7 +199,7 @@ def dead_letters(site):
     return {letter["task"]: letter for letter in json.loads(cli(site, "dead-letters", "list", "--json").stdout)}
 
 
-@pytest.mark.parametrize("pool", ["prefork", *(pytest.param(pool, marks=slow) for pool in ("threads", "solo", "gevent"))])
+@pytest.mark.parametrize("pool", ["prefork", "gevent", "solo", pytest.param("threads", marks=slow)])
 def test_async_tasks_run_and_fail_like_other_tasks(shop, pool):
     shop.set(retry_tasks='["flaky"]', retry_backoff="1")
     app, call = caller(shop)

@@ -178,8 +178,7 @@ def test_starting_or_reconnecting_worker_takes_no_task_of_a_paused_queue(shop: S
         shop.wait_for("queued", "due")
 
 
-@only_in_test_all
-@pytest.mark.parametrize("pool", ["prefork", "threads", "gevent"])
+@pytest.mark.parametrize("pool", ["prefork", *(pytest.param(pool, marks=only_in_test_all) for pool in ("threads", "gevent"))])
 def test_prefetched_tasks_return_in_order_without_counting_as_a_run(shop: Shop, pool: str) -> None:
     names = [f"prefetched{number}" for number in range(5)]
     with shop.site.worker(*OPTIONS, f"--pool={pool}", "--prefetch-multiplier=10"):

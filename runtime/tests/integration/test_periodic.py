@@ -23,8 +23,6 @@ from support.managers import Manager
 from support.sites import Site, cli, wait_for
 from support.watchers import Exporter, running
 
-pytestmark = pytest.mark.slow
-
 FILE, REDBEAT, DJANGO = "celery.beat:PersistentScheduler", "redbeat.RedBeatScheduler", "django_celery_beat.schedulers:DatabaseScheduler"
 OVERDUE, SUCCESS = "celery_periodic_task_overdue_seconds", "celery_periodic_task_last_success_timestamp_seconds"
 SHOP = """
@@ -172,6 +170,7 @@ def wait_for_states(metrics: Exporter, **expected: str) -> None:
     wait_for(str(expected), lambda: states() == expected, every=0.5, why=states)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("broker", "scheduler"),
     [("redis", FILE), ("rabbitmq", FILE), ("redis", REDBEAT), ("rabbitmq and redis", REDBEAT), ("redis", DJANGO), ("rabbitmq", DJANGO)],
@@ -215,6 +214,7 @@ def test_failed_entry_stays_overdue_across_restarts_until_it_is_run(deploy, brok
             assert beat.poll() is None
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("broker", "pool"), [("redis", "threads"), ("rabbitmq", "prefork")])
 def test_success_counts_while_beat_and_the_exporter_are_down_and_the_worker_stops(deploy, broker, pool):
     shop = deploy(broker, FILE)
@@ -233,6 +233,7 @@ def test_success_counts_while_beat_and_the_exporter_are_down_and_the_worker_stop
         wait_for_states(metrics, slow="succeeded", unconsumed="overdue")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("pool", ["solo", "gevent"])
 def test_entry_becomes_overdue_when_beat_dies_and_recovers_after_the_takeover(deploy, pool):
     shop = deploy("redis", FILE)
@@ -257,6 +258,7 @@ def test_entry_becomes_overdue_when_beat_dies_and_recovers_after_the_takeover(de
     assert (shop.ran()["good default"], shop.ran()["bad default"]) == (1, 1)
 
 
+@pytest.mark.slow
 def test_database_entries_can_be_one_off_disabled_changed_and_removed(deploy):
     shop = deploy("redis", DJANGO)
     shop.python(
@@ -296,6 +298,7 @@ def test_database_entries_can_be_one_off_disabled_changed_and_removed(deploy):
         assert shop.scheduler_data() == data
 
 
+@pytest.mark.slow
 def test_redbeat_entries_can_be_added_and_disabled_while_beat_runs(deploy):
     shop = deploy("redis", REDBEAT)
     add = "Entry({0!r}, 'report', schedule(86400), args=[{0!r}], enabled={1}, app=app).save()"
@@ -323,6 +326,7 @@ def test_unnamed_entry_runs_with_encryption_and_without_revealing_its_arguments(
     assert shop.ran() == {"s3cret default": 1}
 
 
+@pytest.mark.slow
 def test_traced_retry_and_replayed_dead_letter_count_without_task_events(deploy):
     shop = deploy("redis", FILE)
     # Sentry adds this header, which replaces the headers that a retry copies.
@@ -335,6 +339,7 @@ def test_traced_retry_and_replayed_dead_letter_count_without_task_events(deploy)
         wait_for("both successes", lambda: [bool(entry["last_success"]) for entry in shop.listed().values()] == [True] * 2, every=2)
 
 
+@pytest.mark.slow
 def test_success_is_stored_once_redis_accepts_writes_again(deploy):
     shop = deploy("rabbitmq and redis", FILE)
     shop.schedule(slow="waits")
@@ -349,6 +354,7 @@ def test_success_is_stored_once_redis_accepts_writes_again(deploy):
         wait_for("the success", lambda: shop.listed()["slow"]["last_success"], every=2)
 
 
+@pytest.mark.slow
 def test_success_counts_if_it_arrives_before_beat_has_reported_the_entry(deploy):
     shop = deploy("rabbitmq", DJANGO)
     shop.schedule(first="succeeds")

@@ -8,12 +8,10 @@ import pytest
 from celery import Celery
 
 from support.sites import Site, wait_for
-from support.targets import only_in_test_all
+from support.targets import on_redis_first, only_in_test_all
 from support.watchers import SHOP, Exporter, monitoring, running, sites
 
 __all__ = ["monitoring", "sites"]
-
-pytestmark = only_in_test_all
 
 GATED = """
 @app.task(name="gated")
@@ -38,6 +36,7 @@ def send_with_plain_celery(shop: Site) -> None:
         app.send_task("works", queue="default", declare=[])
 
 
+@only_in_test_all
 def test_unconsumed_task_of_a_plain_producer_ages_across_an_exporter_restart(sites: tuple[Site, Site]) -> None:
     shop, monitor = sites
     # On RabbitMQ, the first worker declares the queues.
@@ -60,6 +59,7 @@ def test_unconsumed_task_of_a_plain_producer_ages_across_an_exporter_restart(sit
             metrics.wait_for(0, "celery_queue_wait_seconds", "default")
 
 
+@on_redis_first("sites")
 def test_countdown_waits_only_from_its_due_time(sites: tuple[Site, Site]) -> None:
     shop, monitor = sites
     with running(monitor) as metrics:
@@ -71,6 +71,7 @@ def test_countdown_waits_only_from_its_due_time(sites: tuple[Site, Site]) -> Non
         assert wait_of(metrics, "mail") == 0
 
 
+@only_in_test_all
 def test_started_task_ends_its_wait_although_the_length_stays_the_same(sites: tuple[Site, Site]) -> None:
     shop, monitor = sites
     shop.write(SHOP + GATED)
@@ -94,6 +95,7 @@ def test_started_task_ends_its_wait_although_the_length_stays_the_same(sites: tu
                 (shop.folder / f"{name}.gate").touch()
 
 
+@only_in_test_all
 @pytest.mark.parametrize("sites", ["redis"], indirect=True)
 def test_starved_priority_ages_while_urgent_tasks_run(sites: tuple[Site, Site]) -> None:
     shop, monitor = sites

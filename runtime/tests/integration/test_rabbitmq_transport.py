@@ -16,7 +16,6 @@ from support.shop import shop
 from support.sites import wait_for
 
 __all__ = ["shop"]
-pytestmark = pytest.mark.slow
 OURS, PLAIN = "celery_platform._brokers.rabbitmq.transport:Transport", "kombu.transport.pyamqp:Transport"
 
 
@@ -68,6 +67,7 @@ def test_mailbox_that_another_connection_holds_is_substituted(connect, holder):
     assert received == ["ping", "ping"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("shop", ["rabbitmq"], indirect=True)
 def test_worker_starts_while_its_frozen_predecessor_holds_the_mailboxes(shop, connect, rabbitmq):
     for namespace in ("celery", "inspect"):
@@ -144,6 +144,7 @@ def test_positional_exchange_is_mapped_to_its_entrance(connect):
     assert channel.basic_get(name).body == b"1"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("shop", ["rabbitmq"], indirect=True)
 def test_publishing_declares_no_predefined_queue(shop, connect, monkeypatch):
     """From RabbitMQ 4.2.6, a producer may not even declare a queue passively."""

@@ -16,7 +16,7 @@ from opentelemetry.proto.collector.trace.v1.trace_service_pb2 import ExportTrace
 
 from celery_platform._serialization.keyring import generate_key
 from support.sites import Site, cli, wait_for
-from support.targets import only_in_test_all
+from support.targets import on_redis_first
 
 SHOP = """
 import sentry_sdk
@@ -135,7 +135,7 @@ def shop(request: pytest.FixtureRequest, site: Site, redis_url: str, receiver: R
     return site
 
 
-@only_in_test_all
+@on_redis_first("shop")
 def test_a_trace_goes_from_the_producer_through_workers_retries_and_dead_letters(shop: Site, receiver: Receiver) -> None:
     with shop.worker():
         workers = dict(shop.environment)
