@@ -45,7 +45,7 @@
     - name: Read which encryption keys the data needs
       ansible.builtin.import_tasks: ../tasks/survey_brokers.yml
       vars:
-        __stored_surveys: "{{ [{'id': 'keys', 'hosts': ansible_play_hosts, 'broker': 'redis', 'managed': true, 'data': 'everything',
+        __stored_surveys: "{{ [{'id': 'keys', 'hosts': ansible_play_hosts, 'broker': 'redis', 'local': true, 'data': 'everything',
           'applications': __backup_applications, 'ignore': [], 'results': true}] if __backup_applications else [] }}"
 
     - name: Create a Redis backup on the controller

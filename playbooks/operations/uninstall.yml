@@ -82,7 +82,7 @@
     # Producers may have sent more while the workers finished.
     - name: Read which brokers hold data that will be deleted
       ansible.builtin.set_fact:
-        __uninstall_surveys: "{{ __uninstall_surveys | selectattr('managed') }}"
+        __uninstall_surveys: "{{ __uninstall_surveys | selectattr('local') }}"
       run_once: true
 
     - name: Check again before the data is deleted

@@ -13,8 +13,9 @@ options:
   surveys:
     description:
       - The surveys to make, as the filters C(storage_plans) and C(unread_surveys) return them.
-      - C(broker) is C(redis) or C(rabbitmq). C(managed) selects this host's server; otherwise the deployed credentials of C(application)
-        are used. C(data) is C(tasks), C(results), or C(everything) to find the tasks of all applications except those in C(ignore);
+      - C(broker) is C(redis) or C(rabbitmq). C(local), formerly C(managed), selects this host's server; otherwise the deployed credentials
+        of C(application) are used.
+      - C(data) is C(tasks), C(results), or C(everything) to find the tasks of all applications except those in C(ignore);
         C(results) adds their results.
       - C(database) and C(queues) say where to look. C(most) limits the number of items per queue whose content is read.
     type: list
@@ -26,7 +27,7 @@ options:
     elements: dict
     default: []
   rabbitmq: {description: The name of this host's RabbitMQ node., type: str}
-  mark: {description: The policy that identifies managed vhosts., type: str, default: celery-platform}
+  mark: {description: The policy that identifies the deployment's vhosts., type: str, default: celery-platform}
   path: {description: The directory with one subdirectory per application., type: path, default: /etc/celery}
 extends_documentation_fragment: celery_platform.stack.redis_server.optional
 author: Celery Platform
@@ -36,7 +37,7 @@ EXAMPLES = r"""
 - name: Count the tasks of an application
   celery_platform.stack.stored_data:
     surveys:
-      - {id: orders, broker: rabbitmq, managed: true, data: tasks, application: orders, database: orders, queues: [default]}
+      - {id: orders, broker: rabbitmq, local: true, data: tasks, application: orders, database: orders, queues: [default]}
     rabbitmq: rabbit@mq1
 """
 
@@ -81,7 +82,7 @@ def local_master(module: AnsibleModule) -> Client | None:
 def survey_redis(module: AnsibleModule, survey: Survey, tally: Tally) -> bool:
     """Count the data in Redis. Returns False on a replica, and raises one of FAILURES."""
     application, most = survey.get("application", ""), survey.get("most")
-    if survey["managed"]:
+    if survey["local"]:
         if not (client := local_master(module)):
             return False
     else:
@@ -105,7 +106,7 @@ def survey_redis(module: AnsibleModule, survey: Survey, tally: Tally) -> bool:
         queues |= redis.discover([application], f"{application}:*")[application]
     except RedisError as error:
         # Queues that were removed earlier can only be found with SCAN, which the application's user may lack.
-        if survey["managed"] or not ("NOPERM" in str(error) or "unknown command" in str(error)):
+        if survey["local"] or not ("NOPERM" in str(error) or "unknown command" in str(error)):
             raise
     redis.count_tasks(application, queues, most)
     return True
@@ -113,7 +114,7 @@ def survey_redis(module: AnsibleModule, survey: Survey, tally: Tally) -> bool:
 
 def survey_rabbitmq(module: AnsibleModule, survey: Survey, tally: Tally) -> bool:
     """Count the data in RabbitMQ. Raises one of FAILURES."""
-    if survey["managed"]:
+    if survey["local"]:
         rabbit = Rabbit(module, module.params["rabbitmq"])
         rabbitmq_survey.count(rabbit, tally, survey.get("database"), survey.get("queues", []), module.params["mark"], survey.get("most"))
         return True
@@ -126,6 +127,7 @@ def survey_rabbitmq(module: AnsibleModule, survey: Survey, tally: Tally) -> bool
 def answer(module: AnsibleModule, survey: Survey) -> dict[str, Any] | None:
     """Return the answer to a survey; None on a Redis replica."""
     tally = Tally()
+    survey = {"local": survey.get("managed"), **survey}
     try:
         answered = (survey_redis if survey["broker"] == "redis" else survey_rabbitmq)(module, survey, tally)
     except FAILURES as error:

@@ -265,7 +265,7 @@ def test_status_reports_only_unread_data(deployment):
 
 
 def test_backup_needs_the_keys_of_its_data_and_the_current_key(deployment):
-    survey = {"id": "", "broker": "redis", "managed": True, "data": "everything", "applications": ["shop"], "ignore": [], "results": True}
+    survey = {"id": "", "broker": "redis", "local": True, "data": "everything", "applications": ["shop"], "ignore": [], "results": True}
     needed = filters.backup_key_ids([deployment.answer(survey)], [NEW])
     assert needed == sorted([OLD_ID, KeyRing(NEW).first.id.hex()])
 

@@ -17,5 +17,5 @@ def test_dump_to_a_file_requires_recipients(tmp_path):
 
 
 def test_survey_of_the_local_redis_requires_its_login():
-    survey = {"id": 1, "broker": "redis", "managed": True, "data": "everything"}
+    survey = {"id": 1, "broker": "redis", "local": True, "data": "everything"}
     assert run("stored_data", surveys=[survey])["answers"] == [{"id": 1, "error": "the option redis is required to read this host's Redis"}]

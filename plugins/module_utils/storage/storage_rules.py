@@ -33,7 +33,7 @@ class Place(NamedTuple):
     broker: str
     database: str
     servers: frozenset[str]
-    #: Whether the servers are those of the inventory.
+    #: Whether the servers are those of the inventory. This released name is false for a managed broker, which a provider operates.
     managed: bool
 
     def __str__(self) -> str:

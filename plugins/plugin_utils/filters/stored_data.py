@@ -85,16 +85,16 @@ def _survey(plan: Facts, data: str, groups: Facts, hosts: Sequence[str]) -> dict
     before = storage_rules.Profile(plan["before"])
     place = before.broker if data == "tasks" else before.backend
     servers = [host for host in groups.get(place.broker, []) if host in hosts]
-    managed = bool(place.managed and servers)
+    local = bool(place.managed and servers)
     thorough = any(change.thorough for change in _changes(plan) if change.data == data)
     return {
         "id": f"{plan['application']} {plan['host']} {data}",
         # Nothing can be counted in other result backends.
-        "hosts": [] if not place.broker else servers if managed else [plan["host"]],
+        "hosts": [] if not place.broker else servers if local else [plan["host"]],
         "application": plan["application"],
         "data": data,
         "broker": place.broker,
-        "managed": managed,
+        "local": local,
         "database": place.database,
         "queues": sorted(before.queues),
         # RabbitMQ only tells the queue of a scheduled task or a dead letter by its content.
@@ -203,11 +203,11 @@ def unread_surveys(hostvars: Facts, groups: Facts, hosts: Sequence[str], redis_u
     surveys: dict[str, dict[str, Any]] = {}
     for broker in GROUPS:
         if servers := [host for host in groups.get(broker, []) if host in hosts]:
-            surveys[broker] = {"hosts": servers if broker == "redis" else servers[:1], "broker": broker, "managed": True}
+            surveys[broker] = {"hosts": servers if broker == "redis" else servers[:1], "broker": broker, "local": True}
             surveys[broker] |= {"data": "everything", "applications": names, "ignore": sorted(set(redis_users) - set(names))}
     for name, host, profile in deployed:
         if profile.broker.broker == "redis" and not profile.broker.managed:
-            survey = {"hosts": [host], "broker": "redis", "managed": False, "data": "tasks", "application": name}
+            survey = {"hosts": [host], "broker": "redis", "local": False, "data": "tasks", "application": name}
             surveys.setdefault(f"the broker of {name}", survey | {"database": profile.broker.database, "queues": sorted(profile.queues)})
     return [survey | {"id": name, "most": SAMPLE} for name, survey in surveys.items()]
 
@@ -221,16 +221,16 @@ def _obstacle(row: Facts, survey: Facts, profile: Any) -> tuple[str, bool] | Non
         return f"{place}. If plain Celery wrote them with this key prefix, run `{command('migrate')}`", False
     if profile is None:
         return "in the broker, but is not deployed. Deploy it again", True
-    if (survey["broker"], row["database"], survey["managed"]) != (profile.broker.broker, profile.broker.database, profile.broker.managed):
+    if (survey["broker"], row["database"], survey["local"]) != (profile.broker.broker, profile.broker.database, profile.broker.managed):
         if row["kind"] == SET_ASIDE and profile.broker.broker == "rabbitmq":
             return "in Redis, which cannot move to RabbitMQ. Switch back to Redis and replay them", True
         return f"in a broker that it no longer uses ({survey['broker']}). Run `{command('move-broker')}`", True
     if row["kind"] in ("queued", "scheduled", SET_ASIDE) and row["queue"] and row["queue"] not in profile.queues:
         # In RabbitMQ, the scheduled tasks of all queues share the delay queues.
-        can_delete = survey["managed"] and (survey["broker"], row["kind"]) != ("rabbitmq", "scheduled")
+        can_delete = survey["local"] and (survey["broker"], row["kind"]) != ("rabbitmq", "scheduled")
         return f"for the queue {row['queue']}, which is not in celery_app_queues. Add the queue and a worker again", can_delete
     if row["kind"] == "scheduled" and survey["broker"] == "redis" and not profile.reads_scheduled:
-        return "that workers do not read with `redis_transport: kombu`. Remove that setting", survey["managed"]
+        return "that workers do not read with `redis_transport: kombu`. Remove that setting", survey["local"]
     for encoding in row["encodings"]:
         if not profile.can_decode(encoding):
             key = encoding.partition(":")[2]

@@ -49,7 +49,7 @@ def plan(
     surveys = []
     for application in applications:
         if hosts := [host for host in application["hosts"] if host in elsewhere][:1]:
-            place = {"broker": "rabbitmq", "managed": False, "data": "tasks", "database": "", "queues": list(application["queues"])}
+            place = {"broker": "rabbitmq", "local": False, "data": "tasks", "database": "", "queues": list(application["queues"])}
             surveys.append({"id": f"the broker of {application['name']}", "hosts": hosts, "application": application["name"]} | place)
     departed = [host for host in deployment["departed"] if host not in records]
     return {
