@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from ..filters.containers import build_command, compose_settings
-from .application import digest
+from .application.release import digest
 from .section import Section, derived
 
 

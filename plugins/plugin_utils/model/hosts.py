@@ -8,7 +8,7 @@ from typing import Any
 
 from ..filters.addresses import compressed
 from ..filters.certificates import certificate_profile
-from .application import digest
+from .application.release import digest
 from .inputs import unique
 from .section import Section, derived
 

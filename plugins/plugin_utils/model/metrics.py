@@ -8,7 +8,7 @@ from typing import Any
 from ..filters.addresses import endpoint, exporter_passwords, in_url
 from ..filters.workers import queues_by_time_limit
 from .accounts import Login, of_purpose
-from .application import time_limit
+from .application.runtime import time_limit
 from .inputs import Port, as_number, unique
 from .monitors import Monitored
 from .network import Flow, Target

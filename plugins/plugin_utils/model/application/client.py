@@ -1,0 +1,219 @@
+"""How an application reaches its broker and its result backend."""
+
+from __future__ import annotations
+
+import random
+import re
+from collections.abc import Mapping
+from dataclasses import dataclass
+from typing import Any, ClassVar
+
+from ...filters.addresses import endpoint, local_address
+from ...filters.containers import shell_exports
+from ..accounts import Login, of_purpose, shared_passwords
+from ..connections import CONNECTION_ORIGINS, Connection, Server, broker_aliases
+from ..inputs import UndefinedError, unique
+from ..section import derived
+from .base import Base
+
+
+@dataclass(frozen=True)
+class Connections(Base):
+    """Servers, URLs and credentials."""
+
+    ORIGINS: ClassVar[Mapping[str, Mapping[str, str]]] = {
+        "connection": CONNECTION_ORIGINS,
+        "secrets": {
+            "broker_password": "celery_app_broker_password",
+            "broker_previous_password": "site_previous_secrets",
+            "sentinel_password": "celery_app_redis_password",
+            "result_backend_password": "celery_app_result_backend_password",
+            "encryption_keys": "celery_app_encryption_keys",
+            "alert_webhook": "celery_app_alert_webhook",
+        },
+    }
+
+    # The inventory's servers
+
+    @derived
+    def user(self) -> str:
+        """The application's user in the brokers. `celery_app_user` is its account on the host."""
+        return self.name
+
+    def _local_endpoints(self, broker: str) -> tuple[str, ...]:
+        """Return the local endpoint of a broker if this machine runs its only node."""
+        if self.settings.group(broker) != [self.model.site.machine]:
+            return ()
+        return (endpoint(local_address(self.settings.items(f"{broker}_bind")), self.settings.port(f"{broker}_port")),)
+
+    def _redis(self, database: str) -> Server:
+        sentinels, tls = tuple(self.settings.items("redis_sentinel_endpoints")), self.settings.flag("redis_tls")
+        endpoints = sentinels or self._local_endpoints("redis") or tuple(self.settings.items("redis_endpoints"))
+        return Server("sentinel" if sentinels else "rediss" if tls else "redis", endpoints, database, tls)
+
+    @derived
+    def redis_broker(self) -> Server:
+        return self._redis("0")
+
+    @derived
+    def redis_backend(self) -> Server:
+        return self._redis("1")
+
+    @derived
+    def rabbitmq_broker(self) -> Server:
+        """Each host starts with another node, which spreads the clients. The vhost has the application's name."""
+        endpoints = list(self._local_endpoints("rabbitmq") or self.settings.items("rabbitmq_endpoints"))
+        random.Random(self.settings.host).shuffle(endpoints)  # noqa: S311
+        tls = self.settings.flag("rabbitmq_tls")
+        return Server("amqps" if tls else "amqp", tuple(endpoints), self.name if endpoints else "", tls)
+
+    def _url(self, server: Server) -> str:
+        return server.url(self.user) if server.endpoints else ""
+
+    @derived
+    def prefers_rabbitmq(self) -> bool:
+        return self.settings.text("celery_broker") == "rabbitmq"
+
+    @derived
+    def default_broker_url(self) -> str:
+        return self._url(self.rabbitmq_broker if self.prefers_rabbitmq else self.redis_broker)
+
+    @derived
+    def default_result_backend(self) -> str:
+        return self._url(self.redis_backend)
+
+    @derived
+    def own_urls(self) -> list[str]:
+        """The URLs of the inventory's servers: Redis as broker, RabbitMQ, and Redis as result backend; '' for one that it lacks."""
+        return [self._url(server) for server in self._servers()]
+
+    def _servers(self) -> tuple[Server, ...]:
+        return self.redis_broker, self.rabbitmq_broker, self.redis_backend
+
+    # Connections
+
+    @derived
+    def broker(self) -> Connection:
+        return Connection.to(self.broker_url, self._servers(), self.user)
+
+    @derived
+    def backend(self) -> Connection:
+        return Connection.to(self.result_backend or "", self._servers(), self.user)
+
+    @derived
+    def connections(self) -> tuple[Connection, Connection]:
+        return self.broker, self.backend
+
+    @derived
+    def uses_own(self) -> bool:
+        """Whether the broker or the result backend is the inventory's."""
+        return any(connection.server for connection in self.connections)
+
+    @derived
+    def uses_rabbitmq(self) -> bool:
+        """Whether the broker is the inventory's RabbitMQ."""
+        return self.broker_url == self._url(self.rabbitmq_broker)
+
+    @derived
+    def uses_own_sentinel(self) -> bool:
+        return any(connection.server and connection.server.scheme == "sentinel" for connection in self.connections)
+
+    @derived
+    def confirms(self) -> bool:
+        """Whether a task is only published once replicas have it. The broker may be any database of the inventory's Redis."""
+        redis = self.redis_broker
+        uses_redis = any(self.broker_url.startswith(f"{redis.scheme}://{self.user}@{first}") for first in redis.endpoints[:1])
+        transport = self.settings.value("celery_app_settings", "redis_transport", default=None) or "atomic"
+        return self.uses_sentinel and uses_redis and transport == "atomic"
+
+    @derived
+    def exclusive_ca(self) -> bool:
+        return self.uses_own and self.settings.flag("pki_private_ca")
+
+    @derived
+    def other_ca_file(self) -> str:
+        """The CA file for managed servers. A host that uses TLS only for those may not have the private CA's file."""
+        file = self.settings.text("celery_app_tls_ca_file")
+        return "" if self.exclusive_ca and file == self.settings.text("pki_ca_file") else file
+
+    @derived
+    def own_servers(self) -> dict[str, Any]:
+        """The runtime package chooses the CAs and the client certificate of each URL from this (settings/own_servers.py)."""
+        settings = self.settings
+        shares_ca = not settings.flag("pki_private_ca") and settings.text("celery_app_tls_ca_file") == settings.text("pki_ca_file")
+        custom = [connection.url for connection in self.connections if connection.is_managed]
+        endpoints = [
+            *self.redis_broker.endpoints,
+            *self.rabbitmq_broker.endpoints,
+            *(settings.items("redis_sentinel_endpoints") or settings.items("redis_endpoints")),
+            *settings.items("rabbitmq_endpoints"),
+            *broker_aliases(custom, self.model.site.inventory, shares_ca),
+        ]
+        return {
+            "endpoints": sorted(unique(endpoints), key=str.lower),
+            "ca_file": settings.text("pki_ca_file"),
+            "cert_file": settings.text("pki_client_certificate_file"),
+            "exclusive": self.exclusive_ca,
+            "rabbitmq_name": settings.text("rabbitmq_tls_name") if settings.flag("rabbitmq_endpoints") else "",
+        }
+
+    @derived
+    def reachable(self) -> list[str]:
+        """What the services may always connect to. It includes the other broker, which a move empties, and each possible master."""
+        servers = [found for name in ("redis", "redis_sentinel", "rabbitmq") for found in self.settings.items(f"{name}_endpoints")]
+        resolvers = [name.partition("%")[0] for name in self.settings.items("ansible_facts", "dns", "nameservers", default=[])]
+        return [self.broker_url, self.result_backend or "", *servers, *resolvers]
+
+    def _rabbitmq_administrator(self) -> Login:
+        for user in of_purpose(self.model.rabbitmq.users, "administrator"):
+            return user
+        raise UndefinedError("'rabbitmq_administrator_password' is undefined")
+
+    @derived
+    def other_broker_url(self) -> str:
+        """The broker that a move empties. Only RabbitMQ's administrator may read the delayed tasks."""
+        if self.prefers_rabbitmq or not self.rabbitmq_broker.endpoints:
+            return self._url(self.redis_broker) if self.prefers_rabbitmq else ""
+        return self.rabbitmq_broker.url(self._rabbitmq_administrator()["name"])
+
+    @derived
+    def other_broker_password(self) -> Any:
+        return self.settings.value("celery_app_redis_password") if self.prefers_rabbitmq else self._rabbitmq_administrator()["password"]
+
+    # Credentials
+
+    @derived
+    def alert_webhook(self) -> str | None:
+        return self.settings.text("celery_app_alert_webhook") or None
+
+    @derived
+    def service_credentials(self) -> dict[str, Any]:
+        """The runtime package's credentials and the application's own."""
+        files = {file["name"]: file["content"] for file in self.settings.items("celery_app_config_files")}
+        return self.credentials | self.settings.mapping("celery_app_credentials") | files
+
+    @derived
+    def container_credentials(self) -> dict[str, Any]:
+        """A container also gets the secret environment as a file, which its first command reads."""
+        environment = self.settings.mapping("site_app_secret_environment")
+        return self.service_credentials | ({"environment": shell_exports(environment)} if environment else {})
+
+    @derived
+    def revision_credentials(self) -> dict[str, Any]:
+        return self.container_credentials if self.in_container else self.service_credentials
+
+    @derived
+    def credential_variables(self) -> list[str]:
+        """The environment variables with the paths of the application's own credentials."""
+        return [f"{re.sub('[^A-Z0-9]', '_', str(name).upper())}_FILE" for name in self.settings.mapping("celery_app_credentials")]
+
+    @derived
+    def credential_files(self) -> dict[str, str]:
+        """The values of `credential_variables` in a container."""
+        names = self.settings.mapping("celery_app_credentials")
+        files = {variable: f"/run/secrets/{name}" for variable, name in zip(self.credential_variables, names, strict=True)}
+        return files | self.settings.mapping("site_app_container_config_variables")
+
+    @derived
+    def shared_passwords(self) -> list[str]:
+        return shared_passwords({"redis": self.model.redis.own_users, "rabbitmq": self.model.rabbitmq.own_users}, self.name)

@@ -1,0 +1,62 @@
+"""The commands that check an application on a host."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from ...filters.releases import commands_report
+from ...filters.workers import pool_options
+from ..inputs import as_number
+from ..section import derived
+from .client import Connections
+
+
+@dataclass(frozen=True)
+class Commands(Connections):
+    """Command lines, and the report on the deploy commands."""
+
+    @derived
+    def cli(self) -> list[str]:
+        return ["celery-exec", "--application", self.name, "celery-platform"]
+
+    @derived
+    def round_trip(self) -> list[str]:
+        return [*self.cli, "round-trip", *(f"--worker={name}" for name in self.model.site.inventory.worker_names([self.settings.host]))]
+
+    @derived
+    def demo(self) -> str:
+        """The command that sends tasks through all queues."""
+        is_example = self.name == "orders" and self.settings.text("celery_app_source") == "examples/orders"
+        return "python -m orders.demo" if is_example else "celery-platform round-trip"
+
+    @derived
+    def check_options(self) -> list[str]:
+        """The options of `celery-platform check`."""
+        settings, options = self.settings, []
+        # A managed server must respond. The run configures or repairs the inventory's own after the check, and a rollback changes none.
+        if any(connection.is_managed for connection in self.connections) and not self.is_rollback:
+            servers = {"broker": self.broker.server, "result-backend": self.backend.server}
+            options += ["--broker", *(f"--allow-unchecked={name}" for name, server in servers.items() if server)]
+        if self.broker_url.startswith("amqp"):
+            timeout = settings.number("rabbitmq_consumer_timeout" if self.uses_rabbitmq else "rabbitmq_managed_consumer_timeout")
+            limits = [f"{worker['name']}={as_number(worker['time_limit'])}" for worker in self._workers() if "time_limit" in worker]
+            options += [f"--consumer-timeout={timeout}", *(f"--worker-time-limit={limit}" for limit in limits)]
+        options.append(f"--scheduler={settings.text('celery_beat_scheduler')}" if settings.in_group("celery_beat") else "")
+        # A host without workers must not fail for a pool that it never uses.
+        pools = (
+            pool_options(self._workers(), settings.text("celery_worker_pool")) if settings.in_group("celery_worker") else ["--pool=none"]
+        )
+        return options + pools
+
+    @derived
+    def failure_note(self) -> str:
+        """What a failed run reports about the deploy commands. They ran on one host, which may not be this one."""
+        settings = self.settings
+        has_commands = settings.flag("celery_app_deploy_commands")
+        hosts = self.hosts if has_commands or self.is_rollback else []
+        results = [result for host in hosts for result in settings.items("__celery_app_commands_run", "results", host=host, default=[])]
+        if report := commands_report(results, "rollback" if self.is_rollback else "deploy"):
+            return report
+        if has_commands and not self.is_rollback and settings.flag("__celery_app_checked", "new_release", default=False):
+            return "An earlier run executed the deploy commands of this release, and their changes were not reverted."
+        return ""

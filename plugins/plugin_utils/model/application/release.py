@@ -1,0 +1,92 @@
+"""Where an application's code comes from."""
+
+from __future__ import annotations
+
+import hashlib
+import re
+from dataclasses import dataclass
+from typing import Any
+
+from ...filters.sources import Source, application_source
+from ..inputs import UndefinedError, unique
+from ..section import derived
+from .base import Base
+
+
+def digest(text: str) -> str:
+    """Return the SHA-1 of a text, for use in a name."""
+    return hashlib.sha1(text.encode(), usedforsecurity=False).hexdigest()
+
+
+@dataclass(frozen=True)
+class Release(Base):
+    """The source, the release that is built from it, and the release that is running."""
+
+    @derived
+    def git(self) -> Source:
+        return application_source(self.settings.text("celery_app_source"))
+
+    @derived
+    def is_git(self) -> bool:
+        return self.git["is_url"]
+
+    @derived
+    def is_wheel(self) -> bool:
+        return not self.is_git and self.settings.text("celery_app_source").endswith(".whl")
+
+    @derived
+    def source_shown(self) -> str:
+        """The source without the login of a private repository."""
+        return self.git["shown"]
+
+    @derived
+    def subdirectory(self) -> str:
+        return self.git["subdirectory"] if self.is_git else ""
+
+    @derived
+    def checkout(self) -> str:
+        return f"{self.settings.text('celery_app_build_directory')}/{self.name}-{digest(self.git['repository'])[:8]}.git"
+
+    @derived
+    def sources(self) -> list[Any]:
+        """The different sources that the application's hosts name."""
+        return unique(self.settings.value("celery_app_source", host=host, default="") or "" for host in self.hosts)
+
+    @derived
+    def packed(self) -> dict[str, Any]:
+        """The archive that the first reachable host of the application has packed."""
+        for host in self.hosts:
+            if "id" in (pack := self.settings.mapping("__celery_app_pack", host=host, default={})):
+                return pack
+        raise UndefinedError(f"No host of {self.name} has packed its source")
+
+    @derived
+    def python_version(self) -> str:
+        """Empty if the host was not probed, or the interpreter did not run."""
+        return self.settings.text("__common_probe", "host", "pythons", self.settings.text("celery_app_python"), default="")
+
+    @derived
+    def release(self) -> str:
+        """A release holds the name of an image, or a virtual environment, which belongs to one Python."""
+        if self.in_container:
+            return f"{self.model.image.name.rpartition(':')[2]}-container"
+        python = self.settings.text("celery_app_python")
+        suffix = self.model.site.python_suffix if python == "python3" else re.sub("[^A-Za-z0-9.]+", "_", python).strip("_")
+        return f"{self.packed['id']}-{suffix}"
+
+    @derived
+    def release_directory(self) -> str:
+        return self.running_value("release") if self.settings.flag("site_keep_release") else f"{self._home()}/releases/{self.release}"
+
+    @derived
+    def running(self) -> dict[str, Any]:
+        """The revision that this host runs, as the module celery_deployed describes it; empty if there is none."""
+        return self.settings.mapping("__common_probe", "ownership", "applications", self.name, default={})
+
+    def running_value(self, key: str) -> str:
+        return self.settings.text("__common_probe", "ownership", "applications", self.name, key)
+
+    @derived
+    def deployed(self) -> bool:
+        """Whether the host has releases. Without any, check mode cannot go on."""
+        return self.model.site.has_path(f"{self._home()}/releases")

@@ -1,0 +1,67 @@
+"""The settings and the environment of an application's processes."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from typing import Any
+
+from ...filters.commands import shell_syntax
+from ...queues import queue_list
+from ..inputs import as_number
+from ..section import derived
+from .client import Connections
+
+#: The runtime package's defaults in seconds (runtime/src/celery_platform/settings/model.py).
+SOFT_TIME_LIMIT, TIME_LIMIT, VISIBILITY_TIMEOUT = 600, 900, 3600
+
+
+def time_limit(soft: Any, hard: Any) -> Any:
+    """Return the hard time limit in seconds for the two settings. Without a setting, it stays above a long soft limit."""
+    return hard or (as_number(soft) * 3 // 2 if as_number(soft) >= TIME_LIMIT else TIME_LIMIT)
+
+
+@dataclass(frozen=True)
+class Runtime(Connections):
+    """Settings, environment variables and time limits."""
+
+    @derived
+    def runtime_settings(self) -> dict[str, Any]:
+        """The runtime package's settings by name. None leaves a setting out."""
+        layers = map(self.settings.mapping, ("site_runtime_defaults", "celery_app_settings", "site_runtime_settings"))
+        return {name: value for layer in (*layers, self.connection) for name, value in layer.items()}
+
+    @derived
+    def other_variables(self) -> list[str]:
+        """The names of the application's environment variables that are not secret."""
+        return [*self.settings.mapping("celery_app_environment"), *self.credential_variables]
+
+    @derived
+    def all_variables(self) -> list[str]:
+        return [*self.other_variables, *self.settings.mapping("celery_app_secret_environment")]
+
+    @derived
+    def shell_syntax(self) -> list[str]:
+        commands = self.settings.items("celery_app_deploy_commands") + self.settings.items("celery_app_rollback_commands")
+        return shell_syntax(commands, self.all_variables)
+
+    @derived
+    def queue_names(self) -> list[Any]:
+        queues = queue_list(self.settings.value("celery_app_queues"))
+        return [queue for queue in queues if isinstance(queue, str)] + [queue["name"] for queue in queues if isinstance(queue, Mapping)]
+
+    @derived
+    def soft_time_limit(self) -> Any:
+        """Seconds. Without a setting, it stays below a short hard limit."""
+        soft, hard = self.settings.value("celery_app_soft_time_limit"), self.settings.value("celery_app_time_limit")
+        if soft is not None:
+            return soft
+        return as_number(hard) * 2 // 3 if hard is not None and as_number(hard) <= SOFT_TIME_LIMIT else SOFT_TIME_LIMIT
+
+    @derived
+    def time_limit(self) -> Any:
+        return time_limit(self.settings.value("celery_app_soft_time_limit"), self.settings.value("celery_app_time_limit"))
+
+    @derived
+    def visibility_timeout(self) -> Any:
+        return self.settings.value("celery_app_visibility_timeout", default=None) or VISIBILITY_TIMEOUT
