@@ -25,9 +25,8 @@ DOCUMENTATION:
       required: true
     queue_keys:
       description: Key patterns by placeholder. Each is repeated for every queue, with C({prefix}) and C({queue})
-        filled in.
+        filled in. The default is the collection's own table.
       type: dict
-      required: true
 
 EXAMPLES: |
   - name: Fill in the placeholders of a Redis ACL rule

@@ -350,7 +350,7 @@ def test_what_systemd_does_not_take_is_refused_and_nothing_else(systemd: ctypes.
     for character in refused:
         (tmp_path / "env").write_text(f'A="{character}"\n', errors="surrogatepass")
         assert environment_of(systemd, tmp_path / "env") == {}, repr(character)
-    by_preflight = re.findall(site(tmp_path).value("__celery_app_refused_characters"), "".join(map(chr, range(1, 0x10000))))
+    by_preflight = re.findall(site(tmp_path).value("__site_refused_characters"), "".join(map(chr, range(1, 0x10000))))
     assert by_preflight == [character for character in refused if ord(character) < 0x10000]
 
 
@@ -610,13 +610,11 @@ PLAIN = {
     ),
     *("…[]", "acl", "ansible_facts[]", "interface", "options", "passwords", "port", "prefix", "protocol", "service", "tls", "type"),
     # Lines of the program's own language, which people write: redis_settings, redis_users[].commands, firewall_extra_rules.
-    *("value", "user.commands", "rule"),
+    *("value", "grant.rule", "rule"),
     # Parts of PromQL queries that the rule templates spell out themselves, and a directory that is named after its unit.
     *("paused_since", "unless_paused", "label", "series", "window", "directory"),
     # rabbitmq/adopted.conf.j2 selects lines of rabbitmq.conf.j2, which are escaped there.
     "line",
-    # A constant of redis_acl.yml.
-    "whole_cache",
     # filters/companions.py validates the names, of which the paths are made. A word is only tested for being empty.
     *("companion.name", "file.name", "path", "launcher", "word"),
 }

@@ -77,7 +77,7 @@ def restricted_redis(url: str) -> Iterator[None]:
     with Site.observed_by(log_in):
         yield
     denied = redis_denials(server)
-    assert not denied, f"Redis denied what roles/site/vars/main/redis_acl.yml does not allow: {denied}"
+    assert not denied, f"Redis denied what model/redis_acl.py does not allow: {denied}"
 
 
 # --- RabbitMQ ---

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import yaml
 
-from ..filters.topology import ALL_GROUPS
+from ..model.topology import ALL_GROUPS
 
 #: The groups of a deployment, the most characteristic first.
 GROUPS = (*ALL_GROUPS, "celery_platform_app")

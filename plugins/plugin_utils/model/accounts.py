@@ -45,6 +45,14 @@ class Account:
         return {"name": self.name, "purpose": self.purpose, **application, "password": self.password.reveal(settings)}
 
 
+def application_users(application: str, broker: str, producer: str | None) -> list[tuple[str, str, str]]:
+    """Return the name, the purpose and the password variable of an application's two users. `producer` is `celery_producer_user`."""
+    return [
+        (application, PURPOSES[broker], f"celery_app_{broker}_password"),
+        (producer or f"{application}-producer", "producer", f"celery_producer_{broker}_password"),
+    ]
+
+
 def merged(built_in: Iterable[Login], configured: list[Login]) -> list[Login]:
     """Return a broker's users. A configured user with the name of a built-in one changes its keys."""
     enabled = [user for user in built_in if user["password"]]

@@ -9,6 +9,7 @@ from dataclasses import dataclass, replace
 from typing import Any
 
 from ..filters.addresses import endpoint, endpoints, local_address
+from . import redis_acl
 from .accounts import Account, Login, Secret, merged, of_purpose
 from .inputs import Port, unique
 from .network import Flow
@@ -212,6 +213,15 @@ class Redis(Section):
         return merged(self.own_users, self.settings.items("redis_users"))
 
     @derived
+    def acl_users(self) -> list[Login]:
+        """The users, each with its `grants`."""
+        return self._with_grants(self.users, in_cache=False)
+
+    def _with_grants(self, users: list[Login], in_cache: bool) -> list[Login]:
+        queues = {application.name: application.queues for application in self.model.site.applications}
+        return [user | {"grants": redis_acl.grants(user, self.users, queues, in_cache)} for user in users]
+
+    @derived
     def replication_users(self) -> list[Login]:
         return of_purpose(self.users, "replication")
 
@@ -295,6 +305,10 @@ class Redis(Section):
     @derived
     def cache_users(self) -> list[Login]:
         return of_purpose(self.users, "cache", "exporter", "operator")
+
+    @derived
+    def cache_acl_users(self) -> list[Login]:
+        return self._with_grants(self.cache_users, in_cache=True)
 
     @derived
     def cache_server(self) -> LocalServer:

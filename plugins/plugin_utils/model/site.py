@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from ..filters.python_targets import python_targets
-from .accounts import PURPOSES, Account, Secret
+from .accounts import Account, Secret, application_users
 from .inputs import unique
 from .section import Section, derived
 from .topology import ALIASES, DEFAULT_QUEUES, GROUPS, Inventory, queue_names
@@ -179,13 +179,11 @@ class Site(Section):
 
     def application_accounts(self, broker: str) -> list[Account]:
         """Return the users of each application's workers and producers in a broker."""
-        accounts = []
-        for name in (application.name for application in self.applications):
-            producer = self.application_setting(name, "celery_producer_user") or f"{name}-producer"
-            for user, purpose, role in ((name, PURPOSES[broker], "celery_app"), (producer, "producer", "celery_producer")):
-                variable = f"{role}_{broker}_password"
-                accounts.append(Account(user, purpose, Secret(variable, self.host_that_sets(name, variable)), name))
-        return accounts
+        return [
+            Account(user, purpose, Secret(variable, self.host_that_sets(name, variable)), name)
+            for name in (application.name for application in self.applications)
+            for user, purpose, variable in application_users(name, broker, self.application_setting(name, "celery_producer_user"))
+        ]
 
     # This host's system
 

@@ -11,7 +11,7 @@ __celery_app_validate_logrotate: >-
   code=$?; rm "$copy"; exit $code' %s
 __celery_app_wrong_url_variables: "{{ celery_app_broker_url_variables | reject('match', '^(?!CELERY_PLATFORM_)[A-Za-z_][A-Za-z0-9_]*$')
   + celery_app_broker_url_variables | reject('eq', 'CELERY_BROKER_URL') | select('in', __celery_app_taken_variables) }}"
-__celery_app_taken_variables: "{{ __celery_app_variables_of_celery + __celery_app.all_variables }}"
+__celery_app_taken_variables: "{{ __site_celery_variables + __celery_app.all_variables }}"
 __celery_app_source: "{{ __celery_app.checkout if __celery_app.is_git else celery_app_source | celery_platform.stack.project_path }}"
 __celery_app_requirements: "{{ celery_app_requirements | celery_platform.stack.project_path if __celery_app.is_wheel
   else [__celery_app_source, __celery_app.subdirectory, celery_app_requirements] | path_join }}"

@@ -8,16 +8,16 @@ environments:
     found: ENVIRONMENT | dict2items | rejectattr('value', 'string') | map(attribute='key')
     allowed: >-
       string values. Use quotes ("8", "false"), because YAML converts no, 0644 and 1.10 to false, 420 and 1.1
-  - that: ENVIRONMENT.values() | map('string') | select('search', __celery_app_refused_characters) | length == 0
-    found: ENVIRONMENT | dict2items | selectattr('value', 'search', __celery_app_refused_characters) | map(attribute='key')
+  - that: ENVIRONMENT.values() | map('string') | select('search', __site_refused_characters) | length == 0
+    found: ENVIRONMENT | dict2items | selectattr('value', 'search', __site_refused_characters) | map(attribute='key')
     allowed: values without NUL characters or unpaired Unicode surrogates
 # Of services that run with the runtime package.
 service_environments:
   - that: ENVIRONMENT | select('match', '^CELERY_PLATFORM_') | length == 0
     found: ENVIRONMENT | select('match', '^CELERY_PLATFORM_')
     allowed: application variables only. Configure the runtime package with celery_app_settings or the matching role variable
-  - that: ENVIRONMENT | select('in', __celery_app_variables_of_celery) | length == 0
-    found: ENVIRONMENT | select('in', __celery_app_variables_of_celery)
+  - that: ENVIRONMENT | select('in', __site_celery_variables) | length == 0
+    found: ENVIRONMENT | select('in', __site_celery_variables)
     allowed: >-
       application variables only. These are Celery's own variables, and would override the inventory. Use celery_broker to choose the
       broker, or celery_app_broker_url and celery_app_result_backend, with their passwords, for external servers

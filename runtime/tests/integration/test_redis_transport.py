@@ -29,7 +29,7 @@ import pytest
 import redbeat.schedulers
 import redis
 import redis.lock
-import yaml
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.model.redis_acl import CELERY_COMMANDS
 from kombu.asynchronous.hub import Hub
 from kombu.exceptions import OperationalError
 from kombu.transport import TRANSPORT_ALIASES
@@ -49,7 +49,6 @@ from celery_platform._dead_letters.redis_store import RedisStore
 from celery_platform._results import chords
 from celery_platform.exceptions import BadSettings
 from celery_platform.settings import load_settings
-from support import REPOSITORY
 from support.brokers import lasting_redis
 from support.sentinels import MASTER, PASSWORD, Servers
 from support.sites import Site, free_port, wait_for
@@ -794,8 +793,7 @@ def commands_in(source: Path) -> set[str]:
 
 @since_5_7
 def test_the_role_allows_every_command_that_an_option_can_call(server: redis.Redis) -> None:
-    role = yaml.safe_load((REPOSITORY / "roles/site/vars/main/redis_acl.yml").read_text())
-    allowed = {rule.removeprefix("+") for line in role["__redis_celery_commands"] for rule in line.split()} | {"ping"}
+    allowed = {rule.removeprefix("+") for rule in CELERY_COMMANDS.split()} | {"ping"}
     known = {name.decode() for name in server.command_list()}
     theirs, ours = (
         (celery.backends.redis, kombu.transport.redis, redis.lock, redbeat.schedulers),

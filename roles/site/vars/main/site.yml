@@ -72,8 +72,8 @@ __site_collection: "{{ '.' | celery_platform.stack.collection_path }}"
 __site_backup_catalog: "{{ lookup('celery_platform.stack._backups', __redis.backup_folder, recorded=__redis.backup_records,
   file=redis_restore_file | default(''), origin=redis_restore_origin | default('')) }}"
 # The characters that systemd refuses in an environment (plugins/plugin_utils/filters/escape.py, environment_file).
-__celery_app_refused_characters: '[\x00\ud800-\udfff\ufdd0-\ufdef\ufffe\uffff]'
+__site_refused_characters: '[\x00\ud800-\udfff\ufdd0-\ufdef\ufffe\uffff]'
 # The environment variables that override Celery's configuration (celery/app/utils.py and celery/app/base.py in 5.7.0).
-__celery_app_variables_of_celery:
+__site_celery_variables:
   [CELERY_BROKER_URL, CELERY_BROKER_READ_URL, CELERY_BROKER_WRITE_URL, CELERY_RESULT_BACKEND, CELERY_CONFIG_MODULE,
    CELERY_CUSTOM_WORKER_POOL, CELERY_LOADER]

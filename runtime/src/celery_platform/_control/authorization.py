@@ -26,6 +26,7 @@ from redis.exceptions import NoPermissionError
 
 from celery_platform._brokers.options import SOCKET_TIMEOUT
 from celery_platform._control.validation import argument_problem, parse_command
+from celery_platform._core import layout
 from celery_platform._core.constants import PRODUCER_NAMESPACE
 from celery_platform._core.messages import MAX_NAME_LENGTH, is_number
 from celery_platform.settings import PREFIX, Settings
@@ -38,7 +39,7 @@ logger = logging.getLogger("celery_platform.remote_control")
 
 
 #: The namespace of the monitors' mailbox, which precedes `.pidbox` in its names. Celery's own is `celery` (control_exchange).
-MONITOR_NAMESPACE = "inspect"
+MONITOR_NAMESPACE = layout.MONITOR_NAMESPACE
 #: Commands that every monitor may send in addition to Celery's `inspect` commands. Event receivers send them at start.
 MONITOR_COMMANDS = frozenset({"heartbeat", "enable_events"})
 #: Celery classifies these as `inspect`, but `hello` revokes the tasks that it names, and `objgraph` writes files.

@@ -21,10 +21,10 @@ RETRY_ONCE = {"max_retries": 1, "interval_start": 0.1}
 DEAD_LETTERS = layout.DEAD_LETTERS
 
 #: Celery's exchange for events, and the routing key of the event that follows each published task.
-EVENT_EXCHANGE, TASK_SENT_KEY = "celeryev", "task.sent"
+EVENT_EXCHANGE, TASK_SENT_KEY = layout.EVENTS, "task.sent"
 #: The name of a task that every worker has. It accepts and ignores any arguments.
 PING = layout.PING
 
 #: The namespace of the producers' remote control mailbox, and its reply exchange.
-PRODUCER_NAMESPACE = "producer"
+PRODUCER_NAMESPACE = layout.PRODUCER_NAMESPACE
 PRODUCER_REPLIES = f"reply.{PRODUCER_NAMESPACE}.pidbox"

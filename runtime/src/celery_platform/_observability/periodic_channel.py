@@ -10,7 +10,9 @@ from celery import Celery, bootsteps
 from celery.events import get_exchange
 from kombu.connection import Connection
 
-EXCHANGE = "celeryev:periodic"
+from celery_platform._core import layout
+
+EXCHANGE = layout.PERIODIC_EVENTS
 #: The key of `inspect stats` by which a worker announces that its release uses EXCHANGE.
 STATS_KEY = "periodic_exchange"
 #: Seconds to wait for the workers' replies, and for which the result is reused.
