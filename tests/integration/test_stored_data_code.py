@@ -68,8 +68,8 @@ class Releases:
         self.current.environment["PYTHONPATH"] = f"{self.current.folder}:{source}"
         return source
 
-    def query(self, subject):
-        return query_release(SimpleNamespace(run_command=self._run_command), "shop", "current", subject)
+    def query(self, *arguments):
+        return query_release(SimpleNamespace(run_command=self._run_command), "shop", "current", *arguments)
 
     def findings(self):
         module = SimpleNamespace(params={"path": str(self.top)}, run_command=self._run_command)
@@ -145,6 +145,20 @@ def test_runtime_versions_are_described(releases, commit, pauses):
     assert "application/json" in code["content_types"]
     assert (code["pauses"], len(code["priorities"]), code["backend"]) == (pauses, 10 if pauses else 4, "")
     assert releases.query("pauses") == (["batch"] if pauses else [])
+
+
+@pytest.mark.parametrize("commit", ["601b4d3", None])
+def test_workers_are_described_with_the_applications_own_settings(releases, commit):
+    releases.current.write(APPLICATION.format(settings={"worker_concurrency": 5, "task_time_limit": 1200}))
+    if commit:
+        releases.use_runtime(commit)
+    expected = {"concurrency": 5, "pool": "prefork", "time_limit": 1200, "broker_error": "", "tasks": {}}
+    assert releases.query("workers") == expected
+
+
+def test_unreachable_broker_is_described(releases):
+    releases.current.set(broker_url=f"redis://127.0.0.1:{free_port()}/0")
+    assert "refused" in releases.query("workers", "celery@default.app")["broker_error"]
 
 
 def test_first_runtime_has_no_pauses(releases):

@@ -15,6 +15,7 @@ import re
 import sys
 import threading
 import time
+from collections.abc import Callable
 from contextlib import suppress
 from importlib import import_module
 from typing import Any
@@ -82,8 +83,8 @@ def _lanes(connection: Any) -> dict[str, str]:
     raise TimeoutError(f"another client is consuming from {HELD_INDEX}")
 
 
-def message_counts(queues: tuple[str, ...]) -> dict[str, int]:
-    """Return the number of messages in each RabbitMQ queue that exists, and in its lanes. This uses only public names."""
+def legacy_counts(queues: tuple[str, ...]) -> dict[str, int]:
+    """Return the answer of `celery-platform describe counts` for a version without that command. A rollback may have left lanes."""
     with import_module("celery_platform.worker").app.connection_for_read() as connection:
         connection.ensure_connection(max_retries=2)
         lanes = [name for name, queue in _lanes(connection).items() if queue in queues]
@@ -107,11 +108,11 @@ def legacy_requeue() -> int:
     return count
 
 
-def worker_facts(nodes: tuple[str, ...]) -> dict[str, object]:
-    """Return the defaults of the workers, the error of connecting to the broker, and the tasks that these nodes are running."""
+def legacy_workers(nodes: tuple[str, ...]) -> dict[str, object]:
+    """Return the answer of `celery-platform describe workers` for a version without that command."""
     app = import_module("celery_platform.worker").app
     concurrency = int(app.conf.worker_concurrency or 2)
-    # No released version exposes the settings into which it has merged the application's own time limit.
+    # These versions do not expose the settings into which they have merged the application's own time limit.
     settings = import_module("celery_platform.settings").Settings
     gc.unfreeze()
     limit = max((found.time_limit for found in gc.get_objects() if type(found) is settings), default=0)
@@ -142,17 +143,17 @@ def worker_facts(nodes: tuple[str, ...]) -> dict[str, object]:
 def main(subject: str, *names: str) -> None:
     """Print the answer to a query."""
     version = getattr(import_module("celery_platform"), "__version__", None)
-    answer: object
-    if subject == "counts":
-        answer = message_counts(names)
-    elif subject == "workers":
-        answer = worker_facts(names)
-    elif subject == "requeue":
-        answer = legacy_requeue() if version in WITHOUT_DESCRIBE else 0
-    elif version in WITHOUT_DESCRIBE:
-        answer = {"code": legacy_code, "pauses": legacy_pauses}[subject](version)
-    else:
-        sys.exit(import_module("celery_platform.cli").main(["describe", subject]))
+    if version not in WITHOUT_DESCRIBE and subject != "requeue":
+        sys.exit(import_module("celery_platform.cli").main(["describe", subject, "--", *names]))
+    fallbacks: dict[str, Callable[[], object]] = {
+        "code": lambda: legacy_code(version),
+        "pauses": lambda: legacy_pauses(version),
+        "counts": lambda: legacy_counts(names),
+        "workers": lambda: legacy_workers(names),
+        # The workers of later versions read the lanes themselves.
+        "requeue": lambda: legacy_requeue() if version in WITHOUT_DESCRIBE else 0,
+    }
+    answer = fallbacks[subject]()
     sys.stdout.write("\n" + json.dumps({"celery-platform": answer}) + "\n")
     if subject == "workers":
         # Closing the connections could block too.

@@ -6,6 +6,7 @@ Later versions of the playbooks run it in this release, so subjects and keys may
 from __future__ import annotations
 
 import json
+import os
 import re
 
 import click
@@ -14,7 +15,10 @@ from kombu import compression, serialization
 
 from celery_platform._bootstrap.configuration import celery_config
 from celery_platform._bootstrap.preload import load_tasks
+from celery_platform._bootstrap.pools import DEFAULT_CONCURRENCY
+from celery_platform._brokers.app_routing import settings_of
 from celery_platform._core.layout import PRIORITIES
+from celery_platform._operations import survey
 from celery_platform._operations.pausing import current_pauses
 from celery_platform.cli.console import read_settings
 
@@ -51,6 +55,30 @@ def pauses() -> None:
     app, settings = Celery(), read_settings()
     app.conf.update(celery_config(settings))
     _answer(sorted(current_pauses(app, settings)))
+
+
+@describe.command()
+@click.argument("queues", nargs=-1)
+def counts(queues: tuple[str, ...]) -> None:
+    """Print the number of messages in RabbitMQ queues, and in their lanes of held tasks."""
+    if not read_settings().uses_rabbitmq:
+        raise click.ClickException("This command requires a RabbitMQ broker.")
+    from celery_platform.worker import app
+
+    _answer(survey.message_counts(app, queues))
+
+
+@describe.command()
+@click.argument("nodes", nargs=-1)
+def workers(nodes: tuple[str, ...]) -> None:
+    """Print the workers' defaults, any error of the broker, and the tasks that these nodes are running."""
+    from celery_platform.worker import app
+
+    concurrency = int(app.conf.worker_concurrency or DEFAULT_CONCURRENCY)
+    defaults = {"concurrency": concurrency, "pool": str(app.conf.worker_pool), "time_limit": settings_of(app).time_limit}
+    _answer(defaults | survey.broker_state(app, nodes))
+    # Closing the connections would block if the broker is frozen. click.echo has flushed the answer.
+    os._exit(0)
 
 
 def _answer(value: object) -> None:
