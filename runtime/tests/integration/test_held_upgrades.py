@@ -1,5 +1,6 @@
 """Limited tasks survive an upgrade from 0.3.0, a rolling deploy and a rollback."""
 
+import json
 import time
 
 import pytest
@@ -9,6 +10,7 @@ from support.released_runtime import released_runtime
 from support.targets import only_in_test_all
 
 pytestmark = only_in_test_all
+PROBE = (REPOSITORY / "plugins/module_utils/releases/release_probe.py").read_text()
 
 
 @pytest.fixture(scope="module")
@@ -52,6 +54,25 @@ def test_rollback_after_a_crash_strands_no_task(limited, released):
     with limited.worker():
         if limited.app.conf.broker_url.startswith("amqp"):
             # As roles/celery_app/tasks/requeue_held.yml does.
-            limited.site.run("python", "-c", (REPOSITORY / "plugins/module_utils/releases/release_probe.py").read_text(), "requeue")
+            limited.site.run("python", "-c", PROBE, "requeue")
         limited.wait_for(ids)
     assert sorted(limited.started(ids[1:])) == sorted(ids[1:])
+
+
+@pytest.mark.parametrize("limited", ["rabbitmq"], indirect=True)
+def test_deploy_guard_counts_held_tasks(limited, released):
+    limited.limit(rate="1/h")
+    with limited.worker():
+        limited.hold(5)
+
+    def counts():
+        output = limited.site.run("python", "-c", PROBE, "counts", "absent", *limited.app.amqp.queues).stdout
+        return json.loads(output.splitlines()[-1])["celery-platform"]
+
+    found = counts()
+    assert "absent" not in found
+    assert sum(found.values()) == 4
+    assert any(name.startswith("held:") for name in found)
+    # After a rollback, the fallback gives the same answer.
+    limited.site.environment["PYTHONPATH"] = f"{released}:{limited.site.folder}"
+    assert counts() == found

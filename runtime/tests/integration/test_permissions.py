@@ -49,7 +49,7 @@ STEPS = [
     on_both("describe pauses", '["default"]'),
     on_both("describe code", "works"),
     on_both("describe workers", '"broker_error": ""'),
-    Step("describe counts absent dead-letters", None, '{"dead-letters": 2}'),
+    Step("describe counts dead-letters", None, '{"dead-letters": 2}'),
     on_both("resume default", "is resumed"),
     on_both("round-trip", "default: "),
     on_both("stream --seconds=1 --rate=2", '"worker": "celery@'),

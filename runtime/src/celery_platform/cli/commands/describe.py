@@ -14,8 +14,8 @@ from celery import Celery
 from kombu import compression, serialization
 
 from celery_platform._bootstrap.configuration import celery_config
-from celery_platform._bootstrap.preload import load_tasks
 from celery_platform._bootstrap.pools import DEFAULT_CONCURRENCY
+from celery_platform._bootstrap.preload import load_tasks
 from celery_platform._brokers.app_routing import settings_of
 from celery_platform._core.layout import PRIORITIES
 from celery_platform._operations import survey
