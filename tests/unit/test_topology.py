@@ -256,3 +256,36 @@ def test_a_process_that_ansible_forks_for_a_task_collects_the_variables_of_a_hos
     assert lookups() == 2
     with multiprocessing.get_context("fork").Pool(1) as pool:
         assert pool.apply(lookups) == 1
+
+
+@pytest.mark.parametrize(
+    ("setting", "copied"),
+    [
+        ("celery_app_tls_ca_file", "pki_ca_file if site_app_uses_own else ''"),
+        ("celery_producer_broker_url", "celery_app_broker_url | celery_platform.stack.as_user(site_app_own_urls, celery_producer_user)"),
+        ("celery_producer_broker_password", "none if site_app_uses_rabbitmq else celery_producer_redis_password"),
+        ("exporters_tls", "site_measured_hosts | length > 1"),
+        ("rabbitmq_applications", "site_applications | community.general.keep_keys(target=['name', 'queues'])"),
+        ("__celery_monitor.applications[0].name", "site_monitored[0].name"),
+    ],
+)
+def test_default_copied_from_a_released_version_has_the_same_value(tmp_path: Path, setting: str, copied: str) -> None:
+    here = site(tmp_path)
+    assert here.value(copied) == here.value(setting)
+
+
+def test_released_filters_describe_applications() -> None:
+    hostvars = {host: {"ansible_host": address} for host, address in ADDRESSES.items()}
+    for name in APPLICATIONS:
+        for host in GROUPS[name]:
+            hostvars[host] |= {"celery_app_name": name, "celery_app_queues": QUEUES[name], "celery_app_redis_password": "same"}
+    groups = GROUPS | {"all": list(ADDRESSES)}
+    known = topology.applications(groups, hostvars, "data")
+
+    assert [(one["name"], one["hosts"]) for one in known] == [("orders", ["one", "two"]), ("billing", ["billing-one", "three"])]
+    assert topology.shared_passwords(known, "billing") == ["celery_app_redis_password"]
+    assert topology.redis_scopes(known[1]["redis_users"][1], [one["redis_users"][0] for one in known], known) == [
+        {"prefix": "billing:", "database": 0, "queues": ["default", "invoices"]}
+    ]
+    assert topology.topology_index(["three"], groups, hostvars)["machines"]["billing-one"] == ["one", "billing-one"]
+    assert topology.worker_names(["billing-one"], groups, hostvars) == ["celery@default.one"]
