@@ -32,6 +32,8 @@ UNSTORED = re.compile(
     r"^(vault_|migrate_|__)|(password|requirepass|passphrase|cookie|keys|credentials|environment|webhook|_users|previous_secrets)$"
     r"|^(celery_app_source|celery_app_config_files|packages_sources|packages_proxy)$"
 )
+#: A URL with a password. The preflight refuses it, but reads the model first.
+LOGIN = re.compile(r"://[^/@:]*:[^;]*@")
 #: Words by which a template reads something other than this host's variables.
 EXTERNAL = frozenset(("hostvars", "vars", "lookup", "query", "q", "now", "random"))
 #: Variables that hold no templates, and are large.
@@ -169,6 +171,7 @@ class TaskInputs:
             for leaf in () if path[0] in PLAIN else _leaves(self._raw(path)):
                 # Among the other types is text that ansible-vault has encrypted.
                 trace.storable &= leaf is None or leaf is ABSENT or isinstance(leaf, str | int | float)
+                trace.storable &= not (isinstance(leaf, str) and LOGIN.search(leaf))
                 if _is_template(leaf):
                     references.update(REFERENCE.findall(leaf))
                     words = set(re.findall(r"(?<![\w.])[A-Za-z_]\w*", REFERENCE.sub("", leaf)))

@@ -88,14 +88,18 @@ def test_dead_letter_command_is_refused(tmp_path, do, options, inventory, messag
 def test_compose_project_is_removed_only_without_name_conflicts(tmp_path, monkeypatch, foreign):
     project = tmp_path / "my project"
     monkeypatch.setenv("COMPOSE_DIRECTORY", str(project))
-    program(project / "compose", f'echo "$*" > {tmp_path}/calls')
-    (project / "compose.yml").write_text("# Secrets are files beside this one.\nname: shop\n")
+    program(project / "compose", f'echo "$COMPOSE_PROJECT_NAME $*" > {tmp_path}/calls')
+    # Only a project of an earlier version is named by its compose.yml.
+    (project / "compose.yml").write_text(f"# Secrets are files beside this one.\nname: {'shop' if foreign else 'ignored'}\n")
+    if not foreign:
+        (project / "project-name").write_text("shop\n")
     program(tmp_path / "bin/podman", '[ "$1" != volume ] || echo shop_redis' + (" shop_postgres" if foreign else ""))
 
     done = play(tmp_path, "remove_compose", {"all": {"hosts": {"localhost": None}}})
 
     assert (done.returncode, project.exists(), (tmp_path / "calls").exists()) == (2 * foreign, foreign, not foreign), done.stderr
     assert ("volume shop_postgres" in done.stderr) == foreign
+    assert foreign or (tmp_path / "calls").read_text() == "shop down --volumes\n"
 
 
 def test_web_pages_are_shown_with_a_tunnel_where_needed(tmp_path):

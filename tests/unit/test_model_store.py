@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from pathlib import Path
 from unittest.mock import patch
 
@@ -10,9 +11,14 @@ from ansible import constants
 from ansible.errors import AnsibleUndefinedVariable
 from ansible.template import Templar, trust_as_template
 from ansible.vars.hostvars import HostVars
+from ansible_collections.celery_platform.stack.plugins.action.check_settings import SECRET_NAME
 from ansible_collections.celery_platform.stack.plugins.plugin_utils import model_inputs, model_store
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.model.deployment import SECTIONS
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.model.section import attributes
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.model.topology import ALIASES, ALL_GROUPS
 
-from support.preflight import MAIN, SECRET, VAULT, Site
+from support import REPOSITORY
+from support.preflight import MAIN, PROBE, SECRET, VAULT, Site
 
 GROUPS = {"redis": ["data"], "celery_worker": ["alias", "one", "three", "two"], "celery_alias": ["alias"]}
 APPLICATIONS = {"alias": "billing", "one": "orders", "three": "billing", "two": "orders"}
@@ -83,6 +89,40 @@ def test_secrets_are_not_stored_and_can_be_rotated(site: Site, tmp_path: Path) -
 
     site.manager.set_nonpersistent_facts("one", dict.fromkeys(VAULT, "rotated"))
     assert task(site, expression)[0] == ["rotated"] * 3
+
+
+def test_no_attribute_stores_a_secret(site: Site, tmp_path: Path) -> None:
+    # In plain text, because a reference to the vault would be reason enough not to store a value.
+    specs = (path.read_text() for path in REPOSITORY.glob("roles/*/meta/argument_specs.yml"))
+    names = {name for text in specs for name in re.findall(r"(?m)^ {6}(\w+):", text) if SECRET_NAME.search(name)}
+    assert len(names) > 15
+    secrets = dict.fromkeys([*names, "celery_app_alert_webhook", "alertmanager_webhook", "alertmanager_watchdog_url"], SECRET)
+    secrets |= {
+        f"{role}_users": [{"name": "me", "password": SECRET}] for role in ("redis", "rabbitmq", "celery_flower", "monitoring_proxy")
+    }
+    secrets |= {
+        f"celery_{name}": {"token": SECRET} for name in ("app_credentials", "app_secret_environment", "producer_secret_environment")
+    }
+    secrets |= {
+        "celery_app_encryption_keys": [SECRET],
+        "celery_app_config_files": [{"name": "shop.cfg", "content": SECRET}],
+        "celery_app_build_environment": {"PIP_INDEX_URL": f"https://{SECRET}@index.example"},
+        "celery_app_source": f"https://{SECRET}@git.example/shop.git",
+        "celery_app_result_backend": f"redis://me:{SECRET}@results.example/1",
+        "packages_sources": [f"deb https://{SECRET}@mirror.example stable main"],
+        "site_previous_secrets": {SECRET: SECRET},
+    }
+    groups = {group: ["one"] for group in ALL_GROUPS if group != ALIASES}
+    here = Site(tmp_path / "secrets", groups, {"group_vars/all.yml": MAIN | secrets})
+    expressions = [f"__{section}.{name}" for section, kind in SECTIONS.items() for name in attributes(kind)]
+    # One task for all of them, so that they share their work.
+    templar = Templar(here.loader, variables=here.variables() | {"__common_probe": PROBE})
+    model = templar.evaluate_expression(trust_as_template(f"[{', '.join(f'{one} | default(none)' for one in expressions)}]"))
+
+    assert len([value for value in model if SECRET in str(value)]) > 30
+    stored = list((tmp_path / "celery-platform-model").iterdir())
+    assert len(stored) > 100
+    assert [path.name for path in stored if SECRET.encode() in path.read_bytes()] == []
 
 
 def test_results_of_other_hosts_are_read_again(site: Site) -> None:
