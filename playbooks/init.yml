@@ -104,7 +104,7 @@
           Install the controller's packages: pip install -r requirements.txt
           {% endif %}
           {% if __existing.stat.exists %}
-          {{ __inventory }} exists and was not changed. To create the example elsewhere, add -e init_inventory=<directory>
+          {{ __inventory }} exists and was not changed. To create the example elsewhere, run: celery-stack init --directory <directory>
           {% else %}
           {% if not (__init.options.host or __init.options.lab) %}
           Put your host in {{ __inventory }}/hosts.yml.

@@ -83,7 +83,7 @@ class ActionModule(ActionBase):
         name, source = self._task.args["name"], self._task.args["source"]
         if paths.INSTALLED:
             raise AnsibleActionFail(
-                "This playbook needs a checkout. Run: ansible-playbook celery_platform.stack.init -e init_inventory=<path>"
+                "This playbook needs a checkout. Run: celery-stack init --directory <path>"
             )
         if not NAME.fullmatch(name):
             allowed = "up to 31 lower-case letters, digits, _ and -, beginning with a letter"

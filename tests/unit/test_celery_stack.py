@@ -18,6 +18,7 @@ RECORDER = f"""#!{sys.executable} -S
 import json, os, sys
 with open("calls", "a") as calls:
     print(json.dumps(sys.argv[1:]), file=calls)
+print("output")
 sys.exit(int(os.environ.get("STATUS", 0)))
 """
 COLLECTION = "ansible_collections/celery_platform/stack"
@@ -107,6 +108,13 @@ def test_destructive_command_asks_after_its_preview(project, answer, status, che
 
     assert typed(command, {"Apply this to inventories/production? [y/N] ": answer})[0] == status
     assert ["--check" in words for _, words in project.calls()] == checks
+
+
+def test_preview_stays_out_of_the_json_output(project):
+    done = project.run("dead-letters", "purge", "--all", "--json")
+
+    assert (done.stdout, done.stderr.splitlines()[0]) == ("", "output")
+    assert "dead_letters_format" not in project.calls()[0][0]
 
 
 def test_shell_completes_operations_and_environments(project):

@@ -37,6 +37,8 @@ class Request:
     #: Whether the operation deletes or replaces data, and has not been confirmed.
     asks: bool = False
     from_make: bool = False
+    #: Whether the output goes to standard error, as that of a preview that precedes a JSON document.
+    aside: bool = False
 
 
 def program(name: str) -> list[str]:
@@ -102,11 +104,11 @@ def play(request: Request, *words: str, parts: bool | None = None, log: Path | N
     if log:
         settings["ANSIBLE_LOG_PATH"] = str(log)
     command = [*program("ansible-playbook"), *words, *["--check"] * request.check, *request.arguments]
-    return call(command, environment() | settings | dict(request.environment))
+    return call(command, environment() | settings | dict(request.environment), aside=request.aside)
 
 
-def call(command: Sequence[str], variables: Mapping[str, str]) -> int:
-    """Run a program in the foreground, and return its exit status.
+def call(command: Sequence[str], variables: Mapping[str, str], *, aside: bool = False) -> int:
+    """Run a program in the foreground, and return its exit status. With `aside`, its output goes to standard error.
 
     Raises:
         SystemExit: after the program has ended, if this process has received a signal meanwhile.
@@ -114,7 +116,7 @@ def call(command: Sequence[str], variables: Mapping[str, str]) -> int:
     sys.stdout.flush()
     received: list[int] = []
     # Inherited descriptors stay open for options such as --vault-password-file <(…).
-    with subprocess.Popen(command, env=variables, close_fds=False) as child:  # noqa: S603
+    with subprocess.Popen(command, env=variables, stdout=sys.stderr if aside else None, close_fds=False) as child:  # noqa: S603
 
         def wait_for_child(number: int, _: object) -> None:
             received.append(number)

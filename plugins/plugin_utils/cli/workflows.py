@@ -37,12 +37,19 @@ def run(request: Request) -> int:
     with asked_once(request) as request:
         if request.operation.name == "destroy":
             print(f"This removes the lab hosts of {request.site.inventory} with all their data.", file=sys.stderr)
-        elif status := workflow(replace(request, check=True)):
+        elif status := workflow(_preview(request)):
             return status
         if not _confirmed(request):
             print("Nothing was changed.", file=sys.stderr)
             return 1
         return workflow(request)
+
+
+def _preview(request: Request) -> Request:
+    """Return the check that precedes the question. It is for a person, so --json applies only to the real run."""
+    formats = [option.variable for option in request.operation.options if option.name == "format"]
+    values = {name: value for name, value in request.values.items() if name not in formats}
+    return replace(request, values=values, check=True, as_json=False, aside=request.as_json)
 
 
 def require_inventory(site: Site) -> None:
