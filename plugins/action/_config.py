@@ -15,10 +15,11 @@ from ansible.utils.vars import load_extra_vars
 from ansible_collections.celery_platform.stack.plugins.action.check_settings import defining_file
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.inventories.inventory_layout import existing
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.model.deployment import SECTIONS
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.model.inputs import UndefinedError
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.model.section import as_data, attributes
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.model_inputs import TaskInputs
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.operations import config
-from ansible_collections.celery_platform.stack.plugins.plugin_utils.variable_names import PREFIX, all_options, role_options
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.variable_names import PREFIX, role_options
 
 #: Variables that Ansible adds to those of the inventory.
 MAGIC = re.compile(r"(ansible|inventory)_(?!.*pass)|(groups|group_names|playbook_dir|omit)$|__")
@@ -86,15 +87,18 @@ class ActionModule(ActionBase):
         return any(name == "ansible_facts" or (name.startswith("__") and name not in self._variables) for name in behind)
 
     def _find_secret(self, name: str) -> bool:
-        """Return whether a variable holds something to hide. Only its name is known if it belongs to another host."""
+        """Return whether the operator has given a variable something to hide, on any host. The roles' defaults hold no secrets."""
         if name in self._hidden or PREFIX + name in self._hidden:
             return True
-        if MAGIC.match(name) or not (name in self._given or name in all_options() or config.SECRET.search(name)):
-            return False
-        value = self._resolved(name)
-        if config.SECRET.search(name) or value is UNREADABLE:
-            return bool(config.SECRET.search(name) or config.FREE_TEXT.search(name))
-        return [*config.strings(config.masked(name, value, self._secrets))] != [*config.strings(value)]
+        hosts = [] if MAGIC.match(name) else self._variables["groups"]["celery_platform"]
+        try:
+            values = [self._inputs.read((name,), host) for host in hosts if self._inputs.is_set(name, host)]
+        # Such a template needs the roles' defaults, so only this host's value is known.
+        except (UndefinedError, AnsibleError):
+            if (own := self._resolved(name)) is UNREADABLE:
+                return True
+            values = [own]
+        return config.masked(name, values, self._secrets) != values
 
     def _resolved(self, name: str) -> Any:
         try:

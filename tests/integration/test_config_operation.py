@@ -51,6 +51,7 @@ def test_settings_have_their_sources_and_no_secrets(tmp_path):
     assert settings["redis.service"] == {"value": "redis-server.service", "source": "derived from the defaults"}
     assert settings["redis.endpoints"]["value"] == ["one:7000"]
     assert settings["redis.users"]["value"] == "********"
+    assert settings["celery_app.tls_ca_file"]["value"] != "********"
     # Only the host knows these.
     assert not {"site.python_suffix", "redis.directory"} & settings.keys()
     assert "rabbitmq_port" not in settings
