@@ -82,9 +82,7 @@ class ActionModule(ActionBase):
         result: dict[str, Any] = super().run(tmp, task_vars)
         name, source = self._task.args["name"], self._task.args["source"]
         if paths.INSTALLED:
-            raise AnsibleActionFail(
-                "This playbook needs a checkout. Run: celery-stack init --directory <path>"
-            )
+            raise AnsibleActionFail("This playbook needs a checkout. Run: celery-stack init --directory <path>")
         if not NAME.fullmatch(name):
             allowed = "up to 31 lower-case letters, digits, _ and -, beginning with a letter"
             raise AnsibleActionFail(f"ENV is {json.dumps(name)}. Use {allowed}.")

@@ -106,7 +106,7 @@ def test_destructive_command_asks_after_its_preview(project, answer, status, che
     variables = [f"{name}={value}" for name, value in project.environment.items()]
     command = ["env", "-i", "-C", project.folder, *variables, *project.program, "discard"]
 
-    assert typed(command, {"Apply this to inventories/production? [y/N] ": answer})[0] == status
+    assert typed(command, {"Apply this to the hosts listed in inventories/production? [y/N] ": answer})[0] == status
     assert ["--check" in words for _, words in project.calls()] == checks
 
 

@@ -83,7 +83,7 @@ def test_preview_of_a_purge_counts_the_selected_dead_letters(selection, count, t
 
     report = on_call.on_call_report({"shop": listed}, plan("dead-letters", do=f"purge {selection}", check=True))
 
-    assert report["output"].splitlines() == ["shop: would change", f"dead letters:  {count}", f"tasks:         {tasks}"]
+    assert report["output"].splitlines() == ["shop: would delete permanently", f"dead letters:  {count}", f"tasks:         {tasks}"]
 
 
 @pytest.mark.parametrize(

@@ -208,6 +208,16 @@ def test_task_report_has_the_application_that_knows_it_and_its_attempts():
     assert [(run["attempt"], run["host"], run["last"][17:19]) for run in found["attempts"]] == [(1, "a", "02"), (2, "b", "09")]
 
 
+def test_replay_is_listed_as_another_attempt():
+    run = ["INFO Main log [shop.pay 7] Task shop.pay[7] received", "ERROR Worker log [default/shop.pay 7 #1] failed"]
+    dead = "ERROR Main log [default/shop.pay 7] Task shop.pay[7] from queue default was stored as a dead letter: failed"
+    plan = {"json": True, "changes": False, "arguments": ["--json"]}
+
+    report = task.report(options("task", id="7"), results={}, plan=plan, journals={"a": journal(*run, dead, *run)})
+
+    assert [(run["first"][17:19], run["last"][17:19]) for run in json.loads(report["output"])["attempts"]] == [("00", "02"), ("06", "08")]
+
+
 def uninstall_plan(records, deployed=()):
     deployment = {"id": "d1", "former": ["d0"], "departed": ["left", "lost"]}
     revisions = {host: ["shop"] * (host in deployed) for host in records}

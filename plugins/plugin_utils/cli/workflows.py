@@ -61,7 +61,7 @@ def require_inventory(site: Site) -> None:
 def _confirmed(request: Request) -> bool:
     if not sys.stdin.isatty():
         raise UsageError("Nothing was changed, because there is no terminal to answer from. Add --yes to confirm.")
-    print(f"Apply this to {request.site.inventory}? [y/N] ", end="", file=sys.stderr, flush=True)
+    print(f"Apply this to the hosts listed in {request.site.inventory}? [y/N] ", end="", file=sys.stderr, flush=True)
     return sys.stdin.readline().strip().lower() in ("y", "yes")
 
 

@@ -70,14 +70,14 @@ def _command(operation: Operation, options: Mapping[str, Any], check: bool, user
         subcommand, arguments = _subcommand(operation, options["do"])
         command.append(subcommand.name)
         subject = arguments = [f"--queue={queue}", *arguments] if queue else arguments
-        changes = subcommand.changes
+        changes, deletes = subcommand.changes, subcommand.destructive
     else:
-        subject, changes = [queue] if queue else [], bool(queue)
+        subject, changes, deletes = [queue] if queue else [], bool(queue), False
         arguments = [f"--reason={options['reason']}", f"--by={user}"] if operation.name == "pause" else []
         arguments += ["--", queue] if queue else []
     dry_run = changes and (check or (bool(operation.subcommands) and "--dry-run" in arguments))
     record = {"name": " ".join(command), "subject": " ".join(word if PLAIN_WORD.fullmatch(word) else "?" for word in subject)}
-    result = record | {"changes": changes, "dry_run": dry_run, "json": as_json}
+    result = record | {"changes": changes, "deletes": deletes, "dry_run": dry_run, "json": as_json}
 
     if operation.name == "dead-letters" and changes:
         return result | _letter_command(operation, command[1], arguments, dry_run, options["sure"])
@@ -206,7 +206,8 @@ def _outcome(result: Result, plan: Mapping[str, Any]) -> Any:
 
 def _text(application: str, result: Result, found: Any, plan: Mapping[str, Any]) -> str:
     if plan["changes"] and isinstance(found, dict) and not plan.get("plain"):
-        outcome = "nothing to change" if not found.get("changed", True) else "would change" if plan["dry_run"] else "changed"
+        preview = "would delete permanently" if plan.get("deletes") else "would change"
+        outcome = "nothing to change" if not found.get("changed", True) else preview if plan["dry_run"] else "changed"
         details = {name: value for name, value in found.items() if name not in ("changed", "dry_run")}
         heading, body = f"{application}: {outcome}", "\n".join(_rows(details))
     else:

@@ -45,11 +45,17 @@ def _fields(fields: Mapping[str, Any]) -> str:
 def _attempts(id: str, entries: Sequence[logs.Entry]) -> list[dict[str, Any]]:
     """Return each run of the task with its host and times. Only the log records them, in either of its formats."""
     number = re.compile(rf'^[^\[{{]*\[\S+ {re.escape(id)} #(\d+)|^\{{(?=.*"task_id": "{re.escape(id)}").*"attempt": (\d+)')
+    boundary = re.compile(rf"Task \S+\[{re.escape(id)}\] (?:(received)|from queue \S+ was stored as a dead letter)")
     attempts: list[dict[str, Any]] = []
+    # A replay counts from 1 again, so the number alone does not tell two runs apart.
+    is_open, received = False, {}
     for entry in entries:
-        if found := number.match(entry["message"]):
-            run, time = {"attempt": int(found[1] or found[2]), "host": entry["host"]}, logs.timestamp(entry["time"])
-            if not attempts or not run.items() <= attempts[-1].items():
-                attempts.append(run | {"first": time})
-            attempts[-1]["last"] = time
+        host, time = entry["host"], logs.timestamp(entry["time"])
+        if found := boundary.search(entry["message"].partition("\n")[0]):
+            is_open, received = False, {host: time} if found[1] else {}
+        elif found := number.match(entry["message"]):
+            run = {"attempt": int(found[1] or found[2]), "host": host}
+            if not is_open or not run.items() <= attempts[-1].items():
+                attempts.append(run | {"first": received.pop(host, time)})
+            is_open, attempts[-1]["last"] = True, time
     return attempts

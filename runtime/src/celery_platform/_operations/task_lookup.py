@@ -40,6 +40,11 @@ MEANINGS = {
     ),
 }
 PERHAPS_REPLAYED = "The task has failed, and has no dead letter. If it was replayed, it may be waiting: RabbitMQ cannot search its queues."
+#: The fields of a report, in their order.
+FIELDS = (
+    *("id", "task", "state", "meaning", "queue", "worker", "attempts", "earlier_attempts"),
+    *("sent", "due", "received", "started", "ended", "result_state", "reason", "error"),
+)
 
 Fields = dict[str, Any]
 
@@ -65,7 +70,7 @@ def look_up(app: Celery, settings: Settings, letters: Store, id: str) -> Fields:
         if result.get("result_state") == states.FAILURE and not settings.uses_redis_broker:
             found["meaning"] = PERHAPS_REPLAYED
     fields = {"id": id, "state": found["state"], "meaning": MEANINGS[found["state"]]} | result | found
-    return {name: value for name, value in fields.items() if value is not None}
+    return {name: fields[name] for name in sorted(fields, key=FIELDS.index) if fields[name] is not None}
 
 
 def _time(timestamp: Any) -> str | None:
