@@ -98,7 +98,7 @@ class ActionModule(ActionBase):
             if (own := self._resolved(name)) is UNREADABLE:
                 return True
             values = [own]
-        return config.masked(name, values, self._secrets) != values
+        return bool(config.masked(name, values, self._secrets) != values)
 
     def _resolved(self, name: str) -> Any:
         try:
