@@ -164,11 +164,12 @@ def _application_rule(user: Mapping[str, Any]) -> str:
     return " ".join(["resetkeys ~{prefix}* resetchannels &{prefix}*", *channels, commands])
 
 
-def filled(rule: str, prefix: str, database: int, queues: Sequence[str], queue_keys: Mapping[str, str] = QUEUE_KEYS) -> str:
-    """Return a rule with its fields filled in.
+def filled(rule: str, prefix: str, database: int, queues: Sequence[str], queue_keys: Mapping[str, str] | None = None) -> str:
+    """Return a rule with its fields filled in. `queue_keys` replaces `QUEUE_KEYS`.
 
     Raises:
         KeyError: for an unknown field.
     """
-    keys = {name: " ".join(pattern.format(prefix=prefix, queue=queue) for queue in queues) for name, pattern in queue_keys.items()}
+    patterns = QUEUE_KEYS if queue_keys is None else queue_keys
+    keys = {name: " ".join(pattern.format(prefix=prefix, queue=queue) for queue in queues) for name, pattern in patterns.items()}
     return rule.format(prefix=prefix, database=database, **keys)
