@@ -1,0 +1,46 @@
+"""A new three-host deployment runs tasks, monitors itself and exposes only the declared ports."""
+
+import re
+import socket
+from concurrent.futures import ThreadPoolExecutor
+
+from support.nodes import wait_for
+from support.prometheus import Prometheus
+from support.rabbit import AMQPS
+
+testinfra_hosts = ["ansible://ops1"]
+
+
+def test_demo_runs_tasks_in_every_queue(node):
+    shown, code = node.type_make("demo")
+
+    assert code == 0, shown
+    assert re.findall(r"^│ (\w+) +│ 20 +│ 20 +│ 0 ", shown, re.MULTILINE) == ["critical", "default", "batch"]
+
+
+def test_every_prometheus_target_is_up(node):
+    prometheus = Prometheus(node)
+    jobs = {"alertmanager", "blackbox", "celery", "certificates", "node", "prometheus", "rabbitmq", "rabbitmq_detailed", "redis"}
+
+    def down():
+        return prometheus.query("up == 0 or probe_success == 0")
+
+    wait_for("a scrape of each job", lambda: {series["metric"]["job"] for series in prometheus.query("up")} >= jobs, seconds=120, every=2)
+    wait_for("all targets", lambda: not down(), seconds=60, every=2, why=down)
+    assert len(prometheus.query("celery_worker_up == 1")) == 3
+
+
+def test_only_declared_ports_are_reachable_from_outside(node):
+    listening = sorted({int(line.split()[3].rpartition(":")[2]) for line in node.host.check_output("ss -Hltn").splitlines()})
+
+    def is_open(port):
+        with socket.socket() as client:
+            client.settimeout(3)
+            return client.connect_ex((node.address, port)) == 0
+
+    with ThreadPoolExecutor(len(listening)) as pool:
+        reachable = {port for port, found in zip(listening, pool.map(is_open, listening), strict=True) if found}
+
+    assert AMQPS in listening
+    # The scenario's inventory opens Redis and Sentinel to this machine.
+    assert reachable == {22, 443, 6379, 26379}

@@ -1,0 +1,1 @@
+../../lab/tests/test_pages.py
