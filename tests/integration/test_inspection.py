@@ -90,10 +90,33 @@ def test_written_inventory_keeps_the_other_settings(django, tmp_path, example):
     assert set(django.secrets) < set(yaml.safe_load((folder / "group_vars/all/vault.yml.example").read_text()))
 
 
-def test_proposal_passes_the_preflight(django, tmp_path):
-    vault = preflight.VAULT | {name: f"{number}{preflight.SECRET}" for number, name in enumerate(django.secrets)}
+def preflight_problems(found, folder):
+    vault = preflight.VAULT | {name: f"{number}{preflight.SECRET}" for number, name in enumerate(found.secrets)}
     groups = {"redis": ["one"], "celery_worker": ["one"]}
-    assert preflight.site(tmp_path, groups, vault=vault, **django.settings).judge_hosts() == []
+    return preflight.site(folder, groups, vault=vault, **found.settings).judge_hosts()
+
+
+def test_proposal_passes_the_preflight(django, tmp_path):
+    assert preflight_problems(django, tmp_path) == []
+
+
+def test_twelve_factor_project_gets_production_settings_and_its_required_variables(tmp_path):
+    default = "import os\nos.environ.setdefault('DJANGO_SETTINGS_MODULE', 'talks.{}')\n".format
+    production = """
+from os import environ
+SECRET_KEY = environ["SECRET_KEY"]
+CELERY_BROKER_URL, CELERY_RESULT_BACKEND = environ["REDIS_URL"], environ["CELERY_RESULT_BACKEND"]
+CACHES = {"default": {"BACKEND": "django.core.cache.backends.redis.RedisCache", "LOCATION": CELERY_BROKER_URL}}
+"""
+    files = {"manage.py": default("local"), "talks/wsgi.py": default("production"), "talks/production.py": production}
+    found = inspect(tmp_path / "work", DJANGO | files)
+
+    backend = "{{ celery_app_result_backend }}"
+    assert found.settings["celery_app_environment"] == {"DJANGO_SETTINGS_MODULE": "talks.production", "CELERY_RESULT_BACKEND": backend}
+    assert found.settings["celery_app_secret_environment"]["REDIS_URL"].endswith("@127.0.0.1:6380/0")
+    assert "also names talks.local" in str(found.undecided)
+    assert "does not start without" not in str(found.undecided)
+    assert preflight_problems(found, tmp_path / "site") == []
 
 
 @only_in_test_all
@@ -138,3 +161,21 @@ def test_init_pins_and_describes_a_directory(tmp_path):
     assert yaml.safe_load((folder / "group_vars/all/main.yml").read_text())["celery_app_source"] == "../talks"
     assert "\ndjango==" in (folder / "talks-pins.txt").read_text()
     assert len(yaml.safe_load((folder / "group_vars/all/vault.yml").read_text())["vault_talks_secret_key"]) > 24
+
+
+@only_in_test_all
+def test_git_repository_with_a_setup_script_is_pinned_and_described(tmp_path):
+    needs = "install_requires=['celery', 'rich'], extras_require={'web': ['flask']}"
+    setup = f"import setuptools\nsetuptools.setup(name='shop', packages=['shop'], {needs})"
+    application = "import rich, celery\napp = celery.Celery()\napp.conf.task_default_queue = 'jobs'\n"
+    write(tmp_path / "shop.git", {"setup.py": setup, "shop/__init__.py": application})
+    for words in ("init -q", "add .", "-c user.name=test -c user.email=test@shop.test commit -qm First", "tag v1"):
+        subprocess.run(["git", *words.split()], cwd=tmp_path / "shop.git", check=True)
+    source = f"git+file://{tmp_path}/shop.git@v1"
+    (tmp_path / "work").mkdir()
+
+    found = proposal.propose(installation.install(source, tmp_path / "work"), single_host=True)
+
+    described = [found.settings[f"celery_app_{name}"] for name in ("name", "source", "application", "queues")]
+    assert described == ["shop", source, "shop:app", ["jobs"]]
+    assert ("\nrich==" in found.pins, "flask" in found.pins) == (True, False)

@@ -35,6 +35,7 @@ RUNTIME = paths.ROOT / "runtime"
 DEBIAN_PYTHONS = {"3.11": "Debian 12", pins.DEFAULT_PYTHON: "Debian 13"}
 #: In order of preference.
 REQUIREMENTS_FILES = (*lock_file.TOOLS, "requirements.txt", "requirements/production.txt", "requirements/prod.txt", "requirements/base.txt")
+SSH_USER = re.compile(r"(git\+)?ssh://[\w.-]+@")
 
 
 class InspectionError(Exception):
@@ -59,6 +60,8 @@ class Installation:
     #: The application's own Python files, and its console scripts with their modules.
     files: list[Path] = field(default_factory=list)
     scripts: dict[str, str] = field(default_factory=dict)
+    #: The package's extras that were not requested.
+    extras: list[str] = field(default_factory=list)
     #: Why the application cannot be loaded, if that is already known.
     obstacle: str = ""
     undecided: list[str] = field(default_factory=list)
@@ -122,7 +125,12 @@ def install(source: str, work: Path) -> Installation:
         if parts["repository"]:
             celery_release.fetch(parts["repository"], parts["version"], work / "clone")
             name = parts["subdirectory"] or parts["repository"].removesuffix(".git")
-            return _from_directory(celery_release.subdirectory_of(work / "clone", parts["subdirectory"]), parts["shown"], name, work)
+            # Any other login may be a token, which does not belong in main.yml.
+            shown = source if SSH_USER.match(source) else parts["shown"]
+            found = _from_directory(celery_release.subdirectory_of(work / "clone", parts["subdirectory"]), shown, name, work)
+            if shown != source:
+                found.undecided.append("Source: the URL's login was left out. Add it to celery_app_source from the vault.")
+            return found
         if path.is_dir():
             shown = source if source.startswith(("/", "~")) else os.path.relpath(path)
             return _from_directory(path.resolve(), shown, path.resolve().name, work)
@@ -166,8 +174,20 @@ def _from_index(requirements: list[str], work: Path) -> Installation:
             found.files += [Path(str(file.locate())) for file in package.files or () if file.suffix == ".py" and ".." not in file.parts]
         if name == project_name(first.name):
             found.requires_python = "".join(package.metadata.get_all("Requires-Python", []))
+            found.extras = [extra for extra in package.metadata.get_all("Provides-Extra", []) if extra not in first.extras]
             found.scripts = {script.name: script.module for script in package.entry_points.select(group="console_scripts")}
     return found
+
+
+def _dependencies(found: Installation) -> list[str]:
+    """Return the dependencies that a project declares. Unless pyproject.toml lists them, the project is built to learn them."""
+    project = pyproject(found.directory).get("project", {})
+    if "dependencies" in project or not found.is_installed_as_package:
+        return list(project.get("dependencies", []))
+    if error := found.uv("pip", "install", "--no-deps", "--target=built", SOURCE):
+        raise InspectionError(f"Cannot build {found.source} to read its dependencies: {error}")
+    declared = [line for package in metadata.distributions(path=[str(found.work / "built")]) for line in package.requires or ()]
+    return [line for line in declared if not re.search(r";.*\bextra\b", line)]
 
 
 def _from_directory(source: Path, shown: str, name: str, work: Path) -> Installation:
@@ -181,6 +201,7 @@ def _from_directory(source: Path, shown: str, name: str, work: Path) -> Installa
         copy.parent.mkdir(parents=True, exist_ok=True)
         shutil.copy(file, copy, follow_symlinks=False)
         found.files += [copy] if copy.suffix == ".py" and copy.is_file() else []
+    found.create_environment()
     own = next((file for file in REQUIREMENTS_FILES if (source / file).is_file()), "")
     lines = celery_release.required(source / own, source, warn=found.undecided.append) if own else []
     text = "".join(f"{line.text}\n" for line in lines if not line.is_constraint)
@@ -191,13 +212,12 @@ def _from_directory(source: Path, shown: str, name: str, work: Path) -> Installa
         found.requirements_file = own
         found.undecided.append(f"Pins: {own} does not pin {unpinned(lines)[0]}. Pin every requirement, for example with uv pip compile.")
     else:
-        wanted = [str(line.requirement) for line in lines] if own else project.get("dependencies", [])
+        wanted = [str(line.requirement) for line in lines] if own else _dependencies(found)
         python, resolved = _resolve(wanted, found.debian_pythons() or [pins.DEFAULT_PYTHON])
         text = pins.RECORD.sub("", resolved)
-        origin = own or "pyproject.toml"
+        origin = own or ("setup.py" if "project" not in pyproject(source) and (source / "setup.py").exists() else "pyproject.toml")
         found.pins = f"# Resolved from {origin} for Python {python} or later.\n{text}"
         found.undecided.append(f"Pins: the source has none, so they were resolved from {origin}. Update them when that file changes.")
-    found.create_environment()
     found.install(text, "--constraint=constraints.txt", *(["--no-deps"] if own in lock_file.TOOLS else []))
     installed = metadata.distributions(path=[str(path) for path in work.glob("venv/lib/*/site-packages")])
     present = {project_name(package.name) for package in installed}

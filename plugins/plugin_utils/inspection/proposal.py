@@ -10,7 +10,7 @@ from typing import Any
 
 from .installation import DEBIAN_PYTHONS, InspectionError, Installation
 from .loading import DIRECTORY_VARIABLE, SECRET_VARIABLE, Loaded, load
-from .search import Findings, search
+from .search import DEVELOPMENT, Findings, search
 
 #: Names that an application supplies are written to the inventory only if they cannot be mistaken for a template.
 PLAIN_NAME = re.compile(r"[\w.:@/-]+")
@@ -76,6 +76,7 @@ def propose(installation: Installation, *, single_host: bool) -> Proposal:
         _environment(proposal, loaded)
         _directories(proposal, installation, loaded)
         _cache(proposal, loaded, single_host=single_host)
+        _missing_variables(proposal, loaded)
         _open_questions(proposal, loaded)
         proposal.needs_beat = loaded.marked.has_schedule or loaded.marked.has_beat_app
     proposal.undecided = [" ".join("".join(c if c.isprintable() else " " for c in text).split()) for text in proposal.undecided]
@@ -97,6 +98,11 @@ def _source(proposal: Proposal, installation: Installation, findings: Findings, 
         proposal.put("celery_app_environment", "DJANGO_SETTINGS_MODULE", findings.settings_module)
     if others := [str(one) for one in findings.candidates if one.module != loaded.candidate.module]:
         proposal.undecided.append(f"Application: {loaded.candidate} was chosen. Other candidates are {_listed(others)}.")
+    if len(findings.settings_modules) > 1 and not findings.setup:
+        others = findings.settings_modules[1:]
+        proposal.undecided.append(f"Django settings: {findings.settings_module} was chosen. The source also names {_listed(others)}.")
+    if extras := [name for name in installation.extras if PLAIN_NAME.fullmatch(name) and not DEVELOPMENT.search(name)]:
+        proposal.undecided.append(f"Extras: these are not installed, although one may hold a database driver: {_listed(extras)}.")
     supported = [DEBIAN_PYTHONS[version] for version in installation.debian_pythons()]
     if len(supported) < len(DEBIAN_PYTHONS):
         remedy = f"Use {supported[0]} hosts, or set" if supported else "No supported Debian has it. Install it on the hosts, and set"
@@ -129,19 +135,27 @@ def _migration(proposal: Proposal, installation: Installation, findings: Finding
 
 
 def _environment(proposal: Proposal, loaded: Loaded) -> None:
-    brokers = loaded.variables_in(loaded.marked.broker_url)
-    if brokers and (loaded.plain.is_eager or brokers[0] in loaded.required):
+    # One variable, such as REDIS_URL, may name all three servers. It gets the cache, because the deployment sets the other two anyway.
+    caches = loaded.variables_in(" ".join(loaded.marked.caches))
+    brokers = [name for name in loaded.variables_in(loaded.marked.broker_url) if name not in caches]
+    if brokers := [name for name in brokers if loaded.plain.is_eager or name in loaded.required]:
         proposal.settings["celery_app_broker_url_variables"] = brokers
-    # The application's own checks may insist on a backend. The services still use the deployment's, with its password.
-    for name in [] if loaded.plain.result_backend else loaded.variables_in(loaded.marked.result_backend):
-        if name != "CELERY_RESULT_BACKEND":
+    for name in loaded.variables_in(loaded.marked.result_backend):
+        # The application's own checks may insist on a backend. The services still use the deployment's, with its password.
+        is_needed = name in loaded.required or not (loaded.plain.result_backend or name == "CELERY_RESULT_BACKEND")
+        if is_needed and name not in (*caches, *brokers):
             proposal.put("celery_app_environment", name, "{{ celery_app_result_backend }}")
     if loaded.marked.is_eager:
         proposal.undecided.append(f"Broker: task_always_eager is on, so no task would reach a worker.{_variables(loaded, 'EAGER|BROKER')}")
     secrets = [name for name in loaded.variables_in(loaded.marked.secret_key) if SECRET_VARIABLE.fullmatch(name)]
     for name in secrets[:1]:
         proposal.put("celery_app_secret_environment", name, proposal.secret("secret_key"))
-    if missing := [name for name in loaded.required if name not in (*brokers, *secrets)]:
+
+
+def _missing_variables(proposal: Proposal, loaded: Loaded) -> None:
+    holders = ("celery_app_environment", "celery_app_secret_environment", "celery_app_broker_url_variables")
+    given = {name for variable in holders for name in proposal.settings.get(variable, ())}
+    if missing := [name for name in loaded.required if name not in given]:
         proposal.undecided.append(
             f"Environment: the application does not start without {_listed(missing)}. Use celery_app_environment or "
             "celery_app_secret_environment."
@@ -179,7 +193,9 @@ def _cache(proposal: Proposal, loaded: Loaded, *, single_host: bool) -> None:
 
 def _open_questions(proposal: Proposal, loaded: Loaded) -> None:
     report, ask = loaded.marked, proposal.undecided.append
-    if report.database == "sqlite3":
+    if named := [name for name in loaded.required if "DATABASE" in name]:
+        ask(f"Database: provide a server, which the playbooks do not install, and set {_listed(named)}.")
+    elif report.database == "sqlite3":
         ask(f"Database: the default is SQLite, which works on one host only.{_variables(loaded, '(^|_)(DB|DATABASE)(_|$)')}")
     elif report.database not in ("", "dummy"):
         ask(f"Database: provide a {report.database} server, which the playbooks do not install.{_variables(loaded, '(^|_)(DB|DATABASE)')}")

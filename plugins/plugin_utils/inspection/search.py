@@ -14,6 +14,9 @@ IGNORED = {"tests", "test", "testing", "docs", "examples", "example_dags", "migr
 #: Only files that contain one of these are parsed.
 RELEVANT = re.compile(r"(?i)celery|queue\s*=|def setup\(|execute_from_command_line|DJANGO_SETTINGS_MODULE")
 REMOTE_CONTROL = re.compile(r"\bcontrol\.(inspect|revoke|terminate)\b|\bAsyncResult\([^\n]*\)\.revoke\(|\b\w*(task|result)\.revoke\(")
+SETTINGS_MODULE = re.compile(r"""setdefault\(\s*["']DJANGO_SETTINGS_MODULE["'],\s*["']([\w.]+)""")
+#: Matches the names of settings modules and extras that are not meant for production.
+DEVELOPMENT = re.compile(r"(?i)(^|[._-])(dev|develop|development|devdocs|local|tests?|testing|docs?|lint|ci)($|[._-])")
 SENDING_METHODS = {"apply_async", "send_task", "set", "signature", "subtask"}
 
 
@@ -42,10 +45,16 @@ class Findings:
     setup: str = ""
     #: The modules that run Django's management commands.
     management_modules: list[str] = field(default_factory=list)
-    settings_module: str = ""
+    #: The defaults that the source gives DJANGO_SETTINGS_MODULE, the most likely one for production first.
+    settings_modules: list[str] = field(default_factory=list)
     queues: set[str] = field(default_factory=set)
     #: The modules that inspect workers or revoke tasks.
     remote_control: list[str] = field(default_factory=list)
+
+    @property
+    def settings_module(self) -> str:
+        """Django's settings module, or '' if the source names none."""
+        return next(iter(self.settings_modules), "")
 
 
 def search(files: Iterable[Path], top: Path) -> Findings:
@@ -64,14 +73,14 @@ def search(files: Iterable[Path], top: Path) -> Findings:
             continue
         if "execute_from_command_line(" in text:
             found.management_modules.append(module)
-        if not found.settings_module or module == "manage":
-            named = re.search(r"""setdefault\(\s*["']DJANGO_SETTINGS_MODULE["'],\s*["']([\w.]+)""", text)
-            found.settings_module = named[1] if named else found.settings_module
+        for name in SETTINGS_MODULE.findall(text):
+            found.settings_modules.insert(0 if module == "manage" else len(found.settings_modules), name)
         body = _statements(text)
         found.candidates += [Candidate(module, name, root, is_factory) for name, is_factory in _applications(body)]
         found.queues |= {queue for statement in body for queue in _queues(statement)}
         if "." not in module and any(node.name == "setup" and "django.setup()" in ast.unparse(node) for node in _functions(body)):
             found.setup = f"{module}:setup"
+    found.settings_modules = sorted(dict.fromkeys(found.settings_modules), key=lambda name: bool(DEVELOPMENT.search(name)))
     found.candidates.sort(key=lambda one: (one.is_factory, "celery" not in one.module, one.module.count(".")))
     return found
 

@@ -16,11 +16,15 @@ service_environments:
   - that: ENVIRONMENT | select('match', '^CELERY_PLATFORM_') | length == 0
     found: ENVIRONMENT | select('match', '^CELERY_PLATFORM_')
     allowed: application variables only. Configure the runtime package with celery_app_settings or the matching role variable
-  - that: ENVIRONMENT | select('in', __site_celery_variables) | length == 0
+  - that: >-
+      ENVIRONMENT | select('in', __site_celery_variables) | reject('eq', 'CELERY_RESULT_BACKEND') | length == 0
+      and ('CELERY_RESULT_BACKEND' not in ENVIRONMENT or ENVIRONMENT['CELERY_RESULT_BACKEND'] == celery_app_result_backend)
     found: ENVIRONMENT | select('in', __site_celery_variables)
     allowed: >-
       application variables only. These are Celery's own variables, and would override the inventory. Use celery_broker to choose the
-      broker, or celery_app_broker_url and celery_app_result_backend, with their passwords, for external servers
+      broker, or celery_app_broker_url and celery_app_result_backend, with their passwords, for external servers. If the application
+      requires them, list CELERY_BROKER_URL in celery_app_broker_url_variables, and give CELERY_RESULT_BACKEND the value of
+      celery_app_result_backend
 secret_environments:
   - that: ENVIRONMENT.values() | map('string') | select('match', '^$|.*ANSIBLE_VAULT') | length == 0
     found: ENVIRONMENT | dict2items | selectattr('value', 'match', '^$|.*ANSIBLE_VAULT') | map(attribute='key')
