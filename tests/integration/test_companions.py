@@ -8,7 +8,7 @@ from types import SimpleNamespace
 
 import pytest
 from ansible_collections.celery_platform.stack.plugins.module_utils.host import ownership
-from ansible_collections.celery_platform.stack.plugins.module_utils.host.systemd_units import Systemd, UnitError, replace_link
+from ansible_collections.celery_platform.stack.plugins.module_utils.host.systemd_units import DRAINED, Systemd, UnitError, replace_link
 from ansible_collections.celery_platform.stack.plugins.module_utils.releases import revisions, timers
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.filters.companions import companion_units
 
@@ -47,7 +47,9 @@ def test_valid_settings_reach_the_units(tmp_path):
     assert site.value("__celery_app.credential_files") == {"SHOP_CONFIG": "/run/secrets/shop.cfg", "PYTHONPATH": "/run/secrets"}
 
     site.inventory.get_host("one").set_variable("companion", companion_units(COMPANIONS, "", ["one"], "one")[0]["vars"]["companion"])
-    assert ' companion gunicorn shop.wsgi --name 50%%\\x20$$off ""\n' in site.render("celery_app/templates/companion.service.j2")
+    unit = site.render("celery_app/templates/companion.service.j2")
+    assert ' companion gunicorn shop.wsgi --name 50%%\\x20$$off ""\n' in unit
+    assert f"ConditionPathExists=!{DRAINED}\n" in unit
 
 
 def test_invalid_settings_are_refused(tmp_path):

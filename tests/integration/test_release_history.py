@@ -13,18 +13,20 @@ import subprocess
 from types import SimpleNamespace
 
 import pytest
-from ansible_collections.celery_platform.stack.plugins.module_utils.host import ownership
+from ansible_collections.celery_platform.stack.plugins.module_utils.host import ownership, systemd_units
 from ansible_collections.celery_platform.stack.plugins.module_utils.host.systemd_units import DROP_IN, Systemd, UnitError, replace_link
 from ansible_collections.celery_platform.stack.plugins.module_utils.releases import (
+    application_removal,
     failed_builds,
     release_history,
     revisions,
     service_switch,
 )
-from ansible_collections.celery_platform.stack.plugins.modules import celery_releases, celery_revision
+from ansible_collections.celery_platform.stack.plugins.modules import celery_drain, celery_releases, celery_revision
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.filters.releases import release_table, rollback_plan
 
 UNIT = "celery-shop-worker@default.service"
+WEB, TIMER = "celery-shop-companion@web.service", "celery-shop-timer@clean.timer"
 
 
 class Killed(BaseException):
@@ -188,6 +190,62 @@ class BusyHost(Host):
         self.run_command(["systemctl", "start", UNIT])
 
 
+class CompanionHost(Host):
+    """A host that also has a companion and a timer, until `remove_companions` is called."""
+
+    def __init__(self, *arguments):
+        super().__init__(*arguments)
+        #: The release with which each active unit was started.
+        self.running = {}
+        self.files = [f"units/{WEB}", f"timers/{TIMER}", f"timers/{TIMER.replace('.timer', '.service')}"]
+        for name in (*self.files, "platform.conf", "credentials/shop.cfg"):
+            self.write(name, f"EnvironmentFile={self.top}/current/celery.env\n# Configuration file: shop.cfg\n")
+
+    def write(self, name, text):
+        (self.top / "next" / name).parent.mkdir(exist_ok=True)
+        (self.top / "next" / name).write_text(text)
+
+    def remove_companions(self):
+        for name in self.files:
+            (self.top / "next" / name).unlink()
+
+    def module(self, **params):
+        for module in (ownership, application_removal):
+            self.monkeypatch.setattr(module, "UNITS", f"{self.folder}/units")
+        for module in (celery_drain, systemd_units):
+            self.monkeypatch.setattr(module, "DRAINED", f"{self.folder}/drained")
+        self.monkeypatch.setattr(celery_drain, "Systemd", self.systemd)
+        self.monkeypatch.setattr(celery_drain, "record_starts", lambda systemd: None)
+        self.monkeypatch.setattr(revisions, "LOCK", f"{self.folder}/lock")
+        return super().module(**params)
+
+    def run_command(self, command, **_):
+        if command[0] != "systemctl":
+            return super().run_command(command)
+        units = [word for word in command if word.endswith((".service", ".timer"))]
+        for unit in units if command[1] in ("start", "restart", "stop", "disable") else ():
+            self.running.pop(unit, None)
+            if command[1] == "disable":
+                (self.folder / "units/multi-user.target.wants" / unit).unlink(missing_ok=True)
+            if command[1] in ("start", "restart") and not (unit == WEB and self.faults.get(self.letter()) == "companion"):
+                self.running[unit] = self.letter()
+                if (drop_in := self.folder / f"units/{unit}.d/{DROP_IN}").exists():
+                    replace_link(f"{self.folder}/run/{unit}.fingerprint", re.search(r"ln -sfT (\S+)", drop_in.read_text())[1])
+        return 0, "\n\n".join(map(self.properties, units)), ""
+
+    def properties(self, unit):
+        is_broken = unit == WEB and self.faults.get(self.letter()) == "companion"
+        state = "active" if unit in self.running else "failed" if is_broken else "inactive"
+        start = "--hostname=celery@default" if unit == UNIT else ""
+        return f"Id={unit}\nActiveState={state}\nExecStart={start}\nUnitFileState=enabled\nLoadState=loaded\nDropInPaths=\nFragmentPath="
+
+    def set_state(self, state):
+        celery_drain.work(self.module(state=state, note="by the test", only_note=None))
+
+    def installed(self):
+        return {path.name for path in (self.folder / "units").rglob("celery-*") if path.is_symlink()}
+
+
 @pytest.fixture
 def hosts(tmp_path, monkeypatch):
     clock = itertools.count(1_700_000_000, 10)
@@ -209,6 +267,14 @@ def busy(host, tmp_path, monkeypatch):
     host = BusyHost(tmp_path / "busy", monkeypatch, host.clock)
     host.deploy("a")
     host.busy.add(UNIT)
+    return host
+
+
+@pytest.fixture
+def with_companions(host, tmp_path, monkeypatch):
+    host = CompanionHost(tmp_path / "companions", monkeypatch, host.clock)
+    host.deploy("a")
+    assert host.running == {UNIT: "a", WEB: "a", TIMER: "a"}
     return host
 
 
@@ -660,3 +726,44 @@ def test_deploy_commands_run_when_they_or_their_inputs_change(host):
     for name, expected in (("database", True), ("broker_password", False)):
         (host.top / "next/credentials" / name).write_text("new")
         assert due("b", ["collect"], 'DATABASE_URL="other"') == expected
+
+
+def test_companion_follows_deploys_and_rollbacks(with_companions):
+    host = with_companions
+    host.deploy("b")
+    assert host.running[WEB] == "b"
+    assert roll_back(host) == "a!"
+    assert (host.running[WEB], (host.folder / "units" / TIMER).resolve().parents[1]) == ("a", (host.top / "current").resolve())
+
+    assert f"{WEB} failed to start" in host.fail_to_deploy("c", "companion")
+    assert (host.running[UNIT], host.running[WEB]) == ("a", "a")
+
+
+def test_companion_stays_stopped_on_a_drained_host(with_companions):
+    host = with_companions
+    host.set_state("drained")
+    host.deploy("b")
+    # The timer stays active, and its service has a condition.
+    assert set(host.running) == {TIMER}
+    host.set_state("active")
+    assert (host.running[UNIT], host.running[WEB]) == ("b", "b")
+
+
+def test_companions_are_removed_with_their_setting(with_companions):
+    with_companions.remove_companions()
+    with_companions.deploy("a")
+    assert set(with_companions.running) == with_companions.installed() == {UNIT}
+
+
+def test_companions_are_removed_with_their_application(with_companions):
+    with_companions.revision("absent", keep=[], keep_producers=None)
+    assert set(with_companions.running) == with_companions.installed() == set()
+
+
+def test_changed_configuration_file_restarts_the_services_and_needs_the_deploy_commands(with_companions):
+    host = with_companions
+    commands = {"deploy_commands": ["migrate"], "keep_release": False}
+    assert not host.deploy("a", **commands)["done"]
+    host.write("credentials/shop.cfg", "database = other")
+    assert host.deploy("a", **commands)["done"] == {UNIT: "restarted", WEB: "restarted"}
+    assert host.checked["commands_due"]
