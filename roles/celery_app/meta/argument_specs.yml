@@ -349,7 +349,7 @@ argument_specs:
       celery_app_producer_control:
         description: >-
           Whether producers may inspect workers, which shows them the arguments of tasks, and revoke or terminate tasks. They can always
-          ping workers, and can never consume tasks or shut a worker down. It has no effect with an external broker.
+          ping workers and list their queues, and can never consume tasks or shut a worker down. It has no effect with an external broker.
         type: bool
         default: false
       celery_app_log_days:

@@ -83,6 +83,8 @@ def test_producer_can_ping_by_default(shop, transport):
     shop.set(redis_transport=transport)
     with shop.worker("--hostname=one@shop", "--without-mingle"):
         assert in_web_server(shop, PING) == "[{'one@shop': {'ok': 'pong'}}] [{'one@shop': {'ok': 'pong'}}]\n"
+        # django-health-check asks this after its ping.
+        assert "'default'" in in_web_server(shop, "from shop import app; print(app.control.inspect(timeout=20, limit=1).active_queues())")
 
 
 @pytest.mark.parametrize("shop", ["redis", pytest.param("rabbitmq", marks=pytest.mark.slow)], indirect=True)

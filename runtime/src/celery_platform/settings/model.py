@@ -198,7 +198,7 @@ class Settings:
     """
     monitor_commands: list[str] = field(default_factory=list)
     """Control commands that workers also accept from monitoring, for Flower's buttons. Inspect commands are always accepted."""
-    producer_commands: list[str] = field(default_factory=lambda: ["ping"])
+    producer_commands: list[str] = field(default_factory=lambda: ["ping", "active_queues"])
     """Commands that workers accept from the producer user. `inspect` means all read-only commands, and `revoke` all ways to revoke.
 
     If the list is empty, workers do not open the producers' mailbox, and producers send every command to Celery's own.
