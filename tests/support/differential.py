@@ -10,6 +10,7 @@ import sys
 import tomllib
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
+from importlib.metadata import version
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -39,6 +40,8 @@ class Scenario:
     settings: dict[str, str] = field(default_factory=dict)
     #: Whether the scenario's own process logs in as the producer user, as a web server does. Its workers are the application's user.
     as_producer: bool = False
+    #: Pinned packages that both sides get for this scenario alone. They take precedence over the tests' own.
+    requirements: tuple[str, ...] = ()
 
     @classmethod
     def all(cls) -> list[Scenario]:
@@ -124,10 +127,21 @@ def producer_login(site: Site, redis_url: str, queues: tuple[str, ...]) -> dict[
     return {name: url.replace(f"//{APPLICATION}@", f"//{PRODUCER}@") for name, url in own.items()} | {"PROBE_SERVICES": json.dumps(own)}
 
 
+def install(requirements: tuple[str, ...], folder: Path) -> None:
+    """Install packages into a directory. Unless they name a version of Celery, they get the one that the tests use."""
+    has_celery = any(requirement.startswith("celery==") for requirement in requirements)
+    same = [] if has_celery else [f"{name}=={version(name)}" for name in ("celery", "kombu", "redis")]
+    command = [Path(sys.executable).with_name("uv"), "pip", "install", "--quiet", f"--python={sys.executable}", f"--target={folder}"]
+    subprocess.run([*command, *requirements, *same], check=True)
+
+
 def run(scenario: Scenario, broker: str, site: Site, redis_url: str, request: pytest.FixtureRequest) -> list[Row]:
     """Run both sides at once, so that they see the same load. The runtime logs in as the restricted users that the roles create."""
     application = f"{scenario.name}:app"
-    plain = {"PROBE_APPLICATION": application, "PYTHONPATH": str(FOLDER)}
+    path = f"{FOLDER}:{site.folder}/packages"
+    if scenario.requirements:
+        install(scenario.requirements, site.folder / "packages")
+    plain = {"PROBE_APPLICATION": application, "PYTHONPATH": path, "PROBE_CACHE_URL": f"{redis_url}/4"}
     plain |= {"CELERY_BROKER_URL": f"{redis_url}/2", "CELERY_RESULT_BACKEND": f"{redis_url}/3"}
     site.set(application=application, broker_url=f"{redis_url}/0", result_backend=f"{redis_url}/1", key_prefix="shop:")
     site.set(queues=json.dumps(scenario.queues), **scenario.settings)
@@ -136,7 +150,8 @@ def run(scenario: Scenario, broker: str, site: Site, redis_url: str, request: py
         host = virtual_host(*request.getfixturevalue("rabbitmq_node"))
         plain["CELERY_BROKER_URL"] = host.__enter__()[0]
         request.addfinalizer(lambda: host.__exit__(None, None, None))
-    site.environment["PYTHONPATH"] += f":{FOLDER}"
+    site.environment["PYTHONPATH"] += f":{path}"
+    site.environment["PROBE_CACHE_URL"] = f"{redis_url}/5"
     runtime = site.environment | {"PROBE_APPLICATION": "celery_platform.worker:app", "CELERY_LOADER": "celery_platform.producer:Loader"}
     if scenario.as_producer:
         runtime |= producer_login(site, redis_url, scenario.queues)

@@ -28,7 +28,7 @@ UV = Path(sys.executable).with_name("uv")
 #: With PYTHONDONTWRITEBYTECODE, each worker would compile Celery again.
 INSTALL = ("pip", "install", "--quiet", "--compile-bytecode")
 #: Packages that the parity scenarios import.
-OF_SCENARIOS = ("asgiref", "gevent", "msgpack")
+OF_SCENARIOS = ("asgiref", "gevent", "msgpack", "sentry-sdk")
 #: Beside each, the newest that fits of all else that the runtime package asks for: with 5.7, the newest there is. LOWEST: the lowest.
 LOWEST = "lowest"
 VERSIONS = (LOWEST, "5.4", "5.5", "5.6", "5.7")
@@ -171,7 +171,8 @@ def test_all_that_a_user_does(site: Site, pinned: None, broker: str, pool: str, 
 @only_in_test_all
 @pytest.mark.parametrize("pinned", [case(minor) for minor in VERSIONS[1:] if not version("celery").startswith(f"{minor}.")], indirect=True)
 @pytest.mark.parametrize(
-    ("scenario", "broker"), [pytest.param(item, broker, id=f"{item.name}-{broker}") for item in Scenario.all() for broker in item.brokers]
+    ("scenario", "broker"),
+    [pytest.param(item, broker, id=f"{item.name}-{broker}") for item in Scenario.all() if not item.requirements for broker in item.brokers],
 )
 def test_parity_with_older_celery(site, pinned, scenario, broker, redis_url, request):
     assert_parity(scenario, broker, site, redis_url, request)
