@@ -11,13 +11,14 @@ import re
 from collections import Counter
 from collections.abc import Iterable
 
-from ..formats.layout import DEAD_LETTERS, LANE, LANE_KEY, TASK_EXCHANGE_PREFIX, lane_name
+from ..formats.layout import DEAD_LETTERS, EXPECTED_LETTERS, LANE, LANE_KEY, TASK_EXCHANGE_PREFIX, lane_name
 from ..storage import stored_items as items
 from ..storage.stored_items import Item, Tally
 from . import programs
 from .cli import Rabbit, RabbitError
 from .erlang import script
 
+LETTER_QUEUES = [DEAD_LETTERS, EXPECTED_LETTERS]
 DELAY_QUEUE = re.compile(r"celery_delayed_\d+")
 #: The number of delay queues, and the words that a delay puts before a routing key (kombu/transport/native_delayed_delivery.py).
 DELAY_LEVELS = 28
@@ -32,7 +33,7 @@ TIMEOUT = 300
 
 def all_queues(queues: Iterable[str]) -> list[str]:
     """Return the names of all queues that hold an application's data."""
-    return [*queues, DEAD_LETTERS, *(f"celery_delayed_{level}" for level in range(DELAY_LEVELS))]
+    return [*queues, *LETTER_QUEUES, *(f"celery_delayed_{level}" for level in range(DELAY_LEVELS))]
 
 
 def unread_item(queue: str) -> Item:
@@ -41,13 +42,13 @@ def unread_item(queue: str) -> Item:
         return Item(items.QUEUED, lane[1], examined=False)
     if DELAY_QUEUE.fullmatch(queue):
         return Item(items.SCHEDULED, examined=False)
-    return Item(items.DEAD_LETTER, examined=False) if queue == DEAD_LETTERS else Item(items.QUEUED, queue, examined=False)
+    return Item(items.DEAD_LETTER, examined=False) if queue in LETTER_QUEUES else Item(items.QUEUED, queue, examined=False)
 
 
 def _item(queue: str, fields: list[bytes]) -> Item:
     key, task, codec, last_queue, first_queue, content_type = (field.decode(errors="replace") for field in fields[:-1])
     body, unread = fields[-1], unread_item(queue)
-    if queue != DEAD_LETTERS:
+    if queue not in LETTER_QUEUES:
         return items.task_item(unread.kind, unread.queue or DELAY.sub("", key), {"task": task, "compression": codec}, content_type, body)
     if not task:
         return items.dead_letter(body) if content_type == "application/json" and len(body) < LONGEST_LETTER else unread
@@ -69,7 +70,7 @@ def count(rabbit: Rabbit, tally: Tally, vhost: str | None, queues: Iterable[str]
         Queues=list(queues),
         QueuePattern=f"^({DELAY_QUEUE.pattern}|{LANE.pattern})$",
         ExchangePrefix=TASK_EXCHANGE_PREFIX,
-        DeadLetters=DEAD_LETTERS,
+        DeadLetters=LETTER_QUEUES,
         MostRead=min(most or MOST_READ, MOST_READ),
         TaskBytes=TASK_HEAD,
         LetterBytes=LONGEST_LETTER,
@@ -89,7 +90,7 @@ def count(rabbit: Rabbit, tally: Tally, vhost: str | None, queues: Iterable[str]
             if unread_item(queue).kind == items.QUEUED:
                 # A worker has received these already, so their content is of no concern.
                 tally.add(name, name, Item(items.UNACKNOWLEDGED, unread_item(queue).queue), int(fields[4]))
-            elif queue == DEAD_LETTERS:
+            elif queue in LETTER_QUEUES:
                 # A command holds the dead letters while it lists them.
                 tally.add(name, name, unread_item(queue), int(fields[4]))
             continue

@@ -21,7 +21,8 @@ NAME, QUEUE = "[a-z][a-z0-9_-]{0,24}", layout.QUEUE_NAME.pattern
 LIST = re.compile(f"({NAME}):({QUEUE})(?:{layout.SEPARATOR}[0-9])?")
 #: Sorted sets that only the runtime package writes. They prove that a prefix belongs to a Celery Platform application.
 RUNTIME_KEY = re.compile(
-    f"({NAME}):(?:{layout.DEAD_LETTER_INDEX}|{layout.SET_ASIDE_INDEX}|(?:{layout.times_key('')}|{layout.wake_key('')})({QUEUE}))"
+    f"({NAME}):(?:{'|'.join(layout.LETTER_INDEXES.values())}|{layout.SET_ASIDE_INDEX}"
+    f"|(?:{layout.times_key('')}|{layout.wake_key('')})({QUEUE}))"
 )
 #: Messages that one command reads, and that one command deletes.
 PAGE, DELETE_BATCH = 200, 5000
@@ -161,7 +162,8 @@ class RedisSurvey:
         for queue, _, group_key in self._set_aside_groups(application):
             self._count_list(application, Item(items.SET_ASIDE, queue), group_key, most)
         indexed(layout.UNACKED_INDEX, layout.UNACKED, Item(items.UNACKNOWLEDGED), None, partial(items.redis_task, items.UNACKNOWLEDGED, ""))
-        indexed(layout.DEAD_LETTER_INDEX, layout.DEAD_LETTERS, Item(items.DEAD_LETTER), None, items.dead_letter)
+        for letters, index in layout.LETTER_INDEXES.items():
+            indexed(index, letters, Item(items.DEAD_LETTER), None, items.dead_letter)
 
     def count_results(self, application: str, most: int | None = None) -> None:
         """Count the results of tasks and groups, and read the encoding of `most` results. Needs SCAN and GETRANGE."""
@@ -193,6 +195,6 @@ class RedisSurvey:
         keys = {
             items.QUEUED: [layout.list_key(queue, priority) for priority in layout.PRIORITIES],
             items.UNACKNOWLEDGED: [layout.UNACKED, layout.UNACKED_INDEX],
-            items.DEAD_LETTER: [layout.DEAD_LETTERS, layout.DEAD_LETTER_INDEX],
+            items.DEAD_LETTER: [*layout.LETTER_INDEXES, *layout.LETTER_INDEXES.values()],
         }
         self._client("UNLINK", *(f"{application}:{key}" for key in keys[kind]))

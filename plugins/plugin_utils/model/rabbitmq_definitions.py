@@ -34,6 +34,8 @@ TEMPORARY = (*WATCHED, "(.+[.])?(celery|producer)[.]pidbox", "broadcast:worker:.
 MAILBOX, REPLIES = "producer[.]pidbox", "(.+[.])?reply[.]producer[.]pidbox"
 #: Workers declare a queue for each task name that a limit holds, and bind it to held:tasks (_brokers/rabbitmq/held.py).
 LANES = "held:.+:.+"
+#: The queues of dead letters. The second holds expected failures, which raise no alert.
+LETTERS = ("dead-letters", "expected:dead-letters")
 
 
 @dataclass(frozen=True)
@@ -119,7 +121,7 @@ def _permissions(vhosts: Sequence[Vhost], users: Sequence[Login], earlier: bool)
             "worker": (
                 _any_of([LANES, *TEMPORARY]),
                 _any_of([*sent_to, *letters, "control:pause", "celeryev:periodic", "held:tasks", LANES, *TEMPORARY]),
-                _any_of([*queues, "paused:.+", "held:.+", "dead-letters", "celeryev", "celeryev:periodic", "broadcast:tasks", *TEMPORARY]),
+                _any_of([*queues, "paused:.+", "held:.+", *LETTERS, "celeryev", "celeryev:periodic", "broadcast:tasks", *TEMPORARY]),
             ),
             "producer": (_any_of([MAILBOX, REPLIES]), _any_of([*sent_to, MAILBOX, REPLIES]), _any_of([REPLIES])),
             "monitoring": (_any_of(WATCHED), _any_of(WATCHED), _any_of(["celeryev", "celeryev:periodic", *WATCHED])),
@@ -139,7 +141,7 @@ def _policies(vhost: Vhost, limits: Limits) -> Iterator[Entry]:
         return {**place, "apply-to": "queues", "priority": priority, "definition": definition}
 
     # It matches by exclusion, so it also covers a queue that was removed from the list and still holds tasks.
-    others = ["celery_delayed_[0-9]+", "dead-letters", "paused:.+", "held:index", *TEMPORARY]
+    others = ["celery_delayed_[0-9]+", *LETTERS, "paused:.+", "held:index", *TEMPORARY]
     tasks = {
         "delivery-limit": DELIVERY_LIMIT,
         "dead-letter-exchange": "tasks:dead-letters",
@@ -149,7 +151,7 @@ def _policies(vhost: Vhost, limits: Limits) -> Iterator[Entry]:
     }
     yield policy("", f"^(?!({'|'.join(others)})$)", 0, tasks)
     yield policy(
-        "-dead-letters", "^dead-letters$", 1, {"message-ttl": limits.dead_letters_expire * 1000, "max-length": limits.dead_letters_max}
+        "-dead-letters", _any_of(LETTERS), 1, {"message-ttl": limits.dead_letters_expire * 1000, "max-length": limits.dead_letters_max}
     )
     # Temporary queues are bounded whatever their clients ask for. Streams have other keys than queues.
     yield policy("-temporary", _any_of(TEMPORARY), 2, {"expires": 600000, "max-length": 100000, "max-length-bytes": 100000000})
@@ -188,7 +190,8 @@ def _queues(vhost: Vhost) -> Iterator[Entry]:
         # It holds a message while the queue is paused (_brokers/pauses/rabbitmq_store.py).
         yield queue(f"paused:{name}", BROWSED)
     yield queue("held:index", BROWSED)
-    yield queue("dead-letters", BROWSED)
+    for name in LETTERS:
+        yield queue(name, BROWSED)
     for level in range(DELAY_LEVELS):
         expiry = {
             "x-message-ttl": 1000 * 2**level,
@@ -217,7 +220,8 @@ def _bindings(vhost: Vhost) -> Iterator[Entry]:
         # With kombu's `#.` in place of the delay, tasks for `mail.eu` would also reach `eu`.
         yield _binding(vhost, _delayed(-1), any_delay + name, name)
     yield _binding(vhost, "held:tasks", "held:index", "held:index")
-    yield _binding(vhost, "tasks:dead-letters", "dead-letters", "dead-letters")
+    for name in LETTERS:
+        yield _binding(vhost, "tasks:dead-letters", name, name)
     yield _binding(vhost, f"tasks:{highest}", f"{any_delay}#", highest, "exchange")
     for level in range(DELAY_LEVELS):
         skipped = "*." * (DELAY_LEVELS - 1 - level)

@@ -1,10 +1,12 @@
 """Celery's and kombu's own ways to read and purge a queue work with the key prefix and the restricted users."""
 
+import json
+
 import pytest
 import redis
 
 from support.permissions import APPLICATION, PRODUCER, add_redis_user
-from support.sites import cli
+from support.sites import cli, wait_for
 
 SHOP = """
 from celery import Celery
@@ -62,13 +64,25 @@ def test_purge_deletes_waiting_and_due_tasks_and_keeps_future_tasks(shop, redis_
     assert server.zcard("shop:scheduled:default") == 1
 
 
-def test_exception_in_throws_leaves_no_dead_letter(shop):
-    app = shop.producer()
-    with shop.worker():
-        for id in ("expected", "unexpected"):
-            assert app.send_task("charge", (id == "expected",), task_id=id).get(timeout=60, propagate=False) is not None
-    listed = cli(shop, "dead-letters", "list").stdout
-    assert ("KeyError" in listed, "Declined" in listed) == (True, False)
+@pytest.mark.parametrize("broker", ["redis", pytest.param("rabbitmq", marks=pytest.mark.slow)])
+def test_exception_in_throws_is_a_dead_letter_that_monitoring_does_not_count(shop, broker, request):
+    if broker == "rabbitmq":
+        request.getfixturevalue("restricted_rabbitmq")
+
+    def reasons():
+        return {letter["id"]: letter["reason"] for letter in json.loads(cli(shop, "dead-letters", "list", "--json").stdout)}
+
+    shop.run("python", "-c", "from celery_platform.worker import app\nfor id in 'abc': app.send_task('charge', [id != 'c'], task_id=id)")
+    with shop.worker("--without-mingle"):
+        wait_for("the dead letters", lambda: shop.log().count("was stored as a dead letter") == 3, why=shop.log)
+    assert reasons() == {"a": "expected", "b": "expected", "c": "failed"}
+    assert [line for line in shop.log().splitlines() if "dead letter: expected" in line and "ERROR" in line] == []
+
+    cli(shop, "dead-letters", "replay", "a")
+    counts = json.loads(cli(shop, "queues", "--json", status=1).stdout)
+    assert (counts["dead_letters"], counts["queues"][0]["waiting"]) == (1, 1)
+    cli(shop, "dead-letters", "purge", "--all", "--reason=expected", "--yes")
+    assert reasons() == {"c": "failed"}
 
 
 @pytest.mark.parametrize("broker", ["redis", pytest.param("rabbitmq", marks=pytest.mark.slow)])

@@ -2,7 +2,7 @@
 %% The last message is read first, because consumers move the others towards the front. Before 3.13, a message is a basic_message record.
 %% OnlyVHost: the vhost to read, or <<>> for all vhosts that have the policy Mark.
 %% Queues, QueuePattern, ExchangePrefix: a queue is read if it is listed, if its name matches, or if an exchange is named after it.
-%% DeadLetters: the queue of dead letters. MostRead: messages per queue. TaskBytes, LetterBytes: bytes of each body.
+%% DeadLetters: the queues of dead letters. MostRead: messages per queue. TaskBytes, LetterBytes: bytes of each body.
 Print = fun(Tag, Fields) -> io:format("~s~s~n", [Tag, [[" .", base64:encode(Field)] || Field <- Fields]]) end,
 Text = fun(Value) when is_binary(Value) -> Value; (_) -> <<>> end,
 Open = fun
@@ -17,7 +17,7 @@ Read = fun(Queue, VHost, Name, Position) ->
             Headers = case element(4, Properties) of undefined -> []; Table -> Table end,
             Header = fun(Wanted) -> case lists:keyfind(Wanted, 1, Headers) of {_, _, Value} -> Text(Value); _ -> <<>> end end,
             Body = iolist_to_binary(lists:reverse(element(6, Content))),
-            Size = case Name of DeadLetters -> LetterBytes; _ -> TaskBytes end,
+            Size = case lists:member(Name, DeadLetters) of true -> LetterBytes; false -> TaskBytes end,
             Print("message", [VHost, Name, Key, Header(<<"task">>), Header(<<"compression">>), Header(<<"x-last-death-queue">>),
                               Header(<<"x-first-death-queue">>), Text(element(2, Properties)),
                               binary:part(Body, 0, min(Size, byte_size(Body)))]);
@@ -26,7 +26,7 @@ Read = fun(Queue, VHost, Name, Position) ->
 IsWanted = fun(VHost) ->
     case OnlyVHost of <<>> -> rabbit_policy:lookup(VHost, Mark) =/= not_found; _ -> VHost =:= OnlyVHost end end,
 IsOwn = fun(VHost, Name) ->
-    lists:member(Name, [DeadLetters | Queues]) orelse re:run(Name, QueuePattern) =/= nomatch
+    lists:member(Name, DeadLetters ++ Queues) orelse re:run(Name, QueuePattern) =/= nomatch
     orelse element(1, rabbit_exchange:lookup(rabbit_misc:r(VHost, exchange, <<ExchangePrefix/binary, Name/binary>>))) =:= ok end,
 [begin
     {ok, Ready, _} = rabbit_amqqueue:stat(Queue),

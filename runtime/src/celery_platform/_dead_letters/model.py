@@ -46,9 +46,11 @@ UNREADABLE_ERRORS = (*MALFORMED_ERRORS, InvalidTaskError, SerializationError, Se
 
 FAILED, REJECTED, WORKER_LOST, TIME_LIMIT = "failed", "rejected", "worker-lost", "time-limit"
 UNKNOWN_TASK, UNDECODABLE, INVALID, EXPIRED = "unknown-task", "undecodable", "invalid", "expired"
+#: The reason of a failure that the task lists in `throws`. Such dead letters are stored apart, so that they displace no others.
+EXPECTED = "expected"
 #: The reason of a dead letter that cannot be read. It can be listed and removed, but not replayed.
 UNREADABLE_LETTER = "unreadable"
-REASONS = (FAILED, REJECTED, WORKER_LOST, TIME_LIMIT, UNKNOWN_TASK, UNDECODABLE, INVALID, EXPIRED, UNREADABLE_LETTER)
+REASONS = (FAILED, EXPECTED, REJECTED, WORKER_LOST, TIME_LIMIT, UNKNOWN_TASK, UNDECODABLE, INVALID, EXPIRED, UNREADABLE_LETTER)
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -10,15 +10,18 @@ from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
+from amqp.exceptions import AccessRefused, NotFound
 from celery import Celery
 from kombu.entity import Exchange, Queue
 
 from celery_platform._brokers.errors import is_permanent, is_too_large
 from celery_platform._compat.delayed_delivery import MAX_LEVEL, calculate_routing_key, level_name
 from celery_platform._core.constants import RETRY_ONCE
+from celery_platform._core.layout import EXPECTED_LETTERS
 from celery_platform._core.messages import storable
 from celery_platform._dead_letters import parts
 from celery_platform._dead_letters.model import (
+    EXPECTED,
     EXPIRED,
     NAME,
     REJECTED,
@@ -49,8 +52,16 @@ BROKER_REASONS = {"delivery_limit": WORKER_LOST, "rejected": REJECTED, "expired"
 Held = list[tuple[list[Any], DeadLetter]]
 
 
+def _fetch(queue: Queue) -> Iterator[Message]:
+    queue.declare()
+    while message := queue.get(no_ack=False):
+        yield message
+
+
 class RabbitStore(DocumentStore):
     """A store in a quorum queue. The queue holds this store's documents, and messages that a RabbitMQ policy dead-lettered.
+
+    Expected failures have a second queue. A broker that others run may lack it, and then they go to the first.
 
     Args:
         app: The application.
@@ -65,6 +76,7 @@ class RabbitStore(DocumentStore):
         routing_key=NAME,
         queue_arguments={"x-queue-type": "quorum", "x-delivery-limit": DELIVERY_LIMIT},
     )
+    _expected = Queue(EXPECTED_LETTERS, queue.exchange, routing_key=EXPECTED_LETTERS, queue_arguments=queue.queue_arguments)
 
     def __init__(self, app: Celery, expire: int = Settings.dead_letters_expire) -> None:
         super().__init__(app)
@@ -78,8 +90,20 @@ class RabbitStore(DocumentStore):
 
     def add(self, letter: DeadLetter) -> None:
         """See Store."""
-        address: dict[str, Any] = {"exchange": self.queue.exchange, "routing_key": NAME, "declare": [self.queue]}
         document = self.write(letter)
+        if letter.reason == EXPECTED:
+            try:
+                self._add(document, self._expected)
+            except Exception as error:
+                if not is_permanent(error):
+                    raise
+                logger.warning("Cannot use the queue %s, so an expected failure goes to %s: %s", EXPECTED_LETTERS, NAME, error)
+            else:
+                return
+        self._add(document, self.queue)
+
+    def _add(self, document: str, queue: Queue) -> None:
+        address: dict[str, Any] = {"exchange": queue.exchange, "routing_key": queue.routing_key, "declare": [queue]}
         publish: Callable[..., None] = partial(self.publish, **address | {"expiration": self.expire})
         try:
             publish(document, content_type="application/json", content_encoding="utf-8")
@@ -93,12 +117,15 @@ class RabbitStore(DocumentStore):
         """Fetch all messages. Unacknowledged messages return to their positions when the block ends or the process dies."""
         with self.app.pool.acquire(block=True) as connection:
             connection.ensure_connection(**RETRY_ONCE)
-            with connection.channel() as channel:
-                queue = self.queue(channel)
-                queue.declare()
-                messages = []
-                while message := queue.get(no_ack=False):
-                    messages.append(message)
+            # An error closes its channel, which would return the first queue's messages.
+            with connection.channel() as channel, connection.channel() as other:
+                messages = [*_fetch(self.queue(channel))]
+                try:
+                    messages += _fetch(self._expected(other))
+                except (AccessRefused, NotFound) as error:
+                    # RabbitMQ also answers 404 for a queue that is down.
+                    if isinstance(error, NotFound) and "no queue" not in str(error):
+                        raise
                 groups = parts.grouped(messages)
                 letters = list(map(self._letter, groups))
                 keys = [letter.key for letter in letters]

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 import logging
 import math
 import time
@@ -9,7 +10,7 @@ from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from dataclasses import replace
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from celery import Celery
 from kombu.utils import json
@@ -22,6 +23,7 @@ from celery_platform._core.constants import RETRY_ONCE
 from celery_platform._core.layout import wake_key
 from celery_platform._dead_letters.model import (
     CODEC_HEADER,
+    EXPECTED,
     NAME,
     UNREADABLE_ERRORS,
     DeadLetter,
@@ -46,13 +48,21 @@ MAX_REMOVED = 1000
 INDEX_PAGE = 16_384
 
 
+class _Entry(NamedTuple):
+    """The place of a dead letter."""
+
+    name: str
+    index: str
+    key: bytes
+
+
 class RedisStore(DocumentStore):
-    """A store in a hash on the broker's Redis.
+    """A store in two hashes on the broker's Redis: one for expected failures, and one for all others.
 
     Args:
         app: The application.
         expire: Seconds for which dead letters are kept.
-        most: Maximum number of dead letters.
+        most: Maximum number of dead letters in each hash.
     """
 
     def __init__(self, app: Celery, expire: int = Settings.dead_letters_expire, most: int = Settings.dead_letters_max) -> None:
@@ -74,45 +84,50 @@ class RedisStore(DocumentStore):
 
     def add(self, letter: DeadLetter) -> None:
         """See Store."""
+        name = layout.EXPECTED_LETTERS if letter.reason == EXPECTED else NAME
+        index = layout.LETTER_INDEXES[name]
         with self._channel() as (channel, client):
             key = letter.key.encode(errors="surrogateescape")
-            KEEP_LETTER.run(
-                client, [channel.global_keyprefix + name for name in (NAME, INDEX)], key, letter.failed, *pieces(self.write(letter))
-            )
-            self._remove_old(client)
+            names = [channel.global_keyprefix + name, channel.global_keyprefix + index]
+            KEEP_LETTER.run(client, names, key, letter.failed, *pieces(self.write(letter)))
+            self._remove_old(client, name, index)
 
-    def _remove_old(self, client: Any) -> None:
+    def _remove_old(self, client: Any, name: str, index: str) -> None:
         """Remove the oldest dead letters that exceed the maximum age or count."""
         # The range excludes 0, the score of unreadable dead letters, whose failure time is unknown.
-        old = client.zrange(INDEX, "(0", time.time() - self.expire, byscore=True, offset=0, num=MAX_REMOVED)
-        excess = min(client.hlen(NAME) - self.most, MAX_REMOVED)
-        if keys := dict.fromkeys([*old, *(client.zrange(INDEX, 0, excess - 1) if excess > 0 else [])]):
+        old = client.zrange(index, "(0", time.time() - self.expire, byscore=True, offset=0, num=MAX_REMOVED)
+        excess = min(client.hlen(name) - self.most, MAX_REMOVED)
+        if keys := dict.fromkeys([*old, *(client.zrange(index, 0, excess - 1) if excess > 0 else [])]):
             with client.pipeline() as pipe:
-                pipe.hdel(NAME, *keys).zrem(INDEX, *keys).execute()
-            logger.warning("Removed %d dead letters that exceeded the maximum age (%d s) or count (%d)", len(keys), self.expire, self.most)
+                pipe.hdel(name, *keys).zrem(index, *keys).execute()
+            text = "Removed %d dead letters that exceeded the maximum age (%d s) or count (%d)"
+            logger.log(logging.WARNING if name == NAME else logging.DEBUG, text, len(keys), self.expire, self.most)
 
-    def _keys(self, client: Any) -> dict[str, bytes]:
-        """Return the keys by display ID, oldest first. Another client may have written arbitrary bytes as a key."""
-        listed = page = client.zrange(INDEX, 0, INDEX_PAGE - 1)
-        while len(page) == INDEX_PAGE:
-            page = client.zrange(INDEX, len(listed), len(listed) + INDEX_PAGE - 1)
-            listed = [*listed, *page]
-        keys = {key.decode(errors="surrogateescape"): key for key in listed}
-        return {id: keys[key] for key, id in ids_by_key(keys).items()}
+    def _entries(self, client: Any) -> dict[str, _Entry]:
+        """Return the entries by display ID, oldest first. Another client may have written arbitrary bytes as a key."""
+        scored: list[tuple[float, _Entry]] = []
+        for name, index in layout.LETTER_INDEXES.items():
+            for start in itertools.count(0, INDEX_PAGE):
+                page = client.zrange(index, start, start + INDEX_PAGE - 1, withscores=True)
+                scored += [(failed, _Entry(name, index, key)) for key, failed in page]
+                if len(page) < INDEX_PAGE:
+                    break
+        entries = {entry.key.decode(errors="surrogateescape"): entry for _, entry in sorted(scored)}
+        return {id: entries[key] for key, id in ids_by_key(entries).items()}
 
     def list(self) -> Letters:
         """See Store."""
         with self._channel() as (_, client), client.pipeline(transaction=False) as pipe:
-            keys = self._keys(client)
-            for key in keys.values():
-                pipe.hget(NAME, key)
-            return [self._read(id, document) for id, document in zip(keys, pipe.execute(), strict=True) if document]
+            entries = self._entries(client)
+            for entry in entries.values():
+                pipe.hget(entry.name, entry.key)
+            return [self._read(id, document) for id, document in zip(entries, pipe.execute(), strict=True) if document]
 
     def get(self, id: str) -> DeadLetter | None:
         """See Store."""
         with self._channel() as (_, client):
-            key = self._keys(client).get(id)
-            document = client.hget(NAME, key) if key else None
+            entry = self._entries(client).get(id)
+            document = client.hget(entry.name, entry.key) if entry else None
         return self._read(id, document) if document else None
 
     def _read(self, id: str, document: bytes) -> DeadLetter:
@@ -128,26 +143,27 @@ class RedisStore(DocumentStore):
         """See Store."""
         removed = 0
         with self._channel() as (_, client):
-            keys = self._keys(client)
-            for key in filter(None, map(keys.get, ids)):
+            entries = self._entries(client)
+            for name, index, key in filter(None, map(entries.get, ids)):
                 with client.pipeline() as pipe:
-                    removed += pipe.hdel(NAME, key).zrem(INDEX, key).execute()[0]
+                    removed += pipe.hdel(name, key).zrem(index, key).execute()[0]
         return removed
 
     def replay(self, ids: Iterable[str]) -> int:
         """See Store. Each replay is atomic."""
         replayed = 0
         with self._channel() as (channel, client):
-            keys = self._keys(client)
-            for id in filter(keys.get, ids):
-                document = client.hget(NAME, keys[id])
+            entries = self._entries(client)
+            for id in filter(entries.get, ids):
+                document = client.hget(entries[id].name, entries[id].key)
                 if document and self._replayable(letter := self._read(id, document)):
-                    replayed += self._replay(channel, client, keys[id], letter.original.fresh().without(CODEC_HEADER))
+                    replayed += self._replay(channel, client, entries[id], letter.original.fresh().without(CODEC_HEADER))
         return replayed
 
-    def _replay(self, channel: Any, client: Redis, key: bytes, original: Original) -> int:
-        names = [channel.global_keyprefix + name for name in (NAME, INDEX, self._key(channel, original), wake_key(original.queue))]
-        return int(REPLAY_LETTER.run(client, names, key, *pieces(json.dumps(self._message(channel, original)))))
+    def _replay(self, channel: Any, client: Redis, entry: _Entry, original: Original) -> int:
+        keys = entry.name, entry.index, self._key(channel, original), wake_key(original.queue)
+        names = [channel.global_keyprefix + key for key in keys]
+        return int(REPLAY_LETTER.run(client, names, entry.key, *pieces(json.dumps(self._message(channel, original)))))
 
     def send(self, original: Original, delay: float = 0) -> None:
         """See Store. With kombu's transport, the delay is ignored, and the worker holds the task until its ETA."""

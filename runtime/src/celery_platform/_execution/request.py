@@ -34,7 +34,7 @@ from celery_platform._brokers.errors import RepublishFailed
 from celery_platform._brokers.rabbitmq.alarms import Blocked, alarm
 from celery_platform._core.failures import is_expected
 from celery_platform._core.messages import BROKER_HISTORY, MALFORMED_ERRORS, validate_task
-from celery_platform._dead_letters.model import FAILED, REJECTED, RUNS_HEADER, SINCE_HEADER, TIME_LIMIT, WORKER_LOST
+from celery_platform._dead_letters.model import EXPECTED, FAILED, REJECTED, RUNS_HEADER, SINCE_HEADER, TIME_LIMIT, WORKER_LOST
 from celery_platform._execution import attempts
 from celery_platform._execution.attempts import AttemptState, finished_attempts
 from celery_platform.exceptions import PlatformError
@@ -250,7 +250,7 @@ class CountedRequest(Request):
             exc_info.exception = Reject(error.reason, requeue=True)
         self.failure = _failure_from(exc_info.exception, str(exc_info.traceback))
         if self.failure and is_expected(self.task, self.failure.exception):
-            self.failure = None
+            self.failure = self.failure._replace(reason=EXPECTED)
         result = super().on_failure(exc_info, *args, **kwargs)
         if self.failure and self.acknowledged and not self.settling:
             # It was acknowledged before it ran (acks_late=False).

@@ -18,7 +18,7 @@ from celery.worker.consumer import Consumer
 
 from celery_platform._brokers.errors import is_permanent, is_too_large
 from celery_platform._brokers.redis import overdraft
-from celery_platform._dead_letters.model import DeadLetter, Original
+from celery_platform._dead_letters.model import EXPECTED, DeadLetter, Original
 from celery_platform._dead_letters.store import Store
 from celery_platform._execution import attempts
 
@@ -70,7 +70,9 @@ class SettlingConsumer(Consumer):
             return
         settle()
         fields = {"task_name": task, "task_id": id, "queue": queue, "reason": letter.reason}
-        logger.error("Task %s[%s] from queue %s was stored as a dead letter: %s", task, id, queue, letter.reason, extra=fields)
+        # Error trackers such as Sentry report every record at ERROR.
+        level = logging.INFO if letter.reason == EXPECTED else logging.ERROR
+        logger.log(level, "Task %s[%s] from queue %s was stored as a dead letter: %s", task, id, queue, letter.reason, extra=fields)
         if self.event_dispatcher:
             origin = {"name": letter.task, "queue": letter.original.queue}
             self.event_dispatcher.send("task-dead-lettered", uuid=letter.id, reason=letter.reason, **origin)
