@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 import yaml
-from ansible_collections.celery_platform.stack.plugins.plugin_utils.inspection import installation, inventory, proposal
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.inspection import installation, inventory, native, proposal
 
 from support import REPOSITORY, preflight
 from support.build_site import write
@@ -135,6 +135,23 @@ def test_application_that_does_not_load_is_still_described(tmp_path):
     assert (found.settings["celery_app_application"], found.needs_beat) == ("shop:app", True)
     assert "could not be loaded" in found.undecided[-1]
     assert "missing_library" in found.undecided[-1]
+
+
+@pytest.mark.parametrize(
+    ("pins", "inspected", "is_compiled", "libraries"),
+    [
+        ("psycopg2==2.9.9 \\\n    --hash=sha256:0\nrich==1\n", "psycopg2-binary==2.9.9\nrich==1\n", True, ["libpq5"]),
+        ("psycopg==3.2.1\npsycopg-c==3.2.1\n", "psycopg==3.2.1\npsycopg-binary==3.2.1\n", True, ["libpq5"]),
+        ("psycopg[c]==3.2.1\n", "psycopg[binary]==3.2.1\n", True, ["libpq5"]),
+        ("psycopg==3.2.1\n", None, False, ["libpq5"]),
+        ("psycopg==3.2.1\npsycopg_binary==3.2.1\npsycopg2-binary==2.9.9\n", None, False, None),
+    ],
+)
+def test_database_drivers_get_their_debian_packages(pins, inspected, is_compiled, libraries):
+    settings = native.debian_packages(native.names_in(pins))
+
+    assert ("libpq-dev" in settings.get("celery_app_build_packages", ()), settings.get("celery_app_packages")) == (is_compiled, libraries)
+    assert native.with_binary_drivers(pins) == (inspected or pins)
 
 
 def test_unusable_sources_are_refused(tmp_path):

@@ -30,6 +30,8 @@ from packaging.requirements import Requirement
 from packaging.specifiers import SpecifierSet
 from packaging.version import Version
 
+from . import native
+
 RUNTIME = paths.ROOT / "runtime"
 #: The Python of each supported Debian release, oldest first.
 DEBIAN_PYTHONS = {"3.11": "Debian 12", pins.DEFAULT_PYTHON: "Debian 13"}
@@ -60,6 +62,8 @@ class Installation:
     #: The application's own Python files, and its console scripts with their modules.
     files: list[Path] = field(default_factory=list)
     scripts: dict[str, str] = field(default_factory=dict)
+    #: The names of the packages that the pins list.
+    packages: set[str] = field(default_factory=set)
     #: The package's extras that were not requested.
     extras: list[str] = field(default_factory=list)
     #: Why the application cannot be loaded, if that is already known.
@@ -109,7 +113,8 @@ class Installation:
 
     def install(self, text: str, *options: str) -> None:
         """Install the lines of a requirements file. A failure becomes the obstacle."""
-        (self.work / "requirements.txt").write_text(text)
+        self.packages |= native.names_in(text)
+        (self.work / "requirements.txt").write_text(native.with_binary_drivers(text))
         if error := self.uv("pip", "install", "--requirement=requirements.txt", *options):
             self.obstacle = self.obstacle or f"it cannot be installed on this machine: {error}"
 

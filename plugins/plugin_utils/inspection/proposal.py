@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
+from . import native
 from .installation import DEBIAN_PYTHONS, InspectionError, Installation
 from .loading import DIRECTORY_VARIABLE, SECRET_VARIABLE, Loaded, load
 from .search import DEVELOPMENT, Findings, search
@@ -89,6 +90,7 @@ def _source(proposal: Proposal, installation: Installation, findings: Findings, 
     settings |= {"celery_app_name": name, "celery_app_source": installation.source}
     if not installation.is_package:
         settings["celery_app_requirements"] = installation.requirements_file or f"{{{{ inventory_dir }}}}/{name}-pins.txt"
+    settings |= native.debian_packages(installation.packages)
     settings["celery_app_application"] = str(loaded.candidate)
     if not installation.is_installed_as_package and loaded.candidate.root != installation.directory:
         settings["celery_app_python_path"] = [str(loaded.candidate.root.relative_to(installation.directory))]
