@@ -22,6 +22,8 @@ celery_worker_list:
 celery_app_deploy_commands:
   - python -m pretalx migrate --noinput
   - python -m pretalx rebuild # added
+  # yamllint disable-line rule:line-length
+  - python -c "import django; django.setup(); from pretalx.common.models import GlobalSettings as G; G().settings.update_check_enabled = False" # added
 celery_app_after: [postgresql.service] # added
 celery_app_companions: # added
   - {name: web, command: "gunicorn pretalx.wsgi --bind 127.0.0.1:8345"} # added
