@@ -85,6 +85,15 @@ def test_exception_in_throws_is_a_dead_letter_that_monitoring_does_not_count(sho
     assert reasons() == {"c": "failed"}
 
 
+@pytest.mark.slow
+def test_expected_failure_is_kept_on_a_rabbitmq_that_lacks_its_queue(shop, restricted_rabbitmq, rabbitmq):
+    rabbitmq[1]("delete_queue", "expected:dead-letters")
+    shop.run("python", "-c", "from celery_platform.worker import app; app.send_task('charge', [True])")
+    with shop.worker("--without-mingle"):
+        wait_for("the dead letter", lambda: "was stored as a dead letter" in shop.log(), why=shop.log)
+    assert "Declined" in cli(shop, "dead-letters", "list", "--reason=expected").stdout
+
+
 @pytest.mark.parametrize("broker", ["redis", pytest.param("rabbitmq", marks=pytest.mark.slow)])
 def test_queue_name_may_contain_colons(shop, broker, request):
     shop.write(f"{SHOP}\n@app.task(name='build')\ndef build():\n    return 'built'")
