@@ -154,7 +154,7 @@ def run(scenario: Scenario, broker: str, site: Site, redis_url: str, request: py
     site.environment["PROBE_CACHE_URL"] = f"{redis_url}/5"
     runtime = site.environment | {"PROBE_APPLICATION": "celery_platform.worker:app", "CELERY_LOADER": "celery_platform.producer:Loader"}
     if scenario.as_producer:
-        runtime |= producer_login(site, redis_url, scenario.queues)
+        runtime |= producer_login(site, redis_url, tuple(scenario.queues))
     for name in ("plain", "runtime"):
         (site.folder / name).mkdir()
     with ThreadPoolExecutor() as pool:

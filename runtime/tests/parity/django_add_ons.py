@@ -95,4 +95,4 @@ def run():
 
         with structlog.contextvars.bound_contextvars(request_id="one"):
             result = retry_then_fail.delay()
-        yield "a request's ID through a retry and a failure", [outcome(result), sorted(notes("log one", 6))]
+        yield "a request's ID through a retry and a failure", [outcome(result), sorted(notes("log one", 7))]
