@@ -52,6 +52,11 @@ BROKER_REASONS = {"delivery_limit": WORKER_LOST, "rejected": REJECTED, "expired"
 Held = list[tuple[list[Any], DeadLetter]]
 
 
+def _queue(name: str) -> Queue:
+    arguments = {"x-queue-type": "quorum", "x-delivery-limit": DELIVERY_LIMIT}
+    return Queue(name, Exchange(NAME, type="direct"), routing_key=name, queue_arguments=arguments)
+
+
 def _fetch(queue: Queue) -> Iterator[Message]:
     queue.declare()
     while message := queue.get(no_ack=False):
@@ -70,13 +75,7 @@ class RabbitStore(DocumentStore):
 
     #: RabbitMQ delays by whole seconds, and a delayed task can arrive up to one second early.
     least_delay = 2
-    queue = Queue(
-        NAME,
-        Exchange(NAME, type="direct"),
-        routing_key=NAME,
-        queue_arguments={"x-queue-type": "quorum", "x-delivery-limit": DELIVERY_LIMIT},
-    )
-    _expected = Queue(EXPECTED_LETTERS, queue.exchange, routing_key=EXPECTED_LETTERS, queue_arguments=queue.queue_arguments)
+    queue, _expected = _queue(NAME), _queue(EXPECTED_LETTERS)
 
     def __init__(self, app: Celery, expire: int = Settings.dead_letters_expire) -> None:
         super().__init__(app)

@@ -52,7 +52,7 @@ class _Entry(NamedTuple):
     """The place of a dead letter."""
 
     name: str
-    index: str
+    index_name: str
     key: bytes
 
 
@@ -161,7 +161,7 @@ class RedisStore(DocumentStore):
         return replayed
 
     def _replay(self, channel: Any, client: Redis, entry: _Entry, original: Original) -> int:
-        keys = entry.name, entry.index, self._key(channel, original), wake_key(original.queue)
+        keys = entry.name, entry.index_name, self._key(channel, original), wake_key(original.queue)
         names = [channel.global_keyprefix + key for key in keys]
         return int(REPLAY_LETTER.run(client, names, entry.key, *pieces(json.dumps(self._message(channel, original)))))
 
