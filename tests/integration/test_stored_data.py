@@ -57,7 +57,9 @@ with app.connection_for_read() as connection:
         message = connection.default_channel.message_to_python(message)
     original = Original.of(message, "batch")
     message.ack()
-failure = dict(reason="failed", exception="ValueError", message="", traceback=None, runs=1, retries=0, hostname="")
+# Each of the two stores gets one.
+reason = "failed" if load_settings().encryption == "off" else "expected"
+failure = dict(reason=reason, exception="ValueError", message="", traceback=None, runs=1, retries=0, hostname="")
 letter = DeadLetter(id=original.id, task=original.task, original=original, received=time.time(), failed=time.time(), **failure)
 store_for(app, load_settings()).add(letter)
 mail.delay(1)

@@ -245,7 +245,7 @@ class Settings:
     dead_letters_max: Count = 10000
     """Maximum number of dead letters. Beyond this limit the oldest are deleted, so that they cannot fill the broker.
 
-    RabbitMQ needs a `max-length` policy on the `dead-letters` queue, which the rabbitmq role sets.
+    RabbitMQ needs a `max-length` policy on the queues `dead-letters` and `expected:dead-letters`, which the rabbitmq role sets.
     """
 
     # --- Alerts ---
