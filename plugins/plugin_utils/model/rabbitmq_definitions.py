@@ -10,6 +10,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Any
 
+from ...module_utils.formats import layout
 from .accounts import Login
 
 Entry = dict[str, Any]
@@ -26,16 +27,21 @@ BROWSED = {"x-delivery-limit": 1000000}
 #: The number of bits in the delay of a task, each with its own queue.
 DELAY_LEVELS = 28
 #: The queues that monitors declare for events and replies. Workers take no commands that change anything from inspect.pidbox.
-WATCHED = ("celeryev[.].+", "(.+[.])?inspect[.]pidbox")
+WATCHED = (f"{layout.EVENTS}[.].+", f"(.+[.])?{layout.MONITOR_NAMESPACE}[.]pidbox")
 #: The queues that workers declare for events, commands and replies. RabbitMQ forgets the exchanges of the latter two when all nodes
 #: stop (kombu/pidbox.py), so they cannot be defined here.
-TEMPORARY = (*WATCHED, "(.+[.])?(celery|producer)[.]pidbox", "broadcast:worker:.+", "celeryev:periodic-successes")
+TEMPORARY = (*WATCHED, f"(.+[.])?(celery|{layout.PRODUCER_NAMESPACE})[.]pidbox", f"{layout.BROADCAST_PREFIX}.+", layout.PERIODIC_SUCCESSES)
 #: Producers send commands to producer.pidbox, and declare a queue for the replies.
-MAILBOX, REPLIES = "producer[.]pidbox", "(.+[.])?reply[.]producer[.]pidbox"
+MAILBOX = f"{layout.PRODUCER_NAMESPACE}[.]pidbox"
+REPLIES = f"(.+[.])?reply[.]{MAILBOX}"
 #: Workers declare a queue for each task name that a limit holds, and bind it to held:tasks (_brokers/rabbitmq/held.py).
-LANES = "held:.+:.+"
+LANES = layout.lane_name(".+", ".+")
+TASKS = layout.TASK_EXCHANGE_PREFIX
+LETTER_EXCHANGE = TASKS + layout.DEAD_LETTERS
+EVENT_EXCHANGES = (layout.EVENTS, layout.PERIODIC_EVENTS)
+PAUSES = f"{layout.PAUSE_PREFIX}.+"
 #: The queues of dead letters. The second holds expected failures, which raise no alert.
-LETTERS = ("dead-letters", "expected:dead-letters")
+LETTERS = (layout.DEAD_LETTERS, layout.EXPECTED_LETTERS)
 
 
 @dataclass(frozen=True)
@@ -79,7 +85,7 @@ def definitions(vhosts: Sequence[Vhost], users: Sequence[Login], limits: Limits,
         "temporary": _any_of(TEMPORARY),
     }
     if earlier_clients:
-        kinds = [(vhost, dict.fromkeys(vhost.queues, "topic") | {"dead-letters": "direct"}) for vhost in vhosts]
+        kinds = [(vhost, dict.fromkeys(vhost.queues, "topic") | {layout.DEAD_LETTERS: "direct"}) for vhost in vhosts]
         found["earlier"] = {
             "exchanges": [_exchange(vhost, name, kind) for vhost, names in kinds for name, kind in names.items()],
             "bindings": [_binding(vhost, name, name, name) for vhost, names in kinds for name in names],
@@ -115,16 +121,16 @@ def _permissions(vhosts: Sequence[Vhost], users: Sequence[Login], earlier: bool)
     for vhost in vhosts:
         queues = [queue.replace(".", "[.]") for queue in vhost.queues]
         entrances = [*queues, f"celery_delayed_{DELAY_LEVELS - 1}"]
-        sent_to = [*(f"tasks:{name}" for name in entrances), "celeryev", "broadcast:tasks", *(entrances if earlier else [])]
-        letters = ["tasks:dead-letters", *(["dead-letters"] if earlier else [])]
+        sent_to = [*(TASKS + name for name in entrances), layout.EVENTS, layout.BROADCAST_EXCHANGE, *(entrances if earlier else [])]
+        letters = [LETTER_EXCHANGE, *([layout.DEAD_LETTERS] if earlier else [])]
         rights = {
             "worker": (
                 _any_of([LANES, *TEMPORARY]),
-                _any_of([*sent_to, *letters, "control:pause", "celeryev:periodic", "held:tasks", LANES, *TEMPORARY]),
-                _any_of([*queues, "paused:.+", "held:.+", *LETTERS, "celeryev", "celeryev:periodic", "broadcast:tasks", *TEMPORARY]),
+                _any_of([*sent_to, *letters, layout.PAUSE_EXCHANGE, layout.PERIODIC_EVENTS, layout.HELD_EXCHANGE, LANES, *TEMPORARY]),
+                _any_of([*queues, PAUSES, "held:.+", *LETTERS, *EVENT_EXCHANGES, layout.BROADCAST_EXCHANGE, *TEMPORARY]),
             ),
             "producer": (_any_of([MAILBOX, REPLIES]), _any_of([*sent_to, MAILBOX, REPLIES]), _any_of([REPLIES])),
-            "monitoring": (_any_of(WATCHED), _any_of(WATCHED), _any_of(["celeryev", "celeryev:periodic", *WATCHED])),
+            "monitoring": (_any_of(WATCHED), _any_of(WATCHED), _any_of([*EVENT_EXCHANGES, *WATCHED])),
             "administrator": (".*", ".*", ".*"),
         }
         for user in users:
@@ -141,11 +147,11 @@ def _policies(vhost: Vhost, limits: Limits) -> Iterator[Entry]:
         return {**place, "apply-to": "queues", "priority": priority, "definition": definition}
 
     # It matches by exclusion, so it also covers a queue that was removed from the list and still holds tasks.
-    others = ["celery_delayed_[0-9]+", *LETTERS, "paused:.+", "held:index", *TEMPORARY]
+    others = ["celery_delayed_[0-9]+", *LETTERS, PAUSES, layout.HELD_INDEX, *TEMPORARY]
     tasks = {
         "delivery-limit": DELIVERY_LIMIT,
-        "dead-letter-exchange": "tasks:dead-letters",
-        "dead-letter-routing-key": "dead-letters",
+        "dead-letter-exchange": LETTER_EXCHANGE,
+        "dead-letter-routing-key": layout.DEAD_LETTERS,
         "dead-letter-strategy": "at-least-once",
         "overflow": "reject-publish",
     }
@@ -169,9 +175,15 @@ def _exchange(vhost: Vhost, name: str, kind: str) -> Entry:
 
 
 def _exchanges(vhost: Vhost) -> Iterator[Entry]:
-    for name in (*(f"tasks:{queue}" for queue in vhost.queues), "tasks:dead-letters", "broadcast:tasks", "control:pause", "held:tasks"):
+    for name in (
+        *(TASKS + queue for queue in vhost.queues),
+        LETTER_EXCHANGE,
+        layout.BROADCAST_EXCHANGE,
+        layout.PAUSE_EXCHANGE,
+        layout.HELD_EXCHANGE,
+    ):
         yield _exchange(vhost, name, "direct")
-    for name in ("celeryev", "celeryev:periodic", f"tasks:{_delayed(DELAY_LEVELS - 1)}", *map(_delayed, range(-1, DELAY_LEVELS))):
+    for name in (*EVENT_EXCHANGES, TASKS + _delayed(DELAY_LEVELS - 1), *map(_delayed, range(-1, DELAY_LEVELS))):
         yield _exchange(vhost, name, "topic")
 
 
@@ -188,8 +200,8 @@ def _queues(vhost: Vhost) -> Iterator[Entry]:
     for name in vhost.queues:
         yield queue(name, {})
         # It holds a message while the queue is paused (_brokers/pauses/rabbitmq_store.py).
-        yield queue(f"paused:{name}", BROWSED)
-    yield queue("held:index", BROWSED)
+        yield queue(layout.PAUSE_PREFIX + name, BROWSED)
+    yield queue(layout.HELD_INDEX, BROWSED)
     for name in LETTERS:
         yield queue(name, BROWSED)
     for level in range(DELAY_LEVELS):
@@ -215,14 +227,14 @@ def _binding(vhost: Vhost, source: str, key: str, destination: str, kind: str = 
 def _bindings(vhost: Vhost) -> Iterator[Entry]:
     any_delay, highest = "*." * DELAY_LEVELS, _delayed(DELAY_LEVELS - 1)
     for name in vhost.queues:
-        yield _binding(vhost, f"tasks:{name}", name, name)
-        yield _binding(vhost, "control:pause", name, f"paused:{name}")
+        yield _binding(vhost, TASKS + name, name, name)
+        yield _binding(vhost, layout.PAUSE_EXCHANGE, name, layout.PAUSE_PREFIX + name)
         # With kombu's `#.` in place of the delay, tasks for `mail.eu` would also reach `eu`.
         yield _binding(vhost, _delayed(-1), any_delay + name, name)
-    yield _binding(vhost, "held:tasks", "held:index", "held:index")
+    yield _binding(vhost, layout.HELD_EXCHANGE, layout.HELD_INDEX, layout.HELD_INDEX)
     for name in LETTERS:
-        yield _binding(vhost, "tasks:dead-letters", name, name)
-    yield _binding(vhost, f"tasks:{highest}", f"{any_delay}#", highest, "exchange")
+        yield _binding(vhost, LETTER_EXCHANGE, name, name)
+    yield _binding(vhost, TASKS + highest, f"{any_delay}#", highest, "exchange")
     for level in range(DELAY_LEVELS):
         skipped = "*." * (DELAY_LEVELS - 1 - level)
         yield _binding(vhost, _delayed(level), f"{skipped}1.#", _delayed(level))

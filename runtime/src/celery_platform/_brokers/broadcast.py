@@ -14,14 +14,14 @@ from celery import Celery, bootsteps
 from kombu.common import Broadcast
 from kombu.entity import Exchange, Queue
 
-from celery_platform._core import patches
+from celery_platform._core import layout, patches
 
 if TYPE_CHECKING:
     from celery.worker.consumer import Consumer
     from kombu.message import Message
 
 #: The role rabbitmq defines the exchange, and lets workers declare queues with this prefix.
-EXCHANGE, QUEUE_PREFIX = "broadcast:tasks", "broadcast:worker:"
+EXCHANGE, QUEUE_PREFIX = layout.BROADCAST_EXCHANGE, layout.BROADCAST_PREFIX
 
 
 def route(name: str) -> dict[str, Any]:

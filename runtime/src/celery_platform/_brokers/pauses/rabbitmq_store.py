@@ -22,10 +22,11 @@ from kombu.entity import Exchange, Queue
 from kombu.messaging import Producer
 
 from celery_platform._brokers.pauses.model import READ_TIMEOUT, Pause, PauseFailed, Refusals, storage_name
+from celery_platform._core import layout
 
 logger = logging.getLogger("celery_platform.pauses")
 
-EXCHANGE = Exchange("control:pause", type="direct")
+EXCHANGE = Exchange(layout.PAUSE_EXCHANGE, type="direct")
 #: Each reading of the details counts as a delivery, and by default RabbitMQ 4 drops a message at the 20th delivery.
 ARGUMENTS = {"x-queue-type": "quorum", "x-delivery-limit": 1_000_000}
 #: Seconds before a missing or forbidden queue is tried again. RabbitMQ logs an error for each attempt.
