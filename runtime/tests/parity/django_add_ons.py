@@ -12,6 +12,7 @@ from django.core.mail.backends.base import BaseEmailBackend
 from probe import TIMEOUT, attempt, note, notes, outcome, worker
 
 SITE = {
+    "brokers": ["redis"],
     "as_producer": True,
     # The application's own result backend applies.
     "settings": {"result_backend": "django-db"},

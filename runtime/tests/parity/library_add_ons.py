@@ -14,6 +14,7 @@ from opentelemetry.sdk.trace import SpanProcessor, TracerProvider
 from probe import attempt, note, notes, outcome, wait, worker
 
 SITE = {
+    "brokers": ["redis"],
     "as_producer": True,
     "requirements": [
         "celery-once==3.0.1",
