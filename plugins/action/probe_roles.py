@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+import json
 import re
-from collections.abc import Mapping
 from typing import Any
 
 from ansible.errors import AnsibleError
@@ -16,9 +16,9 @@ from ansible_collections.celery_platform.stack.plugins.plugin_utils.run import r
 class ActionModule(ActionBase):
     """Arguments: `roles`, whose `probes` in meta/rules.yml are made, after those of the role `site`.
 
-    A probe has a `name`, a `module`, its `arguments` and optionally a condition, `when`. Those of one name and module are made in
-    one run, with their lists joined. The result has what the modules answered, by the name; in `unmade`, by name, why one could
-    not be made: its settings are wrong, which `check_settings` reports; and in `roles` whose probes these are.
+    A probe has a `name`, a `module`, its `arguments` and optionally a condition, `when`. Probes of one name are merged, with their lists
+    joined, and all run in one process on the host. The result has each probe's result by name, and the `roles`. `unmade` has the error
+    of each probe that could not run because of invalid settings, which `check_settings` reports.
     """
 
     TRANSFERS_FILES = False
@@ -41,18 +41,15 @@ class ActionModule(ActionBase):
                             joined[name] = [*joined.get(name, []), *value] if isinstance(value, list) else value
                 except AnsibleError as error:
                     unmade[probe["name"]] = str(error)
-        for name, (module, arguments) in wanted.items():
-            answer = self._execute_module(f"{COLLECTION}.{module}", arguments, task_vars=task_vars)
-            if answer.get("failed") and "unable to convert to" in answer.get("msg", ""):
-                # An argument comes from a setting of the wrong type, which `check_settings` reports with its file.
-                unmade[name] = answer["msg"]
-                continue
-            if answer.get("failed"):
-                # The first task of a run that needs root.
-                if "you must have a tty" in answer.get("module_stderr", ""):
-                    answer["msg"] = "sudo requires a terminal on this host (requiretty). Set ansible_pipelining: false for the host."
-                return result | dict(answer)
-            result[name] = {key: value for key, value in answer.items() if key != "invocation"} if isinstance(answer, Mapping) else answer
+        probes = json.dumps({name: {"module": module, "arguments": arguments} for name, (module, arguments) in wanted.items()}, default=str)
+        answer = self._execute_module(f"{COLLECTION}._probes", {"probes": probes}, task_vars=task_vars)
+        if answer.get("failed"):
+            # The first task of a run that needs root.
+            if "you must have a tty" in answer.get("module_stderr", ""):
+                answer["msg"] = "sudo requires a terminal on this host (requiretty). Set ansible_pipelining: false for the host."
+            return result | dict(answer)
+        result |= answer["found"]
+        unmade |= answer["unmade"]
         # These digests cover secrets, so they stay out of the variables and the output.
         verified = result.get("ownership", {}).pop("verified_files", ())
         run_state.write(run_state.verified_files((task_vars or {})["inventory_hostname"]), " ".join(verified))

@@ -60,45 +60,15 @@ candidate:
   type: str
 """
 
-import re
-from pathlib import Path
-
 from ansible.module_utils.basic import AnsibleModule
 
-from ..module_utils.host import safe_paths
-from ..module_utils.rabbitmq.cli import Rabbit, registered_names
-
-
-def versions(module: AnsibleModule, package: str) -> dict[str, str]:
-    """Return the versions of the package that is installed and that could be: '' for none."""
-    _, out, _ = module.run_command(["apt-cache", "policy", package], environ_update={"LC_ALL": "C"})
-    found = dict(re.findall(r"^ +(Installed|Candidate): ([0-9.]+)", out, re.MULTILINE))
-    return {"installed": found.get("Installed", ""), "candidate": found.get("Candidate", "")}
+from ..module_utils.probes import rabbitmq_node
 
 
 def main() -> None:
     """Run the module."""
-    module = AnsibleModule(
-        argument_spec={
-            "node": {"type": "str", "required": True},
-            "package": {"type": "str"},
-            "cookie": {"type": "str", "no_log": True},
-            "cookie_file": {"type": "path"},
-        },
-        supports_check_mode=True,
-    )
-    arguments = module.params
-    result = {"node": arguments["node"], "running": False, "nodes": [], "running_nodes": [], "cookie_differs": False}
-    if arguments["package"]:
-        result |= versions(module, arguments["package"])
-    if arguments["cookie_file"] and (cookie := Path(arguments["cookie_file"])).exists():
-        try:
-            result["cookie_differs"] = safe_paths.read_text(cookie).strip() != arguments["cookie"]
-        except OSError as error:
-            module.fail_json(msg=f"Cannot read the Erlang cookie: {error}")
-    if registered_names() and (status := Rabbit(module, arguments["node"]).status()):
-        result |= status | {"running": True}
-    module.exit_json(changed=False, **result)
+    module = AnsibleModule(rabbitmq_node.ARGUMENTS, supports_check_mode=True)
+    module.exit_json(changed=False, **rabbitmq_node.probe(module))
 
 
 if __name__ == "__main__":

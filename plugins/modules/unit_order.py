@@ -33,55 +33,15 @@ cycles:
   type: list
 """
 
-from collections.abc import Callable
-from fnmatch import fnmatchcase
-
 from ansible.module_utils.basic import AnsibleModule
 
-from ..module_utils.host import systemctl
-
-#: Returns the properties of each of these units, by unit name.
-Reader = Callable[[list[str]], dict[str, dict[str, str]]]
-
-
-def chain_to_service(unit: str, services: list[str], read: Reader) -> list[str]:
-    """Return the shortest chain of After= dependencies from a unit to one of the services, or an empty list."""
-    chains = {unit: [unit]}
-    level = [unit]
-    while level:
-        following = []
-        for name, properties in read(level).items():
-            # Id resolves an alias, such as default.target.
-            if any(fnmatchcase(properties["Id"], service) for service in services):
-                return chains[name]
-            for earlier in names_in(properties.get("After", "")):
-                if earlier not in chains:
-                    chains[earlier] = [*chains[name], earlier]
-                    following.append(earlier)
-        level = following
-    return []
-
-
-def names_in(value: str) -> list[str]:
-    """Return the names in a list that `systemctl show` printed. It quotes names that contain a backslash."""
-    return [name.strip('"').replace("\\\\", "\\") for name in value.split()]
+from ..module_utils.probes import unit_order
 
 
 def main() -> None:
     """Run the module."""
-    names = {"type": "list", "elements": "str", "required": True}
-    module = AnsibleModule({"after": names, "services": names}, supports_check_mode=True)
-
-    def read(units: list[str]) -> dict[str, dict[str, str]]:
-        return dict(zip(units, systemctl.show(module, ["LoadState", "After"], *units), strict=True))
-
-    after = list(dict.fromkeys(module.params["after"]))
-    chains = [chain_to_service(unit, module.params["services"], read) for unit in after]
-    module.exit_json(
-        changed=False,
-        missing=[unit for unit in after if read([unit])[unit]["LoadState"] == "not-found"],
-        cycles=[" after ".join(chain) for chain in chains if chain],
-    )
+    module = AnsibleModule(unit_order.ARGUMENTS, supports_check_mode=True)
+    module.exit_json(changed=False, **unit_order.probe(module))
 
 
 if __name__ == "__main__":

@@ -12,7 +12,7 @@ from socketserver import BaseRequestHandler, TCPServer
 from tempfile import TemporaryDirectory
 
 import pytest
-from ansible_collections.celery_platform.stack.plugins.modules.certificate_check import check, describe, shows
+from ansible_collections.celery_platform.stack.plugins.module_utils.probes.certificate import check, describe, shows
 from cryptography.x509.oid import ExtendedKeyUsageOID
 
 from support.authority import Authority, Issued

@@ -12,7 +12,8 @@ from types import SimpleNamespace
 import pytest
 from ansible_collections.celery_platform.stack.plugins.module_utils.host import ownership, systemd_units
 from ansible_collections.celery_platform.stack.plugins.module_utils.host.listeners import Listeners
-from ansible_collections.celery_platform.stack.plugins.modules import probe_host, probe_ownership
+from ansible_collections.celery_platform.stack.plugins.module_utils.probes import host as probe_host
+from ansible_collections.celery_platform.stack.plugins.module_utils.probes import ownership as probe_ownership
 
 from celery_platform._serialization.keyring import generate_key
 from support import REPOSITORY, preflight
@@ -42,7 +43,7 @@ def host(tmp_path, monkeypatch):
 
 
 def probe(*claims, state="inactive"):
-    return probe_ownership.probe(SimpleNamespace(run_command=lambda command, check_rc: (0, f"{state}\n", "")), list(claims))
+    return probe_ownership.examine(SimpleNamespace(run_command=lambda command, check_rc: (0, f"{state}\n", "")), list(claims))
 
 
 @pytest.mark.parametrize("template", [path for path in UNIT_TEMPLATES if "celery-" not in path.name], ids=lambda path: path.name)

@@ -19,7 +19,7 @@ import yaml
 from ansible.inventory.manager import InventoryManager
 from ansible.parsing.dataloader import DataLoader
 from ansible_collections.celery_platform.stack.plugins.action import check_settings
-from ansible_collections.celery_platform.stack.plugins.modules import probe_host
+from ansible_collections.celery_platform.stack.plugins.module_utils.probes import host as probe_host
 from hypothesis import HealthCheck, event, example, given, settings
 from hypothesis import strategies as st
 

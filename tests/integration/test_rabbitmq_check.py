@@ -9,14 +9,14 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from ansible_collections.celery_platform.stack.plugins.module_utils.rabbitmq.host import Installation, unit_environment
-from ansible_collections.celery_platform.stack.plugins.modules.rabbitmq_check import (
+from ansible_collections.celery_platform.stack.plugins.module_utils.probes.rabbitmq_setup import (
     Problem,
     Settings,
     check_data,
     check_ports,
     check_takeover,
 )
+from ansible_collections.celery_platform.stack.plugins.module_utils.rabbitmq.host import Installation, unit_environment
 
 from support.preflight import site
 from support.targets import only_in_test_all

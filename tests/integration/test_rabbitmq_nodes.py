@@ -9,7 +9,7 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from ansible_collections.celery_platform.stack.plugins.modules.probe_host import has_ipv4
+from ansible_collections.celery_platform.stack.plugins.module_utils.probes.host import has_ipv4
 
 from support.authority import Authority
 from support.preflight import MAIN, PROBE, Site

@@ -7,7 +7,7 @@ import subprocess
 import sys
 
 import pytest
-from ansible_collections.celery_platform.stack.plugins.modules import broker_status
+from ansible_collections.celery_platform.stack.plugins.module_utils.probes import broker_status
 
 from support import REPOSITORY
 from support.sentinels import Servers

@@ -12,7 +12,8 @@ from contextlib import ExitStack, contextmanager, suppress
 
 import pytest
 import redis
-from ansible_collections.celery_platform.stack.plugins.modules import broker_status, probe_host
+from ansible_collections.celery_platform.stack.plugins.module_utils.probes import broker_status
+from ansible_collections.celery_platform.stack.plugins.module_utils.probes import host as probe_host
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.filters.status import site_status
 
 from celery_platform._brokers.redis.lua import CLAIM

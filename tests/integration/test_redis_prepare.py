@@ -13,11 +13,12 @@ from types import SimpleNamespace
 
 import pytest
 import redis
+from ansible_collections.celery_platform.stack.plugins.module_utils.probes import redis_setup as redis_inspect
 from ansible_collections.celery_platform.stack.plugins.module_utils.redis.acl import Record, generated, parse_users
 from ansible_collections.celery_platform.stack.plugins.module_utils.redis.client import RedisError, connect
 from ansible_collections.celery_platform.stack.plugins.module_utils.redis.takeover import Existing
 from ansible_collections.celery_platform.stack.plugins.module_utils.redis.trial import Rejected
-from ansible_collections.celery_platform.stack.plugins.modules import redis_inspect, redis_live, redis_prepare
+from ansible_collections.celery_platform.stack.plugins.modules import redis_live, redis_prepare
 
 from support.preflight import SECRET, site
 from support.sites import free_port

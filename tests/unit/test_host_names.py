@@ -6,7 +6,7 @@ import re
 from pathlib import Path
 
 import pytest
-from ansible_collections.celery_platform.stack.plugins.modules.probe_host import is_foreign
+from ansible_collections.celery_platform.stack.plugins.module_utils.probes.host import is_foreign
 
 from support.preflight import MAIN, PROBE, SECRET, VAULT, Site, site
 

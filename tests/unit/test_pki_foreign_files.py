@@ -1,7 +1,7 @@
 """Which certificates and keys the role pki may replace."""
 
 import pytest
-from ansible_collections.celery_platform.stack.plugins.modules.pki_foreign_files import foreign_files
+from ansible_collections.celery_platform.stack.plugins.module_utils.probes.foreign_certificates import foreign_files
 
 from support.authority import Authority
 from support.preflight import ONE_HOST, PROBE, SECRET, site

@@ -45,6 +45,19 @@ EXCHANGE_CREATORS = r"""
  || {VHost, Name} <- Keys]
 """
 
+NODE_SUMMARY = r"""
+Nodes = fun(New, Old) ->
+    length(case erlang:function_exported(rabbit_nodes, New, 0) of true -> rabbit_nodes:New(); _ -> rabbit_nodes:Old() end) end,
+Summary = fun() -> #{
+    version => list_to_binary(rabbit_misc:version()),
+    members => Nodes(list_members, all),
+    running => Nodes(list_running, all_running),
+    led => length(rabbit_amqqueue:list_local_leaders()),
+    queues => length(rabbit_amqqueue:list()),
+    alarms => lists:usort([Resource || {{resource_limit, Resource, _}, _} <- rabbit_alarm:get_alarms()])} end,
+io:format("~s~n", [rabbit_json:encode(case rabbit:is_running() of true -> Summary(); false -> #{} end)])
+"""
+
 PURGE_QUEUES = r"""
 [{ok, _} = rabbit_amqqueue:purge(Queue)
  || Queue <- rabbit_amqqueue:list(VHost), re:run(element(4, amqqueue:get_name(Queue)), Pattern) =/= nomatch]

@@ -1,0 +1,170 @@
+"""Module `certificate_check`: whether the host's certificates are usable."""
+
+from __future__ import annotations
+
+import grp
+import pwd
+import socket
+import ssl
+import stat
+import subprocess
+import time
+from pathlib import Path
+from typing import Any
+
+from ansible.module_utils.basic import AnsibleModule
+
+from ..host.tls_handshake import handshake, reason
+
+DAY = 86400  # seconds
+
+
+def days_until(not_after: str) -> int:
+    """Return the whole days until a date as ssl writes it, rounded down."""
+    return int((ssl.cert_time_to_seconds(not_after) - time.time()) // DAY)
+
+
+def readable_by(group: str, path: Path) -> bool:
+    """Tell whether a process that has only this group beyond `nobody` can read a file. Needs root."""
+    test = ["/usr/bin/test", "-r", path]
+    return subprocess.run(test, user="nobody", group="nogroup", extra_groups=[group]).returncode == 0  # noqa: S603
+
+
+def describe(key: Path) -> dict[str, str] | None:
+    """Return whose file a key is, and its mode; None if there is none. Who has no name has a number."""
+    if not key.is_file():
+        return None
+    about = key.stat()
+    try:
+        owner = pwd.getpwuid(about.st_uid).pw_name
+    except KeyError:
+        owner = str(about.st_uid)
+    try:
+        group = grp.getgrgid(about.st_gid).gr_name
+    except KeyError:
+        group = str(about.st_gid)
+    return {"owner": owner, "group": group, "mode": f"{stat.S_IMODE(about.st_mode):04o}"}
+
+
+def check_key(key: Path, group: str | None) -> str:
+    """Say what is wrong with who can read the key; '' if nothing is."""
+    if key.stat().st_mode & 0o007:
+        return f"{key} is accessible to all users of the host"
+    if group:
+        try:
+            grp.getgrnam(group)
+        except KeyError:
+            return f"the group {group} does not exist on the host"
+        if not readable_by(group, key):
+            return f"{key} cannot be read by the group {group}"
+    return ""
+
+
+def check(
+    certificate: Path, key: Path, ca: Path, names: list[str], group: str | None, for_client: bool = False
+) -> tuple[dict[str, str], int | None]:
+    """Return what is wrong, by file, and the days left until the certificate expires.
+
+    With `for_client`, it need not be one that a client takes for a server's.
+    """
+    for name, path in (("ca", ca), ("certificate", certificate), ("key", key)):
+        if not path.is_file():
+            return {name: f"{path} does not exist on the host"}, None
+
+    try:
+        client = ssl.create_default_context(ssl.Purpose.SERVER_AUTH, cafile=ca)
+        server = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH, cafile=ca)
+    except ssl.SSLError:
+        return {"ca": f"{ca} contains no certificate in PEM format"}, None
+    # Any name is right until it is asked for one.
+    client.check_hostname = False
+    if for_client:
+        client.verify_mode = ssl.CERT_NONE
+    server.verify_mode = ssl.CERT_REQUIRED
+    try:
+        for context in (client, server):
+            context.load_cert_chain(certificate, key, password=lambda: "")
+    except ssl.SSLError as error:
+        if error.reason == "KEY_VALUES_MISMATCH":
+            return {"key": f"{key} does not match the certificate {certificate}"}, None
+        return {"certificate": f"{certificate} and {key} cannot be loaded ({reason(error)})"}, None
+
+    try:
+        days_left = days_until(handshake(server, client, None)["notAfter"])
+    except ssl.SSLError as error:
+        return {"certificate": f"{certificate} failed verification: {reason(error)}"}, None
+
+    client.check_hostname = True
+    missing = []
+    for name in names:
+        try:
+            handshake(server, client, name)
+        except ssl.SSLError:
+            missing.append(name)
+    problems = {"certificate": f"{certificate} is not valid for {', '.join(missing)}"} if missing else {}
+    if problem := check_key(key, group):
+        problems["key"] = problem
+    return problems, days_left
+
+
+def shows(service: str, certificate: Path, key: Path) -> bool | None:
+    """Tell whether a service shows just this certificate in a handshake; None if nobody answers there."""
+    address, _, port = service.rpartition(":")
+    target = (address.strip("[]"), int(port))
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    # What is asked is which certificate it has, not whether it is a good one.
+    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+    try:
+        context.load_cert_chain(certificate, key)
+        with (
+            socket.create_connection(target, timeout=10) as connection,
+            context.wrap_socket(connection) as session,
+        ):
+            theirs = session.getpeercert(binary_form=True)
+    except ssl.SSLError:
+        return False
+    except OSError:
+        return None
+    first, end, _ = certificate.read_text().partition("-----END CERTIFICATE-----")
+    return theirs == ssl.PEM_cert_to_DER_cert(first[first.index("-----BEGIN") :] + end)
+
+
+def tried(ca: Path, names: list[str], certificate: str, key: str, group: str | None, for_client: bool = False) -> dict[str, Any]:
+    """Return all that is told of one certificate, by the names of the module's results."""
+    file, key_file = Path(certificate), Path(key)
+    problems, days_left = check(file, key_file, ca, names, group, for_client)
+    return {
+        "problems": problems,
+        "days_left": days_left,
+        "older_than_ca": file.is_file() and ca.is_file() and file.stat().st_mtime < ca.stat().st_mtime,
+        "key_file": describe(key_file),
+        "content": file.read_text() if file.is_file() else "",
+    }
+
+
+FILES: dict[str, Any] = {
+    "certificate": {"type": "path", "required": True},
+    "key": {"type": "path", "required": True, "no_log": False},
+    "group": {"type": "str"},
+}
+ARGUMENTS = FILES | {
+    "ca": {"type": "path", "required": True},
+    "names": {"type": "list", "elements": "str", "default": []},
+    "service": {"type": "str"},
+    "client": {"type": "dict", "options": FILES},
+}
+
+
+def probe(module: AnsibleModule) -> dict[str, Any]:
+    """Return the module's result."""
+    host = {name: module.params[name] for name in FILES}
+    ca, service, client = Path(module.params["ca"]), module.params["service"], module.params["client"]
+    certificate = Path(host["certificate"])
+    try:
+        found = tried(ca, module.params["names"], **host) | {
+            "shown": shows(service, certificate, Path(host["key"])) if service and certificate.is_file() else None,
+            "client": tried(ca, [], **client, for_client=True) if client else None,
+        }
+    except (OSError, ValueError) as error:
+        module.fail_json(msg=str(error))
+    return found

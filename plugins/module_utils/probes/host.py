@@ -1,0 +1,209 @@
+"""Module `probe_host`: disks, addresses, packages, paths, units and Pythons."""
+
+from __future__ import annotations
+
+import glob
+import ipaddress
+import os
+import re
+import shlex
+import socket
+from pathlib import Path
+from typing import Any
+
+from ansible.module_utils.basic import AnsibleModule
+
+from ..host import safe_paths, systemctl
+from ..host.listeners import LISTEN, sockets_in
+from ..host.ownership import is_managed
+
+#: dpkg's list of packages (dpkg(1)).
+STATUS = Path("/var/lib/dpkg/status")
+#: The kernel's lists of sockets (proc_pid_net(5)), and the state of those that wait for anybody. Without IPv6 there is no tcp6 and udp6.
+NETWORK = Path("/proc/net")
+WAITS = {"tcp": LISTEN, "udp": "07"}
+CLIENT_PORTS = Path("/proc/sys/net/ipv4/ip_local_port_range")
+#: UDP ports at which DHCP clients get their answers (RFC 2131, 4.1; RFC 8415, 7.2).
+DHCP_CLIENTS = {68, 546}
+
+
+def wrong_name(name: str) -> str:
+    """Say what is wrong with what a name stands for; '' if nothing is, or if it is an address."""
+    try:
+        ipaddress.ip_address(name)
+        return ""
+    except ValueError:
+        pass
+    try:
+        found = {str(entry[4][0]) for entry in socket.getaddrinfo(name, None)}
+    except socket.gaierror:
+        return f"{name} cannot be resolved"
+    loopback = sorted(address for address in found if ipaddress.ip_address(address.split("%")[0]).is_loopback)
+    return f"{name} resolves to {', '.join(loopback)}" if loopback else ""
+
+
+def has_ipv4(name: str) -> bool:
+    """Tell whether a name stands for an IPv4 address."""
+    try:
+        return bool(socket.getaddrinfo(name, None, socket.AF_INET))
+    except socket.gaierror:
+        return False
+
+
+def is_foreign(address: str) -> bool:
+    """Tell whether nothing can listen on an address, or what a name stands for, since this host does not have it."""
+    try:
+        family, kind, _, _, place = socket.getaddrinfo(address, 0, type=socket.SOCK_STREAM)[0]
+        with socket.socket(family, kind) as listener:
+            listener.bind(place)
+    except OSError:
+        return True
+    return False
+
+
+def disk(path: str, needed_mb: int, preallocated: str | None = None, service: str | None = None) -> dict[str, Any]:
+    """Return what is known of the disk that a folder is, or would be, on."""
+    folder = Path(path)
+    while not folder.exists():
+        folder = folder.parent
+    found = os.statvfs(folder)
+    reserved = sum(max(0, status.st_blocks * 512 - status.st_size) for status in map(os.stat, glob.glob(preallocated or "")))
+    while not folder.is_mount():
+        folder = folder.parent
+    return {
+        "path": path,
+        "needed_mb": needed_mb,
+        "deployed": bool(service and is_managed(service)),
+        "mount": str(folder),
+        "writable": not found.f_flag & os.ST_RDONLY,
+        "free_mb": (found.f_bavail * found.f_frsize + reserved) // 1024**2,
+    }
+
+
+def port_of(path: str) -> int | None:
+    """Return the port that a file of Redis' settings sets; None if there is no such file, or it sets none."""
+    text = Path(path).read_text(errors="replace") if os.path.exists(path) else ""
+    found = re.search(r"^(?:tls-)?port ([1-9]\d*)$", text, re.MULTILINE)
+    return int(found[1]) if found else None
+
+
+def listening(sockets: str, state: str) -> set[int]:
+    """Return the ports of sockets in a state that other hosts reach, of one of the kernel's lists."""
+    return {port for address, port, _ in sockets_in(sockets, state) if not address.is_loopback}
+
+
+def open_ports(wireguard: str) -> dict[str, list[int]]:
+    """Return the ports on which services listen for other hosts, by protocol; `wireguard` is what `wg show all listen-port` prints."""
+    found: dict[str, set[int]] = {}
+    for protocol, state in WAITS.items():
+        tables = [path for path in (NETWORK / protocol, NETWORK / f"{protocol}6") if path.exists()]
+        found[protocol] = set().union(*(listening(path.read_text(), state) for path in tables))
+    # A client that has not connected its UDP socket looks like a service.
+    found["udp"] -= {*range(int(CLIENT_PORTS.read_text().split()[0]), 65536), *DHCP_CLIENTS}
+    found["udp"] |= {int(line.split()[1]) for line in wireguard.splitlines()}
+    return {protocol: sorted(ports) for protocol, ports in found.items()}
+
+
+def python_of(shown: str) -> str:
+    """Return the Python that a unit starts, itself or by the first line of a script, of its ExecStart; '' if there is none."""
+    found = re.search(r"path=(/\S+)", shown)
+    if not found or not os.path.isfile(found[1]):
+        return ""
+    if Path(found[1]).name.startswith("python"):
+        return found[1]
+    try:
+        with safe_paths.open_file(found[1]) as program:
+            first = re.match(rb"#!\s*(/\S*/python[\d.]*)\s", program.readline(4096))
+    except safe_paths.UnsafePath:
+        return ""
+    return os.fsdecode(first[1]) if first else ""
+
+
+def service(name: str, shown: str) -> dict[str, Any] | None:
+    """Return what is known of a service, of what `systemctl show` prints; None if there is none."""
+    found = systemctl.parse(shown)
+    if found.get("LoadState") != "loaded":
+        return None
+    # The rest of it may be secret.
+    path = dict(entry.split("=", 1) for entry in shlex.split(found["Environment"])).get("PYTHONPATH", "")
+    user = found["User"] or ("dynamic" if found["DynamicUser"] == "yes" else "")
+    python_path = [folder for folder in path.split(":") if folder]
+    return {"name": name, "user": user, "python_path": python_path, "python": python_of(found.get("ExecStart", ""))}
+
+
+def lacking(module: AnsibleModule, found: dict[str, Any], needed: list[str], folders: list[str]) -> list[str]:
+    """Return the modules that the Python of a service lacks; none if it lacks the first: the service then has another one."""
+    if not needed or not found["python"] or not found["user"]:
+        return []
+    # As its user, who may have written what this runs.
+    user = "nobody" if found["user"] == "dynamic" else found["user"]
+    code = "import importlib.util as u, sys; print(*(name for name in sys.argv[1:] if not u.find_spec(name)))"
+    status, output, _ = module.run_command(
+        ["runuser", "-u", user, "--", "timeout", "10", found["python"], "-c", code, *needed],
+        environ_update={"PYTHONPATH": ":".join([*found["python_path"], *folders])},
+        cwd="/",
+    )
+    if status:
+        module.warn(f"Cannot check the Python packages of {found['name']}: {found['python']!a} ended with exit status {status}.")
+    lost = output.split() if status == 0 else []
+    return [] if needed[0] in lost else lost
+
+
+def python_version(module: AnsibleModule, python: str) -> str:
+    """Return an interpreter's version, such as 3.13.5; '' if it does not run."""
+    if python != "python3" and not (os.path.isabs(python) and os.path.isfile(python)):
+        return ""
+    # Builds do not run it as root either: another user may own it.
+    unprivileged = ["runuser", "-u", "nobody", "--"] if os.geteuid() == 0 else []
+    command = [*unprivileged, "timeout", "10", python, "-c", "import sys; print('%d.%d.%d' % sys.version_info[:3])"]
+    version = module.run_command(command, cwd="/", expand_user_and_vars=False)[1].strip()
+    return version if re.fullmatch(r"[0-9]{1,2}([.][0-9]{1,2}){2}", version) else ""
+
+
+def installed(status: str) -> set[str]:
+    """Return the names of the packages that are installed, of dpkg's list."""
+    names = set(re.findall(r"^Package: (\S+)\nStatus: \S+ \S+ installed$", status, re.MULTILINE))
+    # Docker's containerd.io contains runc and conflicts with Debian's package.
+    return names | ({"runc"} if "containerd.io" in names else set())
+
+
+DISK = {
+    "path": {"type": "path", "required": True},
+    "needed_mb": {"type": "int", "required": True},
+    "preallocated": {"type": "path"},
+    "service": {"type": "str"},
+}
+ARGUMENTS = {
+    "disks": {"type": "list", "elements": "dict", "default": [], "options": DISK},
+    "binds": {"type": "list", "elements": "str", "default": []},
+    "names": {"type": "list", "elements": "str", "default": []},
+    "packages": {"type": "list", "elements": "str", "default": []},
+    "paths": {"type": "list", "elements": "path", "default": []},
+    "ports": {"type": "list", "elements": "path", "default": []},
+    "units": {"type": "list", "elements": "str", "default": []},
+    "python_modules": {"type": "list", "elements": "str", "default": []},
+    "pythons": {"type": "list", "elements": "str", "default": []},
+    "python_path": {"type": "list", "elements": "path", "default": []},
+}
+
+
+def probe(module: AnsibleModule) -> dict[str, Any]:
+    """Return the module's result."""
+    asked = module.params
+    wrong = {name: problem for name in asked["names"] if (problem := wrong_name(name))}
+    show = ["show", "--property=LoadState,User,DynamicUser,Environment,ExecStart", "--"]
+    services = [found for name in dict.fromkeys(asked["units"]) if (found := service(name, systemctl.run(module, *show, name).output))]
+    wg = module.get_bin_path("wg")
+    there = installed(STATUS.read_text(errors="replace")) if STATUS.exists() else set()
+    return {
+        "disks": [disk(**entry) for entry in asked["disks"]],
+        "foreign_binds": [address for address in dict.fromkeys(asked["binds"]) if is_foreign(address)],
+        "listening": open_ports(module.run_command([wg, "show", "all", "listen-port"])[1] if wg else ""),
+        "wrong_names": wrong,
+        "without_ipv4": [name for name in dict.fromkeys(asked["names"]) if name not in wrong and not has_ipv4(name)],
+        "missing_packages": [name for name in dict.fromkeys(asked["packages"]) if name not in there],
+        "paths": sorted({found for path in asked["paths"] for found in (glob.glob(path) or [path]) if os.path.lexists(found)}),
+        "ports": {path: port for path in asked["ports"] if (port := port_of(path))},
+        "pythons": {python: version for python in dict.fromkeys(asked["pythons"]) if (version := python_version(module, python))},
+        "units": [found | {"lacks": lacking(module, found, asked["python_modules"], asked["python_path"])} for found in services],
+    }

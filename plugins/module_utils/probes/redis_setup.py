@@ -1,0 +1,207 @@
+"""Module `redis_inspect`: whether the role can configure the host's Redis."""
+
+from __future__ import annotations
+
+import glob
+import ipaddress
+import os
+import re
+import socket
+from collections.abc import Iterator
+from contextlib import suppress
+from pathlib import Path
+from typing import Any
+
+from ansible.module_utils.basic import AnsibleModule
+
+from ..host import systemctl
+from ..host.ownership import is_managed
+from ..redis.acl import Record, is_own, live_users
+from ..redis.client import SERVER, Client, RedisError, aof_manifest, configuration, endpoint, plain, settings_of
+from ..redis.takeover import WILDCARDS, Existing, is_running
+
+#: What was found, and how to fix it.
+Obstacle = tuple[str, str]
+
+#: Commands that the modules need under their own names.
+NEEDED_COMMANDS = {"acl", "auth", "client", "config", "info", "ping", "role"}
+#: Directories that the service's sandbox hides.
+HIDDEN = re.compile(r"/(home|root|run/user|tmp|var/tmp)(/|$)")
+SYSCTL_FILES = ("/etc/sysctl.conf", "/etc/sysctl.d/*.conf")
+
+
+def unit_of(module: AnsibleModule, service: str) -> dict[str, str]:
+    """Return the properties of a service."""
+    properties = "--property=ActiveState,ExecStart,LoadState,SubState,Type,UnitFileState,User"
+    return systemctl.parse(systemctl.run(module, "show", service, properties).output)
+
+
+def choose_acl(paths: list[str], config: str, existing: Existing) -> str:
+    """Return the path of the role's ACL file, which is never the path of somebody else's."""
+    usual, other = paths
+    if own := [path for path in (other, usual) if is_own(path, config)]:
+        return own[0]
+    return other if os.path.lexists(usual) or existing.acl == usual else usual
+
+
+def overcommit() -> dict[str, str]:
+    """Return the value of vm.overcommit_memory in each of the administrator's sysctl files that sets it."""
+    setting = re.compile(r"^\s*-?vm[./]overcommit_memory\s*=\s*(\d)", re.MULTILINE)
+    paths = [path for pattern in SYSCTL_FILES for path in sorted(glob.glob(pattern)) if os.path.isfile(path)]
+    return {path: values[-1] for path in paths if (values := setting.findall(Path(path).read_text(errors="replace")))}
+
+
+def unit_obstacles(unit: dict[str, str], arguments: dict[str, Any]) -> Iterator[Obstacle]:
+    """Yield the changes to Debian's unit that the role's drop-in would conflict with."""
+    service, user, base = arguments["server"]["service"], arguments["server"]["user"], arguments["base"]
+    # Removing the package can leave the unit masked, and installing it undoes that.
+    if unit.get("LoadState") == "masked" and os.path.exists(f"/usr/bin/{user}-server"):
+        yield f"{service} is masked", f"run systemctl unmask {service}"
+    if unit.get("LoadState") != "loaded":
+        return
+    command = f"argv[]=/usr/bin/{user}-server {base} --supervised systemd --daemonize no ;"
+    if command not in unit.get("ExecStart", "") or (unit["Type"], unit["User"]) != ("notify", user):
+        fix = f"move its options into {base}, restore Debian's ExecStart, Type and User (systemctl cat {service}), and restart it"
+        yield f"{service} has a custom ExecStart, Type or User", fix
+
+
+def file_obstacles(existing: Existing, arguments: dict[str, Any]) -> Iterator[Obstacle]:
+    """Yield the settings in redis.conf that prevent a takeover."""
+    base, settings = arguments["base"], existing.settings
+    if settings.get("cluster-enabled", "").lower() == "yes":
+        yield "Redis is a cluster node", "use another host: Redis Cluster is not supported"
+    if (settings.get("replicaof") or settings.get("slaveof") or "no one").lower() != "no one":
+        yield "Redis is configured as a replica", f"run REPLICAOF NO ONE and remove replicaof from {base}, or use another host"
+    renamed = {words[0].lower() for name, words, _ in existing.directives if name == "rename-command" and words}
+    if needed := ", ".join(sorted(renamed & NEEDED_COMMANDS)):
+        yield f"{base} renames {needed}", f"remove rename-command for {needed}, and restart Redis"
+    if not os.path.isabs(existing.directory) or HIDDEN.match(os.path.realpath(existing.directory)):
+        found = f"the data directory is {existing.directory or 'not set'}"
+        yield found, f"set dir in {base} to an absolute path outside /home, /root and /tmp, and move the data there"
+
+
+def drops_clients(client: Client, bind: list[str]) -> set[str]:
+    """Return the addresses, other than loopback, through which clients are connected and on which Redis would no longer listen."""
+    names = [address.removeprefix("-") for address in bind]
+    if set(names) & set(WILDCARDS):
+        return set()
+    kept = set()
+    for name in names:
+        with suppress(OSError):
+            kept |= {entry[4][0] for entry in socket.getaddrinfo(name, None)}
+    own = f"id={client('CLIENT', 'ID')} "
+    others = [line for line in client("CLIENT", "LIST").splitlines() if not line.startswith(own)]
+    used = {endpoint(address)[0] for address in re.findall(r" laddr=([\[\d]\S+)", "\n".join(others))}
+    return {address for address in used - kept if not ipaddress.ip_address(address).is_loopback}
+
+
+def running_obstacles(client: Client, existing: Existing, arguments: dict[str, Any]) -> Iterator[Obstacle]:
+    """Yield what the running server shows that prevents a takeover."""
+    replication, live = client.info("replication"), client.pairs("CONFIG", "GET", "*")
+    if replication["role"] != "master":
+        yield "Redis is a replica", "run REPLICAOF NO ONE, or use another host"
+    if replication["connected_slaves"] != "0":
+        yield "Redis has replicas, which would lose their master", "detach them with REPLICAOF NO ONE"
+    if aof_manifest(live).resolve() != existing.manifest.resolve() or live["dbfilename"] != existing.snapshot.name:
+        yield f"Redis uses different data files than {arguments['base']} specifies", "correct the file, or run CONFIG REWRITE"
+    used, limit = int(client.info("memory")["used_memory"]), plain(arguments["maxmemory"])
+    if limit.isdigit() and 0 < int(limit) < used:
+        yield f"Redis uses {used >> 20} MB, which exceeds the new memory limit, so it would refuse all writes", "raise redis_maxmemory"
+    if lost := ", ".join(sorted(drops_clients(client, arguments["bind"]))):
+        yield f"clients are connected through {lost}", f"add {lost} to redis_bind"
+
+
+def is_damaged(module: AnsibleModule, snapshot: Path) -> bool:
+    """Return whether the server's user cannot load an RDB file. Without the package, only the later conversion can tell."""
+    user = module.params["server"]["user"]
+    checker = module.get_bin_path(f"{user}-check-rdb")
+    return bool(checker and module.run_command(["runuser", "-u", user, "--", checker, str(snapshot)], cwd="/")[0])
+
+
+def takeover_obstacles(module: AnsibleModule, existing: Existing, running: bool, record: Record) -> Iterator[Obstacle]:
+    """Yield what prevents a takeover without loss."""
+    arguments = module.params
+    server, base, state = arguments["server"], arguments["base"], arguments["state"]
+    yield from file_obstacles(existing, arguments)
+    if os.path.lexists(state) and os.path.getsize(state) and not record.managed:
+        yield f"{state} exists, and the role needs that path", "rename the file"
+    users, has_data = existing.users(), existing.snapshot.exists() or existing.has_aof()
+    port = existing.port() or int(existing.settings.get("tls-port", 0)) or server["port"]
+    # A package that has never run and has its default port has no clients.
+    if port != server["port"] and (running or has_data or port != 6379):
+        yield f"Redis listens on port {port}, and changing the port would disconnect its clients", f"set redis_port: {port}"
+    if running:
+        try:
+            client = existing.log_in(server)
+            users, has_data = users | live_users(client), bool(client.info("keyspace"))
+            yield from running_obstacles(client, existing, arguments)
+        except RedisError:
+            fix = f"set requirepass in {base} to the default user's password, or run SAVE and stop {server['service']}"
+            yield "none of the passwords in the Redis configuration or the inventory grants administrator access", fix
+        except OSError as error:
+            yield f"Redis is running but cannot be inspected ({error})", f"wait until it responds, or run SAVE and stop {server['service']}"
+    elif existing.data_is_in_snapshot() and is_damaged(module, existing.snapshot):
+        yield f"{existing.snapshot} is damaged or unreadable", "restore it from a backup, or move it away to start empty"
+    if taken := ", ".join(sorted(set(arguments["users"]) & set(users) - set(record.managed))):
+        yield f"Redis already has users with names that the inventory uses: {taken}", "rename them in Redis or in the inventory"
+    if has_data and arguments["replicated"]:
+        fix = "take it over as the only host in the group redis, then add the other hosts and the Sentinels"
+        yield "Redis has data, which it would lose as a replica", fix
+
+
+def cache_obstacles(module: AnsibleModule) -> Iterator[Obstacle]:
+    """Yield an instance or an ACL file that has the cache's name and that no role set up."""
+    cache, fix = module.params["cache"], "rename it, or unset redis_cache_maxmemory"
+    if not is_managed(cache["service"]):
+        unit = unit_of(module, cache["service"])
+        used = unit.get("ActiveState") in ("active", "activating") or unit.get("UnitFileState") == "enabled"
+        if used or os.path.exists(module.params["base"].removesuffix(".conf") + "-cache.conf"):
+            yield f"{cache['service']} exists and was not set up by Celery Platform", fix
+    if os.path.lexists(cache["acl"]) and not is_own(cache["acl"], cache["config"]):
+        yield f"{cache['acl']} exists and was not written by Celery Platform", fix
+
+
+def inspect(module: AnsibleModule) -> dict[str, Any]:
+    """Return the module's result. Raises OSError or ValueError if a file is unreadable."""
+    arguments = module.params
+    existing, service = Existing(arguments["base"]), arguments["server"]["service"]
+    acl = choose_acl(arguments["acl"], arguments["config"], existing)
+    record, managed = Record.read(acl), is_managed(service)
+    obstacles = list(cache_obstacles(module)) if arguments["cache"] else []
+    if not managed and existing.directives:
+        unit = unit_of(module, service)
+        obstacles += [*unit_obstacles(unit, arguments), *takeover_obstacles(module, existing, is_running(unit), record)]
+    own = settings_of(configuration(arguments["config"], arguments["config"].removesuffix(".conf") + "-secrets.conf", lenient=True))
+    return {
+        "acl": acl,
+        "replication_user": own.get("masteruser", ""),
+        "removable": [acl, Record.path(acl)] if is_own(acl, arguments["config"]) and not record.kept else [],
+        "directory": existing.directory,
+        "has_user_directives": existing.has_user_directives,
+        "takeover": not managed or bool(record.takeover),
+        "obstacles": [{"found": found, "fix": fix} for found, fix in obstacles],
+    }
+
+
+ARGUMENTS = {
+    "server": SERVER,
+    "base": {"type": "path", "required": True},
+    "config": {"type": "path", "required": True},
+    "state": {"type": "path", "required": True},
+    "acl": {"type": "list", "elements": "path", "required": True},
+    "users": {"type": "list", "elements": "str", "default": []},
+    "bind": {"type": "list", "elements": "str", "default": []},
+    "maxmemory": {"type": "str", "default": "0"},
+    "replicated": {"type": "bool", "default": False},
+    "cache": {"type": "dict"},
+}
+
+
+def probe(module: AnsibleModule) -> dict[str, Any]:
+    """Return the module's result."""
+    try:
+        result = inspect(module)
+    except (OSError, ValueError) as error:
+        obstacle = {"found": f"the configuration of Redis is unreadable ({error})", "fix": f"correct {module.params['base']}"}
+        result = {"obstacles": [obstacle], "removable": []}
+    return {"overcommit": overcommit(), **result}

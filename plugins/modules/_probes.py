@@ -1,0 +1,97 @@
+#!/usr/bin/python
+"""Ansible module `_probes`: run the preflight's probes in one process."""
+
+from __future__ import annotations
+
+DOCUMENTATION = r"""
+module: _probes
+author: Celery Platform
+short_description: Run the preflight's probes in one process (internal)
+description:
+  - Private to the collection. Starting a module costs more than most probes do.
+  - It fails if a probe does. Each probe's secrets are masked only in that probe's result.
+options:
+  probes:
+    description: JSON with the C(module) and the C(arguments) of each probe, by name.
+    type: str
+    required: true
+"""
+
+EXAMPLES = r"""
+- name: Look for a path
+  celery_platform.stack._probes:
+    probes: "{{ {'host': {'module': 'probe_host', 'arguments': {'paths': ['/opt/celery']}}} | to_json }}"
+"""
+
+RETURN = r"""
+found:
+  description: The result of each probe, by name.
+  returned: success
+  type: dict
+unmade:
+  description: For each probe with an argument of the wrong type, the error.
+  returned: success
+  type: dict
+"""
+
+import json
+from types import ModuleType
+from typing import Any
+
+from ansible.module_utils.basic import AnsibleModule
+from ansible.module_utils.common.arg_spec import ArgumentSpecValidator
+from ansible.module_utils.common.parameters import remove_values
+
+
+def implementation(name: str) -> ModuleType:
+    """Return the code of a module. Raises KeyError if it is not a probe."""
+    # A host compiles each file that it imports, and Ansible only ships the files that import statements name.
+    probe: ModuleType
+    if name == "probe_host":
+        from ..module_utils.probes import host as probe
+    elif name == "probe_ownership":
+        from ..module_utils.probes import ownership as probe
+    elif name == "unit_order":
+        from ..module_utils.probes import unit_order as probe
+    elif name == "certificate_check":
+        from ..module_utils.probes import certificate as probe
+    elif name == "pki_foreign_files":
+        from ..module_utils.probes import foreign_certificates as probe
+    elif name == "broker_status":
+        from ..module_utils.probes import broker_status as probe
+    elif name == "redis_inspect":
+        from ..module_utils.probes import redis_setup as probe
+    elif name == "rabbitmq_info":
+        from ..module_utils.probes import rabbitmq_node as probe
+    elif name == "rabbitmq_check":
+        from ..module_utils.probes import rabbitmq_setup as probe
+    else:
+        raise KeyError(name)
+    return probe
+
+
+def main() -> None:
+    """Run the module."""
+    module = AnsibleModule({"probes": {"type": "str", "required": True, "no_log": True}}, supports_check_mode=True)
+    given, masked = module.params, module.no_log_values
+    found: dict[str, Any] = {}
+    unmade: dict[str, str] = {}
+    for name, call in json.loads(given["probes"]).items():
+        probe = implementation(call["module"])
+        checked = ArgumentSpecValidator(probe.ARGUMENTS).validate(call["arguments"])
+        secrets = checked._no_log_values
+        module.params, module.no_log_values = checked.validated_parameters, masked | secrets
+        if not checked.error_messages:
+            found[name] = remove_values(probe.probe(module), secrets)
+        elif "unable to convert to" in checked.errors.msg:
+            # A setting has the wrong type, which `check_settings` reports with its file.
+            unmade[name] = remove_values(checked.errors.msg, secrets)
+        else:
+            module.fail_json(msg=f"{call['module']}: {checked.errors.msg}")
+    # A short password must not mask parts of other probes' results, such as paths.
+    module.params, module.no_log_values = given, masked
+    module.exit_json(changed=False, found=found, unmade=unmade)
+
+
+if __name__ == "__main__":
+    main()
