@@ -507,7 +507,7 @@ class ActionModule(ActionBase):
 
     def _evaluated(self, templar: Any, name: str, raw: Any) -> Generator[str, None, Any]:
         """Return what a template stands for, or UNKNOWN if it depends on what is missing or does not fit; yield what is missing."""
-        if not self._fits(*names_in(raw)):
+        if self._unfit and not self._fits(*names_in(raw)):
             return UNKNOWN
         try:
             return templar.template(raw)
@@ -587,12 +587,11 @@ class ActionModule(ActionBase):
                 return re.sub(r"(?s)\{\{.*?\}\}", "…", rule[key])
 
         for warning in self._rules.get("warnings", []):
-            if self._fits(*names_in(f"{{{{ {warning['that']} }}}}")) and not templar.evaluate_conditional(warning["that"]):
+            if self._can_judge(warning["that"]) and not templar.evaluate_conditional(warning["that"]):
                 self._warnings.append(text(warning, "text"))
         for rule in [*self._rules.get("rules", []), *self._rules_of_environments()]:
             name = rule["variable"]
-            used = names_in(f"{{{{ {rule['that']} }}}}")
-            if not self._fits(*used):
+            if not self._can_judge(rule["that"]):
                 continue
             try:
                 name = text(rule, "variable")
@@ -602,6 +601,7 @@ class ActionModule(ActionBase):
                 found = None if problem else templar.template(trust_as_template("{{ " + rule.get("found", name) + " }}"))
             except AnsibleError as error:
                 # Not before the host has been looked at, which its other problems, or its absence, may be the reason for.
+                used = names_in(f"{{{{ {rule['that']} }}}}")
                 if not self._unprobed() or self._depends_on_none({"__common_probe", "ansible_facts"}, *used):
                     allowed, file = text_after_error(rule, "allowed"), text_after_error(rule, "file")
                     yield self._missing(error) or self._problem(name, f"cannot be validated: {error}", allowed, file=file)
@@ -626,6 +626,10 @@ class ActionModule(ActionBase):
     def _unprobed(self) -> bool:
         """Tell whether the host was not looked at as the rules demand."""
         return bool(self._vars.get("check_settings_without_hosts") or "unmade" not in self._probe or self._probe["unmade"])
+
+    def _can_judge(self, condition: str) -> bool:
+        """Return whether a condition uses no invalid variable. Parsing it is slow, and unnecessary while all are valid."""
+        return not self._unfit or self._fits(*names_in(f"{{{{ {condition} }}}}"))
 
     def _fits(self, *names: str) -> bool:
         """Tell whether none of these variables is missing or of the wrong type, nor what their templates name, however deep."""

@@ -31,6 +31,8 @@ options:
     elements: path, default: []}
   pythons: {description: "Python interpreters to report the version of: C(python3) or absolute paths.", type: list, elements: str,
     default: []}
+  running: {description: systemd units that should be active and enabled., type: list, elements: str, default: []}
+  groups: {description: Groups to list the members of., type: list, elements: str, default: []}
 author: Celery Platform
 """
 
@@ -81,6 +83,14 @@ ports:
   type: dict
 pythons:
   description: The version of each of I(pythons) that an unprivileged user can run, such as C(3.13.5).
+  returned: always
+  type: dict
+running:
+  description: The entries of I(running) that are active and enabled.
+  returned: always
+  type: list
+groups:
+  description: For each of I(groups), the accounts that have it as a supplementary group.
   returned: always
   type: dict
 units:

@@ -222,7 +222,10 @@ class Systemd:
 
     def mark(self, unit: str, fingerprint: str, reloaded: str = "") -> str:
         """Return the mark of a service that was started, and last reloaded, with all that is wanted now."""
-        state = self.show(unit)
+        return self._mark(self.show(unit), fingerprint, reloaded)
+
+    @staticmethod
+    def _mark(state: dict[str, str], fingerprint: str, reloaded: str) -> str:
         paths = [state["FragmentPath"], *state["DropInPaths"].split()]
         own = [path for path in paths if path and os.path.basename(path) not in (DROP_IN, SWITCH_DROP_IN)]
         return f"{digest(fingerprint, digest_of(own))}.{digest(reloaded)}"
@@ -266,10 +269,11 @@ class Systemd:
         Raises:
             UnitError: if it does not come up.
         """
-        wanted = self.mark(unit, fingerprint, reloaded)
+        state = self.show(unit)
+        wanted = self._mark(state, fingerprint, reloaded)
         if not check and self.expect(unit, wanted):
             self("daemon-reload")
-        state = self.show(unit)
+            state = self.show(unit)
         running = self.mark_of_running(unit)
         if state["ActiveState"] not in ("active", "reloading") or state["SubState"] == "auto-restart":
             # One that fails, maybe by what the last run has changed, was stopped by nobody.

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import glob
+import grp
 import ipaddress
 import os
 import re
@@ -167,6 +168,19 @@ def installed(status: str) -> set[str]:
     return names | ({"runc"} if "containerd.io" in names else set())
 
 
+def is_running(shown: str) -> bool:
+    """Return whether the output of `systemctl show` describes a unit that is active, and that starts at boot."""
+    return systemctl.parse(shown) == {"ActiveState": "active", "UnitFileState": "enabled"}
+
+
+def members(group: str) -> list[str]:
+    """Return the accounts that have a group as a supplementary group; none if it does not exist."""
+    try:
+        return grp.getgrnam(group).gr_mem
+    except (KeyError, ValueError):
+        return []
+
+
 DISK = {
     "path": {"type": "path", "required": True},
     "needed_mb": {"type": "int", "required": True},
@@ -184,6 +198,8 @@ ARGUMENTS = {
     "python_modules": {"type": "list", "elements": "str", "default": []},
     "pythons": {"type": "list", "elements": "str", "default": []},
     "python_path": {"type": "list", "elements": "path", "default": []},
+    "running": {"type": "list", "elements": "str", "default": []},
+    "groups": {"type": "list", "elements": "str", "default": []},
 }
 
 
@@ -193,6 +209,7 @@ def probe(module: AnsibleModule) -> dict[str, Any]:
     wrong = {name: problem for name in asked["names"] if (problem := wrong_name(name))}
     show = ["show", "--property=LoadState,User,DynamicUser,Environment,ExecStart", "--"]
     services = [found for name in dict.fromkeys(asked["units"]) if (found := service(name, systemctl.run(module, *show, name).output))]
+    state = ["show", "--property=ActiveState,UnitFileState", "--"]
     wg = module.get_bin_path("wg")
     there = installed(STATUS.read_text(errors="replace")) if STATUS.exists() else set()
     return {
@@ -205,5 +222,7 @@ def probe(module: AnsibleModule) -> dict[str, Any]:
         "paths": sorted({found for path in asked["paths"] for found in (glob.glob(path) or [path]) if os.path.lexists(found)}),
         "ports": {path: port for path in asked["ports"] if (port := port_of(path))},
         "pythons": {python: version for python in dict.fromkeys(asked["pythons"]) if (version := python_version(module, python))},
+        "running": [unit for unit in asked["running"] if is_running(systemctl.run(module, *state, unit).output)],
+        "groups": {group: members(group) for group in asked["groups"]},
         "units": [found | {"lacks": lacking(module, found, asked["python_modules"], asked["python_path"])} for found in services],
     }

@@ -4,6 +4,7 @@ probes:
     module: probe_host
     arguments:
       packages: "{{ ['nftables'] if firewall_state == 'present' else [] }}"
+      running: ["{{ __firewall.unit }}"]
       # The second one tells of a Redis that is to hand over before (playbooks/firewall.yml), the others of what producers and nodes of
       # RabbitMQ had (playbooks/cleanup.yml).
       paths:

@@ -20,5 +20,7 @@
     state: started
     enabled: true
     daemon_reload: "{{ __firewall_units.changed }}"
-  # A check on a bare host finds no unit.
-  when: not ansible_check_mode or not __firewall_units.changed
+  when:
+    # A check on a bare host finds no unit.
+    - not ansible_check_mode or not __firewall_units.changed
+    - __firewall_units.changed or __firewall.unit not in __site_probe.host.running | default([])

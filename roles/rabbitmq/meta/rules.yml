@@ -7,6 +7,7 @@ probes:
       disks: [{path: "{{ __rabbitmq.data }}", needed_mb: "{{ __rabbitmq_disk_needed_mb }}", service: "{{ __rabbitmq.service }}"}]
       names: "{{ __rabbitmq.resolved_names }}"
       packages: ["{{ __rabbitmq.package }}"]
+      groups: "{{ [pki_group] if rabbitmq_tls else [] }}"
   - name: rabbitmq
     module: rabbitmq_info
     arguments:
