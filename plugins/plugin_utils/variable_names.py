@@ -9,6 +9,7 @@ from typing import Any
 import yaml
 
 from .paths import ROLES
+from .typos import is_typo
 
 #: `celery_platform_redis_port` sets `redis_port` for the collection alone, so that another role can use the plain name.
 PREFIX = "celery_platform_"
@@ -48,11 +49,4 @@ def settings_among(names: Iterable[str]) -> set[str]:
 
 def intended_name(name: str) -> str:
     """Return the public variable that differs from a name by one typing error; '' if there is none."""
-    return next((known for known in all_options() if _is_typo(name.lower(), known)), "")
-
-
-def _is_typo(name: str, known: str) -> bool:
-    """Return whether at most one character is added, dropped, replaced, or swapped with its neighbour."""
-    start = next((index for index, (one, other) in enumerate(zip(name, known, strict=False)) if one != other), min(len(name), len(known)))
-    name, known = name[start:], known[start:]
-    return known in (name[1:], name[1::-1] + name[2:]) or known[1:] in (name, name[1:])
+    return next((known for known in all_options() if is_typo(name.lower(), known)), "")

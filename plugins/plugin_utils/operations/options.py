@@ -10,6 +10,8 @@ from dataclasses import dataclass
 from enum import Enum
 from typing import Any
 
+from ..typos import is_typo
+
 #: The spellings of a boolean that Ansible accepts.
 BOOLEANS = dict.fromkeys(("y", "yes", "on", "1", "true", "t"), True) | dict.fromkeys(("n", "no", "off", "0", "false", "f"), False)
 #: Characters of an invalid value that a message shows.
@@ -198,5 +200,6 @@ class Operation:
         for name in sorted(set(names) - set(variables)):
             same_prefix = [variable for variable in variables if variable.partition("_")[0] == name.partition("_")[0]]
             shortened = [variable for variable in same_prefix if name.count("_") and variable.startswith(name)]
-            if meant := shortened or difflib.get_close_matches(name, same_prefix, n=1, cutoff=0.88):
+            mistyped = [variable for variable in variables if "_" in variable and is_typo(name.lower(), variable)]
+            if meant := mistyped or shortened or difflib.get_close_matches(name, same_prefix, n=1, cutoff=0.88):
                 yield f"{name} is not an option of {self.name}. Did you mean {meant[0]}?"
