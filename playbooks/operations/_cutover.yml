@@ -21,15 +21,13 @@
 
     - name: Create the note for a failed run
       ansible.builtin.set_fact:
-        __site_failure_note: >-
-          The migration ended during the switch. Each host restarts its old workers when this run's deploy lock is released or has
-          expired. Check the result there with `journalctl -t celery-platform-migration`.
-      when: __migrate_stops
+        __site_failure_note: "{{ __migrate_switch.notes.during }}"
+      when: __migrate_switch.stops
 
     - name: Show the effect of an interruption
       ansible.builtin.debug:
         msg: Waiting for the running tasks of the old workers. If this run is interrupted during the switch, the old workers restart.
-      when: __migrate_stops and inventory_hostname == __migrate_host
+      when: __migrate_switch.stops and inventory_hostname == __migrate.host
 
     - name: Stop the old services, and check the broker again
       any_errors_fatal: true
@@ -37,15 +35,15 @@
         - name: Read the revoked task IDs, and start the watchdog
           celery_platform.stack._plain_cutover:
             step: begin
-            application: "{{ __migrate_application }}"
+            application: "{{ __migrate.application }}"
             host: "{{ inventory_hostname }}"
-            services: "{{ __migrate_services }}"
-            broker: "{{ __migration.broker if inventory_hostname == __migrate_host else omit }}"
+            services: "{{ __migrate_switch.services }}"
+            broker: "{{ __migration.broker if inventory_hostname == __migrate.host else omit }}"
 
         - name: Stop the old services
           celery_platform.stack._plain_cutover:
             step: stop
-            application: "{{ __migrate_application }}"
+            application: "{{ __migrate.application }}"
             host: "{{ inventory_hostname }}"
             timeout: "{{ migrate_stop_timeout }}"
 
@@ -70,7 +68,7 @@
   gather_facts: false
   tasks:
     - name: Configure Redis
-      when: __migrate_deploys and __migrate_takes_redis
+      when: __migrate.deploys and __migrate_switch.takes_redis
       block:
         - name: Configure Redis
           ansible.builtin.import_role: {name: celery_platform.stack.redis, rolespec_validate: false}
@@ -83,7 +81,7 @@
   gather_facts: false
   tasks:
     - name: Configure Sentinel
-      when: __migrate_deploys and __migrate_takes_redis
+      when: __migrate.deploys and __migrate_switch.takes_redis
       block:
         - name: Configure Sentinel
           ansible.builtin.import_role: {name: celery_platform.stack.redis_sentinel, rolespec_validate: false}
@@ -96,7 +94,7 @@
   gather_facts: false
   tasks:
     - name: Configure RabbitMQ
-      when: __migrate_deploys and __migrate_takes_rabbitmq
+      when: __migrate.deploys and __migrate_switch.takes_rabbitmq
       block:
         - name: Configure RabbitMQ
           ansible.builtin.import_role: {name: celery_platform.stack.rabbitmq, rolespec_validate: false}
@@ -116,7 +114,7 @@
         - *all_hosts
 
         - name: Start the application
-          when: __migrate_deploys and inventory_hostname in __migrate_application_hosts
+          when: __migrate.deploys and inventory_hostname in __migrate.hosts
           block:
             - name: Run the deploy commands
               ansible.builtin.import_role: {name: celery_platform.stack.celery_app, tasks_from: migrate.yml}
@@ -133,9 +131,9 @@
             argv: "{{ __celery_app.round_trip }}"
           changed_when: false
           when:
-            - __migrate_deploys or __migrate_stops
-            - inventory_hostname in __migrate_application_hosts and 'celery_worker' in group_names
-            - inventory_hostname not in __migrate_drained
+            - __migrate.deploys or __migrate_switch.stops
+            - inventory_hostname in __migrate.hosts and 'celery_worker' in group_names
+            - inventory_hostname not in __migrate.drained
       rescue: *rescue
 
 - name: Restore the old deployment
@@ -145,15 +143,15 @@
   gather_facts: false
   ignore_unreachable: true
   vars:
-    __hosts: "{{ ansible_play_hosts_all | map('extract', hostvars) }}"
-    __stopping: "{{ __hosts | map(attribute='__migrate_restored.stopping', default=false) | select | length > 0 }}"
+    __stopping: "{{ ansible_play_hosts_all | map('extract', hostvars) | map(attribute='__migrate_restored.stopping', default=false)
+      | select | length > 0 }}"
   tasks:
     - *variables
 
     - name: Restart the old services
       celery_platform.stack._plain_cutover:
         step: rollback
-        application: "{{ __migrate_application }}"
+        application: "{{ __migrate.application }}"
         host: "{{ inventory_hostname }}"
       register: __migrate_restored
       ignore_errors: true
@@ -161,12 +159,22 @@
     - name: Wait for the old workers
       celery_platform.stack._plain_cutover:
         step: verify
-        application: "{{ __migrate_application }}"
+        application: "{{ __migrate.application }}"
         host: "{{ inventory_hostname }}"
         timeout: "{{ 20 if __stopping else omit }}"
-      when: __migrate_stops and inventory_hostname == __migrate_host
+      when: __migrate_switch.stops and inventory_hostname == __migrate.host
       register: __migrate_verified
       ignore_errors: true
+
+    - name: Create the report
+      celery_platform.stack._operation:
+        name: migrate
+        call: migrate.failure
+        facts: {plan: "{{ __migrate }}", stops: "{{ __migrate_switch.stops }}", hosts: "{{ ansible_play_hosts_all }}"}
+        by_host: {errors: __migrate_error, restored: __migrate_restored, verified: __migrate_verified}
+      run_once: true
+      any_errors_fatal: true
+      register: __migrate_failure
 
     - name: Remove the note for a failed run
       ansible.builtin.set_fact:
@@ -174,20 +182,7 @@
 
     - name: Stop the migration
       ansible.builtin.fail:
-        msg: |-
-          {{ __hosts | map(attribute='__migrate_error', default='') | select | join('\n') or 'A host became unreachable.' }}
-
-          The migration failed, and this run moved no task.
-          {{ hostvars[__migrate_host].__migrate_verified.report[0] | default('The old workers could not be tested.') if __migrate_stops
-            else 'No old worker was running, so none was restarted.' }}
-          {% for host in __hosts %}
-          {% for line in host.__migrate_restored.report | default([host.inventory_hostname ~ ': ' ~ __unknown]) %}
-          - {{ line }}
-          {% endfor %}
-          {% endfor %}
-          Completed takeovers and deploy commands were not reverted. Correct the cause, then run the migration again.
-      vars:
-        __unknown: no answer. The host restarts its old services when its deploy lock expires.
+        msg: "{{ __migrate_failure.text }}"
       run_once: true
       any_errors_fatal: true
 
@@ -202,26 +197,22 @@
 
     - name: Create the note for a failed run
       ansible.builtin.set_fact:
-        __site_failure_note: >-
-          The migration is incomplete. {{ __migration.outcome }} A host that failed may have returned to its old workers. Run the
-          migration again.
+        __site_failure_note: "{{ __migrate_switch.notes.commit }}"
 
     - name: Remove the old services from the boot sequence
       celery_platform.stack._plain_cutover:
         step: commit
-        application: "{{ __migrate_application }}"
+        application: "{{ __migrate.application }}"
         host: "{{ inventory_hostname }}"
-        services: "{{ __migrate_services }}"
+        services: "{{ __migrate_switch.services }}"
 
     - name: Create the note for a failure after the switch
       ansible.builtin.set_fact:
-        __site_failure_note: >-
-          The migration is incomplete. {{ __migration.outcome }} Tasks that are still in the old broker wait until you run the
-          migration again.
+        __site_failure_note: "{{ __migrate_switch.notes.after }}"
 
     # The tasks need not wait for the rest of the deploy.
     - name: Move the old tasks and results
       ansible.builtin.import_tasks: tasks/migration_move.yml
       vars:
         __migrate_follow: 0
-      when: __migrate_deploys and inventory_hostname == __migrate_host
+      when: __migrate.deploys and inventory_hostname == __migrate.host

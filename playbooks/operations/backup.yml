@@ -17,7 +17,7 @@
     - name: Check the options, and that the run includes a Redis host
       celery_platform.stack._operation:
         name: backup
-        call: backup.plan
+        call: backup.require_redis
         facts: {redis: "{{ groups['redis'] | default([]) }}", hosts: "{{ ansible_play_hosts }}"}
       run_once: true
 

@@ -13,9 +13,6 @@
   any_errors_fatal: true
   vars:
     __recorded: "{{ __settings_record.content | b64decode | from_json }}"
-    __current: "{{ lookup('celery_platform.stack.settings_digests', __recorded) }}"
-    __undeployed: "{{ (__recorded | dict2items | reject('in', __current | dict2items)
-      + __current | dict2items | reject('in', __recorded | dict2items)) | map(attribute='key') | unique | sort }}"
   tasks:
     - name: Read the shared variables
       ansible.builtin.import_role:
@@ -37,14 +34,11 @@
 
     # An interrupted rotation may need an edit, such as the removal of a dead host, and may refuse deploys until it is finished.
     - name: Check that the inventory has no undeployed changes
-      ansible.builtin.assert:
-        that: __undeployed | length == 0
-        fail_msg: >-
-          These settings have changed since the last complete deploy: {{ __undeployed | join(', ') }}. This operation would deploy them as a
-          side effect, so nothing was changed. Revert the edits, or deploy them first. `{{ 'deploy --keep-release'
-          | celery_platform.stack._command }}` deploys settings
-          without new code.
-        quiet: true
+      celery_platform.stack._operation:
+        call: guards.require_deployed
+        facts:
+          recorded: "{{ __recorded }}"
+          current: "{{ lookup('celery_platform.stack.settings_digests', __recorded) }}"
       when:
         - __settings_record.content is defined
         - site_previous_secrets | length == 0

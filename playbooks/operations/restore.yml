@@ -19,7 +19,7 @@
     - name: Check the options, and that the run includes a Redis host
       celery_platform.stack._operation:
         name: restore
-        call: backup.plan
+        call: backup.require_redis
         facts: {redis: "{{ groups['redis'] | default([]) }}", hosts: "{{ ansible_play_hosts }}"}
       run_once: true
 
@@ -32,10 +32,6 @@
   ignore_unreachable: true
   vars:
     __restore_note: for a restore
-    __restore_hosts: "{{ ansible_play_hosts | map('extract', hostvars) }}"
-    __restore_errors: "{{ __restore_hosts | map(attribute='__redis_restore_error', default='') | select }}"
-    __restore_needed: "{{ not ansible_check_mode and not __restore_errors
-      and __restore_hosts | map(attribute='__redis_preview', default={}) | map(attribute='added', default={}) | select | length > 0 }}"
     __restore_has_workers: "{{ 'celery_worker' in group_names or 'celery_beat' in group_names }}"
   tasks:
     - name: Create the deploy lock
@@ -48,14 +44,23 @@
         tasks_from: restore_check.yml
         rolespec_validate: false
 
+    - name: Read whether there is anything to restore
+      celery_platform.stack._operation: &plan
+        name: restore
+        call: restore.plan
+        facts: {check: "{{ ansible_check_mode }}"}
+        by_host: {previews: __redis_preview, errors: __redis_restore_error}
+      run_once: true
+      register: __restore
+
     - name: Show that the workers are being drained
       ansible.builtin.debug:
         msg: Draining the workers. If this run is interrupted, run the same command again to finish it and undrain them.
       run_once: true
-      when: __restore_needed
+      when: __restore.restores
 
     - name: Drain the workers
-      when: __restore_has_workers and __restore_needed
+      when: __restore_has_workers and __restore.restores
       block:
         - name: Drain the host
           celery_platform.stack.celery_drain:
@@ -67,47 +72,26 @@
             __redis_restore_error: "Nothing was restored, because {{ inventory_hostname }} cannot be drained:
               {{ ansible_failed_result.msg }}"
 
+    - name: Read whether a failed drain prevents the restore
+      celery_platform.stack._operation: *plan
+      run_once: true
+      register: __restore
+
     - name: Restore the backup
       ansible.builtin.import_role:
         name: celery_platform.stack.redis
         tasks_from: restore.yml
         rolespec_validate: false
-      when: inventory_hostname in __redis_masters and __restore_needed
+      when: inventory_hostname == __redis_target.host and __restore.restores
 
     # Also after a failure, and where an interrupted restore has drained the host. An operator's drain has a different note.
     - name: Undrain the workers
+      celery_platform.stack.celery_drain:
+        state: active
+        only_note: "{{ __restore_note }}"
       when: __restore_has_workers and not ansible_check_mode
-      block:
-        - name: Read who drained the host
-          celery_platform.stack.celery_drain:
-            state: active
-          check_mode: true
-          changed_when: false
-          register: __restore_drain
-
-        - name: Undrain the host
-          celery_platform.stack.celery_drain:
-            state: active
-          register: __restore_undrained
-          when: __restore_drain.note | default('') is match(__restore_note)
-
-        - name: Check that the host was reachable
-          ansible.builtin.assert:
-            that: __restore_drain is reachable and __restore_undrained is reachable
-            fail_msg: the host is unreachable
-            quiet: true
-
-        - name: Show that the host stays drained
-          ansible.builtin.debug:
-            msg: "{{ inventory_hostname }} stays drained ({{ __restore_drain.note }}). Undrain it with `{{ ('undrain '
-              ~ inventory_hostname) | celery_platform.stack._command }}`."
-          when: __restore_drain.note | length > 0 and __restore_undrained is skipped
-      rescue:
-        - name: Read the error
-          ansible.builtin.set_fact:
-            __restore_undrain_error: |-
-              The workers on {{ inventory_hostname }} may not be running: {{ ansible_failed_result.msg }}
-              Fix the cause, then run `{{ ('undrain ' ~ inventory_hostname) | celery_platform.stack._command }}`.
+      register: __restore_undrained
+      ignore_errors: true
 
     - name: Remove the decrypted backup
       ansible.builtin.import_role:
@@ -115,10 +99,23 @@
         tasks_from: restore_cleanup.yml
         rolespec_validate: false
 
+    - name: Create the report
+      celery_platform.stack._operation:
+        name: restore
+        call: restore.report
+        facts: {note: "{{ __restore_note }}"}
+        by_host: {errors: __redis_restore_error, undrained: __restore_undrained}
+      run_once: true
+      register: __restore_report
+
+    - name: Show the hosts that stay drained
+      ansible.builtin.debug:
+        msg: "{{ __restore_report.text }}"
+      run_once: true
+      when: __restore_report.text | length > 0
+
     - name: Check that the restore succeeded
       ansible.builtin.fail:
-        msg: "{{ __restore_failures | join('\n') }}"
-      vars:
-        __restore_failures: "{{ __restore_errors + __restore_hosts | map(attribute='__restore_undrain_error', default='') | select }}"
+        msg: "{{ __restore_report.error }}"
       run_once: true
-      when: __restore_failures | length > 0
+      when: __restore_report.error | length > 0

@@ -55,19 +55,20 @@
       run_once: true
       register: __rotate_begun
 
-    # The first pass would bring back the secrets that an interrupted second pass has revoked.
     - name: Read how far the rotation has come
-      ansible.builtin.set_fact:
-        __rotate_revoking: "{{ __revoking }}"
-        __rotate_pauses: "{{ rotate_pause | default(false) | bool and not __revoking }}"
-      vars:
-        __revoking: "{{ ansible_play_hosts | map('extract', hostvars, ['__common_secrets', 'revoking']) is any }}"
+      celery_platform.stack._operation:
+        name: rotate
+        call: rotate.plan
+        facts:
+          resumed: "{{ __rotate_begun.under_way }}"
+          names: "{{ __rotate_begun.names }}"
+          revoking: "{{ ansible_play_hosts | map('extract', hostvars, ['__common_secrets', 'revoking']) }}"
       run_once: true
+      register: __rotate
 
     - name: Show the names of the rotated secrets
       ansible.builtin.debug:
-        msg: "{{ 'Resuming the interrupted rotation.' if __rotate_begun.under_way
-          else 'Generated new values for: ' ~ __rotate_begun.names | join(', ') }}"
+        msg: "{{ __rotate.text }}"
       run_once: true
 
     # Ansible has read the vault before.
@@ -81,7 +82,7 @@
   import_playbook: ../site.yml
   vars:
     site_keep_release: true
-  when: not __rotate_revoking | default(false)
+  when: not __rotate.revoking | default(false)
 
 - name: Remove the old secrets
   hosts: ~^celery_platform$
@@ -100,16 +101,13 @@
 
     - name: Show how to finish the rotation
       ansible.builtin.debug:
-        msg: >-
-          Paused. The new secrets are in the vault, and the old secrets are still valid. Update your other clients, then run
-          `{{ 'rotate' | celery_platform.stack._command }}` without --pause.
-          RabbitMQ accepts one password per user, so it switches to the new passwords only then.
-      when: __rotate_pauses
+        msg: "{{ __rotate.pause_text }}"
+      when: __rotate.pauses
       run_once: true
 
     - name: Stop before the old secrets are revoked
       ansible.builtin.meta: end_host
-      when: __rotate_pauses
+      when: __rotate.pauses
 
     - name: Read the final content of the vault
       celery_platform.stack.generate_secrets: &end
@@ -137,7 +135,7 @@
   import_playbook: ../site.yml
   vars:
     site_keep_release: true
-  when: not __rotate_pauses | default(false)
+  when: not __rotate.pauses | default(false)
 
 - name: Remove the old secrets from the vault
   hosts: ~^celery_platform$
@@ -154,5 +152,5 @@
 
     - name: Remove the old secrets from the vault
       celery_platform.stack.generate_secrets: *end
-      when: not __rotate_pauses
+      when: not __rotate.pauses
       run_once: true

@@ -59,16 +59,18 @@
       changed_when: false
       register: __upgrade_planned
 
-    - name: Check that Python keeps its minor version
-      ansible.builtin.assert:
-        that: not __upgrade_planned.stdout | celery_platform.stack.python_change
-        fail_msg: >-
-          apt would upgrade Python from {{ __upgrade_planned.stdout
-          | celery_platform.stack.python_change }} on {{ inventory_hostname }}, but the running
-          release was built for the installed version. No package was changed. Restore the apt sources of the host's Debian release.
-          To move to the next release, see docs/runbooks/UpgradePackages.md.
-        quiet: true
-      when: __site.machine_names | select('in', __site.application_entries) | length > 0
+    - name: Check that Python keeps its minor version, and whether to drain the host
+      celery_platform.stack._operation:
+        name: upgrade
+        call: upgrade.plan
+        facts:
+          host: "{{ inventory_hostname }}"
+          simulation: "{{ __upgrade_planned.stdout }}"
+          names: "{{ __site.machine_names }}"
+          applications: "{{ __site.application_entries }}"
+          services: "{{ groups['celery_worker'] | default([]) + groups['celery_beat'] | default([]) }}"
+        by_host: {duties: __status_duties}
+      register: __upgrade
 
 # After the package lists were reloaded, because it checks the RabbitMQ version that apt offers.
 - name: Check that the inventory is deployed
@@ -110,10 +112,6 @@
   gather_facts: false
   serial: 1
   any_errors_fatal: true
-  vars:
-    __upgrade_names: "{{ __site.machine_names
-      | select('in', groups['celery_worker'] | default([]) + groups['celery_beat'] | default([])) }}"
-    __upgrade_is_due: "{{ __upgrade_planned.stdout is search('(?m)^Inst ') }}"
   tasks:
     - name: Check that no earlier host became unreachable
       ansible.builtin.import_role:
@@ -124,28 +122,25 @@
       ansible.builtin.import_role:
         name: celery_platform.stack.site
 
-    # A drain lasts as long as the longest task. Where that would stall a queue, the workers keep running until their own restart.
+    # Without a drain, the workers keep running until their own restart.
     - name: Drain the host if other hosts can do its work
       celery_platform.stack.celery_drain:
         state: drained
         note: for an upgrade, since {{ now(utc=true, fmt='%Y-%m-%d %H:%M') }} UTC
-      when:
-        - __upgrade_names | length > 0
-        - __upgrade_is_due
-        - __upgrade_names | celery_platform.stack.is_redundant(hostvars, groups['celery_platform'])
+      when: __upgrade.drains
 
     - name: Install package upgrades
       ansible.builtin.apt: *upgrade
       # needrestart would restart services that are not managed here, and without any guard.
       environment: "{{ __site.apt_environment | combine({'NEEDRESTART_SUSPEND': '1'}) }}"
-      when: __upgrade_is_due
+      when: __upgrade.installs
 
     # Also after an interrupted run. An operator's drain has a different note, and stays.
     - name: Undrain the host
       celery_platform.stack.celery_drain:
         state: active
         only_note: for an upgrade
-      when: __upgrade_names | length > 0
+      when: __upgrade.has_services
 
     # Also if no package was due: unattended-upgrades replaces libraries, too.
     - name: Restart services that use replaced libraries
@@ -216,7 +211,6 @@
         state: finished
       register: __upgrade_result
 
-    # The file is only written where unattended-upgrades is installed; the link leads to the newest kernel.
     - name: Check whether the host needs a reboot
       ansible.builtin.stat:
         path: "{{ item }}"
@@ -224,18 +218,24 @@
       loop: [/run/reboot-required, /vmlinuz]
       register: __upgrade_reboot
 
+    - name: Create the report
+      celery_platform.stack._operation:
+        name: upgrade
+        call: upgrade.report
+        facts:
+          host: "{{ inventory_hostname }}"
+          result: "{{ __upgrade_result }}"
+          reboot_marker: "{{ __upgrade_reboot.results[0].stat }}"
+          kernel_link: "{{ __upgrade_reboot.results[1].stat }}"
+          kernel: "{{ ansible_facts['kernel'] }}"
+          check: "{{ ansible_check_mode }}"
+      register: __upgrade_report
+
     - name: Show the upgraded packages and the restarted services
       ansible.builtin.debug:
-        msg: "{{ __upgrade_result | celery_platform.stack.upgrade_report(inventory_hostname) }}{{ __reboot if __needs_reboot else '' }}"
-      vars:
-        __needs_reboot: "{{ __upgrade_reboot.results[0].stat.exists or (__upgrade_reboot.results[1].stat.exists
-          and __upgrade_reboot.results[1].stat.lnk_source | basename != 'vmlinuz-' ~ ansible_facts['kernel']) }}"
-        __reboot: "\n  This host needs a reboot. Reboot hosts one at a time (see docs/runbooks/UpgradePackages.md)."
+        msg: "{{ __upgrade_report.text }}"
 
     - name: Check that no service still uses replaced libraries
-      ansible.builtin.assert:
-        that: __upgrade_result.outdated | length == 0
-        fail_msg: "These services still use replaced libraries: {{ __upgrade_result.outdated | join(', ') }}. Run `{{ 'upgrade'
-          | celery_platform.stack._command }}` again."
-        quiet: true
-      when: not ansible_check_mode
+      ansible.builtin.fail:
+        msg: "{{ __upgrade_report.error }}"
+      when: __upgrade_report.error | length > 0

@@ -16,6 +16,12 @@ from ansible_collections.celery_platform.stack.plugins.plugin_utils.variable_nam
 DECLARED = {option.variable for operation in OPERATIONS.values() for option in operation.options}
 
 
+def _by_host(name: str, variables: dict[str, Any]) -> dict[str, Any]:
+    """Return a variable of each host of the play or the deployment that has it."""
+    hosts = dict.fromkeys([*variables["ansible_play_hosts_all"], *variables["groups"].get("celery_platform", ())])
+    return {host: own[name] for host in hosts if name in (own := variables["hostvars"][host])}
+
+
 class ActionModule(ActionBase):
     """plugins/modules/_operation.py documents the options."""
 
@@ -26,13 +32,14 @@ class ActionModule(ActionBase):
         result: dict[str, Any] = super().run(tmp, task_vars) | {"changed": False}
         variables, arguments = task_vars or {}, self._task.args
         try:
-            options = self._options(OPERATIONS[arguments["name"]], variables)
+            options = self._options(OPERATIONS[arguments["name"]], variables) if "name" in arguments else {}
             if "call" not in arguments:
                 return result | {"options": options}
             module, _, name = arguments["call"].partition(".")
             function = getattr(importlib.import_module(f"{operations.__name__}.{module}"), name)
             operator = {"user": run_record.user(variables)} if "user" in (function.__kwdefaults__ or {}) else {}
-            answer = dict(function(options, **arguments.get("facts", {}), **operator))
+            by_host = {keyword: _by_host(variable, variables) for keyword, variable in arguments.get("by_host", {}).items()}
+            answer = dict(function(options, **arguments.get("facts", {}), **by_host, **operator))
             for warning in answer.pop("warnings", ()):
                 self._display.warning(warning)
             return result | {"options": options} | answer

@@ -135,7 +135,7 @@ def test_rollback_needs_an_application_if_there_are_several():
 @pytest.mark.parametrize(("redis", "reason"), [([], "has no hosts"), (["data"], "--limit excludes")])
 def test_backup_needs_a_redis_host(redis, reason):
     with pytest.raises(RefusedError, match=reason):
-        backup.plan({}, redis=redis, hosts=["app"])
+        backup.require_redis({}, redis=redis, hosts=["app"])
 
 
 HOSTS = [["a", "shop", ["default", "batch"]], ["b", "shop", []], ["c", "mail", ["default"]]]

@@ -10,7 +10,7 @@
 
 - name: Stop the switch
   ansible.builtin.add_host:
-    name: "{{ __migrate_host }}"
+    name: "{{ __migrate.host }}"
     groups: [_migrate_failed]
   changed_when: false
 

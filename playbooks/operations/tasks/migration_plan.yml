@@ -14,16 +14,13 @@
     __plain_stage: running
 
 - name: Read which services are stopped
-  ansible.builtin.set_fact:
-    __migrate_services: "{{ __services }}"
-    __migrate_stops: "{{ __services | selectattr('state', 'eq', 'running') | length > 0 }}"
-    __migrate_takes_redis: "{{ 'redis' in __takeovers or 'redis_sentinel' in __takeovers }}"
-    __migrate_takes_rabbitmq: "{{ 'rabbitmq' in __takeovers }}"
-  vars:
-    __services: "{{ hostvars[__migrate_host].__plain.selected | map('extract', __migration.units) }}"
-    # From the inventory, because an interrupted takeover looks complete on the host, but still restarts the server.
-    __takeovers: "{{ ansible_play_hosts | map('extract', hostvars) | map(attribute='__migrate_takeovers') | flatten }}"
+  celery_platform.stack._operation:
+    name: migrate
+    call: migrate.switch
+    facts: {plan: "{{ __migrate }}", units: "{{ __migration.units }}"}
+    by_host: {surveys: __plain, takeovers: __migrate_takeovers}
   run_once: true
+  register: __migrate_switch
 
 - name: Read the clients of the existing Redis
   celery_platform.stack._redis_takeover_info:
@@ -32,7 +29,7 @@
     bind: "{{ redis_bind }}"
     settings: "{{ {'maxmemory': redis_maxmemory, 'appendfsync': redis_appendfsync} | combine(redis_settings) }}"
     keep_default_login: "{{ redis_keep_default_login }}"
-    services: "{{ __migrate_services }}"
+    services: "{{ __migrate_switch.services }}"
   become: true
   when: "'redis' in __common_probe.ownership.in_use | default([])"
   register: __migrate_redis
@@ -42,63 +39,43 @@
     msg: "{{ __plain.report | join('\n') }}"
   when: __plain.report | default([]) | length > 0
 
+# This also validates the options that only this host has, such as its own migrate_stop_timeout.
+- name: Read the planned changes
+  celery_platform.stack._operation:
+    name: migrate
+    call: migrate.preview
+    facts:
+      plan: "{{ __migrate }}"
+      host: "{{ inventory_hostname }}"
+      services: "{{ __migrate_switch.services }}"
+      copies_results: "{{ __migration.is_host and __migration.results.url | length > 0 }}"
+      deploy: "{{ __deploy if __deploys else none }}"
+      release: "{{ __release if __deploys and ('celery_worker' in group_names or 'celery_beat' in group_names) else none }}"
+  vars:
+    __deploys: "{{ __migrate.is_new and 'celery_platform' in group_names }}"
+    __deploy:
+      roles: "{{ site_roles }}"
+      packages: "{{ __common_probe.host.missing_packages | default([]) }}"
+      in_use: "{{ __common_probe.ownership.in_use | list }}"
+      effects: "{{ __site_takeover_effects }}"
+      redis_report: "{{ __migrate_redis.report | default([]) }}"
+      firewall: "{{ firewall_state == 'present' }}"
+      producer: "{{ 'celery_producer' in group_names }}"
+      restarts_producers: "{{ 'celery_producer' in group_names and celery_producer_restart }}"
+    __release:
+      units: "{{ __celery_app.worker_units + __celery_app.beat_units }}"
+      commands: "{{ celery_app_deploy_commands if inventory_hostname == __celery_app.first_host and not site_keep_release else [] }}"
+  register: __migrate_preview
+
 - name: Show the planned changes
   ansible.builtin.debug:
-    msg: |-
-      Planned changes on {{ inventory_hostname }}:
-      {% if __deploys %}
-        Deploy the roles {{ site_roles | join(', ') }}.
-      {% if __common_probe.host.missing_packages | default([]) %}
-        Install the packages {{ __common_probe.host.missing_packages | join(', ') }}.
-      {% endif %}
-      {% endif %}
-      {% for service in __services %}
-        Stop {{ service.name }}, and {{ 'set autostart=false in its section' if 'program' in service.address else 'disable it' }}.
-      {% endfor %}
-      {% if __deploys %}
-      {% for name in __common_probe.ownership.in_use %}
-        Take over {{ name }}. {{ __site_takeover_effects[name] }}
-      {% for line in __migrate_redis.report | default([]) if name == 'redis' %}
-          {{ line }}
-      {% endfor %}
-      {% endfor %}
-      {% if __runs_application and inventory_hostname == __celery_app.first_host and not site_keep_release %}
-      {% for command in celery_app_deploy_commands %}
-        Run the deploy command: {{ command }}
-      {% endfor %}
-      {% endif %}
-      {% if __runs_application %}
-        Start {{ (__celery_app.worker_units + __celery_app.beat_units) | map('basename') | join(', ') }}.
-      {% endif %}
-      {% if firewall_state == 'present' %}
-        Enable the firewall, which blocks all clients that the inventory does not allow.
-      {% endif %}
-      {% if 'celery_producer' in group_names %}
-        Give the producer services the new settings{{ ', and restart them' if celery_producer_restart else '' }}.
-      {% endif %}
-      {% endif %}
-      {% if inventory_hostname in __migrate_drained %}
-        The host is drained, so its new workers stay stopped.
-      {% endif %}
-      {% if inventory_hostname == __migrate_host %}
-        Move the waiting tasks{{ ', and copy the results' if __migration.results.url else '. The results are left behind' }}.
-      {% endif %}
-  vars:
-    __deploys: "{{ __migrate_is_new and 'celery_platform' in group_names }}"
-    __runs_application: "{{ 'celery_worker' in group_names or 'celery_beat' in group_names }}"
-    __own: "{{ __migrate_services | selectattr('host', 'eq', inventory_hostname) }}"
-    __services: "{{ __own | selectattr('enabled') + __own | rejectattr('enabled') | selectattr('state', 'eq', 'running') }}"
-  when: __deploys or __services | length > 0 or inventory_hostname == __migrate_host
+    msg: "{{ __migrate_preview.text }}"
+  when: __migrate_preview.text | length > 0
 
 - name: Check that the old deployment can be migrated
-  ansible.builtin.fail:
-    msg: |-
-      The migration cannot start; nothing was changed on any host.
-      {% for problem in __obstacles %}
-      - {{ problem }}
-      {% endfor %}
-  vars:
-    __obstacles: "{{ hostvars[__migrate_host].__plain.problems
-      + ansible_play_hosts | map('extract', hostvars) | map(attribute='__migrate_redis.problems', default=[]) | flatten }}"
-  when: __obstacles | length > 0
+  celery_platform.stack._operation:
+    name: migrate
+    call: migrate.guard
+    facts: {plan: "{{ __migrate }}"}
+    by_host: {surveys: __plain, redis: __migrate_redis}
   run_once: true

@@ -26,7 +26,11 @@ def is_redundant(names: Sequence[str], hostvars: Mapping[str, Mapping[str, Any]]
         hostvars: each host's variables, with `__status_duties` from status.yml. A host without them counts as unavailable.
         hosts: all hosts of the inventory.
     """
-    duties = {host: hostvars[host]["__status_duties"] for host in hosts if "__status_duties" in hostvars[host]}
+    return has_substitutes(names, {host: hostvars[host]["__status_duties"] for host in hosts if "__status_duties" in hostvars[host]})
+
+
+def has_substitutes(names: Sequence[str], duties: Mapping[str, Mapping[str, Any]]) -> bool:
+    """Return the same as `is_redundant`, given the duties of the available hosts."""
     if not all(name in duties for name in names):
         return False
     others = [duty for host, duty in duties.items() if host not in names and not duty["drained"]]

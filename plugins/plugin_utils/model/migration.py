@@ -66,12 +66,3 @@ class Migration(Section):
         of_workers = [name for worker in self.settings.items("celery_worker_list") for name in worker.get("environment") or ()]
         timezone = ["TZ"] if self.settings.flag("celery_app_timezone") else []
         return [*self.model.celery_app.other_variables, *self.settings.mapping("site_app_secret_environment"), *timezone, *of_workers]
-
-    @derived
-    def outcome(self) -> str:
-        """The state after the switch. A run that only moves late tasks does not test the workers."""
-        if drained := self.settings.items("__migrate_drained"):
-            return f"The old workers are stopped. The new workers on {', '.join(drained)} stay stopped until you undrain them."
-        if self.settings.flag("__migrate_deploys") or self.settings.flag("__migrate_stops"):
-            return "The new workers are running, and the old workers are stopped."
-        return "The new workers were not changed."

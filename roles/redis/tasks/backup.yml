@@ -20,13 +20,19 @@
     step: claim
   when: __site_deployment is defined and __site_identity.record.id | default('') != __site_deployment.record.id
 
-# A fact, because the choice must not change when the chosen host fails.
 - name: Read which host to back up
-  ansible.builtin.set_fact:
-    __redis_source: "{{ __redis.roles | celery_platform.stack.backup_source }}"
-    __redis_backup_time: "{{ now().timestamp() | int }}"
-    __redis_backup_origin: "{{ __site_deployment.record.id | default('') }}"
+  celery_platform.stack._operation:
+    name: backup
+    call: backup.plan
+    facts:
+      roles: "{{ __redis.roles }}"
+      now: "{{ now().timestamp() }}"
+      deployment: "{{ __site_deployment.record.id | default('') }}"
+      folder: "{{ __redis.backup_folder }}"
+      persistent: "{{ __redis.backup_catalog.persistent }}"
+      uploads: "{{ redis_backup_upload_command | length > 0 }}"
   run_once: true
+  register: __redis_plan
 
 - name: Install age
   ansible.builtin.apt:
@@ -35,18 +41,18 @@
     lock_timeout: "{{ site_apt_lock_timeout }}"
   environment: "{{ __site.apt_environment }}"
   when:
-    - inventory_hostname == __redis_source
+    - inventory_hostname == __redis_plan.source
     - not __redis_dump.can_encrypt
 
 - name: Show the backup that check mode does not create
   ansible.builtin.debug:
-    msg: "Check mode: no backup was created. Redis on {{ __redis_source }} would be saved to {{ __redis.backup_folder }}."
+    msg: "{{ __redis_plan.check_text }}"
   run_once: true
   when: ansible_check_mode
 
 - name: Create a Redis backup on the controller
   when:
-    - inventory_hostname == __redis_source
+    - inventory_hostname == __redis_plan.source
     - not ansible_check_mode
   block:
     - name: Create an encrypted Redis backup
@@ -73,7 +79,7 @@
     - name: Create the final backup file and remove old backups
       celery_platform.stack.redis_backup_store:
         src: "{{ __redis.backup_catalog.files.partial }}"
-        dest: "{{ __redis.backup_folder }}/{{ __redis_backup_time | celery_platform.stack.backup_name(__redis_backup_origin) }}"
+        dest: "{{ __redis_plan.path }}"
         saved: "{{ __redis_saved.saved }}"
         older: "{{ __redis.backup_catalog.prunable }}"
         keep: "{{ redis_backup_keep }}"
@@ -124,20 +130,18 @@
     # Not an error, because a later step of the job may save the file.
     - name: Show that the backup will vanish with the job
       ansible.builtin.debug:
-        msg: >-
-          WARNING: {{ __redis.backup_folder }} is deleted when this job ends, so the status and the alert do not count this backup. Set
-          redis_backup_upload_command, or set redis_backup_directory to a persistent volume.
-      when: not redis_backup_upload_command and not __redis.backup_catalog.persistent
+        msg: "{{ __redis_plan.warning }}"
+      when: __redis_plan.warning | length > 0
 
 # On every host, so that the status and the alert do not depend on one host or on this controller.
 - name: Create the record of the backup
   celery_platform.stack.redis_backup_record:
     path: "{{ __redis_backup_record }}"
     deployed_files: "{{ __redis.backup_record_files }}"
-    taken: "{{ __redis_backup_time }}"
-    location: "{{ __redis.backup_folder | celery_platform.stack.backup_location if __redis.backup_catalog.persistent else 'uploaded' }}"
-    deployment: "{{ __redis_backup_origin }}"
+    taken: "{{ __redis_plan.time }}"
+    location: "{{ __redis_plan.location }}"
+    deployment: "{{ __redis_plan.deployment }}"
   when:
     # A host leaves the play when its backup or upload fails.
-    - __redis_source in ansible_play_hosts and not ansible_check_mode
-    - redis_backup_upload_command | length > 0 or __redis.backup_catalog.persistent
+    - __redis_plan.source in ansible_play_hosts and not ansible_check_mode
+    - __redis_plan.location | length > 0

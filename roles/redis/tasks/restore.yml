@@ -7,7 +7,7 @@
     backup: "{{ __redis_staged.checksum }}"
     # The check has passed. Tasks that were published since then must not stop the restore.
     merge: true
-    again: "{{ redis_restore_again | default(false) }}"
+    again: "{{ __redis_target.options.again }}"
   register: __redis_loaded
   failed_when: false
 

@@ -10,31 +10,27 @@
   when: "'redis' in group_names"
 
 - name: Read which host is the master
-  ansible.builtin.set_fact:
-    __redis_masters: "{{ __redis.roles | celery_platform.stack.redis_masters }}"
+  celery_platform.stack._operation:
+    name: restore
+    call: restore.find_master
+    facts: {roles: "{{ __redis.roles }}", redis: "{{ groups['redis'] }}"}
   run_once: true
+  register: __redis_target
 
 - name: Check the backup and the master
-  # Without a master, the first Redis host reports that.
-  when: inventory_hostname == (__redis_masters or groups['redis'] | select('in', ansible_play_hosts)) | first
+  when: inventory_hostname == __redis_target.host
   block:
     - name: Check that Redis has exactly one master
       ansible.builtin.assert:
-        that: __redis_masters | length == 1
-        fail_msg: |-
-          {{ 'Several hosts claim to be the Redis master: ' ~ __redis_masters | join(', ') if __redis_masters
-          else 'No Redis master is reachable' }}. Nothing was restored. Run `{{ 'status' | celery_platform.stack._command }}`.
-          {%- for host, role in __redis.roles.items() if role.msg is defined %}
-
-          {{ host }}: {{ role.msg }}
-          {%- endfor %}
+        that: not __redis_target.error
+        fail_msg: "{{ __redis_target.error }}"
         quiet: true
 
     - name: Read the record of the last backup
       celery_platform.stack.redis_backup_record:
         path: "{{ __redis_backup_record }}"
       register: __redis_recorded
-      when: redis_restore_file is not defined
+      when: not redis_restore_file | default('')
 
     - name: Check that the backup belongs to this deployment
       ansible.builtin.assert:
@@ -84,8 +80,8 @@
         server: "{{ __redis.server }}"
         path: "{{ __redis.restored }}"
         backup: "{{ __redis_staged.checksum | default('') }}"
-        merge: "{{ redis_restore_merge | default(false) }}"
-        again: "{{ redis_restore_again | default(false) }}"
+        merge: "{{ __redis_target.options.merge }}"
+        again: "{{ __redis_target.options.again }}"
       check_mode: true
       changed_when: false
       register: __redis_preview
