@@ -33,7 +33,7 @@ from celery_platform._execution import (
 from celery_platform._observability import alerts, event_receivers, stacks, task_events, telemetry
 from celery_platform._observability.logs import destinations, printing, records
 from celery_platform._resilience import protection
-from celery_platform._results import retries, started
+from celery_platform._results import conditional, retries, started
 from celery_platform._serialization import compression
 from celery_platform.settings import Settings, load_settings
 
@@ -104,6 +104,7 @@ def _install_execution(app: Celery, settings: Settings) -> None:
     exits.install(app, settings)
     # After exits, so that a circuit breaker counts SystemExit as the failure that it has become.
     protection.install(app, settings)
+    conditional.install(app, settings)
     started.install(app, settings)
     # After started, so that the first task of a thread does not wait for the backend to store STARTED.
     retries.install(app, settings)

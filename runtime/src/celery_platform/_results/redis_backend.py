@@ -19,6 +19,7 @@ from celery_platform._brokers.redis import admission, failover, overdraft
 from celery_platform._compat import extensions
 from celery_platform._core import patching
 from celery_platform._core.messages import MAX_ERROR_LENGTH, MAX_TRACEBACK_LENGTH, shortened
+from celery_platform._results.conditional import ConditionalBackend
 from celery_platform.settings import Settings
 
 #: Characters of the error message, and of the traceback, that are kept when Redis has no room for a whole failure.
@@ -32,8 +33,9 @@ def install(app: Celery, settings: Settings) -> None:
     Raises:
         UnsupportedVersion: if Celery lacks a method that is overridden here.
     """
-    patching.require(RedisBackend, "_create_client", "_set", "_store_result", "ResultConsumer")
+    patching.require(RedisBackend, "_create_client", "_set", "_set_with_state", "_store_result", "_get_result_meta", "ResultConsumer")
     patching.require(ResultConsumer, "_reconnect_pubsub")
+    extensions.add("backend", ConditionalBackend)
     extensions.add("backend", FailoverBackend)
 
 

@@ -37,8 +37,8 @@ def install(app: Celery, settings: Settings) -> None:
 
     def before_task(task: Task, **_: object) -> None:
         # This also reaches threads, greenlets and tasks with their own backend. An eager task runs in its caller.
-        if not task.request.is_eager and not task.backend.thread_safe:
-            enable_retries(task.backend)
+        if not task.request.is_eager and not (backend := task.backend).thread_safe:
+            enable_retries(backend)
 
     signals.worker_process_init.connect(in_pool_process, weak=False)
     signals.task_prerun.connect(before_task, weak=False)

@@ -17,6 +17,7 @@ from celery.app import trace
 from celery.app.task import Context
 
 from celery_platform._compat import early_binding
+from celery_platform._results.conditional import ConditionalBackend
 from celery_platform.settings import Settings
 
 logger = logging.getLogger("celery_platform.started")
@@ -61,11 +62,15 @@ def _ignores_result(task: Task) -> bool:
 
 def _store_started(task: Task, task_id: str) -> None:
     try:
+        backend, request = task.backend, task.request
+        if isinstance(backend, ConditionalBackend) and backend.store_first_state(task_id, _process(task), states.STARTED, request):
+            _earlier[request] = {"status": states.PENDING}
+            return
         # Unlike get_state(), this is not retried, so the task does not wait for a backend that is down.
-        earlier = task.backend._get_task_meta_for(task_id)
+        earlier = backend._get_task_meta_for(task_id)
         if earlier["status"] in states.ALL_STATES:
-            task.backend.store_result(task_id, _process(task), states.STARTED, request=task.request)
-            _earlier[task.request] = earlier
+            backend.store_result(task_id, _process(task), states.STARTED, request=request)
+            _earlier[request] = earlier
     except (AttributeError, NotImplementedError):
         logger.debug("The result backend of task %s does not store states", task.name)
     except Exception as error:

@@ -1,0 +1,130 @@
+"""The work that a worker does for each task, counted in commands and calls."""
+
+from __future__ import annotations
+
+import json
+from collections import Counter
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+import pytest
+import redis
+from celery import Celery, states
+
+from celery_platform._results import conditional, redis_backend
+from celery_platform.settings import Settings
+from support.sites import Site, wait_for
+
+SHOP = """
+from celery import Celery
+
+app = Celery("shop")
+
+@app.task(name="report", bind=True)
+def report(self):
+    return self.AsyncResult(self.request.id).state
+
+@app.task(name="add")
+def add(a, b):
+    return a + b
+"""
+
+
+@contextmanager
+def commands(url: str, database: int) -> Iterator[list[str]]:
+    """Collect the commands that clients send to a database, without those of scripts."""
+    server, sent = redis.Redis.from_url(url), []
+    with server.monitor() as monitor:
+        yield sent
+        server.echo("end")
+        while (entry := monitor.next_command())["command"] != "ECHO end":
+            if entry["db"] == database and entry["client_type"] != "lua":
+                sent.append(entry["command"].split()[0])
+
+
+def test_started_and_the_result_take_one_command_each(site: Site, redis_url: str) -> None:
+    site.set(broker_url=f"{redis_url}/0", queues='["default"]', result_backend=f"{redis_url}/1")
+    site.write(SHOP)
+    app = site.producer()
+    with site.worker("--queues=default", "--concurrency=1"):
+        assert app.send_task("report").get(timeout=30) == states.STARTED
+        with commands(redis_url, 1) as sent:
+            results = [app.send_task("add", (number, 1)) for number in range(5)]
+            wait_for("all tasks", lambda: site.log().count("succeeded in") == 6)
+    assert Counter(name for name in sent if name not in ("SUBSCRIBE", "PING", "SELECT")) == {"EVALSHA": 10}
+    assert [result.get(timeout=30) for result in results] == [1, 2, 3, 4, 5]
+
+
+@pytest.fixture
+def backend(redis_url: str, monkeypatch: pytest.MonkeyPatch) -> conditional.ConditionalBackend:
+    """Return a result backend as a pool process has it."""
+    app = Celery(backend=f"{redis_url}/1", set_as_current=False)
+    redis_backend.install(app, Settings(application="shop", broker_url="redis://127.0.0.1"))
+    monkeypatch.setattr(conditional, "_in_worker", True)
+    app.backend.keep_connection()
+    app.backend.store_result("warm-up", None, states.SUCCESS)
+    return app.backend
+
+
+@pytest.mark.parametrize("size", [1, conditional.MAX_SIZE])
+@pytest.mark.parametrize("earlier", [None, states.RETRY, "PROGRESS", states.SUCCESS])
+def test_script_stores_and_publishes_what_celery_does(backend, monkeypatch, earlier, size):
+    def outcome(task_id, in_worker):
+        monkeypatch.setattr(conditional, "_in_worker", False)
+        key = backend.get_key_for_task(task_id)
+        if earlier:
+            backend.store_result(task_id, ValueError() if earlier == states.RETRY else "earlier", earlier)
+        monkeypatch.setattr(conditional, "_in_worker", in_worker)
+        with backend.client.pubsub() as subscription:
+            subscription.subscribe(key)
+            subscription.get_message(timeout=30)
+            backend.store_result(task_id, ValueError("x" * size), states.FAILURE)
+            backend.client.publish(key, "end")
+            published = list(iter(lambda: subscription.get_message(timeout=30)["data"], b"end"))
+        stored = backend.client.get(key)
+        return json.loads(stored) | {"task_id": "", "date_done": ""}, published == [stored], round(backend.client.ttl(key), -2)
+
+    assert outcome("scripted", True) == outcome("plain", False)
+
+
+def test_success_of_another_run_is_not_overwritten(backend):
+    assert backend.store_first_state("task", None, states.STARTED, None)
+    Celery(backend=backend.url, set_as_current=False).backend.store_result("task", "other", states.SUCCESS)
+    assert not backend.store_first_state("task", None, states.STARTED, None)
+    backend.store_result("task", ValueError(), states.FAILURE)
+    assert backend.get_result("task") == "other"
+
+
+@pytest.mark.parametrize("on_class", [False, True])
+def test_customised_backend_sees_every_write(backend, monkeypatch, on_class):
+    written, original = [], redis_backend.RedisBackend.set
+    if on_class:
+        monkeypatch.setattr(redis_backend.RedisBackend, "set", lambda self, *args: written.append(args[0]) or original(self, *args))
+        backend = type(backend)(app=backend.app, url=backend.url)
+    else:
+        backend.set = lambda *args: written.append(args[0]) or original(backend, *args)
+    assert not backend.store_first_state("task", None, states.STARTED, None)
+    backend.store_result("task", 1, states.SUCCESS)
+    assert written == [backend.get_key_for_task("task")]
+
+
+def test_kept_connection_is_replaced_after_the_server_closes_it(backend, redis_url):
+    redis.Redis.from_url(redis_url).client_kill_filter(_type="normal")
+    backend.store_result("first", 1, states.SUCCESS)
+    with commands(redis_url, 1) as sent:
+        backend.store_result("second", 2, states.SUCCESS)
+    assert [name for name in sent if name != "SELECT"] == ["EVALSHA"]
+    assert [backend.get_result(name) for name in ("first", "second")] == [1, 2]
+
+
+def test_user_without_scripts_is_refused_only_once(backend, redis_url):
+    server = redis.Redis.from_url(redis_url)
+    server.execute_command("ACL", "SETUSER", "no-scripts", "on", "nopass", "allkeys", "allchannels", "+@all", "-@scripting")
+    try:
+        backend = type(backend)(app=backend.app, url=backend.url.replace("//", "//no-scripts:any@"))
+        for number in range(3):
+            backend.store_result(str(number), number, states.SUCCESS)
+        assert backend.get_result("2") == 2
+        assert [entry["count"] for entry in server.acl_log() if entry["username"] == "no-scripts"] == [1]
+    finally:
+        server.acl_deluser("no-scripts")
