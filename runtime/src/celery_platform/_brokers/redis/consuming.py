@@ -13,6 +13,7 @@ Producers on kombu's transport send none, so after a message without a wake-up t
 
 from __future__ import annotations
 
+import json
 import logging
 import math
 import time
@@ -53,6 +54,8 @@ POLL_AT_START, POLL_FOR = 60, 3600
 MIN_WAIT = 0.001
 #: The most messages that one script claims, and the most that it acknowledges. The script blocks Redis while it runs.
 MAX_CLAIMS, MAX_ACKNOWLEDGEMENTS = 100, 1000
+#: The most queues whose keys a claim lists. Encoding 13 keys for each of many queues would cost more than running a short task.
+MAX_LISTED_QUEUES = 4
 #: kombu's queue order strategies, and whether each moves a queue to the end after a message. The script cannot apply any other strategy.
 ROTATES: dict[type, bool] = {round_robin_cycle: True, priority_cycle: False, sorted_cycle: False}
 
@@ -62,6 +65,19 @@ def claim_keys(prefix: str, queue: str, separator: str) -> tuple[str, ...]:
     """Return a queue's keys in the order of lua/claim.lua."""
     lists = (list_key(queue, priority, separator) for priority in PRIORITIES)
     return tuple(prefix + key for key in (times_key(queue), tasks_key(queue), wake_key(queue), *lists))
+
+
+@lru_cache(maxsize=1024)
+def _route(queue: str) -> str:
+    """Return the text that follows a message of a queue in its record."""
+    return f"{RECORD_ROUTE.decode()}{dumps(queue)}]"
+
+
+@lru_cache(maxsize=256)
+def _describe(prefix: str, separator: str, queues: tuple[str, ...], unrecorded: frozenset[str]) -> str:
+    """Return queues as a single argument of lua/claim.lua."""
+    heads = [prefix + head for head in (times_key(""), tasks_key(""), wake_key(""), "")]
+    return json.dumps([*heads, separator, [text for queue in queues for text in (queue, "" if queue in unrecorded else _route(queue))]])
 
 
 class ConsumingChannel(extensions.Wrapper):
@@ -85,6 +101,8 @@ class ConsumingChannel(extensions.Wrapper):
     #: The payload that is being delivered, already recorded as unacknowledged.
     _claimed: dict[str, Any] | None = None
     _refused_at = -math.inf
+    #: The inputs and the value of `active_queues`.
+    _known_queues: tuple[Any, Any, Any] = (None, None, None)
     #: Whether the latest claim followed a wait that ended without a wake-up.
     _unwoken = False
 
@@ -96,6 +114,15 @@ class ConsumingChannel(extensions.Wrapper):
         use_all_lists(self)
         # kombu derives from this value when a reply is overdue and the connection is half-open.
         self.brpop_timeout = IDLE_WAIT
+
+    @property
+    def active_queues(self) -> Any:
+        """The queues that are consumed, except fanout queues. kombu lists them anew several times for each message."""
+        consumed, fanout, found = self._known_queues
+        if consumed != self._active_queues or fanout != self.active_fanout_queues:
+            found = super().active_queues
+            self._known_queues = list(self._active_queues), set(self.active_fanout_queues), found
+        return found.copy()
 
     def basic_consume(self, queue: str, no_ack: bool = False, *arguments: Any, **options: Any) -> Any:
         """Consume from a queue. Messages of a `no_ack` queue must not be recorded, because nothing would delete their records."""
@@ -167,11 +194,13 @@ class ConsumingChannel(extensions.Wrapper):
         """Return the keys and the arguments of the next claim."""
         self._tag, self.claimed_at = str(uuid4()), time.monotonic()
         keys = [self.global_keyprefix + self.unacked_index_key, self.global_keyprefix + self.unacked_key]
+        unrecorded = frozenset(queues if no_ack or not self.ack_emulation else self._no_ack)
+        lease = self.lease - self.visibility_timeout
+        if len(queues) > MAX_LISTED_QUEUES:
+            return keys, [_describe(self.global_keyprefix, self.sep, tuple(queues), unrecorded), self._tag, lease]
         for queue in queues:
             keys += claim_keys(self.global_keyprefix, queue, self.sep)
-        unrecorded = set(queues) if no_ack or not self.ack_emulation else self._no_ack
-        routes = [b"" if queue in unrecorded else RECORD_ROUTE + dumps(queue).encode() + b"]" for queue in queues]
-        return keys, [len(queues), self._tag, self.lease - self.visibility_timeout, *routes]
+        return keys, [len(queues), self._tag, lease, *("" if queue in unrecorded else _route(queue) for queue in queues)]
 
     def _brpop_read(self, **_: object) -> bool:
         """Read the reply to a claim or a wait instead of the reply to kombu's BRPOP, and deliver its messages."""

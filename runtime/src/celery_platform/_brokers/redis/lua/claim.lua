@@ -7,6 +7,8 @@
 -- text that follows the message in its record, or '' if its messages need no acknowledgement. Optionally: the maximum number of
 -- messages; flags ('1' to move a queue behind the others after each of its messages, 'h' to leave held tasks, whose times are
 -- negative); the tags to acknowledge.
+-- Many queues can be described in the first argument instead, with no keys and no further arguments for each. It is a JSON array of:
+-- the texts that precede a queue's name in its first four keys, the separator of priorities, and an array of each name and its text.
 -- Returns a flat array with the queue's first list and the message, for each message. The first message has the claim's tag, and the
 -- next ones have the tag followed by '.1', '.2' and so on. Without a message, returns the seconds until the next scheduled task is due,
 -- if there is one. Unless the reply is an error, the acknowledgements have been applied.
@@ -15,16 +17,46 @@
 -- JSON parser rejects some text that Python writes. A queue's key of the wrong type does not block the other queues.
 -- Deletions come first: when its memory is full, Redis lets a script continue only if it began with one.
 local index, unacked, queues = KEYS[1], KEYS[2], tonumber(ARGV[1])
+local described = not queues and cjson.decode(ARGV[1])
+local options = described and 4 or 4 + queues
+queues = queues or #described[6] / 2
 local TIMES, TASKS, WAKE_UP, LISTS, KEYS_PER_QUEUE = 3, 4, 5, 6, 13
 -- A batch ends with the message that takes it past this size, so that large messages do not block Redis or the worker for long.
 local MAX_BYTES = 2 ^ 20
-local wanted, flags, acknowledged = tonumber(ARGV[4 + queues] or 1), ARGV[5 + queues] or '', 6 + queues
+-- The number of queues that one command shows to be empty.
+local GROUP = 8
+local wanted, flags, acknowledged = tonumber(ARGV[options] or 1), ARGV[options + 1] or '', options + 2
 local rotates, earliest = string.find(flags, '1'), string.find(flags, 'h') and 0 or '-inf'
 local time = redis.call('TIME')
 local now = time[1] + time[2] / 1000000
 
+local heads, tails = {}, {}
+if described then
+  for kind = TIMES, LISTS + 9 do
+    heads[kind], tails[kind] = described[math.min(kind, LISTS) - 2], kind > LISTS and described[5] .. (kind - LISTS) or ''
+  end
+end
+
 local function key(queue, kind)
+  if described then return heads[kind] .. described[6][2 * queue - 1] .. tails[kind] end
   return KEYS[(queue - 1) * KEYS_PER_QUEUE + kind]
+end
+
+-- Returns whether any of these kinds of keys exists for a range of queues, or cannot be read.
+local function any_exists(first, last, kinds)
+  local keys, count = {}, 0
+  for queue = first, last do
+    for _, kind in ipairs(kinds) do
+      count = count + 1
+      keys[count] = key(queue, kind)
+    end
+  end
+  return redis.pcall('EXISTS', unpack(keys)) ~= 0
+end
+local ANY_LIST, RARE_LISTS, ANY_MESSAGE = {}, {}, { TIMES }
+for priority = 0, 9 do
+  ANY_LIST[priority + 1], ANY_MESSAGE[priority + 2] = LISTS + priority, LISTS + priority
+  if priority % 3 ~= 0 then RARE_LISTS[#RARE_LISTS + 1] = LISTS + priority end
 end
 
 local function is_error(reply)
@@ -49,14 +81,20 @@ local function is_due(queue)
 end
 
 local batch, bytes, order, taken_from, exhausted = {}, 0, {}, {}, {}
-for queue = 1, queues do
-  order[queue] = queue
-  read_scheduled(queue)
+for first = 1, queues, GROUP do
+  local last = math.min(first + GROUP - 1, queues)
+  if queues <= GROUP or any_exists(first, last, ANY_MESSAGE) then
+    for queue = first, last do
+      order[#order + 1] = queue
+      read_scheduled(queue)
+    end
+  end
 end
 
 -- Adds a message to the batch. Returns an error if the message cannot be recorded.
 local function add(queue, message)
-  local route, tag = ARGV[3 + queue], #batch == 0 and ARGV[2] or ARGV[2] .. '.' .. #batch / 2
+  local route = described and described[6][2 * queue] or ARGV[3 + queue]
+  local tag = #batch == 0 and ARGV[2] or ARGV[2] .. '.' .. #batch / 2
   if route ~= '' then
     local reply = redis.pcall('ZADD', index, now + ARGV[3], tag)
     if not is_error(reply) then reply = redis.pcall('HSET', unacked, tag, '[' .. message .. route) end
@@ -65,7 +103,7 @@ local function add(queue, message)
   batch[#batch + 1] = key(queue, LISTS)
   batch[#batch + 1] = message
   bytes, taken_from[queue] = bytes + #message, true
-  for position = 1, rotates and queues - 1 or 0 do
+  for position = 1, rotates and #order - 1 or 0 do
     if order[position] == queue then order[position], order[position + 1] = order[position + 1], queue end
   end
 end
@@ -95,9 +133,8 @@ end
 
 -- With kombu's default steps, only the lists 0, 3, 6 and 9 are in use. One command shows that the others are empty.
 local stride = 3
-for queue = 1, queues do
-  local at = (queue - 1) * KEYS_PER_QUEUE + LISTS
-  if redis.pcall('EXISTS', KEYS[at + 1], KEYS[at + 2], KEYS[at + 4], KEYS[at + 5], KEYS[at + 7], KEYS[at + 8]) ~= 0 then
+for _, queue in ipairs(order) do
+  if any_exists(queue, queue, RARE_LISTS) then
     stride = 1
     break
   end
@@ -146,9 +183,8 @@ if #batch == 0 then return outcome or due and tostring(due - now) end
 
 -- Wake other workers for the remaining messages, and for a scheduled task that is due before they poll.
 if due and due < now + 5 then redis.pcall('ZADD', key(due_queue, WAKE_UP), 0, '') end
-for queue = 1, queues do
-  local first = (queue - 1) * KEYS_PER_QUEUE + LISTS
-  if taken_from[queue] and redis.pcall('EXISTS', unpack(KEYS, first, first + 9)) ~= 0 then
+for _, queue in ipairs(order) do
+  if taken_from[queue] and any_exists(queue, queue, ANY_LIST) then
     redis.pcall('ZADD', key(queue, WAKE_UP), 0, '')
   end
 end
