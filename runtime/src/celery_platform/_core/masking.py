@@ -52,11 +52,14 @@ def masker(settings: Settings) -> Mask:
     }
     # Longest first. Otherwise, the end of a secret that contains another secret would stay visible.
     longest_first = sorted(forms, key=len, reverse=True)
-    secrets = re.compile("|".join(map(re.escape, longest_first))) if longest_first else None
+    secrets = re.compile("|".join(map(re.escape, longest_first)))
 
     def mask(text: str) -> str:
-        if secrets:
-            text = secrets.sub(MASK, text)
+        # Searching for a string is many times faster than for a pattern with alternatives.
+        for form in longest_first:
+            if form in text:
+                text = secrets.sub(MASK, text)
+                break
         return URL_PASSWORD.sub(rf"\1:{MASK}@", text) if "://" in text else text
 
     return mask

@@ -39,6 +39,8 @@ NUMBER = (int, float, type(None))
 TEXT = (str, type(None))
 LIST = (list, tuple, type(None))
 MAPPING = (dict, type(None))
+_NUMBERS = (int, float)
+_CONTAINERS = (dict, list, tuple)
 TASK_SCHEMA: dict[str, tuple[type, ...]] = {
     "task": (str,),
     "id": (str, int, UUID),
@@ -75,7 +77,7 @@ def is_plain(value: Any) -> bool:
             item
             for container in containers
             for item in (container.values() if isinstance(container, dict) else container)
-            if isinstance(item, dict | list | tuple)
+            if isinstance(item, _CONTAINERS)
         ]
         if not containers:
             return True
@@ -117,7 +119,7 @@ def validate_fields(fields: Mapping[str, Any], form: Mapping[str, tuple[type, ..
             value = fields[name]
             if not isinstance(value, types):
                 raise InvalidTaskError(f"{name} has the invalid type {type(value).__name__}")
-            if isinstance(value, int | float) and not -MAX_NUMBER <= value <= MAX_NUMBER:
+            if isinstance(value, _NUMBERS) and not -MAX_NUMBER <= value <= MAX_NUMBER:
                 raise InvalidTaskError(f"{name} is out of range")
 
 

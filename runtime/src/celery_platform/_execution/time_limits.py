@@ -45,6 +45,8 @@ class Limits:
                 self.chosen[name] = settings.own[f"task_{name}"] or None
 
     def _task_limit(self, task: Task | None, name: str, limit: float | None) -> float | None:
+        if limit is None:
+            return None
         # Senders copy the application's setting into each message, but the worker's own limit must win over that.
         is_copy = limit == self.settings.own.get(f"task_{name}") and not (task and early_binding.has_own(task, name))
         return None if is_copy else limit

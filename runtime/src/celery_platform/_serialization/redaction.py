@@ -39,7 +39,7 @@ def install(app: Celery, settings: Settings) -> None:
 
 
 def _redacted(fields: Mapping[str, Any], names: frozenset[str]) -> dict[str, Any]:
-    return {name: MASK if name in names else value for name, value in fields.items()}
+    return {**fields, **dict.fromkeys(names.intersection(fields), MASK)}
 
 
 class RedactingDispatcher(EventDispatcher):

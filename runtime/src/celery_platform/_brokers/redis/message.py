@@ -17,6 +17,7 @@ from celery_platform._core.messages import (
     MALFORMED_ERRORS,
     MAX_NAME_LENGTH,
     MAX_NESTING,
+    TEXT,
     UNREADABLE_CONTENT_TYPE,
     is_number,
     is_plain,
@@ -28,6 +29,8 @@ from celery_platform._core.messages import (
 SENT_AT = "sent-at"
 #: The task name of a message that is malformed or has no name.
 UNKNOWN_NAME = "?"
+#: Bytes up to which searching the text of a message is cheaper than inspecting its parsed fields.
+SHORT_MESSAGE = 8192
 
 
 class Summary(NamedTuple):
@@ -90,17 +93,28 @@ def unreadable_payload(text: bytes, tag: str, queue: str) -> dict[str, Any]:
     }
 
 
+def _is_simple(text: bytes) -> bool:
+    """Return whether a short JSON text certainly has none of kombu's tagged types, even escaped, and is not nested too deeply."""
+    return (
+        len(text) <= SHORT_MESSAGE
+        and b"__type__" not in text
+        and b"\\u00" not in text
+        and text.count(b"{") + text.count(b"[") < MAX_NESTING
+    )
+
+
 def parse_payload(text: bytes, tag: str, queue: str) -> dict[str, Any]:
     """Parse a message from a queue, and replace the sender's delivery tag with the tag of the claim."""
     try:
-        message: dict[str, Any] = loads(bytes_to_str(text))
+        is_simple = _is_simple(text)
+        message: dict[str, Any] = (json.loads if is_simple else loads)(bytes_to_str(text))
         properties = message["properties"]
         delivery = properties["delivery_info"]
-        if not (isinstance(delivery["exchange"], str | None) and isinstance(delivery["routing_key"], str | None)):
+        if not (isinstance(delivery["exchange"], TEXT) and isinstance(delivery["routing_key"], TEXT)):
             raise ValueError("The message has no valid exchange or routing key.")
-        if not all(isinstance(message.get(name), str | None) for name in ("body", "content-type", "content-encoding")):
+        if not all(isinstance(message.get(name), TEXT) for name in ("body", "content-type", "content-encoding")):
             raise ValueError("The message body, content type or content encoding is not a string.")
-        if not is_plain(message):
+        if not (is_simple or is_plain(message)):
             raise ValueError(f"The message is nested more than {MAX_NESTING} levels deep.")
         properties["delivery_tag"] = tag
         # The message may be republished to this key, so use the queue that it came from and not the sender's value.

@@ -94,11 +94,13 @@ class _FileAndJournal(File):
 
     def copy_to_journal(self, record: logging.LogRecord, text: str) -> None:
         dispatch = _dispatch_of(record)
-        if not dispatch.in_journal and not _console_may_redact(dispatch.handlers):
+        if not dispatch.in_journal and not _console_may_redact([handler for handler in dispatch.handlers if handler is not self]):
             dispatch.in_journal = True
             text = formatters.without_time(record, text) if self.journal_adds_time else text
             with contextlib.suppress(OSError, RuntimeError, ValueError):
-                print(f"{text}\n", end="", file=sys.__stderr__, flush=True)
+                if journal := sys.__stderr__:
+                    journal.write(f"{text}\n")
+                    journal.flush()
 
 
 class _Copy(File):
@@ -128,6 +130,8 @@ def _is_console(handler: logging.Handler) -> bool:
 
 
 def _console_may_redact(handlers: list[logging.Handler]) -> bool:
+    if not handlers:
+        return False
     if any(isinstance(handler, QueueHandler | MemoryHandler) for handler in handlers):
         handlers = [handler for handler in handlers + _open_handlers() if handler is not logging.lastResort]
     return any(_is_console(handler) and disclosure.may_redact(handler) for handler in handlers)
@@ -186,8 +190,10 @@ class Destinations:
 
     def copy(self, dispatch: _Dispatch) -> None:
         """Write a record to the file, as far as the application's handlers show it, unless a handler is responsible for the file."""
+        if not self.copies or dispatch.in_log_file:
+            return
         handlers = dispatch.handlers
-        if not self.copies or dispatch.in_log_file or any(isinstance(handler, File) for handler in handlers):
+        if any(isinstance(handler, File) for handler in handlers):
             return
         file = self.copies[any(logger.name == TASK_LOGGER for logger in dispatch.loggers)]
         others = [handler for handler in handlers + _open_handlers() if not isinstance(handler, File)]
@@ -254,10 +260,12 @@ def _noting_output(emit: Callable[..., Any]) -> Callable[..., Any]:
     def emit_and_note(self: logging.StreamHandler[Any], record: logging.LogRecord) -> None:
         tap = _Tap(self)
         emit(tap, record)
-        if not isinstance(tap.text, str) or isinstance(self, _Copy | Journal):
+        if not isinstance(tap.text, str):
             return
         if isinstance(self, _FileAndJournal):
             self.copy_to_journal(record, tap.text)
+            return
+        if isinstance(self, _Copy | Journal):
             return
         dispatch = _dispatch_of(record)
         if _is_console(self):

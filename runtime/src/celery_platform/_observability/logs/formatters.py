@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 import json
 import logging
 import socket
@@ -22,8 +23,14 @@ STANDARD_ATTRIBUTES = frozenset(logging.makeLogRecord({}).__dict__) | {"message"
 TASK_FIELDS = frozenset(task_fields("", Context()))
 
 
+@functools.lru_cache(maxsize=1)
+def _second(timestamp: int) -> str:
+    return datetime.fromtimestamp(timestamp, UTC).isoformat().removesuffix("+00:00")
+
+
 def _time(record: logging.LogRecord) -> str:
-    return datetime.fromtimestamp(record.created, UTC).isoformat(timespec="milliseconds").replace("+00:00", "Z")
+    seconds, microseconds = divmod(round(record.created * 1e6), 10**6)
+    return f"{_second(seconds)}.{microseconds // 1000:03d}Z"
 
 
 def without_time(record: logging.LogRecord, text: str) -> str:
@@ -55,7 +62,8 @@ class TextFormatter(logging.Formatter):
 
     def format(self, record: logging.LogRecord) -> str:
         """Return the full text of a record. Further lines are indented, so that a crafted task name cannot forge log lines."""
-        return self.mask(super().format(record)).translate(CONTROL_CHARACTERS).replace("\n", "\n  ")
+        text = self.mask(super().format(record))
+        return text if text.isprintable() else text.translate(CONTROL_CHARACTERS).replace("\n", "\n  ")
 
 
 class JsonFormatter(logging.Formatter):

@@ -16,6 +16,15 @@ from celery_platform._observability.logs.records import Record, report_logging_e
 
 #: The size in bytes above which a log file is rotated.
 MAX_FILE_SIZE = 100 * 1024 * 1024
+_MASKING_FORMATTERS = (TextFormatter, JsonFormatter)
+
+
+def _size(file: int) -> int:
+    """Return the size of a file that is open for appending, or 0 for a pipe. This is much cheaper than fstat()."""
+    try:
+        return os.lseek(file, 0, os.SEEK_END)
+    except OSError:
+        return 0
 
 
 class _Handler(logging.Handler):
@@ -24,7 +33,7 @@ class _Handler(logging.Handler):
     def format(self, record: logging.LogRecord) -> str:
         text = super().format(record)
         # An application's format can show attributes that the record itself does not mask.
-        return text if isinstance(self.formatter, TextFormatter | JsonFormatter) else Record.mask(text)
+        return text if isinstance(self.formatter, _MASKING_FORMATTERS) else Record.mask(text)
 
     def handleError(self, record: logging.LogRecord) -> None:
         error = sys.exception()
@@ -54,7 +63,7 @@ class File(_Handler, WatchedFileHandler):
         """Write a record. If the file cannot be reopened, report the error, which WatchedFileHandler would raise in the task."""
         try:
             super().emit(record)
-            if self.stream and os.fstat(self.stream.fileno()).st_size > MAX_FILE_SIZE and not self._rotation_failed:
+            if self.stream and _size(self.stream.fileno()) > MAX_FILE_SIZE and not self._rotation_failed:
                 self._rotate(self.stream.fileno())
         except OSError:
             self.handleError(record)

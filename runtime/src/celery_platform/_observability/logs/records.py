@@ -49,6 +49,17 @@ SHOWS_ARGUMENTS: dict[str, frozenset[int]] = {
 #: The start of beat's DEBUG dump of its schedule, which has the task arguments already formatted into the message (celery.beat).
 SCHEDULE = "Current schedule:\n"
 
+#: Testing for dict first avoids the slow test for an abstract class.
+_MAPPINGS = (dict, Mapping)
+
+
+def _without_arguments(fields: Mapping[str, Any]) -> dict[str, Any]:
+    hidden = dict(fields)
+    for name in ARGUMENT_KEYS:
+        if name in hidden:
+            hidden[name] = MASK
+    return hidden
+
 
 def task_fields(name: str, request: Context) -> dict[str, Any]:
     """Return the log fields for one run of a task: its name, ID, queue, attempt (starting at 1) and origin."""
@@ -107,8 +118,8 @@ class Record(logging.LogRecord):
             return task_fields(task.name, task.request)
         if not self.name.startswith("celery."):
             return {}
-        if isinstance(self.args, Mapping):
-            return {"task_id": self.args["id"], "task_name": self.args["name"]} if {"id", "name"} <= self.args.keys() else {}
+        if isinstance(self.args, _MAPPINGS):
+            return {"task_id": self.args["id"], "task_name": self.args["name"]} if "id" in self.args and "name" in self.args else {}
         before, found, _ = str(self.msg).partition("%s[%s]")
         if not found or not self.args:
             return {}
@@ -116,8 +127,8 @@ class Record(logging.LogRecord):
         return {"task_id": self.args[position + 1], "task_name": self.args[position]}
 
     def _hide_arguments(self) -> None:
-        if isinstance(self.args, Mapping):
-            self.args = {**self.args, **dict.fromkeys(ARGUMENT_KEYS & self.args.keys(), MASK)}
+        if isinstance(self.args, _MAPPINGS):
+            self.args = _without_arguments(self.args)
         elif self.args and str(self.msg) in SHOWS_ARGUMENTS:
             hidden = SHOWS_ARGUMENTS[str(self.msg)]
             self.args = tuple(MASK if position in hidden else value for position, value in enumerate(self.args))
@@ -127,8 +138,8 @@ class Record(logging.LogRecord):
     def hide_data(self) -> None:
         """Mask the arguments in the `data` attribute, which logging adds only after the record is created."""
         data = self.__dict__.get(EXTRA)
-        if self.repeats_itself and isinstance(data, Mapping):
-            self.__dict__[EXTRA] = {**data, **dict.fromkeys(ARGUMENT_KEYS & data.keys(), MASK)}
+        if data is not None and self.repeats_itself and isinstance(data, _MAPPINGS):
+            self.__dict__[EXTRA] = _without_arguments(data)
 
     def getMessage(self) -> str:
         """Return the masked message. Also add the task fields, and mask the stack, for the calling handler."""
