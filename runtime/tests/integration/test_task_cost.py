@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import json
+import logging
+import os
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -10,19 +12,25 @@ from contextlib import contextmanager
 import pytest
 import redis
 from celery import Celery, states
+from kombu import Connection
 
+from celery_platform._brokers.redis import consuming, message, transport
+from celery_platform._observability.logs import handlers
 from celery_platform._results import conditional, redis_backend
 from celery_platform.settings import Settings
 from support.sites import Site, wait_for
 
 SHOP = """
+import ctypes, sys
 from celery import Celery
 
 app = Celery("shop")
 
 @app.task(name="report", bind=True)
 def report(self):
-    return self.AsyncResult(self.request.id).state
+    signal = ctypes.c_int()
+    ctypes.CDLL(None).prctl(2, ctypes.byref(signal))
+    return {"state": self.AsyncResult(self.request.id).state, "parent death signal": signal.value, "C parser": "pycparser" in sys.modules}
 
 @app.task(name="add")
 def add(a, b):
@@ -42,12 +50,12 @@ def commands(url: str, database: int) -> Iterator[list[str]]:
                 sent.append(entry["command"].split()[0])
 
 
-def test_started_and_the_result_take_one_command_each(site: Site, redis_url: str) -> None:
+def test_pool_process_starts_lean_and_stores_each_state_with_one_command(site: Site, redis_url: str) -> None:
     site.set(broker_url=f"{redis_url}/0", queues='["default"]', result_backend=f"{redis_url}/1")
     site.write(SHOP)
     app = site.producer()
     with site.worker("--queues=default", "--concurrency=1"):
-        assert app.send_task("report").get(timeout=30) == states.STARTED
+        assert app.send_task("report").get(timeout=30) == {"state": states.STARTED, "parent death signal": 9, "C parser": False}
         with commands(redis_url, 1) as sent:
             results = [app.send_task("add", (number, 1)) for number in range(5)]
             wait_for("all tasks", lambda: site.log().count("succeeded in") == 6)
@@ -128,3 +136,71 @@ def test_user_without_scripts_is_refused_only_once(backend, redis_url):
         assert [entry["count"] for entry in server.acl_log() if entry["username"] == "no-scripts"] == [1]
     finally:
         server.acl_deluser("no-scripts")
+
+
+@pytest.fixture
+def channel(redis_url: str) -> Iterator[transport.Channel]:
+    options = {"global_keyprefix": "shop:"}
+    with Connection(f"{redis_url}/0", transport=transport.Transport, transport_options=options) as connection:
+        yield connection.default_channel
+
+
+def claim(channel: transport.Channel, queues: list[str], count: int) -> list[bytes]:
+    keys, arguments = channel._claim(queues)
+    return consuming.CLAIM.run(channel.client, keys, *arguments, count, "1")
+
+
+def test_claim_does_not_read_each_of_many_empty_queues(channel, redis_url):
+    server, queues = redis.Redis.from_url(redis_url), [f"queue{number}" for number in range(100)]
+    server.lpush("shop:queue99", "first", "second")
+    claim(channel, queues, 1)
+    server.config_resetstat()
+    assert claim(channel, queues, 1) == [b"shop:queue99", b"second"]
+    assert sum(command["calls"] for command in server.info("commandstats").values()) < 40
+    assert sum(map(len, channel._claim(queues))) == 5
+
+
+@pytest.mark.parametrize("count", [5, 9, 30])
+def test_described_queues_are_claimed_as_listed_queues_are(channel, redis_url, monkeypatch, count):
+    server, queues = redis.Redis.from_url(redis_url), [f'q"\N{SNOWMAN}{number}' for number in range(count)]
+
+    def outcome(limit):
+        monkeypatch.setattr(consuming, "MAX_LISTED_QUEUES", limit)
+        server.flushall()
+        for queue, priority in [(0, 0), (0, 0), (0, 3), (2, 1), (-1, 0), (-1, 9)]:
+            server.lpush(consuming.claim_keys("shop:", queues[queue], channel.sep)[3 + priority], f'"{queue} {priority}"')
+        times, tasks, *_ = consuming.claim_keys("shop:", queues[count // 2 + 1], channel.sep)
+        server.zadd(times, {"tag": 1})
+        server.hset(tasks, "tag", '"due"')
+        claimed = claim(channel, queues, 6)
+        return claimed, sorted(map(json.loads, server.hvals("shop:unacked"))), sorted(server.keys())
+
+    described = outcome(0)
+    assert described == outcome(count)
+    assert [json.loads(text) for text in described[0][1::2]] == ["0 0", "due", "-1 0", "0 0", "2 1", "0 3"]
+
+
+def test_only_an_unusual_message_is_inspected_field_by_field(monkeypatch):
+    inspected = []
+    monkeypatch.setattr(message, "is_plain", lambda value: inspected.append(value) or True)
+
+    def parse(header):
+        text = b'{"headers": {"x": %s}, "properties": {"delivery_info": {"exchange": "", "routing_key": ""}}}' % header
+        return message.parse_payload(text, "tag", "queue")["headers"]["x"]
+
+    assert (parse(b"[1]"), inspected) == ([1], [])
+    assert parse(b'{"__type__": "bytes", "__value__": "a"}') == parse(b'{"\\u005f_type__": "bytes", "__value__": "a"}') == b"a"
+    parse(b"[" * 60 + b"]" * 60)
+    assert len(inspected) == 3
+
+
+def test_log_record_reads_the_status_of_its_file_once(tmp_path, monkeypatch):
+    handler, calls = handlers.File(tmp_path / "worker.log"), []
+    with monkeypatch.context() as patch:
+        for function in (os.stat, os.fstat):
+            patch.setattr(os, function.__name__, lambda *args, function=function: calls.append(function.__name__) or function(*args))
+        handler.setFormatter(handlers.TextFormatter(str))
+        handler.handle(logging.makeLogRecord({"msg": "text", "created": 86400.0129996}))
+    handler.close()
+    assert calls == ["stat"]
+    assert (tmp_path / "worker.log").read_text().startswith("1970-01-02T00:00:00.013Z ")

@@ -66,6 +66,11 @@ TASK_STACK = Patch(
     "Lets a coroutine see `current_task` and `self.request` from the thread or greenlet of its event loop.",
     per_instance=True,
 )
+PARENT_DEATH_SIGNAL = Patch(
+    "celery.platforms:_set_pdeathsig",
+    "Makes the same system call with ctypes. If cffi is installed, as it is with cryptography, billiard imports and runs a C parser in "
+    "every new pool process, which takes megabytes of private memory.",
+)
 RESULT_RETRY = Patch(
     "celery.backends.base:Backend.exception_safe_to_retry",
     "Retries storing a result during a failover, but only on the backend object of a running task. The consumer must not wait.",

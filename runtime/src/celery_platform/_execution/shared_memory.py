@@ -7,25 +7,42 @@ each fork, and the processes collect too. Frozen objects are exempt from collect
 from __future__ import annotations
 
 import atexit
+import ctypes
 import functools
 import gc
+import sys
+from collections.abc import Callable
 
 from celery import Celery
 from celery.concurrency import asynpool
 
 from celery_platform._compat import extensions
-from celery_platform._core import patching
+from celery_platform._core import patches, patching
 from celery_platform.settings import Settings
+
+#: The option of prctl(2) that sets the signal for the death of the parent.
+PR_SET_PDEATHSIG = 1
 
 
 def install(app: Celery, settings: Settings) -> None:
     """Make the prefork pools of this process freeze its objects before the first fork.
 
     Raises:
-        UnsupportedVersion: if Celery lacks the method that is overridden here.
+        UnsupportedVersion: if Celery lacks a function that is replaced here.
     """
     patching.require(asynpool.AsynPool, "_create_worker_process")
     extensions.add("process_pool", _Freezing)
+    if sys.platform == "linux":
+        patches.PARENT_DEATH_SIGNAL.apply(_without_cffi)
+
+
+def _without_cffi(_: object) -> Callable[[int], None]:
+    prctl = ctypes.CDLL(None).prctl
+
+    def set_pdeathsig(number: int) -> None:
+        prctl(PR_SET_PDEATHSIG, ctypes.c_ulong(number))
+
+    return set_pdeathsig
 
 
 class _Freezing(asynpool.AsynPool):

@@ -136,5 +136,5 @@ class ConditionalBackend(RedisBackend):
         if self._owner != (os.getpid(), threading.get_ident()):
             return client
         if self._own_client is None or self._own_client.connection_pool is not client.connection_pool:
-            self._own_client = client.client()
+            self._own_client = client.client()  # type: ignore[no-untyped-call]
         return self._own_client
