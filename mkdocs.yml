@@ -66,6 +66,7 @@ nav:
       - SECURITY.md
       - docs/performance.md
       - docs/peers.md
+      - docs/sizing.md
   - Development:
       - CONTRIBUTING.md
       - docs/runtime-design.md

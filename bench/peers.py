@@ -1,19 +1,22 @@
 """Compares Celery Platform with plain Celery, Taskiq, Dramatiq and RQ: `make bench`.
 
-docs/peers.md describes the method, and a run rewrites its tables and its plot.
+docs/peers.md describes the method, and a run rewrites its tables and its plot, and the tables of docs/sizing.md and the README.
 """
 
 from __future__ import annotations
 
 import argparse
+import math
+import subprocess
 import sys
 import time
+from collections.abc import Iterator
 from contextlib import ExitStack
 from datetime import UTC, datetime
 from pathlib import Path
 
 from checkout import REPOSITORY, SOURCE
-from comparison import report
+from comparison import report, sizing
 from comparison.contenders import CONTENDERS
 from comparison.deployment import install_peers
 from comparison.fairness import UnfairComparison
@@ -33,8 +36,8 @@ def parse_arguments() -> argparse.Namespace:
     add = parser.add_argument
     add("--scenarios", nargs="+", choices=SCENARIOS, metavar="NAME", help=f"run only these: {', '.join(SCENARIOS)}")
     add("--contenders", nargs="+", choices=CONTENDERS, metavar="NAME", help=f"run only these: {', '.join(CONTENDERS)}")
-    add("--extras", action="store_true", help="also measure large arguments and the effect of settings")
     add("--turns", type=int, metavar="N", help="number of rounds in every scenario")
+    add("--minutes", type=float, default=math.inf, metavar="N", help="start no further round of a scenario after N minutes")
     add("--report", action="store_true", help="write the report from saved results, without measuring")
     experiments = parser.add_argument_group("experiments", "With any of these options, the manual and its results stay unchanged.")
     add = experiments.add_argument
@@ -51,51 +54,68 @@ def parse_arguments() -> argparse.Namespace:
     arguments.results = arguments.results or (STATE / "experiment.json" if is_experiment else PUBLISHED)
     if arguments.report and not arguments.results.exists():
         parser.error(f"--report: {arguments.results} does not exist. Run `make bench` first.")
-    names = arguments.scenarios or [name for name, scenario in SCENARIOS.items() if arguments.extras or not scenario.extra]
+    scenarios = {name: SCENARIOS[name] for name in arguments.scenarios or SCENARIOS}
     wanted = arguments.contenders or CONTENDERS
-    arguments.selected = {name: [item for item in SCENARIOS[name].contenders if item in wanted] for name in names}
+    arguments.selected = {name: [item for item in (*s.contenders, *s.once) if item in wanted] for name, s in scenarios.items()}
     if not any(arguments.selected.values()):
         parser.error("None of these contenders runs in the selected scenarios. See bench/comparison/scenarios.py.")
     return arguments
 
 
-def measure(selected: dict[str, list[str]], turns: int | None, options: Options, results: Results) -> None:
-    """Measure the selected contenders of each scenario, and print each sample."""
-    if any(CONTENDERS[name].library != "celery" for names in selected.values() for name in names):
+def turns(selected: dict[str, list[str]], rounds: int | None) -> Iterator[tuple[int, str, list[str]]]:
+    """Yield the number of a round, a scenario and its contenders. All scenarios finish a round before the next one begins."""
+    for number in range(rounds or max(SCENARIOS[name].rounds for name in selected)):
+        for name, contenders in selected.items():
+            if number < (rounds or SCENARIOS[name].rounds):
+                running = [item for item in contenders if rounds or not number or item not in SCENARIOS[name].once]
+                # Alternating the order cancels a steady drift in the machine's speed.
+                yield number, name, running[::-1] if number % 2 else running
+
+
+def measure(arguments: argparse.Namespace, results: Results) -> list[str]:
+    """Measure the selected contenders of each scenario, and print each sample. Return a line for each measurement that failed."""
+    options = Options((arguments.source or SOURCE).resolve(), STATE / "peers", arguments.seconds, arguments.attach)
+    if any(CONTENDERS[name].library != "celery" for names in arguments.selected.values() for name in names):
         install_peers(options.peers)
-    run = datetime.now(UTC).isoformat()
+    run, deadline, failures = datetime.now(UTC).isoformat(), time.monotonic() + arguments.minutes * 60, []
     with ExitStack() as stack:
         bench = Bench(stack, options)
-        for scenario, contenders in selected.items():
-            for number in range(turns or SCENARIOS[scenario].rounds):
-                # Alternating the order cancels a steady drift in the machine's speed.
-                for contender in reversed(contenders) if number % 2 else contenders:
-                    start = time.monotonic()
+        for number, scenario, contenders in turns(arguments.selected, arguments.turns):
+            if time.monotonic() > deadline:
+                print(f"The time is up. Stopped before round {number + 1} of {scenario}.")
+                break
+            for contender in contenders:
+                start = time.monotonic()
+                try:
                     values = bench.measure(SCENARIOS[scenario], CONTENDERS[contender])
-                    results.add(Sample(run, number, scenario, contender, values))
-                    shown = " ".join(f"{name}={round(value, 2):g}" for name, value in values.items())
-                    print(f"{scenario} {contender} ({time.monotonic() - start:.0f} s): {shown}", flush=True)
+                except (UnfairComparison, AssertionError, subprocess.CalledProcessError) as error:
+                    failures.append(f"{scenario} {contender} failed, and is left out: {error}")
+                    print(failures[-1], flush=True)
+                    continue
+                results.add(Sample(run, number, scenario, contender, values))
+                shown = " ".join(f"{name}={round(value, 2):g}" for name, value in values.items())
+                print(f"{scenario} {contender} ({time.monotonic() - start:.0f} s): {shown}", flush=True)
+    return failures
 
 
 def main() -> None:
     """Measure, print the tables and update the manual."""
     arguments = parse_arguments()
     results = Results(arguments.results)
-    if not arguments.report:
-        options = Options((arguments.source or SOURCE).resolve(), STATE / "peers", arguments.seconds, arguments.attach)
-        try:
-            measure(arguments.selected, arguments.turns, options, results)
-        except UnfairComparison as error:
-            sys.exit(f"The comparison is not fair. {error}")
-    tables = report.tables(results)
-    print("", *(table for table in tables.values() if table.startswith("|")), sep="\n\n")
+    failures = [] if arguments.report else measure(arguments, results)
+    pages = {PAGE: report.tables(results), PAGE.with_name("sizing.md"): sizing.tables(results)}
+    print("", *(table for tables in pages.values() for table in tables.values() if table.startswith("|")), sep="\n\n")
     if arguments.results == PUBLISHED:
         # matplotlib is in requirements-drill.txt, which the tests do not install.
         from comparison import plots
 
         plots.draw(results, PAGE.with_suffix(".svg"))
-        image = "![Throughput and memory of each contender](peers.svg)"
-        PAGE.write_text(report.replace_blocks(PAGE.read_text(), tables | {"plot": image}))
+        pages[PAGE]["plot"] = "![Throughput and memory of each contender](peers.svg)"
+        pages[REPOSITORY / "README.md"] = {"throughput": report.headline(results)}
+        for page, blocks in pages.items():
+            page.write_text(report.replace_blocks(page.read_text(), blocks))
+    if failures:
+        sys.exit("\n".join(failures))
 
 
 if __name__ == "__main__":

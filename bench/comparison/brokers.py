@@ -16,10 +16,11 @@ import amqp
 import redis
 
 from support.brokers import running_rabbitmq, virtual_host
-from support.sentinels import PASSWORD, Servers
+from support.sentinels import MASTER, PASSWORD, Servers
 from support.sites import free_port
 from support.waiting import wait_for
 
+from . import rendered
 from .contenders import Contender, Library
 
 #: The first eight digits of a UUID, with or without hyphens.
@@ -41,24 +42,32 @@ def _renumbering(template: bytes) -> Callable[[int], bytes]:
 
 
 class Redis:
-    """A Redis server with an append-only file. Database 0 is the broker, and database 1 is the result backend."""
+    """A Redis server with an append-only file and the application's user. Database 0 is the broker, and database 1 holds results."""
 
-    def __init__(self, stack: ExitStack, directory: Path, tls: bool = False) -> None:
-        servers = stack.enter_context(Servers(directory, tls=tls))
+    ca_file: Path | None = None
+
+    def __init__(self, stack: ExitStack, directory: Path) -> None:
+        self._servers = stack.enter_context(Servers(directory, tls=bool(self.ca_file)))
         # A rewrite of the append-only file would slow down a random contender.
-        self.port = servers.redis(auto_aof_rewrite_percentage="0")
-        self.client: Any = servers.client(self.port)
-        self.ca_file = servers.ca if tls else None
-        self.password = PASSWORD if tls else None
+        self.port = self._servers.redis(auto_aof_rewrite_percentage="0", tls_auth_clients="optional")
+        self.pid = self._servers.running[self.port].pid
+        self.client: Any = self._servers.client(self.port)
+        rendered.add_redis_user(self.client, rendered.USER)
+        self._prefix = ""
 
-    def url(self, port: int, database: int = 0) -> str:
-        """Return the URL without a password, through the server's or a proxy's port."""
-        return f"{'rediss' if self.ca_file else 'redis'}://127.0.0.1:{port}/{database}"
+    def url(self, port: int, database: int = 0, restricted: bool = False) -> str:
+        """Return the URL through the server's or a proxy's port. The restricted user's URL has no password."""
+        return f"redis://{f'{rendered.USER}@' * restricted}127.0.0.1:{port}/{database}"
 
-    def reset(self) -> None:
+    def reset(self, contender: Contender) -> None:
         """Delete all data, and suspend persistence until `persist`."""
+        self._prefix = "" if contender.platform is None else f"{rendered.USER}:"
         self.client.config_set("appendonly", "no")
         self.client.flushall()
+
+    def memory(self) -> int:
+        """Return the bytes of memory that Celery's queue takes."""
+        return int(self.client.memory_usage(self._prefix + _LISTS["celery"]) or 0)
 
     def persist(self, contender: Contender) -> None:
         """Start a new append-only file, and wait until it is written."""
@@ -91,12 +100,12 @@ class Redis:
             (group,) = self.client.xinfo_groups("taskiq")
             return Counts(group["lag"], group["pending"])
         # One transaction, so that a message that moves between two processes is not counted twice.
-        pipeline = self.client.pipeline().llen(_LISTS[library])
+        pipeline = self.client.pipeline().llen(self._prefix + _LISTS[library])
         if library == "dramatiq":
             for key in self.client.keys("dramatiq:__acks__.*"):
                 pipeline.scard(key)
         else:
-            pipeline.zcard("unacked_index" if library == "celery" else "rq:wip:default")
+            pipeline.zcard(f"{self._prefix}unacked_index" if library == "celery" else "rq:wip:default")
         waiting, *held = pipeline.execute()
         return Counts(waiting, sum(held))
 
@@ -104,36 +113,83 @@ class Redis:
         """Return the settings that decide whether a published message survives a crash."""
         return dict(self.client.config_get("appendonly", "appendfsync"))
 
-    def has_results(self) -> bool:
-        """Return whether the result backend holds anything."""
-        return "db1" in self.client.info("keyspace")
+    def has_results(self, library: Library) -> bool:
+        """Return whether any result is stored. RQ has no separate result backend."""
+        return any(self.client.scan_iter("rq:results:*", 1000)) if library == "rq" else "db1" in self.client.info("keyspace")
+
+    def result_size(self) -> int:
+        """Return the median bytes of memory of a stored result, without its entry in the table of expiry times."""
+        with self.client.client() as client:
+            client.select(1)
+            sizes = sorted(client.memory_usage(client.randomkey()) for _ in range(15))
+            client.select(0)
+        return int(sizes[7])
 
     def pinger(self, stack: ExitStack, port: int) -> Callable[[], object]:
         """Return a function that makes one round trip through a port."""
-        options = {"ssl_ca_certs": str(self.ca_file)} if self.ca_file else {}
-        return stack.enter_context(closing(redis.Redis.from_url(self.url(port), password=self.password, **options))).ping
+        return stack.enter_context(closing(redis.Redis.from_url(self.url(port)))).ping
+
+
+class Sentinel(Redis):
+    """A primary with a replica and a Sentinel, which all use TLS. Clients get the primary's own port, so a proxy cannot delay them."""
+
+    def __init__(self, stack: ExitStack, directory: Path) -> None:
+        self.ca_file = directory / "ca.crt"
+        super().__init__(stack, directory)
+        self._servers.redis(replica_of=self.port, appendonly="yes", appenddirname="replica", auto_aof_rewrite_percentage="0")
+        self.client.config_set("min-replicas-to-write", 1)
+        self._sentinel = self._servers.sentinel(self.port, down_after=60_000)
+        self._servers.client(self._sentinel).execute_command("ACL", "SETUSER", rendered.USER, *rendered.sentinel_rules())
+
+    def url(self, port: int, database: int = 0, restricted: bool = False) -> str:
+        """Return the Sentinel's URL."""
+        return f"sentinel://{rendered.USER if restricted else f':{PASSWORD}'}@127.0.0.1:{self._sentinel}/{database}"
+
+    def platform_settings(self) -> dict[str, object]:
+        """Return the runtime package's settings that name this machine's files. The server's certificate also serves the client."""
+        assert self.ca_file
+        certificate, key = self.ca_file.with_name("server.crt"), self.ca_file.with_name("server.key")
+        return {"sentinel_master": MASTER, "tls_ca_file": self.ca_file, "tls_cert_file": certificate, "tls_key_file": key}
+
+    def celery_settings(self) -> dict[str, object]:
+        """Return plain Celery's settings for Sentinel and TLS."""
+        files = self.platform_settings()
+        tls = {"ssl_cert_reqs": 2, "ssl_ca_certs": str(self.ca_file)}
+        tls |= {"ssl_certfile": str(files["tls_cert_file"]), "ssl_keyfile": str(files["tls_key_file"])}
+        options = {"master_name": MASTER, "sentinel_kwargs": {"ssl": True, **tls}}
+        transports = dict.fromkeys(("broker_transport_options", "result_backend_transport_options"), options)
+        return {"broker_use_ssl": tls, "redis_backend_use_ssl": tls, **transports}
+
+    def pinger(self, stack: ExitStack, port: int) -> Callable[[], object]:
+        """Return a function that makes one round trip to the primary."""
+        ping: Callable[[], object] = self.client.ping
+        return ping
 
 
 class RabbitMQ:
     """A RabbitMQ node. Each measurement gets a new virtual host, because contenders declare the same queue with different types."""
 
-    password = "guest"
-    ca_file = None
-
     def __init__(self, stack: ExitStack, directory: Path) -> None:
         self.port = free_port()
         self._control = stack.enter_context(running_rabbitmq(directory, f"listeners.tcp.1 = 127.0.0.1:{self.port}\n"))
+        self.pid = int(self._control("eval", "list_to_integer(os:getpid())."))
         self._cleanup = ExitStack()
         self._vhost = ""
 
-    def url(self, port: int) -> str:
-        """Return the URL without a password, through the node's or a proxy's port."""
-        return f"amqp://guest@127.0.0.1:{port}/{self._vhost}"
+    def url(self, port: int, restricted: bool = False) -> str:
+        """Return the URL through the node's or a proxy's port. The restricted user's URL has no password."""
+        return f"amqp://{rendered.USER if restricted else 'guest:guest'}@127.0.0.1:{port}/{self._vhost}"
 
-    def reset(self) -> None:
-        """Replace the virtual host."""
+    def reset(self, contender: Contender) -> None:
+        """Replace the virtual host. For Celery Platform, it gets the role's users, policies, exchanges and queues."""
         self._cleanup.close()
         self._vhost = self._cleanup.enter_context(virtual_host("", self._control))[0].removeprefix("/")
+        if contender.platform is not None:
+            rendered.import_definitions(self._control, self._vhost, ("default",), "policies", "exchanges", "queues", "bindings")
+
+    def memory(self) -> int:
+        """Return the bytes of the node's memory, after a garbage collection."""
+        return int(self._control("eval", "[erlang:garbage_collect(Process) || Process <- processes()], erlang:memory(total)."))
 
     def persist(self, contender: Contender) -> None:
         """Do nothing: the contender's queue and messages decide about persistence."""

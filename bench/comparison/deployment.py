@@ -14,8 +14,8 @@ from typing import Any, NamedTuple
 
 from support.waiting import wait_for
 
-from . import processes
-from .brokers import RabbitMQ, Redis
+from . import processes, rendered
+from .brokers import RabbitMQ, Redis, Sentinel
 from .contenders import Contender
 from .scenarios import Scenario
 
@@ -33,6 +33,13 @@ class Start(NamedTuple):
     pid: int
 
 
+class Ports(NamedTuple):
+    """The ports through which clients reach the broker and the result backend: the servers' own, or those of proxies."""
+
+    broker: int
+    results: int
+
+
 def install_peers(environment: Path) -> None:
     """Create or update the virtual environment of the other libraries."""
     uv = Path(sys.executable).with_name("uv")
@@ -47,14 +54,15 @@ class Deployment:
     """A contender in a scenario. `source` contains the runtime package, and `peers` is the environment of the other libraries."""
 
     def __init__(
-        self, contender: Contender, scenario: Scenario, broker: Redis | RabbitMQ, directory: Path, source: Path, peers: Path
+        self, contender: Contender, scenario: Scenario, broker: Redis | RabbitMQ, results: Redis, directory: Path, source: Path, peers: Path
     ) -> None:
         self.contender, self.scenario, self.broker, self.directory, self.source = contender, scenario, broker, directory, source
+        self.results = results
         self._programs = Path(sys.executable).parent if contender.library == "celery" else peers / "bin"
-        self._worker: subprocess.Popen[bytes] | None = None
+        self._workers: list[subprocess.Popen[bytes]] = []
         for name in ("starts", "settings", "gate", "worker.log"):
             (directory / name).touch()
-        secrets = {"broker_password": broker.password}
+        secrets = {} if contender.platform is None else dict(rendered.application(scenario.broker, scenario.queues)[1])
         if contender.encrypted:
             from celery_platform._serialization.keyring import generate_key
 
@@ -65,12 +73,12 @@ class Deployment:
                 (directory / "credentials" / name).write_text(secret)
 
     @contextmanager
-    def producer(self, port: int, count: int, pause: float = 0) -> Iterator[list[float]]:
+    def producer(self, ports: Ports, count: int, pause: float = 0) -> Iterator[list[float]]:
         """Publish tasks, and return the seconds that each call took. The producer stays connected until the block ends."""
         arguments = [f"{self.contender.library}_tasks", str(count), str(self.scenario.payload), str(pause)]
         loader = {} if self.contender.platform is None else {"CELERY_LOADER": "celery_platform.producer:Loader"}
         command = [str(self._programs / "python"), str(_APPS / "producer.py"), *arguments]
-        environment = self._environment(port) | loader
+        environment = self._environment(ports) | loader
         with subprocess.Popen(command, cwd=self.directory, env=environment, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as process:
             assert process.stdout
             if not (line := process.stdout.readline()):
@@ -78,34 +86,43 @@ class Deployment:
             yield json.loads(line)
 
     @contextmanager
-    def worker(self, port: int, inspect: Callable[[list[dict[str, object]]], None]) -> Iterator[int]:
-        """Run the worker until the block ends, and return its process id.
+    def workers(self, ports: Ports, inspect: Callable[[list[dict[str, object]]], None]) -> Iterator[list[int]]:
+        """Run the scenario's workers until the block ends, and return the ids of their main processes.
 
         First, `inspect` is called with the settings of all processes while each is blocked in its first task.
         """
-        values = {"processes": self.scenario.processes, "broker": self.broker.url(port), "log_level": self.contender.log_level}
-        program, *arguments = self.contender.command.format(**values).split()
-        command, environment = [str(self._programs / program), *arguments], self._environment(port)
-        with (self.directory / "gate").open() as gate, (self.directory / "worker.log").open("wb") as log:
+        scenario = self.scenario
+        values = {"processes": scenario.processes, "broker": self.broker.url(ports.broker)}
+        values["queues"] = ",".join(rendered.queue_names(scenario.queues))
+        with (self.directory / "gate").open() as gate, (self.directory / "worker.log").open("ab") as log:
             fcntl.flock(gate, fcntl.LOCK_EX)
-            self._worker = subprocess.Popen(command, cwd=self.directory, env=environment, stdout=log, stderr=log, start_new_session=True)
+            # The file stands in for the journal.
+            journal = os.fstat(log.fileno())
+            environment = self._environment(ports) | {"JOURNAL_STREAM": f"{journal.st_dev}:{journal.st_ino}"}
             try:
-                self.wait("a task in every process", lambda: len(self._settings()) >= self.scenario.processes)
+                for number in range(scenario.workers):
+                    program, *arguments = self.contender.command.format(name=f"worker{number}", **values).split()
+                    command = [str(self._programs / program), *arguments]
+                    self._workers.append(
+                        subprocess.Popen(command, cwd=self.directory, env=environment, stdout=log, stderr=log, start_new_session=True)
+                    )
+                self.wait("a task in every process", lambda: len(self._settings()) >= scenario.processes * scenario.workers)
                 inspect(list(self._settings().values()))
                 fcntl.flock(gate, fcntl.LOCK_UN)
-                yield self._worker.pid
+                yield [worker.pid for worker in self._workers]
             finally:
-                processes.kill_session(self._worker.pid)
-                self._worker.wait()
+                for worker in self._workers:
+                    processes.kill_session(worker.pid)
+                    worker.wait()
 
     def wait(self, event: str, condition: Callable[[], object], seconds: float = 30) -> None:
         """Wait for a condition. Raises AssertionError with the worker's log on a timeout, or if the worker exits."""
 
         def log() -> str:
-            return (self.directory / "worker.log").read_text(errors="replace")[-3000:]
+            return "".join(file.read_text(errors="replace")[-3000:] for file in self.directory.glob("*.log"))
 
         def is_met() -> object:
-            assert self._worker is None or self._worker.poll() is None, f"{self.contender.label}: the worker exited.\n{log()}"
+            assert all(worker.poll() is None for worker in self._workers), f"{self.contender.label}: the worker exited.\n{log()}"
             return condition()
 
         wait_for(f"{self.contender.label}: {event}", is_met, seconds=seconds, why=log)
@@ -122,16 +139,22 @@ class Deployment:
     def _settings(self) -> dict[int, dict[str, Any]]:
         return dict(map(json.loads, (self.directory / "settings").read_text().split("\n")[:-1]))
 
-    def _environment(self, port: int) -> dict[str, str]:
-        contender, url = self.contender, self.broker.url(port)
-        backend = self.broker.url(port, 1) if isinstance(self.broker, Redis) and contender.stores_results else None
-        urls = {"broker": url.replace("@", f":{self.broker.password}@"), "backend": backend}
-        environment = {name: value for name, value in os.environ.items() if not name.startswith("CELERY_")}
-        environment |= {"BENCH_OPTIONS": json.dumps(contender.options(self.scenario.broker) | urls), "PYTHONPATH": str(_APPS)}
-        environment |= contender.environment
+    def _environment(self, ports: Ports) -> dict[str, str]:
+        contender, restricted = self.contender, self.contender.platform is not None
+        urls = {"broker": self.broker.url(ports.broker, restricted=restricted), "backend": self.results.url(ports.results, 1, restricted)}
+        options: dict[str, Any] = contender.options(self.scenario.broker) | urls | {"duration": self.scenario.duration / 1000}
+        if isinstance(self.broker, Sentinel) and "celery" in options:
+            options["celery"] |= self.broker.celery_settings()
+        # Without bytecode, each start would compile the runtime package.
+        environment = {name: value for name, value in os.environ.items() if not name.startswith(("CELERY_", "PYTHONDONTWRITEBYTECODE"))}
+        environment |= {"BENCH_OPTIONS": json.dumps(options), "PYTHONPATH": str(_APPS), **contender.environment}
         if contender.platform is None:
             return environment
-        settings = {"application": "celery_tasks:app", "broker_url": url, "result_backend": backend, "tls_ca_file": self.broker.ca_file}
-        settings |= {"log_level": contender.log_level, **contender.platform}
-        environment |= {f"CELERY_PLATFORM_{name.upper()}": str(value) for name, value in settings.items() if value}
+        environment |= rendered.application(self.scenario.broker, self.scenario.queues)[0]
+        settings: dict[str, object] = {"broker_url": urls["broker"], "result_backend": urls["backend"], **contender.platform}
+        if isinstance(self.broker, Sentinel):
+            settings |= self.broker.platform_settings()
+            # It names the addresses and files of a real host. Without it, the `tls_*` settings apply to every URL.
+            del environment["_CELERY_PLATFORM_OWN_SERVERS"]
+        environment |= {f"CELERY_PLATFORM_{name.upper()}": str(value) for name, value in settings.items()}
         return environment | {"CREDENTIALS_DIRECTORY": str(self.directory / "credentials"), "PYTHONPATH": f"{_APPS}:{self.source}"}

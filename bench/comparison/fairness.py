@@ -24,7 +24,7 @@ def require(contender: Contender, observed: Mapping[str, object], expected: Mapp
 
 def check_durability(contender: Contender, broker: BrokerName, observed: Mapping[str, object]) -> None:
     """Check the broker's view of the queue, the message and the producer."""
-    if broker == "Redis":
+    if broker != "RabbitMQ":
         require(contender, observed, {"appendonly": "yes", "appendfsync": contender.appendfsync})
     else:
         replicated = {"queue_type": "quorum", "confirms": True} if contender.equal else {}
@@ -36,12 +36,14 @@ def check_process(contender: Contender, observed: Mapping[str, object]) -> None:
     expected: dict[str, object] = {"log_level": contender.log_level, "stores_results": contender.stores_results}
     if contender.library == "celery":
         recycling = None if contender.platform is None else MAX_TASKS_PER_CHILD
-        expected |= {"acks_late": True, "events": contender.events, "max_tasks_per_child": recycling}
+        expected |= {"acks_late": contender.acknowledges_late, "events": contender.events, "max_tasks_per_child": recycling}
     require(contender, observed, expected)
 
 
 def check_delivery(contender: Contender, processes: int, published: int, waiting: int, unacknowledged: int) -> None:
     """Check the broker's counts while every process is blocked in its first task."""
+    if not contender.acknowledges_late:
+        return
     observed = {"messages acknowledged early": published - waiting - unacknowledged, "messages held": unacknowledged}
     prefetch = {"messages held": processes * contender.prefetch} if contender.equal else {}
     require(contender, observed, {"messages acknowledged early": 0, **prefetch})

@@ -14,22 +14,22 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from . import fairness, processes
-from .brokers import RabbitMQ, Redis
-from .contenders import MAX_TASKS_PER_CHILD, Contender
-from .deployment import Deployment
+from .brokers import RabbitMQ, Redis, Sentinel
+from .contenders import MAX_TASKS_PER_CHILD, BrokerName, Contender
+from .deployment import Deployment, Ports
 from .proxy import delaying_proxy
 from .scenarios import Scenario
 
 #: Seconds of warm-up and of measurement for a contender that does not recycle processes.
-WARM_UP, WINDOW = 1.0, 4.0
+WARM_UP, WINDOW = 0.7, 3.0
 #: Tasks per second that the backlog lasts for. The window of a faster contender ends early.
-BACKLOG_RATE = {"Redis": 5000, "RabbitMQ": 2000}
+BACKLOG_RATE = {"Redis": 3000, "Sentinel": 3000, "RabbitMQ": 1200}
 #: Upper limit for the backlog, in bytes of payload.
-BACKLOG_BYTES = 300 * 2**20
+BACKLOG_BYTES = 200 * 10**6
 #: Number of tasks, and seconds between them, for the idle latency.
-LATENCY_TASKS, LATENCY_PAUSE = 300, 0.01
+LATENCY_TASKS, LATENCY_PAUSE = 200, 0.01
 #: Timed calls of `.delay()`, and earlier calls that connect and declare the queue.
-PUBLISHES, FIRST_PUBLISHES = 30, 3
+PUBLISHES, FIRST_PUBLISHES = 500, 3
 
 
 @dataclass(frozen=True)
@@ -51,29 +51,32 @@ class Bench:
 
     def __init__(self, stack: ExitStack, options: Options) -> None:
         self._stack, self._options = stack, options
-        self._brokers: dict[tuple[str, bool], Redis | RabbitMQ] = {}
+        self._brokers: dict[BrokerName, Redis | RabbitMQ] = {}
 
     def measure(self, scenario: Scenario, contender: Contender) -> dict[str, float]:
         """Return the measured values by name. Raises UnfairComparison if the contender's effective settings are wrong."""
-        broker = self._broker(scenario, contender)
-        broker.reset()
+        broker = self._broker(scenario.broker)
+        results = broker if isinstance(broker, Redis) else self._broker("Redis")
+        assert isinstance(results, Redis)
+        servers = list(dict.fromkeys((broker, results)))
+        for server in servers:
+            server.reset(contender)
         with ExitStack() as stack:
             directory = Path(stack.enter_context(tempfile.TemporaryDirectory()))
-            deployment = Deployment(contender, scenario, broker, directory, self._options.source, self._options.peers)
-            proxy = stack.enter_context(delaying_proxy(broker.port, scenario.delay / 1000)) if scenario.delay else None
-            port = proxy.port if proxy else broker.port
-            values = {"round_trip_ms": _round_trip(broker, port) * 1000}
+            deployment = Deployment(contender, scenario, broker, results, directory, self._options.source, self._options.peers)
+            proxies = [stack.enter_context(delaying_proxy(server.port, scenario.delay / 1000)) for server in servers if scenario.delay]
+            ports = Ports(proxies[0].port, proxies[-1].port) if proxies else Ports(broker.port, results.port)
+            values = {"round_trip_ms": _round_trip(broker, ports.broker) * 1000}
             if scenario.kind == "throughput":
-                return values | _throughput(deployment, port, [proxy.pid] if proxy else [], self._options)
-            return values | (_latency if scenario.kind == "latency" else _publish)(deployment, port)
+                return values | _throughput(deployment, ports, [proxy.pid for proxy in proxies], self._options)
+            return values | (_latency if scenario.kind == "latency" else _publish)(deployment, ports)
 
-    def _broker(self, scenario: Scenario, contender: Contender) -> Redis | RabbitMQ:
-        key = scenario.broker, contender.tls
-        if key not in self._brokers:
+    def _broker(self, name: BrokerName) -> Redis | RabbitMQ:
+        if name not in self._brokers:
             directory = Path(self._stack.enter_context(tempfile.TemporaryDirectory()))
-            is_redis = scenario.broker == "Redis"
-            self._brokers[key] = Redis(self._stack, directory, contender.tls) if is_redis else RabbitMQ(self._stack, directory)
-        return self._brokers[key]
+            kind = RabbitMQ if name == "RabbitMQ" else Sentinel if name == "Sentinel" else Redis
+            self._brokers[name] = kind(self._stack, directory)
+        return self._brokers[name]
 
 
 def _round_trip(broker: Redis | RabbitMQ, port: int) -> float:
@@ -86,20 +89,25 @@ def _round_trip(broker: Redis | RabbitMQ, port: int) -> float:
     return statistics.median(durations)
 
 
-def _fill(deployment: Deployment, count: int) -> None:
+def _fill(deployment: Deployment, count: int) -> float:
+    """Queue tasks, and return the bytes of the broker's memory for each."""
     contender, broker = deployment.contender, deployment.broker
     # A ciphertext is bound to its task's id, so it cannot be copied.
-    with deployment.producer(broker.port, count if contender.encrypted else 1):
+    with deployment.producer(Ports(broker.port, deployment.results.port), count if contender.encrypted else 1):
+        before = broker.memory()
         if not contender.encrypted:
             broker.multiply(count)
-        broker.persist(contender)
+        used = broker.memory() - before
+        for server in {broker, deployment.results}:
+            server.persist(contender)
         fairness.check_durability(contender, deployment.scenario.broker, broker.durability())
+    return used / count
 
 
 @contextmanager
-def _checked_worker(deployment: Deployment, port: int, backlog: int) -> Iterator[tuple[int, int]]:
-    """Run a worker on a filled queue. Return its process id, and the number of messages that it prefetched."""
-    contender, held = deployment.contender, 0
+def _checked_workers(deployment: Deployment, ports: Ports, backlog: int) -> Iterator[tuple[list[int], int]]:
+    """Run the workers on a filled queue. Return the ids of their main processes, and the number of messages that they prefetched."""
+    contender, scenario, held = deployment.contender, deployment.scenario, 0
 
     def inspect(settings: list[dict[str, object]]) -> None:
         nonlocal held
@@ -108,11 +116,10 @@ def _checked_worker(deployment: Deployment, port: int, backlog: int) -> Iterator
         # Time for a worker that prefetches or acknowledges too much to do so.
         time.sleep(0.3)
         waiting, held = deployment.broker.counts(contender.library)
-        fairness.check_delivery(contender, deployment.scenario.processes, backlog, waiting, held)
+        fairness.check_delivery(contender, scenario.processes * scenario.workers, backlog, waiting, held)
 
-    _fill(deployment, backlog)
-    with deployment.worker(port, inspect) as pid:
-        yield pid, held
+    with deployment.workers(ports, inspect) as pids:
+        yield pids, held
 
 
 @contextmanager
@@ -127,22 +134,25 @@ def _attached(command: str | None, pid: int) -> Iterator[None]:
             process.send_signal(signal.SIGINT)
 
 
-def _throughput(deployment: Deployment, port: int, proxies: list[int], options: Options) -> dict[str, float]:
+def _throughput(deployment: Deployment, ports: Ports, proxies: list[int], options: Options) -> dict[str, float]:
     contender, scenario, broker = deployment.contender, deployment.scenario, deployment.broker
-    seconds = options.seconds or WINDOW
-    # A whole number of process lifetimes contains the long-run share of recycling. Two processes would finish one lifetime too soon.
-    lifetimes = max(scenario.processes, 4) * MAX_TASKS_PER_CHILD
-    by_count = contender.platform is not None and options.seconds is None and 2 * lifetimes * scenario.payload < BACKLOG_BYTES
+    seconds, slots = options.seconds or WINDOW, scenario.processes * scenario.workers
+    # A whole lifetime of each process contains the long-run share of recycling.
+    lifetimes = slots * MAX_TASKS_PER_CHILD
+    by_count = scenario.recycles and contender.platform is not None and options.seconds is None
+    # Publishing each encrypted task takes about as long as running it.
+    rate = BACKLOG_RATE[scenario.broker] / (5 if contender.encrypted else 1)
+    timed_backlog = min(int(rate * (WARM_UP + seconds)), BACKLOG_BYTES // scenario.payload)
     # The window ends before the queue runs dry, when some processes would be idle.
-    margin = 100 * scenario.processes
-    timed_backlog = min(int(BACKLOG_RATE[scenario.broker] * (WARM_UP + seconds)), BACKLOG_BYTES // scenario.payload)
+    margin = min(100 * slots, timed_backlog // 5) if contender.equal and not by_count else 100 * slots
     backlog = lifetimes + 2 * margin if by_count else timed_backlog + margin
     peak = 0
     memory: list[float] = []
 
     def snapshot() -> tuple[float, ...]:
-        worker = processes.cpu_seconds(processes.session(pid), exited_children=True)
-        return time.monotonic(), deployment.started(), worker, processes.cpu_seconds([pid]), processes.cpu_seconds(proxies)
+        worker = processes.cpu_seconds(processes.session(*pids), exited_children=True)
+        others = map(processes.precise_cpu_seconds, (pids, [broker.pid], {deployment.results.pid} - {broker.pid}, proxies))
+        return time.monotonic(), deployment.started(), worker, *others
 
     def is_warm() -> bool:
         started = deployment.started()
@@ -159,45 +169,54 @@ def _throughput(deployment: Deployment, port: int, proxies: list[int], options: 
         started = deployment.started()
         # At the end of the window, recycled processes are new and share more memory than usual.
         if by_count and not memory and started >= lifetimes * 0.8:
-            memory.append(processes.pss_mib(processes.session(pid)))
+            memory.append(processes.pss_mib(processes.session(*pids)))
         return started >= backlog - margin or (not by_count and time.monotonic() >= first[0] + seconds and started > first[1])
 
-    with _checked_worker(deployment, port, backlog) as (pid, prefetched):
+    waiting_bytes = _fill(deployment, backlog)
+    with _checked_workers(deployment, ports, backlog) as (pids, prefetched):
         released = time.monotonic()
         deployment.wait("the warm-up", is_warm)
-        with _attached(options.attach, pid):
+        with _attached(options.attach, pids[0]):
             first = snapshot()
             deployment.wait("the end of the window", is_finished, seconds=max(120, seconds))
-            elapsed, tasks, worker_cpu, main_cpu, proxy_cpu = (after - before for before, after in zip(first, snapshot(), strict=True))
-        memory.append(processes.pss_mib(processes.session(pid)))
+            elapsed, tasks, *cpu = (after - before for before, after in zip(first, snapshot(), strict=True))
+        memory.append(processes.pss_mib(processes.session(*pids)))
+        connections = processes.connections(processes.session(*pids)) / scenario.workers
     starts = deployment.starts()
-    recycled = len({start.pid for start in starts}) - scenario.processes
-    fairness.check_peak(contender, scenario.processes, peak)
+    recycled = len({start.pid for start in starts}) - slots
+    fairness.check_peak(contender, slots, peak)
     if by_count:
         fairness.require(contender, {"recycling": recycled > 0}, {"recycling": True})
-    if isinstance(broker, Redis):
-        fairness.require(contender, {"results in Redis": broker.has_results()}, {"results in Redis": contender.stores_results})
+    has_results = deployment.results.has_results(contender.library)
+    fairness.require(contender, {"results in Redis": has_results}, {"results in Redis": contender.stores_results})
     # A fast worker can empty the queue between two polls. Its idle time does not count.
     elapsed = min(elapsed, max(start.time for start in starts) - first[0])
-    cpu = {"worker_cpu_us": worker_cpu, "main_cpu_us": main_cpu, "proxy_cpu_us": proxy_cpu}
     values = {"rate": tasks / elapsed, "seconds": elapsed, "pss_mib": max(memory), "recycled": recycled, "peak_held": peak}
-    return values | {name: used / tasks * 1e6 for name, used in cpu.items()}
+    values |= {"connections": connections, "waiting_bytes": waiting_bytes}
+    if has_results and contender.platform is not None:
+        values["result_bytes"] = deployment.results.result_size()
+    users = ("worker", "main", "broker", "results", "proxy")
+    return values | {f"{user}_cpu_us": used / tasks * 1e6 for user, used in zip(users, cpu, strict=True)}
 
 
-def _latency(deployment: Deployment, port: int) -> dict[str, float]:
+def _latency(deployment: Deployment, ports: Ports) -> dict[str, float]:
     backlog = 4 * deployment.scenario.processes
     count = FIRST_PUBLISHES + LATENCY_TASKS
-    with _checked_worker(deployment, port, backlog):
+    _fill(deployment, backlog)
+    with _checked_workers(deployment, ports, backlog):
         deployment.wait("an empty queue", lambda: deployment.started() >= backlog)
-        with deployment.producer(port, count, LATENCY_PAUSE):
+        with deployment.producer(ports, count, LATENCY_PAUSE):
             deployment.wait("all tasks", lambda: deployment.started() >= backlog + count)
     starts = sorted(deployment.starts(), key=lambda start: start.sent)[-LATENCY_TASKS:]
     percentiles = statistics.quantiles([(start.time - start.sent) * 1000 for start in starts], n=100)
     return {"p50_ms": percentiles[49], "p99_ms": percentiles[98]}
 
 
-def _publish(deployment: Deployment, port: int) -> dict[str, float]:
-    deployment.broker.persist(deployment.contender)
-    with deployment.producer(port, FIRST_PUBLISHES + PUBLISHES) as durations:
-        fairness.check_durability(deployment.contender, deployment.scenario.broker, deployment.broker.durability())
-    return {"publish_ms": statistics.median(durations[FIRST_PUBLISHES:]) * 1000}
+def _publish(deployment: Deployment, ports: Ports) -> dict[str, float]:
+    broker, count = deployment.broker, FIRST_PUBLISHES + PUBLISHES
+    broker.persist(deployment.contender)
+    before = processes.precise_cpu_seconds([broker.pid])
+    with deployment.producer(ports, count) as durations:
+        used = processes.precise_cpu_seconds([broker.pid]) - before
+        fairness.check_durability(deployment.contender, deployment.scenario.broker, broker.durability())
+    return {"publish_ms": statistics.median(durations[FIRST_PUBLISHES:]) * 1000, "broker_cpu_us": used / count * 1e6}

@@ -16,13 +16,12 @@ _PLATFORM, _EQUAL, _SHIPPED = "#2b6cb0", "#718096", "#cbd5e0"
 
 
 def draw(results: Results, file: Path) -> None:
-    """Draw throughput and memory of all contenders, and throughput by round trip. The file's suffix selects the format."""
+    """Draw throughput and memory of all contenders on both brokers. The file's suffix selects the format."""
     figure = Figure(figsize=(12, 7), layout="constrained")
-    (rates, memory), (redis, rabbitmq) = figure.subplots(2, 2, height_ratios=(3, 2))
-    _bars(rates, results, "redis-1ms-16", "rate", "Throughput: Redis, 1 ms, 16 processes", "tasks/s")
-    _bars(memory, results, "redis-1ms-16", "pss_mib", "Memory: Redis, 1 ms, 16 processes", "PSS of the worker, MiB")
-    _by_round_trip(redis, results, ("redis-0ms-16", "redis-1ms-16", "redis-2ms-16"), "Throughput by round trip: Redis, 16 processes")
-    _bars(rabbitmq, results, "rabbitmq-2ms-16", "rate", "Throughput: RabbitMQ, 2 ms, 16 processes", "tasks/s")
+    rows = figure.subplots(2, 2, height_ratios=(2, 1))
+    for (rates, memory), scenario, title in zip(rows, ("redis", "rabbitmq"), ("Redis, 1 ms", "RabbitMQ, 2 ms"), strict=True):
+        _bars(rates, results, scenario, "rate", f"Throughput: {title}, 16 processes", "tasks/s")
+        _bars(memory, results, scenario, "pss_mib", f"Memory: {title}, 16 processes", "PSS of the worker, MiB")
     # Fixed ids and no date, so that the same results give the same file.
     with matplotlib.rc_context({"svg.hashsalt": "peers"}):
         figure.savefig(file, metadata={"Date": None})
@@ -33,7 +32,8 @@ def _errors(spreads: list[Spread]) -> list[list[float]]:
 
 
 def _bars(axes: Axes, results: Results, scenario: str, value: str, title: str, unit: str) -> None:
-    measured = {name: spread for name in SCENARIOS[scenario].contenders if (spread := results.value(scenario, name, value))}
+    names = (*SCENARIOS[scenario].contenders, *SCENARIOS[scenario].once)
+    measured = {name: spread for name in names if (spread := results.value(scenario, name, value))}
     axes.set(title=title, xlabel=unit)
     if not measured:
         return
@@ -43,12 +43,3 @@ def _bars(axes: Axes, results: Results, scenario: str, value: str, title: str, u
     axes.bar_label(bars, [f"{median:,.0f}" for median in medians], padding=4)
     axes.margins(x=0.2)
     axes.invert_yaxis()
-
-
-def _by_round_trip(axes: Axes, results: Results, scenarios: tuple[str, ...], title: str) -> None:
-    for name, colour in (("platform", _PLATFORM), ("celery", _EQUAL)):
-        measured = {SCENARIOS[scenario].delay: spread for scenario in scenarios if (spread := results.value(scenario, name, "rate"))}
-        medians = [spread.median for spread in measured.values()]
-        axes.errorbar([*measured], medians, _errors([*measured.values()]), marker="o", color=colour, label=CONTENDERS[name].label)
-    axes.set(title=title, xlabel="added round trip, ms", ylabel="tasks/s", xticks=[SCENARIOS[name].delay for name in scenarios], ylim=0)
-    axes.legend()

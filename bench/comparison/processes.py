@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import re
 import signal
+import time
 from collections.abc import Iterable
 from contextlib import suppress
 from pathlib import Path
@@ -18,15 +19,20 @@ def _stat(pid: int) -> list[str]:
         return []
 
 
-def session(leader: int) -> list[int]:
-    """Return the live processes of a session. A process group would miss RQ's children, which start their own."""
+def session(*leaders: int) -> list[int]:
+    """Return the live processes of some sessions. A process group would miss RQ's children, which start their own."""
     stats = {int(name): _stat(int(name)) for name in os.listdir("/proc") if name.isdigit()}
-    return [pid for pid, fields in stats.items() if fields and int(fields[3]) == leader and fields[0] != "Z"]
+    return [pid for pid, fields in stats.items() if fields and int(fields[3]) in leaders and fields[0] != "Z"]
 
 
 def cpu_seconds(pids: Iterable[int], exited_children: bool = False) -> float:
     """Return the user and system time of processes."""
     return sum(int(ticks) for pid in pids for ticks in _stat(pid)[11 : 15 if exited_children else 13]) / os.sysconf("SC_CLK_TCK")
+
+
+def precise_cpu_seconds(pids: Iterable[int]) -> float:
+    """Return the CPU time of running processes, which /proc rounds to 10 ms. The clock's ID is that of clock_getcpuclockid(3)."""
+    return sum(time.clock_gettime(~pid << 3 | 2) for pid in pids)
 
 
 def pss_mib(pids: Iterable[int]) -> float:
@@ -36,6 +42,16 @@ def pss_mib(pids: Iterable[int]) -> float:
         with suppress(FileNotFoundError, ProcessLookupError):
             kib += sum(map(int, re.findall(r"(?m)^Pss:\s+(\d+)", Path(f"/proc/{pid}/smaps_rollup").read_text())))
     return kib / 1024
+
+
+def connections(pids: Iterable[int]) -> int:
+    """Return the number of established TCP connections that processes hold."""
+    rows = [line.split() for line in Path("/proc/net/tcp").read_text().splitlines()[1:]]
+    established, held = {f"socket:[{row[9]}]" for row in rows if row[3] == "01"}, set()
+    for pid in pids:
+        with suppress(FileNotFoundError, ProcessLookupError):
+            held |= {os.readlink(descriptor) for descriptor in Path(f"/proc/{pid}/fd").iterdir()}
+    return len(established & held)
 
 
 def kill_session(leader: int) -> None:

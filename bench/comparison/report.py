@@ -1,4 +1,4 @@
-"""Renders the results as the Markdown tables of docs/peers.md."""
+"""Renders the results as the Markdown tables of docs/peers.md and of the README."""
 
 from __future__ import annotations
 
@@ -9,22 +9,50 @@ from .contenders import CONTENDERS
 from .results import Results, Spread
 from .scenarios import SCENARIOS, Scenario
 
-_MISSING = "not measured"
+MISSING = "not measured"
+#: A description; the scenario, the contender, the baseline and the value of a ratio; and the baseline's scenario if it differs.
+_SUMMARY = (
+    ("Tasks/s on Redis, against plain Celery", "redis", "platform", "celery", "rate", ""),
+    ("Tasks/s on Redis, against Dramatiq", "redis", "platform", "dramatiq", "rate", ""),
+    ("Tasks/s on RabbitMQ, against plain Celery without events", "rabbitmq", "platform", "celery", "rate", ""),
+    ("Tasks/s with results stored, against results ignored", "redis-settings", "platform", "platform-no-results", "rate", ""),
+    ("Worker CPU per task with 100 queues, against 10", "redis-100-queues", "platform", "platform", "worker_cpu_us", "redis-10-queues"),
+    ("Redis CPU per task with a 1 MB argument, against plain Celery", "redis-1mb", "platform", "celery", "broker_cpu_us", ""),
+    ("Memory of 16 processes after their replacement, against plain Celery", "redis", "platform", "celery", "pss_mib", ""),
+)
 
 
 def tables(results: Results) -> dict[str, str]:
-    """Return each table by the name of its markers."""
+    """Return each table of docs/peers.md by the name of its markers."""
     throughput = [name for name, scenario in SCENARIOS.items() if scenario.kind == "throughput"]
     settings = [name for name in throughput if SCENARIOS[name].baseline == "platform"]
+    scaling = [name for name in throughput if SCENARIOS[name].baseline is None]
     latency, publish = ([name for name, scenario in SCENARIOS.items() if scenario.kind == kind] for kind in ("latency", "publish"))
-    rate = {"rate": ("Tasks/s", 0)}
-    resources = {"pss_mib": ("PSS, MiB", 0), "worker_cpu_us": ("Worker CPU, µs/task", 0), "proxy_cpu_us": ("Proxy CPU, µs/task", 0)}
+    load = {"rate": ("Tasks/s", 0), "pss_mib": ("PSS, MiB", 0), "worker_cpu_us": ("Worker CPU", 0), "broker_cpu_us": ("Broker CPU", 0)}
+    compared = [name for name in throughput if name not in settings + scaling]
+    summary = [(title, _ratio(ratio)) for title, *operands in _SUMMARY if (ratio := results.ratio(*operands))]
     return {
-        "throughput": _comparison(results, [name for name in throughput if name not in settings], rate | resources),
+        "summary": table(("Celery Platform with a deployment's defaults", "Ratio"), summary),
+        "throughput": _comparison(results, compared, load | {"proxy_cpu_us": ("Proxy CPU", 0)}),
+        "scaling": table(("Scenario", *(heading for heading, _ in load.values())), _scaling_rows(results, scaling, load)),
         "latency": _comparison(results, latency, {"p50_ms": ("p50, ms", 1), "p99_ms": ("p99, ms", 1)}),
-        "publish": _comparison(results, publish, {"publish_ms": ("`.delay()`, ms", 1)}),
-        "settings": _table(("Scenario", "Setting", "Throughput ratio"), _setting_rows(results, settings)),
+        "publish": _comparison(results, publish, {"publish_ms": ("`.delay()`, ms", 1), "broker_cpu_us": ("Broker CPU", 0)}),
+        "settings": table(("Scenario", "Setting", "Throughput ratio"), _setting_rows(results, settings)),
     }
+
+
+def headline(results: Results) -> str:
+    """Return the README's table."""
+    rows = []
+    for title, scenario, value, unit in (
+        ("Throughput, with Redis 1 ms away", "redis", "rate", "tasks/s"),
+        ("Throughput, with RabbitMQ 2 ms away", "rabbitmq", "rate", "tasks/s"),
+        ("Memory, with Redis", "redis", "pss_mib", "MiB"),
+    ):
+        if ratio := results.ratio(scenario, "platform", "celery", value):
+            medians = (f"{median(results.value(scenario, name, value), 0)} {unit}" for name in ("platform", "celery"))
+            rows.append((title, *medians, f"{ratio.median:.2f}"))
+    return table(("A worker with 16 processes", "Celery Platform", "Plain Celery", "Ratio"), rows)
 
 
 def replace_blocks(page: str, blocks: Mapping[str, str]) -> str:
@@ -42,16 +70,25 @@ def _setting_rows(results: Results, scenarios: Iterable[str]) -> Iterator[Sequen
     for name in scenarios:
         scenario = SCENARIOS[name]
         title = _title(scenario)
-        for contender in scenario.contenders:
-            if contender != scenario.baseline and (ratio := results.ratio(name, contender, scenario.baseline, "rate")):
+        for contender in (*scenario.contenders, *scenario.once):
+            if contender != "platform" and (ratio := results.ratio(name, contender, "platform", "rate")):
                 yield title, CONTENDERS[contender].label, _ratio(ratio)
                 title = ""
 
 
+def _scaling_rows(results: Results, scenarios: Iterable[str], columns: Mapping[str, tuple[str, int]]) -> Iterator[Sequence[str]]:
+    for name in scenarios:
+        if results.value(name, "platform", "rate"):
+            yield _title(SCENARIOS[name]), *(median(results.value(name, "platform", key), places) for key, (_, places) in columns.items())
+
+
 def _title(scenario: Scenario) -> str:
-    parts = [scenario.broker, f"{scenario.delay} ms" if scenario.delay else "loopback"]
-    parts += [f"{scenario.processes} processes"] if scenario.processes else []
-    parts += [f"{scenario.payload // 1024} KiB"] if scenario.payload > 1024 else []
+    parts: list[str] = ["Sentinel with TLS" if scenario.broker == "Sentinel" else scenario.broker]
+    parts += [f"{scenario.delay} ms" if scenario.delay else "loopback"]
+    parts += [f"{f'{scenario.workers} workers of ' * (scenario.workers > 1)}{scenario.processes} processes"] if scenario.processes else []
+    parts += [f"{scenario.payload // 10**6} MB argument"] if scenario.payload >= 10**6 else []
+    parts += [f"task of {scenario.duration} ms"] if scenario.duration else []
+    parts += [f"{scenario.queues} queues"] if scenario.queues > 1 else []
     return ", ".join(parts)
 
 
@@ -61,27 +98,29 @@ def _comparison(results: Results, scenarios: Iterable[str], columns: Mapping[str
     for name in scenarios:
         scenario = SCENARIOS[name]
         title = _title(scenario)
-        for contender in scenario.contenders:
+        for contender in (*scenario.contenders, *scenario.once):
             if round_trip := results.value(name, contender, "round_trip_ms"):
-                first, *rest = (_median(results.value(name, contender, value), decimals) for value, (_, decimals) in columns.items())
-                ratio = "1" if contender == scenario.baseline else _ratio(results.ratio(name, contender, scenario.baseline, compared))
-                rows.append((title, CONTENDERS[contender].label, first, ratio, *rest, _median(round_trip, 2)))
+                first, *rest = (median(results.value(name, contender, value), decimals) for value, (_, decimals) in columns.items())
+                ratio = "1" if contender == "celery" else _ratio(results.ratio(name, contender, "celery", compared))
+                rows.append((title, CONTENDERS[contender].label, first, ratio, *rest, median(round_trip, 2)))
                 title = ""
     first, *rest = (heading for heading, _ in columns.values())
-    return _table(("Scenario", "Contender", first, "Ratio", *rest, "Round trip, ms"), rows)
+    return table(("Scenario", "Contender", first, "Ratio", *rest, "Round trip, ms"), rows)
 
 
-def _median(spread: Spread | None, decimals: int) -> str:
-    return _MISSING if spread is None else f"{spread.median:,.{decimals}f}"
+def median(spread: Spread | None, decimals: int) -> str:
+    """Return a value's median as a table cell."""
+    return MISSING if spread is None else f"{spread.median:,.{decimals}f}"
 
 
 def _ratio(spread: Spread | None) -> str:
     if spread is None:
-        return _MISSING
+        return MISSING
     return f"{spread.median:.2f} ({spread.low:.2f} to {spread.high:.2f})" if spread.rounds > 1 else f"{spread.median:.2f} (one round)"
 
 
-def _table(headings: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
+def table(headings: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
+    """Return a Markdown table, or a note if it has no rows."""
     if not (lines := [f"| {' | '.join(row)} |" for row in rows]):
-        return f"{_MISSING.capitalize()}."
+        return f"{MISSING.capitalize()}."
     return "\n".join([f"| {' | '.join(headings)} |", "|---" * len(headings) + "|", *lines])

@@ -54,11 +54,11 @@ class Results:
 
     def value(self, scenario: str, contender: str, name: str) -> Spread | None:
         """Return a value of the contender's latest run, or None if it was never measured."""
-        return _spread([sample.values[name] for sample in self._latest(scenario, contender)])
+        return _spread([sample.values[name] for sample in self._latest(scenario, contender) if name in sample.values])
 
-    def ratio(self, scenario: str, contender: str, baseline: str, name: str) -> Spread | None:
+    def ratio(self, scenario: str, contender: str, baseline: str, name: str, baseline_scenario: str = "") -> Spread | None:
         """Return the per-round ratios of the contender's latest run, or None if the baseline was not part of that run."""
-        others = {(sample.run, sample.round): sample.values[name] for sample in self._all(scenario, baseline)}
+        others = {(sample.run, sample.round): sample.values[name] for sample in self._all(baseline_scenario or scenario, baseline)}
         pairs = [(sample.values[name], others.get((sample.run, sample.round))) for sample in self._latest(scenario, contender)]
         return _spread([value / other for value, other in pairs if other])
 

@@ -1,4 +1,4 @@
-"""The conditions under which the contenders are measured. The default scenarios are chosen to fit in 12 minutes on two cores."""
+"""The conditions under which the contenders are measured. Together they fit in 12 minutes on two cores."""
 
 from __future__ import annotations
 
@@ -7,10 +7,10 @@ from typing import Literal
 
 from .contenders import BrokerName
 
-PEERS = ("taskiq", "dramatiq", "rq")
-_SHIPPED = tuple(f"{name}-shipped" for name in PEERS)
 _PAIR = ("platform", "celery")
-_VARIANTS = ("platform", "platform-prefetch", "platform-results", "platform-encrypted", "platform-tls", "platform-fsync")
+_ALONE = ("platform",)
+_OTHERS = ("taskiq", "rq", "celery-shipped", "dramatiq-shipped", "taskiq-shipped", "rq-shipped")
+_SETTINGS = ("platform-warning", "platform-prefetch", "platform-encrypted", "platform-fsync")
 
 
 @dataclass(frozen=True)
@@ -21,31 +21,42 @@ class Scenario:
     broker: BrokerName
     #: Milliseconds that the proxy adds to a round trip. With 0, there is no proxy.
     delay: int
+    #: Processes of each worker.
     processes: int
     contenders: tuple[str, ...] = _PAIR
     rounds: int = 1
-    #: The contender that ratios refer to.
-    baseline: str = "celery"
+    #: Further contenders, which run only in the first round.
+    once: tuple[str, ...] = ()
+    #: The contender that ratios refer to, or None if the scenario is compared with other scenarios.
+    baseline: str | None = "celery"
     #: Bytes of the task's argument.
     payload: int = 1024
-    #: Whether only `--extras` or `--scenarios` selects it.
-    extra: bool = False
+    #: Milliseconds that the task sleeps.
+    duration: int = 0
+    workers: int = 1
+    #: Queues that a worker consumes. All but one are empty.
+    queues: int = 1
+    #: Whether Celery Platform is measured until all its processes have been replaced.
+    recycles: bool = False
 
 
 SCENARIOS = {
-    "redis-1ms-16": Scenario("throughput", "Redis", 1, 16, (*_PAIR, *PEERS, *_SHIPPED), rounds=3),
-    "redis-1ms-16-site": Scenario("throughput", "Redis", 1, 16, ("platform-site", "celery-site"), baseline="celery-site"),
-    "redis-0ms-16": Scenario("throughput", "Redis", 0, 16),
-    "redis-2ms-16": Scenario("throughput", "Redis", 2, 16),
-    "redis-0ms-2": Scenario("throughput", "Redis", 0, 2, rounds=3),
-    "redis-1ms-2": Scenario("throughput", "Redis", 1, 2),
-    "rabbitmq-2ms-16": Scenario("throughput", "RabbitMQ", 2, 16, (*_PAIR, "celery-events"), rounds=3),
-    "rabbitmq-0ms-2": Scenario("throughput", "RabbitMQ", 0, 2, (*_PAIR, "dramatiq", "dramatiq-shipped")),
-    "redis-latency": Scenario("latency", "Redis", 1, 16, (*_PAIR, *PEERS)),
-    "rabbitmq-latency": Scenario("latency", "RabbitMQ", 1, 16),
-    "redis-publish": Scenario("publish", "Redis", 20, 0, rounds=3),
-    "rabbitmq-publish": Scenario("publish", "RabbitMQ", 20, 0, rounds=3),
-    "redis-100kib": Scenario("throughput", "Redis", 0, 2, (*_PAIR, *PEERS), rounds=3, payload=100 * 1024, extra=True),
-    "redis-settings": Scenario("throughput", "Redis", 0, 2, _VARIANTS, rounds=3, baseline="platform", extra=True),
-    "rabbitmq-settings": Scenario("throughput", "RabbitMQ", 0, 2, _VARIANTS[:2], rounds=3, baseline="platform", extra=True),
+    "redis": Scenario("throughput", "Redis", 1, 16, (*_PAIR, "dramatiq"), rounds=3, once=_OTHERS, recycles=True),
+    "rabbitmq": Scenario("throughput", "RabbitMQ", 2, 16, rounds=3, once=("celery-events", "celery-shipped")),
+    "redis-loopback": Scenario("throughput", "Redis", 0, 4),
+    "sentinel": Scenario("throughput", "Sentinel", 0, 4),
+    "redis-50ms": Scenario("throughput", "Redis", 1, 16, duration=50),
+    "redis-1mb": Scenario("throughput", "Redis", 0, 2, rounds=2, payload=10**6),
+    "redis-1-worker": Scenario("throughput", "Redis", 1, 4, _ALONE, baseline=None),
+    "redis-2-workers": Scenario("throughput", "Redis", 1, 4, _ALONE, baseline=None, workers=2),
+    "redis-4-workers": Scenario("throughput", "Redis", 1, 4, _ALONE, baseline=None, workers=4),
+    "redis-10-queues": Scenario("throughput", "Redis", 0, 2, _ALONE, rounds=2, baseline=None, queues=10),
+    "redis-100-queues": Scenario("throughput", "Redis", 0, 2, _ALONE, rounds=2, baseline=None, queues=100),
+    "redis-settings": Scenario("throughput", "Redis", 0, 2, ("platform", "platform-no-results"), 3, _SETTINGS, baseline="platform"),
+    "rabbitmq-settings": Scenario("throughput", "RabbitMQ", 0, 2, ("platform", "platform-prefetch"), baseline="platform"),
+    "redis-latency": Scenario("latency", "Redis", 1, 4),
+    "rabbitmq-latency": Scenario("latency", "RabbitMQ", 1, 4),
+    "redis-publish": Scenario("publish", "Redis", 1, 0),
+    "sentinel-publish": Scenario("publish", "Sentinel", 0, 0),
+    "rabbitmq-publish": Scenario("publish", "RabbitMQ", 1, 0),
 }

@@ -15,7 +15,7 @@ def _record(sent: float, payload: str) -> None:
     probe.run(sent, _read_settings)
 
 
-record = app.task(name="record")(_record)
+record = app.task(name="record", **({} if probe.OPTIONS.get("stores_results", True) else {"ignore_result": True}))(_record)
 
 
 def send(sent: float, payload: str) -> None:

@@ -3,30 +3,14 @@
 
 from __future__ import annotations
 
-import logging
-from typing import Any
-
 import dramatiq
 import probe
+from dramatiq.brokers.redis import RedisBroker
+from dramatiq.results import Results
+from dramatiq.results.backends import RedisBackend
 
-# Dramatiq's command line has no level above INFO.
-logging.getLogger().setLevel(logging.WARNING)
-
-if probe.OPTIONS["broker"].startswith("redis"):
-    from dramatiq.brokers.redis import RedisBroker
-
-    broker = RedisBroker(url=probe.OPTIONS["broker"])
-else:
-    from dramatiq.brokers.rabbitmq import RabbitmqBroker
-
-    class QuorumBroker(RabbitmqBroker):
-        """Declares quorum queues, for which Dramatiq has no option."""
-
-        def _build_queue_arguments(self, queue_name: str) -> Any:
-            return super()._build_queue_arguments(queue_name) | {"x-queue-type": "quorum"}
-
-    url = probe.OPTIONS["broker"]
-    broker = QuorumBroker(url=url, confirm_delivery=True) if probe.OPTIONS["equal"] else RabbitmqBroker(url=url)
+broker = RedisBroker(url=probe.OPTIONS["broker"])
+broker.add_middleware(Results(backend=RedisBackend(url=probe.OPTIONS["backend"])))
 dramatiq.set_broker(broker)
 
 
@@ -34,7 +18,7 @@ def _record(sent: float, payload: str) -> None:
     probe.run(sent, _read_settings)
 
 
-record = dramatiq.actor(_record)
+record = dramatiq.actor(_record, store_results=True)
 send = record.send
 
 

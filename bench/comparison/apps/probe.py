@@ -10,7 +10,7 @@ import time
 from collections.abc import Callable
 from typing import Any
 
-#: `Contender.options`, the broker's URL as `broker` and the result backend's URL as `backend`.
+#: `Contender.options`, the URLs `broker` and `backend`, and the task's `duration` in seconds.
 OPTIONS: dict[str, Any] = json.loads(os.environ["BENCH_OPTIONS"])
 
 _starts = os.open("starts", os.O_WRONLY | os.O_APPEND)
@@ -23,6 +23,8 @@ def run(sent: float, read_settings: Callable[[], dict[str, object]]) -> None:
         _wait_at_gate(read_settings)
     # The fixed width lets the benchmark count tasks by the file's size.
     os.write(_starts, b"%20.6f %20.6f %21d\n" % (time.monotonic(), sent, os.getpid()))
+    if OPTIONS["duration"]:
+        time.sleep(OPTIONS["duration"])
 
 
 def log_level(logger: str) -> str:

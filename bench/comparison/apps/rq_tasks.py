@@ -22,7 +22,7 @@ def record(sent: float, payload: str) -> None:
 
 def send(sent: float, payload: str) -> None:
     """Publish one task."""
-    _queue.enqueue(record, sent, payload, result_ttl=0, retry=_retry)
+    _queue.enqueue(record, sent, payload, retry=_retry)
 
 
 def _read_settings() -> dict[str, object]:

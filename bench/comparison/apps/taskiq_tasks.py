@@ -7,10 +7,11 @@ import asyncio
 
 import probe
 from taskiq.result_backends.dummy import DummyResultBackend
-from taskiq_redis import RedisStreamBroker
+from taskiq_redis import RedisAsyncResultBackend, RedisStreamBroker
 
 # By default, a new consumer group skips the messages that are already in the stream.
 broker = RedisStreamBroker(url=probe.OPTIONS["broker"], consumer_id="0", **({"xread_count": 1} if probe.OPTIONS["equal"] else {}))
+broker.with_result_backend(RedisAsyncResultBackend(probe.OPTIONS["backend"], result_ex_time=3600))
 _loop = asyncio.new_event_loop()
 
 

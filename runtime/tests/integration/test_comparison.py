@@ -19,7 +19,7 @@ from support.targets import only_in_test_all
 
 sys.path.append(str(REPOSITORY / "bench"))
 
-from comparison import fairness, report
+from comparison import fairness, rendered, report, sizing
 from comparison.contenders import CONTENDERS, Contender
 from comparison.fairness import UnfairComparison
 from comparison.measurement import Bench, Options
@@ -79,9 +79,9 @@ def celery_with(**settings: object) -> Contender:
 @pytest.mark.parametrize(
     ("scenario", "contender", "message"),
     [
-        ("redis-1ms-2", celery_with(task_acks_late=False), "acks_late is False, expected True"),
-        ("redis-1ms-2", celery_with(worker_prefetch_multiplier=4), r"messages held is [3-8], expected 2"),
-        ("redis-1ms-2", replace(CELERY, command=f"{CELERY.command} --loglevel=INFO"), "log_level is INFO, expected WARNING"),
+        ("redis-settings", celery_with(task_acks_late=False), "acks_late is False, expected True"),
+        ("redis-settings", celery_with(worker_prefetch_multiplier=4), r"messages held is [3-8], expected 2"),
+        ("redis-settings", replace(CELERY, command=f"{CELERY.command} --loglevel=ERROR"), "log_level is ERROR, expected INFO"),
         ("rabbitmq-publish", celery_with(task_default_queue_type="classic"), "queue_type is classic, expected quorum"),
         ("rabbitmq-publish", celery_with(broker_transport_options={}), "confirms is False, expected True"),
     ],
@@ -94,7 +94,7 @@ def test_wrong_setting_fails_the_measurement(bench: Bench, scenario: str, conten
 
 @only_in_test_all
 def test_platform_is_measured_through_the_delay(bench: Bench) -> None:
-    values = bench.measure(SCENARIOS["redis-1ms-2"], CONTENDERS["platform-site"])
+    values = bench.measure(replace(SCENARIOS["redis"], processes=2), CONTENDERS["platform"])
     assert values["round_trip_ms"] >= 1
     assert min(values["rate"], values["pss_mib"], values["worker_cpu_us"]) > 0
 
@@ -114,7 +114,7 @@ def test_only_shipped_contenders_may_exceed_the_prefetch_limit() -> None:
 
 def test_unreported_setting_fails_the_check() -> None:
     with pytest.raises(UnfairComparison, match="stores_results is unknown"):
-        fairness.check_process(CONTENDERS["rq"], {"log_level": "WARNING"})
+        fairness.check_process(CONTENDERS["rq"], {"log_level": "INFO"})
 
 
 def add_run(file: Path, run: str, **rates: list[float]) -> Results:
@@ -122,34 +122,50 @@ def add_run(file: Path, run: str, **rates: list[float]) -> Results:
     for contender, values in rates.items():
         for number, value in enumerate(values):
             measured = dict.fromkeys(("rate", "pss_mib", "worker_cpu_us", "proxy_cpu_us", "round_trip_ms"), value)
-            results.add(Sample(run, number, "redis-1ms-16", contender, measured))
+            results.add(Sample(run, number, "redis", contender, measured))
     return Results(file)
 
 
 def test_ratios_are_paired_by_round(tmp_path: Path) -> None:
     results = add_run(tmp_path / "results.json", "first", platform=[100, 200, 900], celery=[50, 400, 100])
-    assert results.ratio("redis-1ms-16", "platform", "celery", "rate") == Spread(2, 0.5, 9, 3)
+    assert results.ratio("redis", "platform", "celery", "rate") == Spread(2, 0.5, 9, 3)
 
 
 def test_partial_run_keeps_other_cells_and_never_pairs_across_runs(tmp_path: Path) -> None:
     add_run(tmp_path / "results.json", "first", platform=[400], celery=[100], rq=[50])
     add_run(tmp_path / "results.json", "second", celery=[200])
     results = add_run(tmp_path / "results.json", "third", platform=[800])
-    assert results.value("redis-1ms-16", "platform", "rate") == Spread(800, 800, 800, 1)
-    assert results.ratio("redis-1ms-16", "platform", "celery", "rate") is None
-    assert results.ratio("redis-1ms-16", "rq", "celery", "rate") == Spread(0.5, 0.5, 0.5, 1)
+    assert results.value("redis", "platform", "rate") == Spread(800, 800, 800, 1)
+    assert results.ratio("redis", "platform", "celery", "rate") is None
+    assert results.ratio("redis", "rq", "celery", "rate") == Spread(0.5, 0.5, 0.5, 1)
 
 
 def test_tables_compare_measured_contenders_with_the_baseline(tmp_path: Path) -> None:
     results = add_run(tmp_path / "results.json", "first", platform=[400, 600], celery=[100, 100])
-    for contender, rate in {"platform": 200, "platform-tls": 150}.items():
+    for contender, rate in {"platform": 200, "platform-fsync": 150}.items():
         results.add(Sample("first", 0, "redis-settings", contender, {"rate": rate}))
 
     tables = report.tables(results)
 
     assert "| Redis, 1 ms, 16 processes | Celery Platform | 500 | 5.00 (4.00 to 6.00) |" in tables["throughput"]
-    assert tables["settings"].splitlines()[2:] == ["| Redis, loopback, 2 processes | TLS | 0.75 (one round) |"]
+    assert tables["settings"].splitlines()[2:] == ["| Redis, loopback, 2 processes | `redis_appendfsync: always` | 0.75 (one round) |"]
     assert tables["latency"] == "Not measured."
+    assert "| Tasks/s on Redis, against plain Celery | 5.00 (4.00 to 6.00) |" in tables["summary"]
+    assert "| 500 tasks/s | 100 tasks/s | 5.00 |" in report.headline(results)
+
+
+def test_broker_capacity_includes_publishing(tmp_path: Path) -> None:
+    results = Results(tmp_path / "results.json")
+    for scenario, microseconds in {"redis": 150, "redis-publish": 50, "rabbitmq": 400}.items():
+        results.add(Sample("first", 0, scenario, "platform", {"broker_cpu_us": microseconds}))
+    assert "| Tasks/s per broker core (extrapolated) | 5,000 | not measured | not measured |" in sizing.tables(results)["brokers"]
+
+
+def test_settings_are_those_of_a_deployment() -> None:
+    environment, credentials = rendered.application("Sentinel", 2)
+    assert (environment["CELERY_PLATFORM_LOG_LEVEL"], environment["CELERY_PLATFORM_CONFIRM_REPLICAS"]) == ("INFO", "1")
+    assert environment["CELERY_PLATFORM_QUEUES"] == '["default", "idle-1"]'
+    assert credentials["broker_password"] == rendered.PASSWORD
 
 
 def test_report_changes_only_the_text_between_markers() -> None:
@@ -160,6 +176,9 @@ def test_report_changes_only_the_text_between_markers() -> None:
 
 
 def test_manual_has_markers_for_every_table(tmp_path: Path) -> None:
-    blocks = {name: f"table of {name}" for name in [*report.tables(Results(tmp_path / "none.json")), "plot"]}
-    page = report.replace_blocks((REPOSITORY / "docs/peers.md").read_text(), blocks)
-    assert all(text in page for text in blocks.values())
+    results = Results(tmp_path / "none.json")
+    pages = {"docs/peers.md": [*report.tables(results), "plot"], "docs/sizing.md": [*sizing.tables(results)], "README.md": ["throughput"]}
+    for file, names in pages.items():
+        blocks = {name: f"table of {name}" for name in names}
+        page = report.replace_blocks((REPOSITORY / file).read_text(), blocks)
+        assert all(text in page for text in blocks.values())
