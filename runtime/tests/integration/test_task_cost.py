@@ -18,6 +18,7 @@ from celery_platform._brokers.redis import consuming, message, transport
 from celery_platform._observability.logs import handlers
 from celery_platform._results import conditional, redis_backend
 from celery_platform.settings import Settings
+from support.sentinels import MASTER, Servers
 from support.sites import Site, wait_for
 
 SHOP = """
@@ -123,6 +124,21 @@ def test_kept_connection_is_replaced_after_the_server_closes_it(backend, redis_u
         backend.store_result("second", 2, states.SUCCESS)
     assert [name for name in sent if name != "SELECT"] == ["EVALSHA"]
     assert [backend.get_result(name) for name in ("first", "second")] == [1, 2]
+
+
+def test_backend_without_retries_follows_a_sentinel_failover(backend, tmp_path):
+    with Servers(tmp_path) as servers:
+        before, after = servers.redis(), servers.redis()
+        sentinel = servers.client(port := servers.sentinel(before))
+        app = Celery(backend=f"sentinel://127.0.0.1:{port}/1", set_as_current=False)
+        app.conf.result_backend_transport_options = {"master_name": MASTER}
+        app.backend.store_result("one", 1, states.SUCCESS)
+        sentinel.execute_command("SENTINEL REMOVE", MASTER)
+        sentinel.execute_command("SENTINEL MONITOR", MASTER, "127.0.0.1", after, 1)
+        servers.client(before).replicaof("127.0.0.1", after)
+        app.backend.store_result("two", 2, states.SUCCESS)
+        assert "cmdstat_evalsha" in servers.client(before).info("commandstats")
+        assert servers.client(after).info("keyspace")["db1"]["keys"] == 1
 
 
 def test_user_without_scripts_is_refused_only_once(backend, redis_url):

@@ -18,6 +18,7 @@ from celery.backends.redis import RedisBackend
 from celery.exceptions import BackendStoreError
 from kombu.utils.encoding import bytes_to_str
 from redis import Redis, exceptions
+from redis.sentinel import MasterNotFoundError
 
 from celery_platform._brokers.redis.lua import Script
 from celery_platform._serialization.keyring import RESULT, bound_to
@@ -114,20 +115,22 @@ class ConditionalBackend(RedisBackend):
         return self.encode(meta)
 
     def _run(self, key: Any, *arguments: Any) -> Any:
-        """Return the script's reply, or False if Celery's commands must be used. An unreachable server raises, as Celery's read does."""
+        """Return the script's reply, or False if Celery's commands must be used.
+
+        Raises:
+            redis.RedisError: after a timeout or a failed search for the primary, for which Celery's read would only wait again.
+        """
         client = self._script_client()
-        kept: Any = client.connection
-        was_open = kept is not None and kept._sock is not None
         try:
             return STORE_STATE.run(client, [key], *arguments)
         except BaseException as error:
-            if kept is not None:
+            if kept := client.connection:
                 # The soft time limit can interrupt a command before its reply is read.
-                kept.disconnect()
+                kept.disconnect()  # type: ignore[no-untyped-call]
             if isinstance(error, exceptions.NoPermissionError) or str(error).startswith("unknown command"):
                 self._can_script = False
-            # Only the pool checks that the server has not closed an idle connection.
-            if isinstance(error, exceptions.ResponseError) or (was_open and isinstance(error, exceptions.ConnectionError)):
+            # The server may have closed an idle connection, or have become a replica. Celery's write reconnects and retries.
+            if isinstance(error, exceptions.ResponseError | exceptions.ConnectionError) and not isinstance(error, MasterNotFoundError):
                 return False
             raise
 
