@@ -80,7 +80,7 @@ parts: suites
 test-%: packages
 	@$(BIN)/python tests/run_suite.py $*
 
-test-runtime test-real-applications: test-%: packages
+test-runtime test-integration test-compatibility test-real-applications: test-%: packages
 	@$(call install,postgresql)
 	@$(BIN)/python tests/run_suite.py $*
 

@@ -73,7 +73,7 @@ STEPS = [
     Step(f"repair-delays finish --retry-interval=1 --user={permissions.ADMINISTRATOR}", None, "0 tasks repaired"),
 ]
 #: Commands that need more than a command line, and so have a test of their own below.
-#: tests/e2e/test_migration.py runs return-tasks with the roles' users, and test_periodic.py runs the periodic commands.
+#: tests/e2e/adoption/test_migration.py runs return-tasks with the roles' users, and test_periodic.py runs the periodic commands.
 SEPARATE = {"exporter", "move-tasks", "return-tasks", "periodic list", "periodic run"}
 
 

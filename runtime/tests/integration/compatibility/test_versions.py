@@ -199,11 +199,11 @@ def test_use_at_import_changes_no_setting(site: Site, pinned: None, role: str) -
 @only_in_test_all
 @pytest.mark.parametrize("pinned", [case(minor) for minor in VERSIONS if not version("celery").startswith(f"{minor}.")], indirect=True)
 def test_the_transport_for_redis_keeps_its_promises(pinned: None) -> None:
-    """The other parts run these tests, and their slow cases, with the checkout's own version."""
+    """The suite `runtime` runs these tests, and their slow cases, with the checkout's own version."""
     tools = ["ansible-core", "celery-redbeat", "flower", "hypothesis", "pytest", "pytest-testinfra"]
     subprocess.run([UV, *INSTALL, f"--python={sys.executable}", *tools], check=True)
     names = ("batching", "graceful_stop", "leases", "redis_transport", "scheduled", "sent_events", "shared_memory")
-    tests = [Path(__file__).with_name(f"test_{name}.py") for name in names]
+    tests = [Path(__file__).parent.with_name(f"test_{name}.py") for name in names]
     command = [sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider", "-m", "not slow and not drill", *tests]
     # The tests render the roles' broker users, which needs the collections of the checkout's own environment.
     environment = os.environ | {"ANSIBLE_COLLECTIONS_PATH": sysconfig.get_path("purelib")}
@@ -214,7 +214,7 @@ def test_the_transport_for_redis_keeps_its_promises(pinned: None) -> None:
 def test_upstream_bugs_match_the_registry(pinned: None) -> None:
     """Run test_upstream_bugs.py in the pinned environment, where `is_needed` sees that version."""
     subprocess.run([UV, *INSTALL, f"--python={sys.executable}", "ansible-core", "pytest", "pytest-testinfra", "pytest-xdist"], check=True)
-    command = [sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider", Path(__file__).with_name("test_upstream_bugs.py")]
+    command = [sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider", Path(__file__).parent.with_name("test_upstream_bugs.py")]
     subprocess.run(command, cwd=REPOSITORY, check=True, timeout=900)
 
 
