@@ -113,8 +113,9 @@ class Removal:
             doubt = "" if name in homes else f"the inventory no longer assigns {name} to this host"
             self._discard(*self._purged(uninstall.application_data(name, home), doubt))
         self._discard(*self._purged(uninstall.existing("/var/lib/prometheus/celery-platform")))
-        for name, home in [*all_homes.items(), ("monitor", uninstall.MONITOR_HOME)]:
-            self._remove_releases(name, home)
+        for home in [*all_homes.values(), uninstall.MONITOR_HOME]:
+            self._remove_releases(home)
+        self._discard(*uninstall.build_caches())
         self._discard(*uninstall.files(self._shared), *([] if self._shared else self._module.params["certificates"]))
         self._discard(*uninstall.records(self._shared))
         self._remove_empty(*uninstall.PARENTS)
@@ -144,7 +145,7 @@ class Removal:
         else:
             self._systemd.remove(unit, self._check)
 
-    def _remove_releases(self, name: str, home: str) -> None:
+    def _remove_releases(self, home: str) -> None:
         if not (releases := uninstall.releases(home)):
             return
         for release in releases:
@@ -152,7 +153,7 @@ class Removal:
                 self._module.run_command(["podman", "image", "rm", "--ignore", *image_names(release)])
         if os.path.islink(link := f"{home}/venv") and os.path.dirname(os.path.realpath(link)) in map(os.path.realpath, releases):
             self._systemd.discard(link, check=self._check)
-        self._discard(*uninstall.release_files(name, home))
+        self._discard(*uninstall.release_files(home))
         self._remove_empty(f"{home}/releases", home)
 
     def _remove_empty(self, *directories: str) -> None:

@@ -53,11 +53,11 @@ def test_application_without_a_release_proves_nothing(tmp_path):
     home, state = tmp_path / "opt/shop", tmp_path / "lib"
     for path in (state / "shop/upload", home / "releases/20240101/README", home / "releases/.history.json"):
         write(path)
-    assert uninstall.application_data("shop", str(home), [str(state)]) == uninstall.release_files("shop", str(home)) == []
+    assert uninstall.application_data("shop", str(home), [str(state)]) == uninstall.release_files(str(home)) == []
 
     write(release := home / "releases/0123456789ab-py3.13/.complete")
 
     assert uninstall.application_data("shop", str(home), [str(state)]) == [f"{state}/shop"]
-    assert uninstall.release_files("shop", str(home)) == [f"{home}/releases/.history.json", str(release.parent)]
+    assert uninstall.release_files(str(home)) == [f"{home}/releases/.history.json", str(release.parent)]
     assert uninstall.retired_homes({}, str(home.parent)) == {"shop": str(home)}
     assert uninstall.retired_homes({"renamed": str(home)}, str(home.parent)) == {}

@@ -8,8 +8,10 @@ from __future__ import annotations
 import fnmatch
 import glob
 import os
+import pwd
 import re
 from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -28,6 +30,7 @@ SERVICES = (
 #: The suffix of the record beside each ACL file that a role has written.
 ACL_RECORD = ".celery-platform.json"
 REDIS_SCRIPTS = "/usr/local/lib/celery-platform-redis"
+BUILD_CACHES = "/var/cache/celery-build"
 MONITOR_HOME = "/opt/celery-monitor"
 NAMED = (
     *("/etc/apt/celery-platform", "/etc/apt/apt.conf.d/60celery-platform", "/etc/apt/apt.conf.d/zz-celery-platform"),
@@ -73,6 +76,7 @@ PARENTS = (
     *("/etc/celery", "/etc/flower", "/etc/log-forwarder", "/etc/prometheus/credentials", "/etc/ssl/celery-platform", "/opt/celery"),
     *("/usr/local/share/celery-platform/prometheus", "/usr/local/share/celery-platform", f"{RECORDS}/taken-over", RECORDS),
     *APPLICATION_DATA,
+    BUILD_CACHES,
 )
 
 
@@ -157,12 +161,20 @@ def releases(home: str) -> list[str]:
     return sorted(filter(is_own_release, glob.glob(f"{glob.escape(home)}/releases/*")))
 
 
-def release_files(name: str, home: str) -> list[str]:
-    """Return the files that describe and build an application's releases, and then the releases, which are the proof for them."""
+def release_files(home: str) -> list[str]:
+    """Return the files that describe an application's releases, and then the releases, which are the proof for them."""
     if not (found := releases(home)):
         return []
-    support = [f"{home}/releases/{file}" for file in (HISTORY_FILE, ".building")] + [f"/var/cache/celery-build/celery-{name}"]
+    support = [f"{home}/releases/{file}" for file in (HISTORY_FILE, ".building")]
     return existing(*support, *(path for release in found for path in (release, f"{release}.tar.gz")))
+
+
+def build_caches() -> list[str]:
+    """Return the download caches of the builds. They are named after the applications' groups, and belong to the build account."""
+    with suppress(KeyError):
+        builder = pwd.getpwnam("celery-build").pw_uid
+        return sorted(path for path in glob.glob(f"{BUILD_CACHES}/*") if os.lstat(path).st_uid == builder)
+    return []
 
 
 def retired_homes(homes: Mapping[str, str], parent: str = "/opt/celery") -> dict[str, str]:
