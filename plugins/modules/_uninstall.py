@@ -70,10 +70,12 @@ kept:
 """
 
 import os
+import stat
 from typing import Any
 
 from ansible.module_utils.basic import AnsibleModule
 
+from ..module_utils.host import safe_paths
 from ..module_utils.host.deployment_record import MARKER
 from ..module_utils.host.ownership import UNITS, is_own_unit_file, remove_if_empty, takeover_record
 from ..module_utils.host.systemd_units import Systemd, result_of
@@ -141,7 +143,11 @@ class Removal:
         if self._systemd.manages(unit):
             (self._returned if os.path.exists(takeover_record(unit)) else self._stopped).append(unit)
             files = self._removable(uninstall.existing(*uninstall.OF_SERVICE.get(unit, ())))
-            self._systemd.remove(unit, self._check, files + self._purged(*uninstall.service_data(unit)))
+            data = self._purged(*uninstall.service_data(unit))
+            emptied = {path: os.lstat(path) for path in data if path in uninstall.PACKAGED and not self._check}
+            self._systemd.remove(unit, self._check, files + data)
+            for path, before in emptied.items():
+                safe_paths.make_directory(path, stat.S_IMODE(before.st_mode), (before.st_uid, before.st_gid))
         else:
             self._systemd.remove(unit, self._check)
 

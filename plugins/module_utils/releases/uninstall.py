@@ -69,6 +69,8 @@ DATA = {
     "prometheus.service": ("/var/lib/prometheus/metrics2",),
     "prometheus-alertmanager.service": ("/var/lib/prometheus/alertmanager",),
 }
+#: Data directories that a service needs at its start, and that only its package's installation creates.
+PACKAGED = ("/var/lib/prometheus/metrics2", "/var/lib/prometheus/alertmanager", "/var/lib/rabbitmq/mnesia")
 #: The directories that hold a subdirectory of data for each application.
 APPLICATION_DATA = ("/var/lib/celery", "/var/lib/celery-beat", "/var/log/celery")
 #: Directories that the roles create for their files, innermost first.

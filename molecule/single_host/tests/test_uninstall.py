@@ -1,0 +1,40 @@
+"""`celery-stack uninstall` on a host with every service. It removes the deployment, so it is the scenario's last file."""
+
+from __future__ import annotations
+
+from support.nodes import Node
+
+testinfra_hosts = ["ansible://celery_worker"]
+
+SERVICES = ["celery-orders-worker@default", "celery-orders-beat", "rabbitmq-server", "redis-server", "prometheus", "nginx", "flower"]
+#: Files of the host's owner whose names resemble those of the deployment.
+FOREIGN = [
+    *("/etc/celery-platform-notes", "/etc/redis/celery-platform.conf.orig", "/usr/local/share/celery-platform/README"),
+    *("/opt/celery/orders/releases/20240101/README", "/var/lib/celery/billing/invoice", "/srv/uploads/photo"),
+]
+MOUNT = "/var/lib/celery/orders/uploads"
+LEFT = "find /etc /opt /usr/local /var/lib /var/log -ipath '*celery*' ! -type d ! -path '/var/lib/celery-platform-lock/*'"
+
+
+def test_uninstall_removes_the_deployment_and_nothing_else(node: Node) -> None:
+    for path in FOREIGN:
+        node.write(path, "of the owner")
+    node.host.check_output(f"mkdir {MOUNT} && mount --bind /srv/uploads {MOUNT} && nft add table inet owner")
+    node.celery_python("app.send_task('orders.tasks.decline_payment', [8], countdown=3600)")
+
+    refused = node.celery_stack("uninstall", "--purge", "--yes")
+    assert refused.returncode == 2
+    assert "--abandon orders" in refused.stdout + refused.stderr
+    assert {node.show(unit, "ActiveState")["ActiveState"] for unit in SERVICES} == {"active"}
+
+    run = node.celery_stack("uninstall", "--purge", "--yes", "--abandon=orders")
+
+    assert run.returncode == 0, run.stdout + run.stderr
+    assert f"/var/lib/celery/orders, because {MOUNT} is a mount point" in run.stdout
+    assert {node.show(unit, "ActiveState")["ActiveState"] for unit in SERVICES} == {"inactive"}
+    assert "enabled" not in {node.show(unit, "UnitFileState")["UnitFileState"] for unit in SERVICES}
+    left = {path for path in node.host.check_output(LEFT).splitlines() if not path.startswith("/var/lib/celery/orders/")}
+    assert left | {"/srv/uploads/photo"} == set(FOREIGN)
+    assert {node.host.file(path).content_string for path in FOREIGN} == {"of the owner"}
+    assert node.host.check_output("nft list tables") == "table inet owner"
+    assert node.host.check_output("find /var/lib/redis /var/lib/rabbitmq /var/lib/prometheus/metrics2 -type f") == ""
