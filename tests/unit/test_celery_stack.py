@@ -29,6 +29,7 @@ def installation(tmp_path_factory):
     folder = tmp_path_factory.mktemp("installation")
     for name in ("cli", "operations"):
         shutil.copytree(REPOSITORY / "plugins/plugin_utils" / name, folder / COLLECTION / "plugins/plugin_utils" / name)
+    shutil.copy(REPOSITORY / "plugins/plugin_utils/typos.py", folder / COLLECTION / "plugins/plugin_utils")
     (folder / COLLECTION / "MANIFEST.json").write_text("{}")
     shutil.copy(REPOSITORY / "scripts/celery_stack.py", folder)
     (folder / "python").symlink_to(sys.executable)

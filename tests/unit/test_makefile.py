@@ -40,6 +40,7 @@ def checkout(tmp_path):
     shutil.copy(REPOSITORY / "Makefile", folder)
     for name in ("scripts", "plugins/plugin_utils/cli", "plugins/plugin_utils/operations"):
         shutil.copytree(REPOSITORY / name, folder / name)
+    shutil.copy(REPOSITORY / "plugins/plugin_utils/typos.py", folder / "plugins/plugin_utils")
     (folder / ".venv/bin/python").symlink_to(sys.executable)
     for name in ("requirements.txt", ".venv/controller", "../my site/hosts.yml"):
         (folder / name).touch()

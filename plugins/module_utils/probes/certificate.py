@@ -26,7 +26,7 @@ def days_until(not_after: str) -> int:
 
 def readable_by(group: str, path: Path) -> bool:
     """Tell whether a process that has only this group beyond `nobody` can read a file. Needs root."""
-    test = ["/usr/bin/test", "-r", path]
+    test = ["/usr/bin/test", "-r", str(path)]
     return subprocess.run(test, user="nobody", group="nogroup", extra_groups=[group]).returncode == 0  # noqa: S603
 
 

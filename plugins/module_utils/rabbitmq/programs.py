@@ -47,7 +47,7 @@ EXCHANGE_CREATORS = r"""
 
 NODE_SUMMARY = r"""
 Nodes = fun(New, Old) ->
-    length(case erlang:function_exported(rabbit_nodes, New, 0) of true -> rabbit_nodes:New(); _ -> rabbit_nodes:Old() end) end,
+    length(apply(rabbit_nodes, case erlang:function_exported(rabbit_nodes, New, 0) of true -> New; false -> Old end, [])) end,
 Summary = fun() -> #{
     version => list_to_binary(rabbit_misc:version()),
     members => Nodes(list_members, all),

@@ -1,7 +1,7 @@
 %% Prints one line of JSON: the version, the counts of members, running members, led queues and queues, and the resources with alarms.
 %% The object is empty if RabbitMQ is stopped. Later versions have renamed the functions that list the members.
 Nodes = fun(New, Old) ->
-    length(case erlang:function_exported(rabbit_nodes, New, 0) of true -> rabbit_nodes:New(); _ -> rabbit_nodes:Old() end) end,
+    length(apply(rabbit_nodes, case erlang:function_exported(rabbit_nodes, New, 0) of true -> New; false -> Old end, [])) end,
 Summary = fun() -> #{
     version => list_to_binary(rabbit_misc:version()),
     members => Nodes(list_members, all),
