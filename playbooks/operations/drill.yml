@@ -91,7 +91,7 @@
     - name: Start the stream of test tasks
       ansible.builtin.command:
         argv: [celery-exec, --application, "{{ celery_app_name }}", celery-platform, stream, "--seconds={{ drill_seconds | default(60) }}"]
-      async: 600
+      async: "{{ drill_seconds | default(60) | int + 540 }}"
       poll: 0
       changed_when: true
       when: inventory_hostname == __drill_from
@@ -117,7 +117,7 @@
       when: inventory_hostname == __drill_from
       register: __drill_told
       until: __drill_told is finished
-      retries: 200
+      retries: "{{ (drill_seconds | default(60) | int + 540) // 2 }}"
       delay: 2
 
     - name: Create the report
