@@ -117,7 +117,7 @@ class ConsumingChannel(extensions.Wrapper):
 
     @property
     def active_queues(self) -> Any:
-        """The queues that are consumed, except fanout queues. kombu lists them anew several times for each message."""
+        """The queues that are consumed, except fanout queues. kombu lists them several times for each message."""
         consumed, fanout, found = self._known_queues
         if consumed != self._active_queues or fanout != self.active_fanout_queues:
             found = super().active_queues
