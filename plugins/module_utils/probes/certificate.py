@@ -25,7 +25,7 @@ def days_until(not_after: str) -> int:
 
 
 def readable_by(group: str, path: Path) -> bool:
-    """Tell whether a process that has only this group beyond `nobody` can read a file. Needs root."""
+    """Return whether a process that has only this group beyond `nobody` can read a file. Needs root."""
     test = ["/usr/bin/test", "-r", str(path)]
     return subprocess.run(test, user="nobody", group="nogroup", extra_groups=[group]).returncode == 0  # noqa: S603
 
@@ -108,7 +108,7 @@ def check(
 
 
 def shows(service: str, certificate: Path, key: Path) -> bool | None:
-    """Tell whether a service shows just this certificate in a handshake; None if nobody answers there."""
+    """Return whether a service shows just this certificate in a handshake; None if nobody answers there."""
     address, _, port = service.rpartition(":")
     target = (address.strip("[]"), int(port))
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
@@ -130,7 +130,7 @@ def shows(service: str, certificate: Path, key: Path) -> bool | None:
 
 
 def tried(ca: Path, names: list[str], certificate: str, key: str, group: str | None, for_client: bool = False) -> dict[str, Any]:
-    """Return all that is told of one certificate, by the names of the module's results."""
+    """Return the findings for one certificate, by the names of the module's results."""
     file, key_file = Path(certificate), Path(key)
     problems, days_left = check(file, key_file, ca, names, group, for_client)
     return {

@@ -44,7 +44,7 @@ def wrong_name(name: str) -> str:
 
 
 def has_ipv4(name: str) -> bool:
-    """Tell whether a name stands for an IPv4 address."""
+    """Return whether a name stands for an IPv4 address."""
     try:
         return bool(socket.getaddrinfo(name, None, socket.AF_INET))
     except socket.gaierror:
@@ -52,7 +52,7 @@ def has_ipv4(name: str) -> bool:
 
 
 def is_foreign(address: str) -> bool:
-    """Tell whether nothing can listen on an address, or what a name stands for, since this host does not have it."""
+    """Return whether nothing can listen on an address, or what a name stands for, since this host does not have it."""
     try:
         family, kind, _, _, place = socket.getaddrinfo(address, 0, type=socket.SOCK_STREAM)[0]
         with socket.socket(family, kind) as listener:
