@@ -165,7 +165,7 @@ HOSTS_OF_COMMANDS = {
     "(systemctl|journalctl) .*prometheus": "ops1",
     "systemctl .*(redis|rabbitmq)": "data1",
     "df .*(redis|rabbitmq)": "data1",
-    "rabbitmq|rcli|nft |apt-get": "data1",
+    "rabbitmq(ctl|-)|rcli|nft |apt-get": "data1",
     "systemctl|celery-exec|journalctl|ls ": "app1",
     "amtool|promtool|df ": "ops1",
 }
@@ -190,6 +190,9 @@ def runbook_commands(section: str) -> dict[str, set[str]]:
     found: dict[str, set[str]] = {}
     for page in runbook.pages():
         for command in runbook.code(page, section):
+            # This module's broker is RabbitMQ, where scheduled tasks can only be cancelled by ID.
+            if page.startswith("Redis") and "scheduled cancel --all" in command:
+                continue
             host = next((host for word, host in HOSTS_OF_COMMANDS.items() if re.match(word, command)), None)
             # Words of a sentence, and services of other sites.
             if host and " " in command and not command.endswith((" restart", "@cache")):

@@ -45,7 +45,7 @@ def test_a_drill_tells_what_became_of_the_tasks(cluster: Cluster, fault: str) ->
 def test_no_drill_fills_the_disk_that_all_share(cluster: Cluster) -> None:
     shown, code = cluster.application.type_make("drill FAULT=broker_disk_full")
     assert code != 0
-    assert "FAULT=broker_disk_full cannot run in a lab" in shown
+    assert "The fault broker_disk_full cannot run in a lab" in shown
 
 
 @only_in_test_all
