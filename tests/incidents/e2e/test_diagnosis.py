@@ -1,4 +1,4 @@
-"""The read-only commands of all runbooks work without optional accounts. The part `lab-monitoring` covers the optional services."""
+"""The read-only commands of all runbooks work without optional accounts. The suite `clusters` covers the optional services."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ def test_diagnostic_commands_work(lab: Lab) -> None:
     task_id = lab.type("celery-exec celery call shop.mail.send").split()[-1]
     wait_for("a dead letter", lambda: task_id in lab.type("celery-exec celery-platform dead-letters list"))
     commands = {
-        command.replace(" ID", f" {task_id}").replace("ENV=staging", "ENV=production")
+        command.replace(" ID", f" {task_id}").replace("-e staging", "-e production")
         for page in set(runbook.pages()) - MONITORING
         for command in runbook.commands(page, "Diagnosis")
         if not command.startswith(OPTIONAL)

@@ -33,7 +33,7 @@ def fill_redis(lab: Lab) -> None:
 def raise_maxmemory(lab: Lab) -> None:
     shutil.rmtree(lab.source)
     lab.edit(redis_maxmemory="256mb")
-    lab.follow("RedisMemoryFull", "production deploy")
+    lab.follow("RedisMemoryFull", "production deploy .*--tags redis$")
     assert not lab.send("redis", 50, size=200_000)
 
 
