@@ -222,3 +222,17 @@ def test_empty_env_does_not_select_the_quickstart(checkout):
     done = make(checkout, "deploy", "ENV=")
 
     assert (done.returncode, done.stdout) == (2, "")
+
+
+@pytest.mark.parametrize("selection", ["--tags redis", "--tags=redis", "-t redis", "-tredis", "--skip-tags redis", "--start-at-task redis"])
+def test_task_selection_of_a_deploy_applies_only_to_the_site_playbook(checkout, selection):
+    runs = [line for line in make(checkout, "deploy", f"ARGS=-e a=b {selection} -v").stdout.splitlines() if line.startswith("[")]
+
+    assert ["redis" in run for run in runs] == ["site.yml" in run for run in runs] == [False, True, False]
+    assert all({"a=b", "-v"} <= set(json.loads(run)) for run in runs)
+
+
+def test_deploy_that_only_lists_tasks_runs_no_other_playbook(checkout):
+    (run,) = make(checkout, "deploy", "ARGS=--list-tasks").stdout.splitlines()
+
+    assert {"site.yml", "--list-tasks"} <= set(json.loads(run))

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import argparse
 import json
 import os
 import shlex
@@ -9,7 +10,7 @@ import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import replace
 from pathlib import Path
 
@@ -131,14 +132,29 @@ def _lab(request: Request) -> int:
     return play(request, *request.site.sources(starts_lab=starts), *_words(request), log=log)
 
 
+def _split_selection(options: Sequence[str]) -> tuple[list[str], bool]:
+    """Return the options without those that select tasks of a single playbook, and whether they let Ansible run any task."""
+    parser = argparse.ArgumentParser(add_help=False, allow_abbrev=False)
+    parser.add_argument("--tags", "-t", "--skip-tags", "--start-at-task", nargs="?")
+    parser.add_argument("--step", action="store_true")
+    parser.add_argument("--list-hosts", "--list-tags", "--list-tasks", "--syntax-check", dest="runs", action="store_false")
+    selection, others = parser.parse_known_args(options)
+    return others, selection.runs
+
+
 def _deploy(request: Request) -> int:
     started, site = time.monotonic(), request.site
     log = site.state / "deploy.log"
     with asked_once(request) as request:
+        # With the tags of site.yml, the other playbooks would skip all their tasks.
+        arguments, runs = _split_selection(request.arguments)
+        if not runs:
+            return _single(request)
+        untagged = replace(request, arguments=arguments)
         kept = {name: value for name, value in request.values.items() if name == "site_keep_release"}
         # With --json, the output is the deploy's own summary.
         quiet = {"CELERY_STACK_SUMMARY": "failure"} if request.as_json else {}
-        lab = replace(request, operation=OPERATIONS["lab-hosts"], values=kept, environment={**request.environment, **quiet})
+        lab = replace(untagged, operation=OPERATIONS["lab-hosts"], values=kept, environment={**request.environment, **quiet})
         status = _lab(lab) or play(request, *site.sources(), *_words(request), log=log)
         if status or request.as_json or request.check:
             return status
@@ -146,10 +162,10 @@ def _deploy(request: Request) -> int:
         # The status is shown even if the demo fails.
         failed = False
         if site.ssh_config.exists():
-            failed = bool(play(request, *site.sources(), playbook("operations.demo"), parts=False))
+            failed = bool(play(untagged, *site.sources(), playbook("operations.demo"), parts=False))
             print()
         reports = [playbook("operations.web_pages"), playbook("operations.status"), "-e", "status_strict=false"]
-        failed |= bool(play(request, *site.sources(), *reports, parts=False))
+        failed |= bool(play(untagged, *site.sources(), *reports, parts=False))
     steps = {"deploy": f"redeploy after you edit {site.inventory}"}
     if site.ssh_config.exists():
         shell = "open a shell on a worker host, then try: celery-exec celery inspect active"
