@@ -163,7 +163,7 @@ def test_rollback_on_rabbitmq_requeues_held_tasks_once(tmp_path):
     site.variables["celery_app_broker_url"] = "amqp://shop@127.0.0.1/shop"
     for name in "ab":
         site.deploy(name)
-    refusal = f'[ "$6" != requeue ] || {{ printf "%s\\n" "$5" >> {tmp_path}/probe; echo refused >&2; exit 1; }}\nshift 2'
+    refusal = f'[ "$6" != requeue ] || {{ printf %s "$5" >> {tmp_path}/probe; echo refused >&2; exit 1; }}\nshift 2'
     (tmp_path / "bin/celery-exec").write_text(CELERY_EXEC.replace("shift 2", refusal))
     probe = (REPOSITORY / "plugins/module_utils/releases/release_probe.py").read_text()
     for runs, arguments in enumerate(([], ["-e", "rollback_to=a"]), 1):

@@ -19,19 +19,21 @@ class ScriptError(Exception):
     """The query failed. The text is the last line that it printed."""
 
 
-def query_release(module: AnsibleModule, application: str, revision: str, *arguments: str, timeout: int = TIMEOUT) -> Any:
+def query_release(module: AnsibleModule, application: str, revision: str, *arguments: str, timeout: int = TIMEOUT, stdin: str = "") -> Any:
     """Run `release_probe` with these arguments in the revision `current` or `next`, and return its answer.
 
     Raises:
-        ScriptError: if it fails, or gives no answer within `timeout` seconds.
+        ScriptError: if it fails, or gives no answer within `timeout` seconds. 0 means no limit.
     """
-    return run_script(module, application, revision, inspect.getsource(release_probe), *arguments, timeout=timeout)
+    return run_script(module, application, revision, inspect.getsource(release_probe), *arguments, timeout=timeout, stdin=stdin)
 
 
-def run_script(module: AnsibleModule, application: str, revision: str, script: str, *arguments: str, timeout: int = TIMEOUT) -> Any:
+def run_script(
+    module: AnsibleModule, application: str, revision: str, script: str, *arguments: str, timeout: int = TIMEOUT, stdin: str = ""
+) -> Any:
     """Run Python source in a revision, and return the value that it prints as `{"celery-platform": value}`. See `query_release`."""
     command = ["timeout", str(timeout), "celery-exec", "--application", application, "python", "-c", script, *arguments]
-    code, out, errors = module.run_command(command, environ_update={"CELERY_REVISION": revision}, expand_user_and_vars=False)
+    code, out, errors = module.run_command(command, data=stdin, environ_update={"CELERY_REVISION": revision}, expand_user_and_vars=False)
     for line in reversed(out.splitlines()) if code == 0 else ():
         if line.startswith('{"celery-platform": '):
             return json.loads(line)["celery-platform"]

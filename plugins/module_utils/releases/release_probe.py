@@ -1,6 +1,6 @@
 """A program that queries a release of any version. `application_script` runs its source with the release's Python.
 
-Usage: release_probe.py code | pauses | counts QUEUE... | workers NODE... | requeue
+Usage: release_probe.py code | pauses | counts QUEUE... | workers NODE... | requeue | requeue-legacy | move-tasks --from URL
 
 Since 0.4.0, a release describes itself. The fallbacks use the names of released versions, so they must not follow later renames.
 No import error is caught: a query that cannot be answered fails.
@@ -9,6 +9,7 @@ No import error is caught: a query that cannot be answered fails.
 from __future__ import annotations
 
 import gc
+import io
 import json
 import os
 import re
@@ -16,7 +17,7 @@ import sys
 import threading
 import time
 from collections.abc import Callable
-from contextlib import suppress
+from contextlib import redirect_stdout, suppress
 from importlib import import_module
 from typing import Any
 
@@ -140,11 +141,23 @@ def legacy_workers(nodes: tuple[str, ...]) -> dict[str, object]:
     return dict(facts)
 
 
+def legacy_output(*command: str) -> str:
+    """Return the text that a command prints in a version without the option `--answer`. Exits if the command fails."""
+    with redirect_stdout(io.StringIO()) as output:
+        try:
+            import_module("celery_platform.cli").main(command)
+        except SystemExit as end:
+            if end.code:
+                raise
+    return output.getvalue()
+
+
 def main(subject: str, *names: str) -> None:
     """Print the answer to a query."""
     version = getattr(import_module("celery_platform"), "__version__", None)
     if version not in WITHOUT_DESCRIBE and subject != "requeue":
-        sys.exit(import_module("celery_platform.cli").main(["describe", subject, "--", *names]))
+        command = [subject, *names, "--answer"] if subject in ("move-tasks", "requeue-legacy") else ["describe", subject, "--", *names]
+        sys.exit(import_module("celery_platform.cli").main(command))
     fallbacks: dict[str, Callable[[], object]] = {
         "code": lambda: legacy_code(version),
         "pauses": lambda: legacy_pauses(version),
@@ -152,6 +165,9 @@ def main(subject: str, *names: str) -> None:
         "workers": lambda: legacy_workers(names),
         # The workers of later versions read the lanes themselves.
         "requeue": lambda: legacy_requeue() if version in WITHOUT_DESCRIBE else 0,
+        # The command is new in 0.3.0. Without it, Redis redelivers the tasks after the visibility timeout.
+        "requeue-legacy": lambda: 0 if version in WITHOUT_PAUSES else int(re.findall(r"(?m)^(\d+) ", legacy_output(subject))[-1]),
+        "move-tasks": lambda: {queue: int(count) for queue, count in re.findall(r"(?m)^(.+): (\d+)$", legacy_output(subject, *names))},
     }
     answer = fallbacks[subject]()
     sys.stdout.write("\n" + json.dumps({"celery-platform": answer}) + "\n")

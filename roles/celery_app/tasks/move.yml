@@ -13,15 +13,16 @@
   run_once: true
 
 - name: Move tasks and dead letters from the previous broker
-  ansible.builtin.command:
-    argv: [celery-exec, --application, "{{ celery_app_name }}", celery-platform, move-tasks, --from, "{{ __celery_app.other_broker_url }}"]
-    stdin: "{{ __celery_app.other_broker_password }}"
+  celery_platform.stack._move_tasks:
+    application: "{{ celery_app_name }}"
+    source: broker
+    url: "{{ __celery_app.other_broker_url }}"
+    password: "{{ __celery_app.other_broker_password }}"
   when: inventory_hostname == __celery_app.first_host
-  changed_when: "'nothing' not in __celery_app_moved.stdout | default('nothing')"
-  no_log: true
   register: __celery_app_moved
 
 - name: Show the moved tasks
   ansible.builtin.debug:
-    msg: "{{ __celery_app_moved.stdout_lines | default('No tasks are moved in check mode.') }}"
+    msg: "{{ 'No tasks are moved in check mode.' if ansible_check_mode
+      else __celery_app_moved.moved | dictsort | map('join', ': ') | list or ['nothing to move'] }}"
   when: inventory_hostname == __celery_app.first_host

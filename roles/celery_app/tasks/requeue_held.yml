@@ -1,13 +1,10 @@
 ---
 # Workers before version 0.4.0 do not read the RabbitMQ queues in which limits hold tasks. In a later release, this does nothing.
 - name: Restore the held tasks to their queues
-  vars:
-    __celery_app_probe: "{{ lookup('ansible.builtin.file', role_path ~ '/../../plugins/module_utils/releases/release_probe.py') }}"
-  ansible.builtin.command:
-    argv: [celery-exec, --application, "{{ celery_app_name }}", python, -c, "{{ __celery_app_probe }}", requeue]
-    expand_argument_vars: false
+  celery_platform.stack._move_tasks:
+    application: "{{ celery_app_name }}"
+    source: held
   register: __celery_app_held
-  changed_when: "__celery_app_held.stdout is search('celery-platform.: [1-9]')"
   # A rollback must also succeed while the broker is down.
   failed_when: false
   when:
@@ -18,6 +15,6 @@
   ansible.builtin.debug:
     msg: >-
       Warning: tasks that a limit holds may be delayed (docs/limits.md), because they could not be requeued:
-      {{ __celery_app_held.stderr_lines | default([]) | last | default('') | truncate(300) | to_json }}.
+      {{ __celery_app_held.msg | to_json }}.
       When RabbitMQ is available, repeat the rollback with --to <release>.
-  when: __celery_app_held.rc | default(0) != 0
+  when: __celery_app_held is not skipped and __celery_app_held.moved is not defined

@@ -1,10 +1,9 @@
 ---
 # Only when no worker of version 0.1.0 can still hold them. Otherwise Redis redelivers them after the visibility timeout.
 - name: Restore the tasks that workers of version 0.1.0 left unacknowledged
-  ansible.builtin.command:
-    argv: "{{ __celery_app.cli + ['requeue-legacy'] }}"
-  register: __celery_app_requeued
-  changed_when: __celery_app_requeued.stdout is not search('(?m)^0 ')
+  celery_platform.stack._move_tasks:
+    application: "{{ celery_app_name }}"
+    source: unleased
   when:
     - inventory_hostname == __celery_app.first_host
     - __celery_app.hosts | reject('in', ansible_play_hosts) | length == 0

@@ -5,7 +5,6 @@ Later versions of the playbooks run it in this release, so subjects and keys may
 
 from __future__ import annotations
 
-import json
 import os
 import re
 
@@ -20,6 +19,7 @@ from celery_platform._brokers.app_routing import settings_of
 from celery_platform._core.layout import PRIORITIES
 from celery_platform._operations import survey
 from celery_platform._operations.pausing import current_pauses
+from celery_platform.cli._answers import print_answer
 from celery_platform.cli.console import read_settings
 
 
@@ -36,7 +36,7 @@ def code() -> None:
     load_tasks(app)
     codecs = {app.conf.task_compression, *(getattr(task, "compression", None) for task in app.tasks.values())}
     backend = str(app.conf.result_backend or "")
-    _answer(
+    print_answer(
         {
             "tasks": sorted(app.tasks),
             "codecs": sorted({compression._aliases.get(name, name) for name in codecs if name}),
@@ -54,7 +54,7 @@ def pauses() -> None:
     """Print the paused queues. The application is not imported, so that a broken release can be rolled back."""
     app, settings = Celery(), read_settings()
     app.conf.update(celery_config(settings))
-    _answer(sorted(current_pauses(app, settings)))
+    print_answer(sorted(current_pauses(app, settings)))
 
 
 @describe.command()
@@ -65,7 +65,7 @@ def counts(queues: tuple[str, ...]) -> None:
         raise click.ClickException("This command requires a RabbitMQ broker.")
     from celery_platform.worker import app
 
-    _answer(survey.message_counts(app, queues))
+    print_answer(survey.message_counts(app, queues))
 
 
 @describe.command()
@@ -76,11 +76,6 @@ def workers(nodes: tuple[str, ...]) -> None:
 
     concurrency = int(app.conf.worker_concurrency or DEFAULT_CONCURRENCY)
     defaults = {"concurrency": concurrency, "pool": str(app.conf.worker_pool), "time_limit": settings_of(app).time_limit}
-    _answer(defaults | survey.broker_state(app, nodes))
+    print_answer(defaults | survey.broker_state(app, nodes))
     # Closing the connections would block if the broker is frozen. click.echo has flushed the answer.
     os._exit(0)
-
-
-def _answer(value: object) -> None:
-    # The line break and the key separate the answer from the application's own output.
-    click.echo("\n" + json.dumps({"celery-platform": value}))

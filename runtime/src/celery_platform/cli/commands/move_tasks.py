@@ -9,6 +9,7 @@ from redis import RedisError
 
 from celery_platform._core.urls import parse_nodes
 from celery_platform.cli import plain_celery
+from celery_platform.cli._answers import answer_option, print_answer
 from celery_platform.cli.console import open_deployment, read_password, read_settings
 from celery_platform.exceptions import BadSettings
 from celery_platform.settings import Settings
@@ -27,8 +28,16 @@ from celery_platform.settings import Settings
     default=0,
     help="Seconds to keep moving new tasks, and to store the results of moved tasks in plain Celery's result backend.",
 )
+@answer_option
 def move_tasks(
-    url: str, plain: bool, key_prefix: str, results_url: str | None, results_key_prefix: str, ignored: tuple[str, ...], follow: float
+    url: str,
+    plain: bool,
+    key_prefix: str,
+    results_url: str | None,
+    results_key_prefix: str,
+    ignored: tuple[str, ...],
+    follow: float,
+    answer: bool = False,
 ) -> None:
     """Move tasks and dead letters from another broker to the current broker.
 
@@ -51,6 +60,9 @@ def move_tasks(
             moved = transfer.transfer(url, password, app, store, settings)
         except (BadSettings, LookupError) as error:
             raise click.ClickException(str(error)) from error
+    if answer:
+        print_answer(moved)
+        return
     for queue, count in sorted(moved.items()):
         click.echo(f"{queue}: {count}")
     if not moved:

@@ -5,11 +5,13 @@ from __future__ import annotations
 import click
 
 from celery_platform._legacy.unleased import requeue_unleased
+from celery_platform.cli._answers import answer_option, print_answer
 from celery_platform.cli.console import open_deployment, read_settings
 
 
 @click.command("requeue-legacy")
-def requeue_legacy() -> None:
+@answer_option
+def requeue_legacy(answer: bool = False) -> None:
     """Requeue the tasks that workers of version 0.1.0 left unacknowledged in Redis.
 
     A deploy runs this once all workers are upgraded. If a 0.1.0 worker is still running, its tasks will run twice.
@@ -20,4 +22,7 @@ def requeue_legacy() -> None:
     if settings.uses_redis_broker and settings.redis_transport == "atomic":
         with open_deployment() as (app, _), app.connection_for_write() as connection, connection.channel() as channel:
             count = requeue_unleased(channel)
-    click.echo(f"{count} tasks requeued")
+    if answer:
+        print_answer(count)
+    else:
+        click.echo(f"{count} tasks requeued")
