@@ -26,6 +26,11 @@
       register: __site_inspected
       when: __is_candidate
 
+    - name: Check whether all hosts have been replaced
+      ansible.builtin.include_tasks: tasks/guard_replaced_hosts.yml
+      vars: {ansible_become: true}
+      when: __site_inspected.may_precede | default(false)
+
     - name: Read which hosts have left their groups
       ansible.builtin.group_by:
         key: "{{ 'celery_platform' if __site_inspected.belongs | default(false) else '_celery_platform_unrelated' }}"

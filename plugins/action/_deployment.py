@@ -33,7 +33,8 @@ class ActionModule(ActionBase):
     def run(self, tmp: str | None = None, task_vars: dict[str, Any] | None = None) -> dict[str, Any]:
         """Run one step."""
         result: dict[str, Any] = super().run(tmp, task_vars) | {"changed": False}
-        steps = {"read": self._read, "identify": self._identify, "inspect": self._inspect, "claim": self._claim, "reach": self._reach}
+        steps = {"read": self._read, "identify": self._identify, "inspect": self._inspect, "compare": self._compare}
+        steps |= {"claim": self._claim, "reach": self._reach}
         _, arguments = self.validate_argument_spec({"step": {"required": True, "choices": list(steps)}})
         self._variables = task_vars or {}
         self._host = Host(self, self._variables)
@@ -78,6 +79,7 @@ class ActionModule(ActionBase):
         return {
             "id": record.id if stored or self._variables.get("__site_assigns_id") else "",
             "record": asdict(replace(record, provisional=record.provisional and bool(unchecked), departed=departed, names=[])),
+            "created": not stored and bool(self._variables.get("__site_assigns_id")),
             "unchecked": unchecked,
             "names": sorted(set(inventory.members).union(*(one.names for one in found.values() if isinstance(one, Record)))),
         }
@@ -96,7 +98,11 @@ class ActionModule(ActionBase):
             self._report(f"has this deployment's ID under another name ({shown(names)})")
         elif "deployed" in lines and not id_:
             self._report("has files of Celery Platform, but no deployment ID")
-        return {"belongs": False}
+        return {"belongs": False, "may_precede": name in names and self._variables["__site_deployment"]["created"]}
+
+    def _compare(self) -> dict[str, Any]:
+        record = parsed(self._host.call())
+        return {"precedes": isinstance(record, Record) and inventory_of(self._variables).succeeds(record)}
 
     def _report(self, finding: str) -> None:
         self._display.warning(

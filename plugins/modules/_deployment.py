@@ -15,10 +15,11 @@ options:
       - C(read) returns the host's record.
       - C(identify) returns the deployment, and fails if a host in its groups belongs to another deployment.
       - C(inspect) returns whether a host outside the groups belongs to the deployment. It needs neither root nor Python.
+      - C(compare) returns whether this inventory has deployed a host that is outside its groups and has another ID.
       - C(claim) stores the ID on the host.
       - C(reach) returns whether the host is reachable, and warns if it is not.
     type: str
-    choices: [read, identify, inspect, claim, reach]
+    choices: [read, identify, inspect, compare, claim, reach]
     required: true
 author: Celery Platform
 """
@@ -35,6 +36,9 @@ RETURN = r"""
 record: {description: "The record; empty if the host has no ID.", returned: by C(read) and C(identify), type: dict}
 id: {description: "The ID for the audit log; empty if no host has or will get it.", returned: by C(identify), type: str}
 reachable: {description: Whether the host has answered., returned: by C(reach), type: bool}
+created: {description: Whether this run gives the deployment a new ID., returned: by C(identify), type: bool}
+may_precede: {description: Whether the step C(compare) is needed., returned: by C(inspect), type: bool}
+precedes: {description: Whether the host's record matches this inventory., returned: by C(compare), type: bool}
 belongs: {description: Whether the host is a former member., returned: by C(inspect), type: bool}
 """
 

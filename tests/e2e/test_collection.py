@@ -85,6 +85,10 @@ def test_git_url_deploys_with_the_newest_ansible_and_finds_a_host_that_left(tmp_
         hosts = yaml.safe_load((project.folder / "inventory/hosts.yml").read_text())
         hosts["all"]["children"] |= {group: {"hosts": {"other": None}} for group in ("redis", "celery_worker", "celery_beat")}
         project.write({"inventory/hosts.yml": yaml.safe_dump(hosts)})
+        assert "All hosts in the groups are new" in project.attempt("ansible-playbook", PREFIX + "site")[1]
+
+        hosts["all"]["children"]["celery_platform"] = {"hosts": {"one": None}}
+        project.write({"inventory/hosts.yml": yaml.safe_dump(hosts)})
         project.play(PREFIX + "celery", "--limit=one")
         assert shell(project, "one", "systemctl is-active celery-orders-beat || true").strip() == "inactive"
 

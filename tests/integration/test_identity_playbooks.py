@@ -22,7 +22,12 @@ class Team(Project):
         self.layout = "directory"
         self.environment |= {"ANSIBLE_COLLECTIONS_PATH": str(REPOSITORY / "collections"), "ANSIBLE_PIPELINING": "1"}
         play = {"hosts": "celery_platform", "gather_facts": False, "tasks": [SHARED, CLAIM, SHOW]}
-        self.write({".git/HEAD": "", "site.yml": json.dumps([{"import_playbook": "celery_platform.stack.hosts"}, play])})
+        self.write(
+            {
+                ".git/HEAD": "",
+                "site.yml": json.dumps([{"import_playbook": "celery_platform.stack.hosts", "vars": {"__site_assigns_id": True}}, play]),
+            }
+        )
         self.write({"role.yml": json.dumps([play | {"hosts": "redis"}])})
 
     def inventory(self, name, members, others="", **host_variables):
@@ -91,6 +96,20 @@ def test_former_member_is_selected_but_a_second_name_or_a_host_without_id_is_not
 
     assert team.deploy(*team.inventory("production", "p1", " ".join([*others, "p2"]), **others)) == ["p1", "p2"]
     assert "old is outside this deployment's groups and has files of Celery Platform, but no deployment ID" in team.output
+
+
+def test_replacing_all_hosts_does_not_leave_the_former_host_behind(team):
+    team.deploy(*team.inventory("production", "old"))
+    before = team.ids()
+    options = team.inventory("production", "new", "old")
+
+    assert team.deploy(*options, status=2) == []
+    assert "this inventory has deployed old" in team.output
+    assert team.ids() == before
+
+    team.write({"inventories/production/retired.yml": "celery_platform: {hosts: {old: }}"})
+    assert team.deploy(*options) == ["new", "old"]
+    assert team.ids() == {"new": before["old"], "old": before["old"]}
 
 
 def test_run_limited_to_a_new_host_uses_the_existing_id(team):
