@@ -113,13 +113,18 @@ def read_services(systemd: Systemd, units: Iterable[str]) -> dict[str, Service]:
     return {properties["Id"]: Service(properties) for properties in parse_properties(shown)}
 
 
+def switch_record_file(systemd: Systemd, application: str) -> str:
+    """Return the path of an application's `SwitchRecord`."""
+    return systemd.runtime_path(f"celery-{application}.switch.json")
+
+
 class SwitchRecord:
     """Facts about the processes that outlive a switch. The file is in /run, because a reboot ends them all."""
 
     def __init__(self, systemd: Systemd, top: str) -> None:
         """Load the record of the application whose directory is `top`."""
         self._top = top
-        self._file = systemd.runtime_path(f"celery-{os.path.basename(top)}.switch.json")
+        self._file = switch_record_file(systemd, os.path.basename(top))
         data = {}
         with suppress(FileNotFoundError), open(self._file, encoding="utf-8") as file:
             data = json.load(file)
