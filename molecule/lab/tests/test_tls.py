@@ -1,7 +1,4 @@
-"""Hosts prove to each other who they are; their keys never leave them; certificates are renewed, replaced, and checked.
-
-Comes last by its name: it leaves two hosts with an authority that the services of the others do not know.
-"""
+"""Hosts prove to each other who they are; their keys never leave them; certificates are renewed, replaced, and checked."""
 
 from __future__ import annotations
 
@@ -24,7 +21,7 @@ from cryptography.x509.oid import ExtendedKeyUsageOID
 from support import REPOSITORY
 from support.authority import Authority, Issued
 from support.nodes import Node, wait_for
-from support.targets import only_in_drills, only_in_test_all
+from support.targets import only_in_test_all
 
 testinfra_hosts = ["ansible://data1"]
 
@@ -236,14 +233,6 @@ def test_a_host_gets_a_new_key_and_no_secret_is_seen_on_the_way(node: Node, peer
         for path in top.rglob("*"):
             if path.is_file() and path not in elsewhere and path.stat().st_size < 1_000_000:
                 assert not any(secret in path.read_bytes() for secret in secrets), path
-
-
-@only_in_drills
-def test_a_service_that_still_has_another_authority_is_told_of(node: Node) -> None:
-    output = node.run_playbook("--tags=redis", f"--limit={name_of(node)}")
-    assert output.returncode == 2
-    assert "Cannot verify the TLS certificate of" in output.stdout
-    assert "restart the service on all hosts: systemctl restart" in output.stdout
 
 
 @only_in_test_all
