@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import itertools
 import os
 import shlex
 import subprocess
 import sys
 import time
 import tomllib
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
@@ -36,11 +38,23 @@ def commands(name: str) -> list[list[str]]:
     return found
 
 
+def passes(command: list[str], log: Path) -> bool:
+    """Run a command, and print its output when it has ended. Until then, the output is in the log."""
+    environment = os.environ | {"TEST_ALL": "yes", "PATH": f"{CHECKOUT / '.venv/bin'}:{os.environ['PATH']}"}
+    log.parent.mkdir(parents=True, exist_ok=True)
+    print(f"== Running {shlex.join(command)} > {log.relative_to(CHECKOUT)}\n", end="", flush=True)
+    with log.open("wb") as output:
+        done = subprocess.run(command, cwd=CHECKOUT, env=environment, stdin=subprocess.DEVNULL, stdout=output, stderr=output)
+    print(log.read_text(errors="replace"), end="", flush=True)
+    return done.returncode == 0
+
+
 def run(name: str) -> bool:
     """Run all commands of a suite, even after one has failed. Return whether all passed."""
-    environment = os.environ | {"TEST_ALL": "yes", "PATH": f"{CHECKOUT / '.venv/bin'}:{os.environ['PATH']}"}
-    started = time.monotonic()
-    failed = [command for command in commands(name) if subprocess.run(command, cwd=CHECKOUT, env=environment).returncode]
+    started, planned = time.monotonic(), commands(name)
+    logs = (CHECKOUT / f".lab/suites/{name}-{number}.log" for number in itertools.count(1))
+    with ThreadPoolExecutor(SUITES[name].get("jobs", 1)) as pool:
+        failed = [command for command, passed in zip(planned, pool.map(passes, planned, logs), strict=True) if not passed]
     print(f"== Suite {name} {'failed' if failed else 'passed'} in {(time.monotonic() - started) / 60:.1f} min")
     for command in failed:
         print(f"== Failed: TEST_ALL=yes {shlex.join(command)}")
