@@ -1,5 +1,5 @@
 # Targets for developers of Celery Platform. The Makefile includes this file.
-.PHONY: lab-snapshot lab-restore check check-unit check-python test suites parts test-lab test-runtime test-vm redises packages debian-packages lint unit coverage molecule test-all drills bench bench-converge bench-scale docs docs-site collection
+.PHONY: lab-snapshot lab-restore check check-unit check-python test suites parts test-lab test-runtime test-vm redises packages debian-packages lint unit _lifecycle coverage molecule test-all drills bench bench-converge bench-scale docs docs-site collection
 
 ##@ Develop
 lab-snapshot: $(VENV)/controller ## Take a snapshot of the lab hosts
@@ -13,13 +13,13 @@ check: $(VENV)/test ## Run the unit tests and the Python linters (no root, about
 
 # Two at a time, the longest first: each job spends half of its time waiting for a server.
 TWO_AT_A_TIME = $(MAKE) --no-print-directory --jobs=2 --output-sync=target --old-file=packages
-TEST_JOBS := unit scenario-default-bookworm scenario-single_host-trixie lint
+TEST_JOBS := unit scenario-cluster-trixie scenario-default-bookworm _lifecycle lint
 test: ## Run what CI runs
 	@$(MAKE) --no-print-directory --jobs=2 packages
 	@$(TWO_AT_A_TIME) $(TEST_JOBS)
 
 # Tests start Python thousands of times. Many CI images set this variable, which would recompile the sources each time.
-check test unit coverage molecule drills: export PYTHONDONTWRITEBYTECODE :=
+check test unit _lifecycle coverage molecule drills: export PYTHONDONTWRITEBYTECODE :=
 test-%: export PYTHONDONTWRITEBYTECODE :=
 scenario-%: export PYTHONDONTWRITEBYTECODE :=
 
@@ -54,6 +54,9 @@ debian-packages:
 unit: packages ## Run the unit and integration tests
 # Three on two cores: half of the time they wait, for a server or for time to pass.
 	$(BIN)/pytest -q --numprocesses=3 --dist=loadfile
+
+_lifecycle: packages
+	$(BIN)/pytest -q -m e2e tests/e2e/operations/test_lifecycle.py
 
 coverage: packages ## Report the test coverage of the runtime package
 	@mkdir -p .lab/coverage

@@ -1,5 +1,5 @@
 ---
 # The settings of the six-host lab on one host: RabbitMQ, Redis for results, TLS, the firewall, Flower and monitoring.
 scenario:
-  # The scenario `default` and the part `lab-rabbitmq` run check mode on new hosts.
+  # The scenarios `default` and `lab` run check mode on new hosts.
   test_sequence: [destroy, create, converge, idempotence, verify, destroy]

@@ -1,4 +1,4 @@
-"""The proofs that `uninstall` requires. The scenarios single_host and used_host run the whole operation."""
+"""The proofs that `uninstall` requires. The scenarios cluster and used_host run the whole operation."""
 
 import pytest
 from ansible_collections.celery_platform.stack.plugins.module_utils.releases import uninstall

@@ -4,6 +4,8 @@ import re
 import socket
 from concurrent.futures import ThreadPoolExecutor
 
+import pytest
+
 from support.nodes import wait_for
 from support.prometheus import Prometheus
 from support.rabbit import AMQPS
@@ -18,6 +20,7 @@ def test_demo_runs_tasks_in_every_queue(node):
     assert re.findall(r"^│ (\w+) +│ 20 +│ 20 +│ 0 ", shown, re.MULTILINE) == ["critical", "default", "batch"]
 
 
+@pytest.mark.promise("All Prometheus targets are up")
 def test_every_prometheus_target_is_up(node):
     prometheus = Prometheus(node)
     jobs = {"alertmanager", "blackbox", "celery", "certificates", "node", "prometheus", "rabbitmq", "rabbitmq_detailed", "redis"}

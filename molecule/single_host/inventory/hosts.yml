@@ -3,7 +3,6 @@ all:
   children:
     lab:
       hosts:
-        # The tests of the web pages, which the scenario `lab` shares, expect this name.
         ops1:
           lab_host_number: 41
     redis: &host

@@ -1,4 +1,4 @@
-"""The Redis master and a RabbitMQ node are killed under a stream of tasks. The module's name sorts it after the other tests."""
+"""The Redis master and a RabbitMQ node are killed under a stream of tasks."""
 
 import re
 
@@ -38,7 +38,7 @@ def kill_under_load(cluster, name, unit):
     return report
 
 
-def test_brokers_refuse_clients_without_tls_certificate_or_password(cluster):
+def test_redis_and_sentinel_refuse_clients_without_tls_certificate_or_password(cluster):
     for port in (REDIS, SENTINEL):
         assert cluster.say("data2", port, "PING", tls=False) == [""]
         assert cluster.say("data2", port, "PING") == [""]
@@ -59,6 +59,7 @@ def test_status_reports_a_disk_alarm(node):
     assert re.search(r"\bcritical +\d", shown), shown
 
 
+@pytest.mark.promise("The master is killed")
 def test_no_task_or_result_is_lost_when_the_redis_master_is_killed(cluster):
     cluster.replicas_follow()
     cluster.forget_refusals()

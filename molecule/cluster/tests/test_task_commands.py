@@ -24,7 +24,7 @@ def test_failed_task_is_found_with_its_log(node: Node) -> None:
     log = output(node, "logs", "--grep", task, "--since", "10m")
 
     assert found["applications"]["orders"].items() >= {"state": "dead", "task": "orders.tasks.decline_payment", "attempts": 1}.items()
-    assert [(attempt["attempt"], attempt["host"]) for attempt in found["attempts"]] == [(1, "ops1")]
+    assert [(attempt["attempt"], attempt["host"]) for attempt in found["attempts"]] == [(1, "data1")]
     assert "CardDeclined" in log
     assert "\x1b" not in log
 

@@ -1,1 +1,0 @@
-../../lab/tests/test_pages.py
