@@ -77,6 +77,7 @@ Prometheus adds `job` and `instance`, and `application` if the deployment has se
 ## Availability
 
 - Queue lengths and other broker gauges are absent while `celery_broker_up` is 0.
+- The exporter learns task names from events. `rate()` and `increase()` therefore omit the events before the first scrape of a new name.
 - `celery_queue_consumers` is available only on RabbitMQ.
 - `celery_scheduled` and `celery_next_scheduled_timestamp_seconds` are available only on Redis.
 - `celery_queue_wait_seconds` is a lower bound. [CeleryQueueLate](runbooks/CeleryQueueLate.md#overview) gives its method and limits.

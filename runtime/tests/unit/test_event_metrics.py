@@ -164,3 +164,10 @@ def test_a_look_that_hangs_is_waited_for_again(events: event_metrics.EventMetric
     assert len(looks) == 1
     answered.set()
     wait_for("the answer", collector.poll_broker)
+
+
+def test_outcomes_of_a_known_task_start_at_zero(events, registry):
+    events.record(event("task-sent", name="works", queue="default"))
+
+    for state in ("succeeded", "failed"):
+        assert registry.get_sample_value("celery_tasks_total", {"task": "works", "queue": "default", "state": state}) == 0

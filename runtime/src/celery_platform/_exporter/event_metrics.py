@@ -100,6 +100,7 @@ class EventMetrics:
         self.last_start = dict.fromkeys(self.queues, time.time())
         self.last_success = dict(self.last_start)
         self.queue_waits = QueueWaits()
+        self._counted: set[tuple[str, str]] = set()
 
         self.received = Counter("celery_exporter_events", "Number of Celery events received.", registry=registry)
         self.states = Counter("celery_tasks", "Number of task events by state.", ["task", "queue", "state"], registry=registry)
@@ -133,6 +134,14 @@ class EventMetrics:
     def _queue_label(self, name: str) -> str:
         return name if name in self.queues or not name else OTHER
 
+    def _count(self, task: Task, state: str) -> None:
+        if task.queue and (task.name, task.queue) not in self._counted:
+            self._counted.add((task.name, task.queue))
+            # Otherwise the alerts would miss the first burst of failures, which creates the series.
+            for outcome in ("succeeded", "failed"):
+                self.states.labels(task.name, task.queue, outcome)
+        self.states.labels(task.name, task.queue, state).inc()
+
     def _record_task(self, state: str, event: dict[str, Any]) -> None:
         id, when = event["uuid"], float(event["timestamp"])
         task = self.tasks.get(id)
@@ -145,7 +154,7 @@ class EventMetrics:
         # A task that is sent to RabbitMQ with a countdown has only a routing key, and no queue.
         if queue := event.get("queue") or DELAY_PREFIX.sub("", event.get("routing_key") or ""):
             task.queue = self._queue_label(queue)
-        self.states.labels(task.name, task.queue, state).inc()
+        self._count(task, state)
         # A task that is revoked or has expired leaves its queue without starting.
         if state == "started" or (state == "revoked" and not task.started):
             priority = event.get("priority")
