@@ -1,5 +1,5 @@
 # Targets for developers of Celery Platform. The Makefile includes this file.
-.PHONY: lab-snapshot lab-restore check check-unit check-python test suites parts test-lab test-runtime test-vm redises packages debian-packages lint unit _lifecycle coverage molecule test-all drills bench bench-converge bench-scale docs docs-site collection
+.PHONY: lab-snapshot lab-restore check check-unit check-python test suites parts test-lab test-vm redises packages debian-packages lint unit _lifecycle coverage molecule test-all drills bench bench-converge bench-scale docs docs-site collection
 
 ##@ Develop
 lab-snapshot: $(VENV)/controller ## Take a snapshot of the lab hosts
@@ -42,7 +42,7 @@ lint: check-python ## Run linters and type checks
 # promtool for alert rules, and a browser that trusts the lab's CA (certutil). Installed with SYSTEMD_OFFLINE, so that
 # the packages' own services do not start.
 PACKAGES := age redis-server rabbitmq-server openssl prometheus prometheus-alertmanager nginx logrotate openssh-client \
-            chromium chromium-driver libnss3-tools supervisor
+            chromium chromium-driver libnss3-tools supervisor postgresql
 VM_PACKAGES := qemu-system-x86 qemu-utils e2fsprogs
 install = dpkg-query --show $(1) >/dev/null 2>&1 || { echo "Installing the Debian packages that the tests need …"; apt-get update -qq && \
   SYSTEMD_OFFLINE=1 DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends $(1) >/dev/null; }
@@ -81,10 +81,6 @@ suites: ## List the suites of test-all; run one with make test-<suite>
 parts: suites
 
 test-%: packages
-	@$(BIN)/python tests/run_suite.py $*
-
-test-runtime test-integration test-compatibility test-real-applications: test-%: packages
-	@$(call install,postgresql)
 	@$(BIN)/python tests/run_suite.py $*
 
 test-vm: packages ## Boot a deployed host under QEMU, and cut its power

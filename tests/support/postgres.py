@@ -12,7 +12,7 @@ import pytest
 
 from support.sites import free_port
 
-#: `make test-runtime` installs them.
+#: `make packages` installs them.
 PROGRAMS = max(Path("/usr/lib/postgresql").glob("*/bin"), default=Path("/usr/lib/postgresql/bin"))
 
 

@@ -11,8 +11,6 @@ from support.sites import wait_for
 
 __all__ = ["postgres"]
 
-pytestmark = pytest.mark.slow
-
 DJANGO = """
 SECRET_KEY = "test"
 INSTALLED_APPS = ["django_celery_results"]
@@ -43,7 +41,14 @@ def packages(tmp_path_factory):
     return folder
 
 
-@pytest.mark.parametrize(("library", "pool"), [("django", "prefork"), ("django", "threads"), ("sqlalchemy", "prefork")])
+@pytest.mark.parametrize(
+    ("library", "pool"),
+    [
+        ("django", "prefork"),
+        pytest.param("django", "threads", marks=pytest.mark.slow),
+        pytest.param("sqlalchemy", "prefork", marks=pytest.mark.slow),
+    ],
+)
 @pytest.mark.promise("A database result backend")
 def test_result_is_stored_after_a_database_restart(site, redis_url, postgres, packages, library, pool):
     site.environment["PYTHONPATH"] += f":{packages}"
