@@ -23,7 +23,7 @@
   vars: {__site_assigns_id: true}
 
 - name: Check which hosts are reachable
-  hosts: ~^celery_platform$
+  hosts: "{{ groups | celery_platform.stack._hosts('celery_platform') }}"
   vars_files: "{{ lookup('celery_platform') }}"
   gather_facts: false
   tags: [always]
@@ -45,7 +45,7 @@
       when: ansible_play_hosts | length < ansible_play_hosts_all | length
 
 - name: Check all settings
-  hosts: ~^celery_platform$
+  hosts: "{{ groups | celery_platform.stack._hosts('celery_platform') }}"
   vars_files: "{{ lookup('celery_platform') }}"
   gather_facts: false
   any_errors_fatal: true
@@ -103,7 +103,7 @@
       when: __site.reads_source
 
 - name: Check that the new settings strand no stored data
-  hosts: ~^celery_platform$
+  hosts: "{{ groups | celery_platform.stack._hosts('celery_platform') }}"
   vars_files: "{{ lookup('celery_platform') }}"
   gather_facts: false
   any_errors_fatal: true
