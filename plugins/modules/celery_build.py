@@ -137,6 +137,8 @@ def choose(path: Path, link: Path, check: bool, warn: Callable[[str], None] = pr
             new.symlink_to(target)
             new.replace(link)
         for folder in stale:
+            # First, so that no later run uses the remains of an interrupted removal.
+            (folder / ".complete").unlink(missing_ok=True)
             shutil.rmtree(folder)
             warn(f"Removed the old release {folder}")
     return differs or bool(stale)

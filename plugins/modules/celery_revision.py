@@ -479,7 +479,9 @@ class Site:
             UnitError: if a unit does not come up, or the test task fails or cannot be run.
         """
         before, history = self.running(), self._history()
-        if self.wanted != before and not os.path.isdir(self.folder(self.wanted)):
+        # An interrupted removal leaves part of a revision, perhaps without the drop-in that has its account and sandbox.
+        if self.wanted != before and not set(self._paths) <= set(contents_of(self.folder(self.wanted), ["*"])):
+            shutil.rmtree(self.folder(self.wanted), ignore_errors=True)
             copy(self._next, self._paths, self.folder(self.wanted))
         if self._module.params.get("deploy_commands") is not None and not self._module.params["keep_release"]:
             history.commands = self._module.params["deploy_commands"]

@@ -602,6 +602,55 @@ def test_repeated_deploy_tests_the_release_of_an_interrupted_one(host, fault, ta
     assert roll_back(host) == target
 
 
+def interrupt_removal(patch, parent, first_file):
+    """Kill the module when it has removed one file of a directory in `parent`."""
+    rmtree = shutil.rmtree
+
+    def interrupted(path, **options):
+        if os.path.dirname(path) == str(parent) and os.path.lexists(f"{path}/{first_file}"):
+            os.unlink(f"{path}/{first_file}")
+            raise Killed
+        rmtree(path, **options)
+
+    patch.setattr(shutil, "rmtree", interrupted)
+
+
+def test_partly_removed_revision_is_not_reused(host, monkeypatch):
+    deploy("a", host)
+    with monkeypatch.context() as patch:
+        interrupt_removal(patch, host.top / "revisions", "release")
+        host.fail_to_deploy("b", "start")
+    host.faults.clear()
+
+    deploy("b", host)
+
+    assert host.letter() == "b"
+
+
+def test_partly_removed_release_is_incomplete_and_is_removed_later(host, monkeypatch):
+    host.keep = 1
+    deploy("ab", host)
+    (host.releases / name_of("a") / "code").touch()
+    with monkeypatch.context() as patch:
+        interrupt_removal(patch, host.releases, "code")
+        host.fail_to_deploy("c", 0)
+    assert not (host.releases / name_of("a") / ".complete").exists()
+
+    deploy("c", host)
+
+    assert list(host.releases.glob("a*")) == []
+
+
+def test_archive_of_a_build_that_never_began_is_removed(host):
+    deploy("a", host)
+    for name in (name_of("f"), "notes"):
+        (host.releases / f"{name}.tar.gz").touch()
+
+    deploy("b", host)
+
+    assert [path.name for path in host.releases.glob("*.tar.gz")] == ["notes.tar.gz"]
+
+
 def test_rollback_that_was_killed_during_the_switch_is_completed(host):
     deploy("abc", host)
     host.faults["b"] = "kill"

@@ -6,10 +6,12 @@ import glob
 import hashlib
 import os
 import shutil
+from contextlib import suppress
 
 from ansible.module_utils.basic import AnsibleModule
 
 from ..host.ownership import is_own_release
+from ..host.systemd_units import remove_files
 from .release_history import UNKNOWN, History
 from .revisions import RELEASE
 
@@ -38,6 +40,17 @@ def retained(history: History, keep: int) -> set[str]:
     return {*history.stack, *recent, *unused[-1:]}
 
 
+def _remove(release: str) -> None:
+    """Remove a release. If this is interrupted, the remains look like an unfinished build, which is pruned but never used."""
+    if os.path.islink(release):
+        return
+    with suppress(OSError):
+        os.replace(f"{release}/.complete", f"{release}.tar.gz")
+    shutil.rmtree(release, ignore_errors=True)
+    if not os.path.lexists(release):
+        remove_files(f"{release}.tar.gz")
+
+
 def prune(module: AnsibleModule, history: History, keep: int) -> list[str]:
     """Shorten the stack to `keep` entries below its top, remove the releases that are no longer needed, and return their paths.
 
@@ -50,9 +63,11 @@ def prune(module: AnsibleModule, history: History, keep: int) -> list[str]:
     applications = os.path.join(glob.escape(os.path.dirname(history.top)), "*")
     links = [link for revision in ("next", "revisions/*") for link in glob.glob(f"{applications}/{revision}/{RELEASE}")]
     needed = {*map(os.path.realpath, links), *(os.path.join(history.folder, name) for name in retained(history, keep))}
-    stale = sorted(path for path in glob.glob(f"{glob.escape(history.folder)}/*") if is_own_release(path) and path not in needed)
+    # A deploy that was interrupted before its build has left only an archive.
+    found = {path.removesuffix(".tar.gz") for path in glob.glob(f"{glob.escape(history.folder)}/*")}
+    stale = sorted(filter(is_own_release, found - needed))
     for path in stale:
         if os.path.exists(f"{path}/image"):
             module.run_command(["podman", "image", "rm", "--ignore", *image_names(path)])
-        shutil.rmtree(path, ignore_errors=True)
+        _remove(path)
     return [path for path in stale if not os.path.lexists(path)]
