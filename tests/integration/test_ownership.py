@@ -79,6 +79,17 @@ def test_edited_copy_of_a_packaged_unit_outlives_the_drop_in(host, tmp_path):
     assert ["stop", "nginx.service"] in calls
 
 
+@pytest.mark.parametrize("own", [True, False])
+def test_preserved_runtime_directory_is_removed_only_with_an_own_unit_file(host, tmp_path, own):
+    template = (REPOSITORY / "roles/exporters/templates/celery.service.j2").read_text()
+    unit = template.replace("{{ directory }}", "exporter") if own else f"{FOREIGN}\nRuntimeDirectory=exporter\nRuntimeDirectoryPreserve=yes\n"
+    host({"exporter.service": unit, "exporter.service.d/celery-platform.conf": "", "exporter/queue-waits.json": "{}"})
+    systemd, _ = systemd_in(tmp_path)
+
+    assert systemd.remove("exporter.service")
+    assert (tmp_path / "exporter").exists() is not own
+
+
 def test_service_that_was_taken_over_is_handed_back(host, tmp_path):
     host({"prometheus.service.d/celery-platform.conf": "", "records/taken-over/prometheus.service": ""})
     systemd, calls = systemd_in(tmp_path)

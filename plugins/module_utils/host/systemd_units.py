@@ -395,7 +395,7 @@ class Systemd:
         """
         file, folder = f"{self._units}/{unit}", f"{self._units}/{unit}.d"
         own = [f"{folder}/{name}" for name, signature in reversed(DROP_INS.items()) if contains(f"{folder}/{name}", signature)]
-        own += [file] if is_own_unit_file(file) else []
+        own += [*self._preserved_directories(file), file] if is_own_unit_file(file) else []
         managed, taken_over = self.manages(unit), os.path.exists(takeover_record(unit))
         if not own and not managed:
             return False
@@ -413,6 +413,11 @@ class Systemd:
         if taken_over:
             self._do("try-restart", unit)
         return True
+
+    def _preserved_directories(self, file: str) -> list[str]:
+        """Return the runtime directories of a unit file that systemd keeps when the unit stops."""
+        text = safe_paths.read_text(file, "replace") if contains(file, "RuntimeDirectoryPreserve=yes") else ""
+        return [self.runtime_path(name) for name in re.findall(r"^RuntimeDirectory=([\w-]+)$", text, re.MULTILINE)]
 
     def revert(self, unit: str, before: dict[str, str]) -> None:
         """Return a unit to its earlier state after a rollback has removed its first configuration.
