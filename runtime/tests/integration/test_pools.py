@@ -7,6 +7,7 @@ import subprocess
 import sys
 import time
 from collections import Counter
+from contextlib import suppress
 from pathlib import Path
 
 import pytest
@@ -255,6 +256,26 @@ def test_task_that_outlasts_the_heartbeat_of_a_stopping_worker_runs_once(shop, p
         worker.terminate()
         worker.wait(90)
     assert_not_redelivered(shop, app, ["12"])
+
+
+@slow
+@pytest.mark.parametrize("shop", ["rabbitmq"], indirect=True)
+@pytest.mark.parametrize("pool", ["prefork", "threads", "solo", "gevent"])
+def test_stopping_worker_sends_the_event_of_a_task_that_outlasts_the_heartbeat(shop, pool):
+    app, succeeded = shop.producer(), []
+    with app.connection(heartbeat=0) as connection:
+        receiver = app.events.Receiver(connection, handlers={"task-succeeded": lambda event: succeeded.append(event["uuid"])})
+        with receiver.consumer_context(wakeup=False) as (listening, *_):
+            with shop.worker(f"--pool={pool}", "--task-events", *QUIET) as worker:
+                task = app.send_task("sleeps", (12,))
+                wait_for("the task", lambda: lines(shop, "started"), seconds=60)
+                worker.terminate()
+                worker.wait(90)
+            with suppress(TimeoutError):
+                while not succeeded:
+                    listening.drain_events(timeout=3)
+    assert succeeded == [task.id], shop.log()
+    assert "Traceback" not in shop.log()
 
 
 @pytest.mark.parametrize("shop", ["rabbitmq"], indirect=True)

@@ -50,17 +50,25 @@ class _BlockingPool(extensions.Wrapper):
         solo = self.keep_alive if self.keep_alive and self.keep_alive.solo else None
         return super().apply_async(solo.unlocked(target) if solo else target, *args, **options)
 
+    @property
+    def misses_heartbeats(self) -> bool:
+        """Whether the event loop can be blocked, by a task or while the pool stops."""
+        step = self.keep_alive
+        return step is not None and (step.green or step.solo or not _runs_timers(super().on_stop))
+
     def on_stop(self) -> None:
         on_stop, step = super().on_stop, self.keep_alive
-        blocks = step and not (step.green or step.solo or _runs_timers(on_stop))
+        blocks = step and not (step.green or step.solo) and self.misses_heartbeats
         (step.unlocked(on_stop) if step and blocks else on_stop)()
 
 
 class _EventConnection(extensions.Wrapper):
     def connection_for_write(self, *args: Any, **options: Any) -> Any:
-        step = getattr(self.pool, "keep_alive", None)
-        # The connection for events holds no messages, so it needs no heartbeats. If it missed them, the worker would reconnect.
-        return super().connection_for_write(*args, **options | ({"heartbeat": 0} if step and (step.green or step.solo) else {}))
+        # The connection for events holds no messages, so it needs no heartbeats. If it missed them, a running worker would reconnect,
+        # and a stopping worker would lose the events of its last tasks.
+        if getattr(self.pool, "misses_heartbeats", False):
+            options["heartbeat"] = 0
+        return super().connection_for_write(*args, **options)
 
 
 class KeepAlive(bootsteps.Step):
