@@ -82,7 +82,8 @@ def test_edited_copy_of_a_packaged_unit_outlives_the_drop_in(host, tmp_path):
 @pytest.mark.parametrize("own", [True, False])
 def test_preserved_runtime_directory_is_removed_only_with_an_own_unit_file(host, tmp_path, own):
     template = (REPOSITORY / "roles/exporters/templates/celery.service.j2").read_text()
-    unit = template.replace("{{ directory }}", "exporter") if own else f"{FOREIGN}\nRuntimeDirectory=exporter\nRuntimeDirectoryPreserve=yes\n"
+    foreign = f"{FOREIGN}\nRuntimeDirectory=exporter\nRuntimeDirectoryPreserve=yes\n"
+    unit = template.replace("{{ directory }}", "exporter") if own else foreign
     host({"exporter.service": unit, "exporter.service.d/celery-platform.conf": "", "exporter/queue-waits.json": "{}"})
     systemd, _ = systemd_in(tmp_path)
 
