@@ -129,3 +129,17 @@ def test_outcome_distinguishes_refused_from_accepted_values(tmp_path, files, val
 )
 def test_a_broken_value_is_refused_by_name_or_written_right(tmp_path: Path, files: set[str], name: str, value: Any) -> None:
     assert outcome(site(tmp_path, HOSTS, **MAIN | {name: value}), name, files) in ("refused", "taken")
+
+
+@pytest.mark.parametrize("value", [[[]], *(pytest.param(value, marks=only_in_test_all) for value in ([{}], None, {"a": 1}))])
+@pytest.mark.parametrize("name", ["exporters_groups", pytest.param("log_forwarder_address", marks=only_in_test_all)])
+def test_broken_setting_that_selects_the_roles_is_refused_by_name(tmp_path, name, value):
+    """These settings are read before the validation, which needs the roles of a host."""
+    assert outcome(site(tmp_path, HOSTS, **MAIN | {name: value}), name, set()) == "refused"
+
+
+@only_in_test_all
+@pytest.mark.parametrize("value", [5, [None], [5]])
+@pytest.mark.parametrize("name", sorted({name for name, _ in CASES if name.endswith("_groups")}))
+def test_list_of_groups_without_strings_does_not_crash_the_validation(tmp_path, files, name, value):
+    assert outcome(site(tmp_path, HOSTS, **MAIN | {name: value}), name, files) in ("refused", "taken")

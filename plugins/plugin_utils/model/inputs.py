@@ -117,7 +117,8 @@ class Settings:
 
     def group(self, name: str) -> list[str]:
         """Return the hosts of a group, which need not exist."""
-        return self.items("groups", name, default=[])
+        # In a list of groups, YAML reads an empty entry as null and a name of digits as a number.
+        return self.items("groups", str(name), default=[])
 
     def of_host(self, host: str, name: str) -> Any:
         """Return the value that the inventory sets for a host; None if it sets none."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Any
 
@@ -69,8 +70,10 @@ class Site(Section):
 
     @derived
     def role_groups(self) -> dict[str, tuple[str, ...]]:
+        # The validation needs the roles, so this must not fail on a value that the validation is about to report.
+        measured = self.settings.value("exporters_groups") if self.settings.group("monitoring") else ()
         chosen = {
-            "exporters": tuple(self.settings.items("exporters_groups")) if self.settings.group("monitoring") else (),
+            "exporters": tuple(map(str, measured)) if isinstance(measured, Iterable) else (),
             "log_forwarder": ("all",) if self.settings.flag("log_forwarder_address") else (),
         }
         return {role: groups or chosen[role] for role, groups in ROLES.items()}
