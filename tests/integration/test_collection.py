@@ -222,7 +222,7 @@ def test_source_is_required_only_if_the_tags_select_the_application(project):
 
     project.run(*preflight, "--tags=pki,redis_sentinel")
     code, output = project.attempt(*preflight, "--tags=redis,celery_worker")
-    assert (code, "site_keep_release" in output) == (2, True), output
+    assert (code, "deploy --keep-release" in output) == (2, True), output
 
 
 @only_in_test_all
