@@ -621,12 +621,13 @@ def test_queues_that_an_application_leaves_hold_little_and_not_for_long(control:
 
 
 @only_in_test_all
-def test_connections_are_limited(define: Define, channel: Callable[..., Any]) -> None:
+def test_connections_are_limited(define: Define, control: Control, channel: Callable[..., Any]) -> None:
     applications = {"limited": ["default"]}
-    limits = {"rabbitmq_user_connections": 2, "rabbitmq_user_channels": 3, "rabbitmq_vhost_queues": 32}
+    limits = {"rabbitmq_user_connections": 2, "rabbitmq_user_channels": 3, "rabbitmq_vhost_queues": 40}
     define(USERS, applications, "-e", json.dumps(limits))
     first = channel("orders", "limited")
-    own(first)
+    for _ in range(limits["rabbitmq_vhost_queues"] - len(definitions(control, "limited")["queues"])):
+        own(first)
     with pytest.raises(PreconditionFailed, match="limit"):
         own(first)
     channel("orders", "limited")
