@@ -1,11 +1,13 @@
 """A new three-host deployment runs tasks, monitors itself and exposes only the declared ports."""
 
+import json
 import re
 import socket
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
+from support.cluster import Cluster
 from support.nodes import wait_for
 from support.prometheus import Prometheus
 from support.rabbit import AMQPS
@@ -18,6 +20,17 @@ def test_demo_runs_tasks_in_every_queue(node):
 
     assert code == 0, shown
     assert re.findall(r"^│ (\w+) +│ 20 +│ 20 +│ 0 ", shown, re.MULTILINE) == ["critical", "default", "batch"]
+
+
+def test_first_deploy_spreads_queue_leaders(node):
+    # A busy machine can cause later elections, so read the distribution that the deploy found when it had finished.
+    host = Cluster.host(node.inventory, "data1").host
+    journal = host.check_output("journalctl --output=cat --identifier=ansible-celery_platform.stack.rabbitmq_rebalance")
+    leaders = json.loads(re.findall("Queue leaders per node: (.*)", journal)[0])
+
+    assert sorted(leaders) == ["rabbit@data1", "rabbit@data2", "rabbit@ops1"]
+    assert max(leaders.values()) - min(leaders.values()) <= 1, leaders
+    assert sum(leaders.values()) >= 32
 
 
 @pytest.mark.promise("All Prometheus targets are up")

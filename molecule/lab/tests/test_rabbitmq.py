@@ -28,7 +28,6 @@ ONLY = "--tags=rabbitmq"
 QUEUE = "critical"
 NODES = ["rabbit@data1", "rabbit@data2", "rabbit@data3"]
 RESTARTED = "rabbitmq : Restart nodes whose changes require a restart"
-REBALANCE_MODULE = "celery_platform.stack.rabbitmq_rebalance"
 REBALANCED = "rabbitmq : Configure the distribution of queue leaders"
 
 
@@ -88,14 +87,6 @@ def test_all_nodes_are_one_cluster(cluster: RabbitCluster) -> None:
         status = cluster.ask(name, "cluster_status")
         assert sorted(status["disk_nodes"]) == sorted(status["running_nodes"]) == NODES
         assert (status["partitions"], status["alarms"]) == ({}, [])
-
-
-def test_first_deploy_spreads_queue_leaders(cluster: RabbitCluster) -> None:
-    # Fault tests move the leaders, so read the distribution that the deploy found when it had finished.
-    journal = cluster.nodes["data1"].host.check_output("journalctl --output=cat --identifier=ansible-%s", REBALANCE_MODULE)
-    leaders = json.loads(re.findall("Queue leaders per node: (.*)", journal)[0])
-    assert_even(leaders)
-    assert sum(leaders.values()) >= 32
 
 
 def test_there_are_only_the_users_and_vhosts_of_the_inventory(cluster: RabbitCluster) -> None:
