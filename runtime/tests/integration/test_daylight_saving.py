@@ -218,7 +218,7 @@ def spans(zone: Zone, name: str) -> list[tuple[datetime, datetime]]:
 @pytest.mark.parametrize("span", ["changes", "year"])
 def test_so_it_is_with_django_celery_beat(site: Site, span: str) -> None:
     site.set(broker_url="redis://127.0.0.1:1/0")
-    site.environment["PYTHONPATH"] += f":{Path(__file__).parent}:{REPOSITORY / 'molecule'}"
+    site.environment["PYTHONPATH"] += f":{Path(__file__).parent}:{REPOSITORY / 'tests'}"
     sent = json.loads(site.run("python", "-c", DJANGO, span).stdout)
     for zone in ZONES:
         # An interval begins when beat first starts.

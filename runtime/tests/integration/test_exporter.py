@@ -196,11 +196,16 @@ def test_a_connection_that_went_silent_is_made_anew(site: Site, tmp_path: Path) 
     site.set(broker_url=f"redis://127.0.0.1:{port}/0", queues='["default"]')
     client = redis.Redis(port=port)
     server = own_redis(port, tmp_path)
+
+    def both_subscribers() -> set[str]:
+        # Celery's events and beat's reports use separate connections.
+        ids = {connection["id"] for connection in client.client_list(_type="pubsub")}
+        return ids if len(ids) == 2 else set()
+
     try:
         with running(site):
-            subscribed = wait_for("a subscriber", lambda: client.client_list(_type="pubsub"))
-            wait_for("another", lambda: (now := client.client_list(_type="pubsub")) and now[0]["id"] != subscribed[0]["id"], seconds=25)
-            assert len(client.client_list(_type="pubsub")) == 1
+            first = wait_for("the subscribers", both_subscribers)
+            wait_for("their replacements", lambda: len(both_subscribers() - first) == 2, seconds=25)
     finally:
         server.kill()
         server.wait()

@@ -271,7 +271,7 @@ def test_dead_letter_of_a_released_version_is_replayed(shop: Site, redis_url: st
         ).execute()
     else:
         where = {"exchange": store.queue.exchange, "routing_key": "dead-letters", "declare": [store.queue]}
-        store._publish(RELEASED, content_type="application/json", content_encoding="utf-8", **where)
+        store.publish(RELEASED, content_type="application/json", content_encoding="utf-8", **where)
     assert [(kept.id, kept.message) for kept in store.list()] == [("1", "no stock")]
     assert store.replay(["1"]) == 1
     assert take(app).decode() == [[1], {}, {}]

@@ -291,7 +291,7 @@ def test_held_tasks_run_after_a_lost_connection(shop: Site, request: pytest.Fixt
     with shop.worker(*QUIET, "--concurrency=2", f"--pool={pool}"):
         wait_for("a released task", lambda: len(runs(shop)) > 1, why=shop.log)
         if app.conf.broker_url.startswith("amqp"):
-            request.getfixturevalue("rabbitmq_node")[1]("close_all_user_connections", "shop", "test")
+            request.getfixturevalue("rabbitmq")[1]("close_all_connections", "test")
         redis.Redis.from_url(redis_url).client_kill_filter(user="shop")
         app.send_task("limited", task_id="later", ignore_result=True)
         wait_for("all tasks", lambda: len({run["id"] for run in runs(shop)}) == 21, seconds=90, why=shop.log)

@@ -55,7 +55,10 @@ def test_graceful_stop_returns_unstarted_tasks_without_counting(shop, pool):
         if pool == "solo":
             shop.wait_for_log("Warm shutdown")
             shop.unblock()
-        wait_for("the returned tasks", lambda: (shop.waiting(), shop.waiting("mail")) == (2, 1), why=shop.site.log)
+            worker.wait(60)
+        # Celery checks for a shutdown between iterations of its event loop. With the solo pool, an iteration can run two tasks.
+        returned = (2, 3) if pool == "solo" else (3,)
+        wait_for("the returned tasks", lambda: shop.waiting() + shop.waiting("mail") in returned, why=shop.site.log)
         with shop.worker("solo", "two"):
             shop.wait_for("a", "b", "c")
         shop.unblock()
