@@ -22,7 +22,7 @@ from ansible.module_utils.parsing.convert_bool import boolean
 from ansible.release import __version__
 
 from .code_cache import CodeCache
-from .scope import is_own_file, runs_own_playbooks, runs_own_task
+from .scope import is_own_file, only_parses, runs_own_playbooks, runs_own_task
 
 TESTED_VERSIONS = ("2.19.", "2.20.", "2.21.", "2.22.")
 
@@ -35,7 +35,8 @@ def apply() -> bool:
     _share_immutable_values()
     _cache_compiled_templates()
     _cache_rendered_variables()
-    _cache_parsed_modules()
+    if not only_parses():
+        _cache_parsed_modules()
     _hide_source_of_variables()
     return True
 

@@ -13,11 +13,19 @@ from ansible import context
 
 from .paths import COLLECTION, PLAYBOOKS, ROLES, ROOT
 
+#: Options with which ansible-playbook runs no tasks.
+PARSE_OPTIONS = ("syntax", "listhosts", "listtags", "listtasks")
+
 
 def requested_playbooks() -> list[Path]:
     """Return the files of the playbooks on the command line."""
     names = context.CLIARGS.get("args") if "listtasks" in context.CLIARGS else None
     return [_playbook_file(name) for name in names or ()]
+
+
+def only_parses() -> bool:
+    """Return whether the command line asks for a syntax check or a listing."""
+    return any(map(context.CLIARGS.get, PARSE_OPTIONS))
 
 
 def contents(playbook: Path, importers: tuple[Path, ...] = ()) -> Iterator[Path | str]:

@@ -16,7 +16,7 @@ from ..vars import ansible_version  # noqa: F401
 from . import ansible_patches
 from .paths import COLLECTION
 from .run import run_lock
-from .scope import requested_playbooks
+from .scope import only_parses, requested_playbooks
 
 
 @functools.cache
@@ -27,11 +27,14 @@ def prepare() -> None:
         SystemExit: if another run holds the lock.
     """
     if multiprocessing.parent_process() is None and requested_playbooks():
+        gc.set_threshold(20_000)
         ansible_patches.apply()
-        # Otherwise the worker of each task would import all filters and the model again.
-        lookup_loader.get(f"{COLLECTION}._model")
-        filter_loader.get(f"{COLLECTION}.entries")
+        if not only_parses():
+            # Otherwise the worker of each task would import all filters and the model again.
+            lookup_loader.get(f"{COLLECTION}._model")
+            filter_loader.get(f"{COLLECTION}.entries")
+        # The imported modules live until the end, so no collection needs to visit them.
+        gc.freeze()
         # Otherwise the garbage collector of each worker would visit, and so copy, the memory that it shares with this process.
         os.register_at_fork(after_in_child=gc.freeze)
-        gc.set_threshold(20_000)
         run_lock.acquire()

@@ -10,7 +10,7 @@ from support import REPOSITORY
 
 #: Runs Ansible as its command does, until the first playbook is read.
 SCRIPT = """
-import copy
+import copy, sys
 from ansible.cli import playbook
 from ansible.parsing.dataloader import DataLoader
 from ansible.playbook import Playbook
@@ -22,7 +22,7 @@ def load(*arguments, **options):
     raise SystemExit
 
 Playbook.load = load
-playbook.main(["ansible-playbook", "-i", "inventories/quickstart", "site.yml"])
+playbook.main(["ansible-playbook", "-i", "inventories/quickstart", "site.yml", *sys.argv[1:]])
 """
 COPIES = """
     from ansible._internal._datatag._tags import Origin
@@ -59,18 +59,18 @@ VARIABLES = """
 """
 MODULES = """
     from ansible.executor import module_common
-    print(module_common._compile_module_ast.cache_info().currsize > 40)
+    parse = module_common._compile_module_ast
+    print(hasattr(parse, "cache_info") and parse.cache_info().currsize > 40)
 """
 PLUGINS = """
     print([name for name in vars_loader._plugin_instance_cache if vars_loader.get(name) is not vars_loader.get(name)])
 """
 
 
-def shown(code: str, **variables: str) -> str:
+def shown(code: str, *options: str, **variables: str) -> str:
     """Return what this code prints when Ansible reads its first playbook."""
-    run = subprocess.run(
-        [sys.executable, "-c", SCRIPT.format(code.strip())], cwd=REPOSITORY, env=os.environ | variables, text=True, capture_output=True
-    )
+    command = [sys.executable, "-c", SCRIPT.format(code.strip()), *options]
+    run = subprocess.run(command, cwd=REPOSITORY, env=os.environ | variables, text=True, capture_output=True)
     assert run.stdout, run.stderr
     return run.stdout
 
@@ -100,6 +100,10 @@ def test_a_task_renders_a_variable_once_while_all_variables_stay_the_same() -> N
 
 def test_what_all_modules_import_is_parsed_before_the_first_task() -> None:
     assert shown(MODULES) == "True\n"
+
+
+def test_syntax_check_parses_no_modules() -> None:
+    assert shown(MODULES, "--syntax-check") == "False\n"
 
 
 def test_vars_plugins_are_loaded_once() -> None:

@@ -25,13 +25,13 @@ from ..inventories.inventory_layout import existing, from_sources
 from ..operations.options import Lock
 from ..operations.registry import OPERATIONS
 from ..paths import PLAYBOOKS
-from ..scope import contents, requested_playbooks
+from ..scope import PARSE_OPTIONS, contents, requested_playbooks
 from . import run_state
 
 #: Operations that only read, and emergency operations, which must not wait for a deploy.
 UNLOCKED = {PLAYBOOKS / operation.file for operation in OPERATIONS.values() if operation.lock is Lock.NONE}
 #: Options with which ansible-playbook changes no host.
-DRY_OPTIONS = ("check", "syntax", "listhosts", "listtags", "listtasks")
+DRY_OPTIONS = ("check", *PARSE_OPTIONS)
 #: Keys with which a user's play can run the collection's roles or modules.
 _MAY_USE_COLLECTION = re.compile(r"\b(roles|(include|import)_(role|tasks)|celery_platform\.stack\.\w+|deploy_lock|check_settings):")
 #: The descriptor of each path that this process has locked.
