@@ -13,10 +13,12 @@ check: $(VENV)/test ## Run the unit tests and the Python linters (no root, about
 
 # Two at a time, the longest first: each job spends half of its time waiting for a server.
 TWO_AT_A_TIME = $(MAKE) --no-print-directory --jobs=2 --output-sync=target --old-file=packages
-TEST_JOBS := unit scenario-cluster-trixie scenario-default-bookworm _lifecycle lint
+TEST_JOBS := unit scenario-cluster-trixie scenario-default-bookworm _lifecycle
 test: ## Run what CI runs
 	@$(MAKE) --no-print-directory --jobs=2 packages
-	@$(TWO_AT_A_TIME) $(TEST_JOBS)
+# The linters have no timeouts, so they can run at the lowest priority while the tests wait.
+	@nice -n 19 $(MAKE) --no-print-directory --jobs=2 --output-sync=target lint & trap 'kill $$!' INT; \
+	  $(TWO_AT_A_TIME) $(TEST_JOBS); tests=$$?; wait $$! && exit $$tests
 
 # Tests start Python thousands of times. Many CI images set this variable, which would recompile the sources each time.
 check test unit _lifecycle coverage molecule drills: export PYTHONDONTWRITEBYTECODE :=

@@ -15,6 +15,8 @@ from support.nodes import Node
 
 # testinfra runs Ansible, whether or not the virtual environment is active.
 os.environ["PATH"] = f"{Path(sys.executable).parent}:{os.environ['PATH']}"
+# testinfra opens a connection for each command, and OpenSSH's default key exchange takes far more CPU time than most of them.
+os.environ.setdefault("ANSIBLE_SSH_EXTRA_ARGS", "-o KexAlgorithms=curve25519-sha256")
 
 
 @pytest.fixture(scope="module")

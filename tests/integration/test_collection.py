@@ -171,9 +171,18 @@ def test_init_creates_a_project_whose_messages_name_the_collections_commands(pro
     assert "Run `celery-stack -i inventory secrets`" in output
 
 
-def test_init_ignores_private_files_but_not_the_vault_or_the_ca(project):
-    inventory = "sites/shop[1]"
-    project.play("celery_platform.stack.init", "-e", f"init_inventory={inventory}")
+@pytest.fixture(scope="module")
+def initialized(installed, tmp_path_factory):
+    """A project after `init`, and the path of its inventory."""
+    folder, inventory = tmp_path_factory.mktemp("initialized"), "sites/shop[1]"
+    (folder / "home").symlink_to(installed)
+    project = Project(folder)
+    project.play("celery_platform.stack.init", "-e", f"init_inventory={inventory} init_host=2001:db8::1 init_login=deploy")
+    return project, inventory
+
+
+def test_init_ignores_private_files_but_not_the_vault_or_the_ca(initialized):
+    project, inventory = initialized
     private = {".vault_pass", "vault-password.txt", "backup.key", ".venv/bin/python", ".lab/id", "backups/shop/redis.age"}
     private |= {f"{inventory}/{name}" for name in ("lab.yml", "vendor/a.whl", "group_vars/all/.vault.yml.new")}
     project.write(dict.fromkeys([*private, f"{inventory}/pki/ca.key", "lab.yml", "vendor/library.py"], ""))
@@ -182,10 +191,10 @@ def test_init_ignores_private_files_but_not_the_vault_or_the_ca(project):
     assert set(git(project.folder, "ls-files", "--others", "--ignored", "--exclude-standard")) == private
 
 
-def test_init_writes_the_given_host(project):
-    project.play("celery_platform.stack.init", "-e", "init_host=2001:db8::1 init_login=deploy")
+def test_init_writes_the_given_host(initialized):
+    project, inventory = initialized
 
-    hosts = yaml.safe_load((project.folder / "inventory/hosts.yml").read_text())["all"]
+    hosts = yaml.safe_load((project.folder / inventory / "hosts.yml").read_text())["all"]
     assert (hosts["vars"], hosts["children"]["redis"]["hosts"]) == ({"ansible_user": "deploy"}, {"app1": {"ansible_host": "2001:db8::1"}})
 
 

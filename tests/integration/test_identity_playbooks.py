@@ -112,6 +112,7 @@ def test_replacing_all_hosts_does_not_leave_the_former_host_behind(team):
     assert team.ids() == {"new": before["old"], "old": before["old"]}
 
 
+@pytest.mark.slow
 def test_run_limited_to_a_new_host_uses_the_existing_id(team):
     team.deploy(*team.inventory("production", "p1"))
 

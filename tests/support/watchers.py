@@ -130,7 +130,9 @@ def sites(request: pytest.FixtureRequest, tmp_path: Path) -> tuple[Site, Site]:
     else:
         url, _ = request.getfixturevalue("rabbitmq")
         request.getfixturevalue("rabbitmq_log")
-        permissions.import_definitions(request.getfixturevalue("rabbitmq_node")[1], url.rpartition("/")[2], ("default", "mail"), "exchanges")
+        permissions.import_definitions(
+            request.getfixturevalue("rabbitmq_node")[1], url.rpartition("/")[2], ("default", "mail"), "exchanges"
+        )
         shop.set(broker_url=url)
         shop.secret(broker_password="guest")
         monitor.set(broker_url=url.replace("guest@", f"{USER}@"), declare_queues="false")

@@ -158,6 +158,7 @@ def test_a_worker_tells_what_goes_wrong(shop: Site, webhook: Webhook, redis_url:
         assert hidden not in told
 
 
+@only_in_test_all
 def test_the_task_of_a_lost_process_is_named(shop: Site, webhook: Webhook) -> None:
     with shop.worker():
         task = shop.producer().send_task("die").id

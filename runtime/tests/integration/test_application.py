@@ -430,6 +430,7 @@ def test_a_flask_application_that_does_not_know_its_celery_application(broken: S
     assert cli(broken, "check").stdout.endswith("ok: 1 tasks in shop:web\n")
 
 
+@only_in_test_all
 def test_a_factory_that_is_called_once_more_gives_the_same_application(site: Site, redis_url: str) -> None:
     site.write(FACTORY)
     (site.folder / "shop_tasks.py").write_text(

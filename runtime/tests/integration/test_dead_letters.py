@@ -145,6 +145,7 @@ def test_text_that_is_no_utf_8_is_run_as_python_wrote_it(shop: Site) -> None:
 @pytest.mark.parametrize(
     ("shop", "pool"), [("redis", "prefork"), pytest.param("rabbitmq", "solo", marks=only_in_test_all)], indirect=["shop"]
 )
+@only_in_test_all
 def test_an_error_of_the_worker_is_not_told_as_one_of_the_message(shop: Site, pool: str) -> None:
     shop.write(
         SHOP
@@ -478,6 +479,7 @@ def put_off(self):
 
 
 @on_redis_first("shop")
+@only_in_test_all
 def test_a_task_is_not_taken_for_its_run_before_it_was_put_off_or_replaced_itself(shop: Site) -> None:
     shop.write(SHOP + SENT_ONCE_MORE)
     shop.set(max_runs="1", queues='["default", "other"]')
@@ -514,6 +516,7 @@ def test_a_task_whose_connection_is_lost_is_not_given_up(shop: Site, rabbitmq: t
 
 
 @pytest.mark.parametrize("shop", ["redis"], indirect=True)
+@only_in_test_all
 def test_a_task_is_not_given_up_while_its_result_cannot_be_read(shop: Site, tmp_path: Path) -> None:
     """Its worker is lost after its success was stored, and the result backend is away when it is delivered again."""
     shop.write(

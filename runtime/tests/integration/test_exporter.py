@@ -337,6 +337,7 @@ with app.connection_for_read() as connection:
 
 
 @pytest.mark.parametrize("sites", ["redis"], indirect=True)
+@only_in_test_all
 def test_kombu_may_clean_up_after_monitors_that_were_killed(sites: tuple[Site, Site], monitoring: redis.Redis) -> None:
     def leave(*exchanges: str) -> None:
         for name in exchanges:

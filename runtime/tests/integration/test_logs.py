@@ -183,6 +183,7 @@ def test_a_file_is_set_aside_when_it_is_too_large(shop: Site) -> None:
     assert {path.name for path in shop.folder.glob("file*")} == {"file.log", "file.earlier.log"}
 
 
+@only_in_test_all
 def test_a_file_that_cannot_be_set_aside_holds_up_nobody(shop: Site) -> None:
     shop.set(soft_time_limit="100", time_limit="200")
     shop.write(SHOP + "\nfrom celery_platform._observability.logs import handlers\nhandlers.MAX_FILE_SIZE = 10_000\n")
@@ -352,6 +353,7 @@ def set_up(logger, **_):
 """
 
 
+@only_in_test_all
 def test_a_filter_that_the_application_gives_to_handlers_stays(site: Site, redis_url: str) -> None:
     site.write(FORMATTED)
     site.set(broker_url=redis_url)

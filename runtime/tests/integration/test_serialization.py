@@ -407,6 +407,7 @@ def test_without_encryption_logs_show_arguments_only_if_wanted_and_pickle_is_ref
     assert (SECRET in site.log()) is (log_arguments == "true")
 
 
+@only_in_test_all
 def test_without_encryption_a_task_knows_how_its_arguments_look(site: Site, redis_url: str) -> None:
     """Result backends of others, such as django-celery-results, store that."""
     site.write(

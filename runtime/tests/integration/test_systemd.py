@@ -98,6 +98,7 @@ def test_a_worker_that_stops_has_the_time_that_its_tasks_were_given(systemd_site
     assert manager.last("EXTEND_TIMEOUT_USEC=5030000000")
 
 
+@only_in_test_all
 def test_a_worker_works_whose_health_file_cannot_be_written(site: Site, redis_url: str) -> None:
     site.write(SHOP)
     site.set(broker_url=f"{redis_url}/0", result_backend=f"{redis_url}/1")
