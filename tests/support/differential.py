@@ -9,6 +9,7 @@ import subprocess
 import sys
 import tomllib
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from dataclasses import dataclass, field
 from importlib.metadata import version
 from pathlib import Path
@@ -112,7 +113,8 @@ def observe(scenario: Scenario, folder: Path, environment: dict[str, str]) -> di
     output = folder / "scenario.log"
     with output.open("wb") as log, subprocess.Popen(command, env=variables, cwd=folder, stdout=log, stderr=log) as process:
         try:
-            process.wait(TIMEOUT)
+            with suppress(subprocess.TimeoutExpired):
+                process.wait(TIMEOUT)
         finally:
             process.terminate()
     logs = "\n".join(f"--- {path.name}\n{path.read_text()[-3000:]}" for path in sorted(folder.glob("*.log")))

@@ -5,6 +5,8 @@ generator `run()` that yields pairs of a name and a JSON value. `python -m probe
 """
 
 import contextlib
+import faulthandler
+import gc
 import importlib
 import json
 import os
@@ -111,5 +113,9 @@ def worker(*options, name="one", environment=None):
 if __name__ == "__main__":
     # Unwind on the harness's timeout, so that the workers are killed.
     signal.signal(signal.SIGTERM, lambda *_: sys.exit("Timed out"))
+    faulthandler.register(signal.SIGTERM, chain=True)
+    if "CELERY_LOADER" not in os.environ:
+        # Plain Celery 5.4 can deadlock when it collects a result (see defer_unsubscribe in _compat/backports.py).
+        gc.disable()
     observations = dict(importlib.import_module(sys.argv[1]).run())
     Path(os.environ["PROBE_FOLDER"], "observations.json").write_text(json.dumps(observations, default=repr))
