@@ -117,6 +117,10 @@ def observe(scenario: Scenario, folder: Path, environment: dict[str, str]) -> di
                 process.wait(TIMEOUT)
         finally:
             process.terminate()
+            # Python ignores the resulting SystemExit if the scenario hangs in a finalizer.
+            with suppress(subprocess.TimeoutExpired):
+                process.wait(30)
+            process.kill()
     logs = "\n".join(f"--- {path.name}\n{path.read_text()[-3000:]}" for path in sorted(folder.glob("*.log")))
     assert process.returncode == 0, f"{scenario.name} failed on {environment['PROBE_APPLICATION']}\n{logs}"
     return json.loads((folder / "observations.json").read_text())
