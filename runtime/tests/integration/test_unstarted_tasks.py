@@ -57,8 +57,8 @@ def test_graceful_stop_returns_unstarted_tasks_without_counting(shop, pool):
             shop.unblock()
             worker.wait(60)
         # Celery checks for a shutdown between iterations of its event loop. With the solo pool, an iteration can run two tasks.
-        returned = (2, 3) if pool == "solo" else (3,)
-        wait_for("the returned tasks", lambda: shop.waiting() + shop.waiting("mail") in returned, why=shop.site.log)
+        returned = {(2, 1), (1, 1), (2, 0)} if pool == "solo" else {(2, 1)}
+        wait_for("the returned tasks", lambda: (shop.waiting(), shop.waiting("mail")) in returned, why=shop.site.log)
         with shop.worker("solo", "two"):
             shop.wait_for("a", "b", "c")
         shop.unblock()
