@@ -5,13 +5,12 @@ from __future__ import annotations
 import re
 import runpy
 import shutil
-import subprocess
-import sys
 from pathlib import Path
 from typing import Any
 
 import pytest
 import yaml
+from aar_doc.cli import app as aar_doc
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.model import site
 
 from support import REPOSITORY
@@ -67,8 +66,7 @@ def test_defaults_and_argument_specs_agree(role: str) -> None:
 def test_the_readme_is_what_make_docs_writes(role: str, tmp_path: Path) -> None:
     copy = tmp_path / role
     shutil.copytree(REPOSITORY / "roles" / role, copy)
-    command = [Path(sys.executable).with_name("aar-doc"), "--output-template", REPOSITORY / "docs/role-variables.md.j2", copy, "markdown"]
-    subprocess.run(command, check=True, cwd=tmp_path)
+    aar_doc(["--output-template", str(REPOSITORY / "docs/role-variables.md.j2"), str(copy), "markdown"], standalone_mode=False)
 
     assert (copy / "README.md").read_text() == (REPOSITORY / "roles" / role / "README.md").read_text()
 
