@@ -11,9 +11,10 @@ lab-restore: $(VENV)/controller ## Restore that snapshot, in seconds
 check: $(VENV)/test ## Run the unit tests and the Python linters (no root, about a minute)
 	@$(TWO_AT_A_TIME) check-unit check-python
 
-# Two at a time, the longest first: each job spends half of its time waiting for a server.
+# Each job spends much of its time waiting for a server.
 TWO_AT_A_TIME = $(MAKE) --no-print-directory --jobs=2 --output-sync=target --old-file=packages
-TEST_JOBS := unit scenario-cluster-trixie scenario-default-bookworm _lifecycle
+# The cluster's services use CPU for as long as they exist, so the many processes of `unit` must not slow that scenario down.
+TEST_JOBS := scenario-cluster-trixie scenario-default-bookworm _lifecycle unit
 test: ## Run what CI runs
 	@$(MAKE) --no-print-directory --jobs=2 packages
 # The linters have no timeouts, so they can run at the lowest priority while the tests wait.
@@ -54,8 +55,8 @@ debian-packages:
 	@$(call install,$(PACKAGES))
 
 unit: packages ## Run the unit and integration tests
-# Three on two cores: half of the time they wait, for a server or for time to pass.
-	$(BIN)/pytest -q --numprocesses=3 --dist=loadfile
+# Four on two cores: half of the time they wait, for a server or for time to pass.
+	$(BIN)/pytest -q --numprocesses=4 --dist=loadfile
 
 _lifecycle: packages
 	$(BIN)/pytest -q -m e2e tests/e2e/operations/test_lifecycle.py
