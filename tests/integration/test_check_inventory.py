@@ -117,6 +117,7 @@ def test_an_inventory_as_it_comes_says_what_to_fill_in_and_contacts_no_host(envi
     assert " secrets` to generate" in line
 
 
+@only_in_test_all
 def test_an_inventory_that_is_filled_in_goes_on_to_its_hosts(inventory: Path) -> None:
     (inventory / "group_vars/all/main.yml").write_text("redis_requirepass: '{{ vault_a }}'\nlater: \"{{ vault_b | default('') }}\"\n")
     (inventory / "group_vars/all/vault.yml").write_text("vault_a: x\n")

@@ -123,6 +123,7 @@ def test_nothing_shows_the_login_of_the_application_s_repository(site: Path) -> 
     assert "tok3n" not in output
 
 
+@only_in_test_all
 def test_a_long_list_of_requirements_without_version_is_cut_short(site: Path) -> None:
     (site / "shop/requirements.txt").write_text("".join(f"package{number}\n" for number in range(217)))
     code, output = run(site)

@@ -25,6 +25,7 @@ from ansible_collections.celery_platform.stack.plugins.action import generate_se
 from ansible_collections.celery_platform.stack.plugins.plugin_utils import scope
 
 from support import REPOSITORY
+from support.targets import slow_cases
 
 PLUGINS = ["host_list", "script", "auto", "yaml", "celery_platform.stack.ini_with_bom", "ini", "toml"]
 STYLES = {"crlf": ("\r\n", "utf-8"), "bom": ("\n", "utf-8-sig"), "both": ("\r\n", "utf-8-sig")}
@@ -71,7 +72,7 @@ def test_inventory_has_the_same_hosts_and_variables(tmp_path: Path, monkeypatch:
     assert [variables[name] for name in ("a", "first", "text", "vault_a", "vault_b")] == ["b", 1, "a\nb\n", "x", "y"]
 
 
-@pytest.mark.parametrize("encrypted", [False, True])
+@pytest.mark.parametrize("encrypted", [True, *slow_cases(False)])
 @pytest.mark.parametrize("style", STYLES)
 def test_secrets_are_generated_and_rotated_in_the_style_of_the_file(tmp_path: Path, style: str, encrypted: bool) -> None:
     library, vault = VaultLib(SECRETS), tmp_path / "group_vars/all/vault.yml"

@@ -62,6 +62,7 @@ def make_secrets(inventory: Path, *options: str, **environment: str) -> tuple[in
     return completed.returncode, " ".join((completed.stdout + completed.stderr).split())
 
 
+@only_in_test_all
 def test_encryption_keys_are_a_list_of_one_that_the_runtime_takes(inventory: Path) -> None:
     (inventory / "group_vars/all/vault.yml.example").write_text("vault_shop_encryption_keys:\n")
     code, output = make_secrets(inventory)

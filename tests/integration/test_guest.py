@@ -120,6 +120,7 @@ def test_every_play_prepares_ansible_before_it_names_a_module():
 
 
 @pytest.mark.parametrize("limit", ["all", "b,d"])
+@only_in_test_all
 def test_groups_of_a_users_play_have_the_inventorys_order(project, limit):
     tasks = """
 - hosts: cache

@@ -20,9 +20,10 @@ from ansible_collections.celery_platform.stack.plugins.module_utils.host.systemd
 from ansible_collections.celery_platform.stack.plugins.modules import config_files
 
 from support import REPOSITORY
+from support.targets import slow_cases
 
 
-@pytest.mark.parametrize(("options", "repeated"), [([], False), (["--tags=redis"], True), (["--skip-tags=untagged"], True)])
+@pytest.mark.parametrize(("options", "repeated"), [([], False), (["--tags=redis"], True), *slow_cases((["--skip-tags=untagged"], True))])
 def test_role_repeats_the_preflight_only_if_tags_are_given(tmp_path, options, repeated):
     imports = yaml.safe_load((REPOSITORY / "playbooks/site.yml").read_text())
     (entry,) = (entry for entry in imports if entry["import_playbook"] == "_servers.yml")

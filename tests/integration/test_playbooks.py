@@ -177,6 +177,7 @@ def test_migration_runs_every_step_of_a_deploy():
     assert set(migration) == {*site, "hosts.yml", "_cutover.yml", "firewall.yml"}
 
 
+@only_in_test_all
 def test_lab_playbook_prints_no_warning_for_an_inventory_without_a_lab(tmp_path):
     done = run([ANSIBLE_PLAYBOOK, "-i", cloned("staging", tmp_path), "playbooks/lab.yml"], REPOSITORY)
 

@@ -153,6 +153,7 @@ def test_warnings_are_shown_and_secrets_are_not(tmp_path: Path) -> None:
     assert "t0p-secret" not in run.shown + run.log
 
 
+@only_in_test_all
 def test_a_host_without_an_answer_is_named(tmp_path: Path) -> None:
     play = "- name: Reach it\n  hosts: all\n  gather_facts: false\n  tasks: [{name: Ask, ping: {}}]\n"
     run = Run(tmp_path, play, "-i", "away,", "-e", "ansible_host=127.0.0.1 ansible_port=1 ansible_connection=ssh")

@@ -14,6 +14,7 @@ from ansible_collections.celery_platform.stack.plugins.module_utils.probes.host 
 from support.authority import Authority
 from support.preflight import MAIN, PROBE, Site
 from support.sites import free_port
+from support.targets import slow_cases
 
 #: Asks the port mapper of the other's host, and calls the other until it answers.
 CALL = """
@@ -28,8 +29,8 @@ def rabbits(folder: Path, addresses: dict[str, str], **main: object) -> Site:
     return Site(folder, {"rabbitmq": list(addresses)}, files | {f"host_vars/{h}.yml": {"ansible_host": a} for h, a in addresses.items()})
 
 
-@pytest.mark.parametrize("address", ["127.0.0.1", "::1"])
-@pytest.mark.parametrize("tls", [True, False])
+@pytest.mark.parametrize("address", ["::1", *slow_cases("127.0.0.1")])
+@pytest.mark.parametrize("tls", [True, *slow_cases(False)])
 def test_nodes_find_each_other(tmp_path: Path, address: str, tls: bool) -> None:
     authority = Authority()
     (tmp_path / "ca.crt").write_bytes(authority.certificate)

@@ -196,6 +196,7 @@ def test_expired_certificate_is_replaced_without_a_restart(site):
     assert (node.fault(), worker("LLEN", "queue")) == ("", len(TASKS))
 
 
+@pytest.mark.slow
 def test_loading_server_is_not_restarted(site):
     node = site.add()
     node.client().pipeline(("SET", number, "x" * 100) for number in range(5000))
@@ -246,6 +247,7 @@ def test_sentinel_state_is_discarded_only_if_it_prevents_a_start(site, line):
     assert sentinel.prepare().state_removed == bool(line)
 
 
+@pytest.mark.slow
 def test_set_with_expired_certificates_needs_no_restart(site):
     site.issue()
     site.replicate()

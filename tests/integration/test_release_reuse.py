@@ -105,6 +105,7 @@ def test_incomplete_or_changed_environment_is_not_reused(site: Site, damage: str
     assert ["common.py' was modified or removed" in message for message in site.messages] == [True] * (damage in ("modified", "removed"))
 
 
+@only_in_test_all
 def test_package_that_was_added_by_hand_is_not_inherited(site: Site) -> None:
     first = deploy(site, uv=UV)
     installed(first, "debugger.py").touch()
@@ -122,6 +123,7 @@ def test_new_build_id_installs_the_dependencies_again(site: Site) -> None:
     assert (shares(first, site.release), site.version("queue")) == (False, "5.7.1")
 
 
+@only_in_test_all
 def test_files_are_copied_if_the_file_system_refuses_links(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
     def refuse(*arguments: object, **options: object) -> None:
         raise PermissionError

@@ -136,6 +136,7 @@ def test_unreadable_pauses_do_not_pass(releases):
 
 
 @pytest.mark.parametrize(("commit", "pauses"), [("ce70bec", False), ("601b4d3", True), (None, True)])
+@only_in_test_all
 def test_runtime_versions_are_described(releases, commit, pauses):
     releases.pause("batch")
     if commit:

@@ -24,6 +24,11 @@ def default_selection() -> str:
     return "not drill and not vm" if ALL else "not drill and not slow"
 
 
+def slow_cases(*cases: object) -> list[object]:
+    """Return further cases for `parametrize`, which `make test` leaves out."""
+    return [pytest.param(*(case if isinstance(case, tuple) else [case]), marks=only_in_test_all) for case in cases]
+
+
 def on_redis_first(fixture: str) -> pytest.MarkDecorator:
     """Leave to `make test-all` what a test shows on RabbitMQ: little in it depends on the broker, which is the fixture's parameter."""
     return pytest.mark.parametrize(fixture, ["redis", pytest.param("rabbitmq", marks=only_in_test_all)], indirect=True)

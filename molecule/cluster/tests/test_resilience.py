@@ -45,6 +45,7 @@ def test_redis_and_sentinel_refuse_clients_without_tls_certificate_or_password(c
         assert cluster.say("data2", port, "PING", certificate=cluster.certificate)[0].startswith("-NOAUTH")
 
 
+@pytest.mark.slow
 def test_status_reports_a_disk_alarm(node):
     limit = node.host.check_output("rabbitmqctl eval 'rabbit_disk_monitor:get_disk_free_limit().'")
     node.host.check_output(f"rabbitmqctl set_disk_free_limit {10**18}")

@@ -319,6 +319,7 @@ class Machine(RuleBasedStateMachine):
         assert sorted(waiting + unacknowledged + aside + self.gone) == sorted(self.sent)
 
 
+@pytest.mark.slow
 def test_admission_keeps_its_invariants(redis_url: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     # Each reading is a second later, so that a worker never skips an attempt. Claims expire in real time, and have their own test.
     clock, seen = SimpleNamespace(monotonic=count(1).__next__), Counter()

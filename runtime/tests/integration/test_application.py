@@ -46,6 +46,7 @@ def test_an_application_that_loads_is_ok(broken: Site) -> None:
 
 
 @pytest.mark.parametrize(("role", "main"), [("worker", "shop"), ("producer", "shop"), ("monitor", "monitor")])
+@only_in_test_all
 def test_an_application_is_loaded_for_the_role_of_its_process(broken: Site, role: str, main: str) -> None:
     source = f"""
 import celery_platform
@@ -56,6 +57,7 @@ print(app.main, app.conf.broker_url, app.conf.task_acks_late, app.conf.worker_co
     assert broken.run("python", "-c", source).stdout.strip() == f"{main} redis://127.0.0.1:1/0 True {consumer}".strip()
 
 
+@only_in_test_all
 def test_what_an_application_prints_and_logs_is_in_no_answer(broken: Site) -> None:
     broken.write(
         f"import logging, sys\nlogging.basicConfig(stream=sys.stdout, level='INFO')\nlogging.info('configured')\nprint('hello')\n{GOOD}"
@@ -191,6 +193,7 @@ def test_bad_settings_are_told_as_elsewhere(broken: Site) -> None:
         ('"x" * 60', ""),
     ],
 )
+@only_in_test_all
 def test_django_without_its_secret_key_is_told(broken: Site, key: str, told: str) -> None:
     environ = (
         "def environ(name):\n    from django.core.exceptions import ImproperlyConfigured\n    raise ImproperlyConfigured('Set ' + name)\n"
@@ -406,6 +409,7 @@ def test_a_factory_is_called(broken: Site, name: str) -> None:
         ("shop:none", "none in module shop is not a Celery application"),
     ],
 )
+@only_in_test_all
 def test_a_factory_that_cannot_be_called_is_told(broken: Site, name: str, told: str) -> None:
     broken.write(FACTORY)
     broken.set(application=name)
@@ -421,6 +425,7 @@ def test_setup_function_runs_before_the_import(broken: Site) -> None:
     assert "module launcher has no function missing" in cli(broken, "check", status=1).stderr
 
 
+@only_in_test_all
 def test_a_flask_application_that_does_not_know_its_celery_application(broken: Site) -> None:
     broken.write("from types import SimpleNamespace\nweb = SimpleNamespace(extensions={})\n")
     broken.set(application="shop:web")

@@ -17,6 +17,7 @@ import redis
 from support.liveness import wait_for_signs
 from support.managers import Manager
 from support.sites import Site, wait_for
+from support.targets import slow_cases
 
 SHOP = """
 from celery import Celery
@@ -66,8 +67,7 @@ def test_a_beat_alone_is_not_asked_for_a_lock(shop: Site, tmp_path: Path) -> Non
     [
         # Fails without Django's settings.
         ("django_celery_beat.schedulers:DatabaseScheduler", 1),
-        ("redbeat.RedBeatScheduler", 1),
-        ("celery.beat:PersistentScheduler", 0),
+        *slow_cases(("redbeat.RedBeatScheduler", 1), ("celery.beat:PersistentScheduler", 0)),
     ],
 )
 def test_a_scheduler_of_the_application_that_does_not_run_is_told_once(shop: Site, tmp_path: Path, own: str, told: int) -> None:

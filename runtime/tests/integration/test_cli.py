@@ -131,6 +131,7 @@ def test_dead_letters_are_listed_shown_replayed_and_forgotten(shop: Site) -> Non
 
 
 @pytest.mark.parametrize("shop", ["redis"], indirect=True)
+@only_in_test_all
 def test_wrong_calls_are_refused(shop: Site) -> None:
     cli(shop, "dead-letters", "purge", "--yes", status=2)
     cli(shop, "dead-letters", "replay", "1", "--all", status=2)

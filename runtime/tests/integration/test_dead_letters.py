@@ -446,6 +446,7 @@ def test_a_task_whose_worker_is_lost_after_it_failed_has_failed(shop: Site) -> N
 
 
 @on_redis_first("shop")
+@only_in_test_all
 def test_a_replayed_task_is_not_taken_for_its_earlier_failure(shop: Site) -> None:
     shop.set(max_runs="1")
     app = shop.producer()
@@ -644,6 +645,7 @@ def test_dead_letter_of_an_undeclared_queue_is_kept_until_the_queue_is_back(shop
 
 
 @on_redis_first("shop")
+@only_in_test_all
 def test_a_message_with_the_id_of_another_replaces_no_dead_letter(shop: Site) -> None:
     """Whoever may send can choose the id: also that of a task that has failed."""
     app = shop.producer()

@@ -10,10 +10,10 @@ import pytest
 
 from support.early_binding import OWN_OPTIONS, assert_same_as_unused, observe
 from support.sites import Site, wait_for
-from support.targets import only_in_test_all
+from support.targets import only_in_test_all, slow_cases
 
 
-@pytest.mark.parametrize("role", ["worker", "producer", "imported-first"])
+@pytest.mark.parametrize("role", ["worker", *slow_cases("producer", "imported-first")])
 def test_use_at_import_changes_no_setting(site: Site, role: str) -> None:
     assert_same_as_unused(site, role)
 

@@ -279,6 +279,7 @@ def test_stopping_worker_sends_the_event_of_a_task_that_outlasts_the_heartbeat(s
 
 
 @pytest.mark.parametrize("shop", ["rabbitmq"], indirect=True)
+@pytest.mark.slow
 def test_worker_that_has_reconnected_acknowledges_a_long_task_while_it_stops(shop, rabbitmq):
     app = shop.producer()
     # A limit adds the dispatcher, which is notified of the task's end after the pool has stopped.

@@ -19,7 +19,7 @@ from support.permissions import PASSWORD, PRODUCER, add_redis_user
 from support.sentinels import Servers
 from support.silent_port import silent_port
 from support.sites import Site, wait_for
-from support.targets import on_redis_first, only_in_test_all
+from support.targets import on_redis_first, only_in_test_all, slow_cases
 
 #: What a worker runs, and what producers import. Its own broker is one of a developer's machine.
 TASKS = """
@@ -198,6 +198,7 @@ def test_a_process_that_first_asks_the_workers_gets_their_answer(shop: Site) -> 
     assert "pong" in run(shop, "from shop import app; print(app.control.ping(timeout=10, limit=1))")
 
 
+@only_in_test_all
 def test_a_request_that_asks_the_workers_and_one_that_sends_do_not_wait_for_each_other(site: Site, redis_url: str) -> None:
     site.write(TASKS)
     site.set(broker_url=f"{redis_url}/0", result_backend=f"{redis_url}/1")
@@ -283,7 +284,7 @@ def test_the_logs_and_the_signals_of_the_process_are_left_alone(site: Site) -> N
     assert run(site, source) == "True\n"
 
 
-@pytest.mark.parametrize("broker", ["redis://127.0.0.1:1/0", "amqp://127.0.0.1:1//", "redis://127.0.0.1:{silent}/0"])
+@pytest.mark.parametrize("broker", ["redis://127.0.0.1:{silent}/0", *slow_cases("redis://127.0.0.1:1/0", "amqp://127.0.0.1:1//")])
 def test_a_broker_that_is_away_is_an_error_in_time(site: Site, broker: str) -> None:
     site.write(TASKS)
     source = """
@@ -347,6 +348,7 @@ def test_an_application_that_names_its_loader_keeps_its_broker(site: Site) -> No
     assert run(site, source) == "redis://127.0.0.1:2/0\n"
 
 
+@only_in_test_all
 def test_a_url_in_the_environment_of_the_process_is_no_other_broker(site: Site, redis_url: str) -> None:
     site.write(TASKS)
     site.set(broker_url=f"{redis_url}/0", result_backend=f"{redis_url}/1")
@@ -355,6 +357,7 @@ def test_a_url_in_the_environment_of_the_process_is_no_other_broker(site: Site, 
         assert run(site, "from shop import sell; print(sell.delay(1).get(timeout=20))") == "2\n"
 
 
+@only_in_test_all
 def test_a_worker_is_configured_as_a_worker_whatever_the_environment_says(site: Site, redis_url: str) -> None:
     site.write(TASKS)
     site.set(broker_url=f"{redis_url}/0", result_backend=f"{redis_url}/1")

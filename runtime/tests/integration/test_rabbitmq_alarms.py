@@ -70,6 +70,7 @@ def test_worker_drains_past_failures_and_retries_and_settles_them_afterwards(sho
 
 
 @pools("threads", "gevent")
+@only_in_test_all
 def test_workers_start_and_stop(shop, alarm, pool):
     shop.site.set(prefetch_multiplier="4")
     shop.send("fail", "failed")

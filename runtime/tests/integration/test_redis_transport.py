@@ -396,6 +396,7 @@ def test_a_full_redis_is_emptied_and_takes_tasks_again(redis_url: str, server: r
         publisher.join()
 
 
+@only_in_test_all
 def test_a_worker_outlives_a_redis_that_takes_no_writes(shop: Site, server: redis.Redis) -> None:
     shop.set(soft_time_limit="10", time_limit="20")
     app = shop.producer()
@@ -502,6 +503,7 @@ def test_a_worker_outlives_a_redis_that_is_busy_with_a_script(shop: Site, server
         assert worker.poll() is None
 
 
+@only_in_test_all
 def test_a_message_of_any_form_becomes_a_dead_letter_and_stops_nothing(shop: Site, server: redis.Redis) -> None:
     app = shop.producer()
     delivery = b'"delivery_tag": "%d", "delivery_info": {"exchange": "", "routing_key": "default"}'
@@ -650,6 +652,7 @@ def test_messages_sent_at_once_wake_a_worker(redis_url: str, server: redis.Redis
         assert server.llen("work") == server.zcard("wake-up:work") == 1
 
 
+@only_in_test_all
 def test_remote_control_answers_and_leaves_nothing(shop: Site, server: redis.Redis) -> None:
     app = shop.producer()
     with shop.worker():
@@ -810,6 +813,7 @@ def test_the_role_allows_every_command_that_an_option_can_call(server: redis.Red
     assert {name: commands - allowed for name, commands in called.items() if commands - allowed} == {}
 
 
+@only_in_test_all
 def test_all_of_it_works_with_the_commands_that_the_role_allows(shop: Site, server: redis.Redis) -> None:
     shop.set(confirm_replicas="1", confirm_timeout="1")
     server.lpush("shop:default", "no message")

@@ -56,6 +56,7 @@ def systemd_site(site: Site, redis_url: str, tmp_path: Path) -> tuple[Site, Mana
 
 
 @pytest.mark.parametrize("pool", ["prefork", *(pytest.param(pool, marks=only_in_test_all) for pool in ("threads", "solo", "gevent"))])
+@only_in_test_all
 def test_a_worker_is_alive_while_its_loop_turns_and_only_then(systemd_site: tuple[Site, Manager], pool: str) -> None:
     site, manager = systemd_site
     with site.worker(f"--pool={pool}", "--queues=default") as worker:

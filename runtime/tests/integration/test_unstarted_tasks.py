@@ -116,6 +116,7 @@ def test_stop_after_a_reconnect_returns_the_tasks_in_the_pool_buffer(shop, reque
 
 
 @on_redis
+@only_in_test_all
 def test_task_of_a_killed_worker_runs_before_the_backlog_on_a_full_redis(shop, redis_url):
     shop.site.set(lease="3", prefetch_multiplier="1")
     server = redis.Redis.from_url(redis_url)
