@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import signal
 from pathlib import Path
 
 import pytest
@@ -107,6 +108,28 @@ def test_a_result_goes_to_the_master_that_sentinel_names(tmp_path: Path) -> None
         sentinel.execute_command("SENTINEL MONITOR", MASTER, "127.0.0.1", after, 1)
         app.backend.store_result("two", 7, "SUCCESS")
         assert app.backend.client.keys() == [b"celery-task-meta-two"]
+
+
+def test_pool_process_stores_results_after_the_old_master_stops_answering(site, redis_url, tmp_path):
+    """A host that is down or behind a firewall causes timeouts, whereas a killed server refuses connections."""
+    with Servers(tmp_path) as servers:
+        old, new = servers.redis(), servers.redis()
+        sentinel = servers.client(port := servers.sentinel(old, down_after=60_000))
+        site.set(broker_url=f"{redis_url}/0", result_backend=f"sentinel://127.0.0.1:{port}/0", sentinel_master=MASTER)
+        site.write(SHOP)
+        app = site.producer()
+
+        def result_reaches(master):
+            key = app.backend.get_key_for_task(task := f"on-{master}")
+            app.send_task("slow", task_id=task, ignore_result=True, headers={"ignore_result": False})
+            wait_for("the result", lambda: b"SUCCESS" in (servers.client(master).get(key) or b""), seconds=40, why=site.log)
+
+        with site.worker("--without-mingle"):
+            result_reaches(old)
+            sentinel.execute_command("SENTINEL REMOVE", MASTER)
+            sentinel.execute_command("SENTINEL MONITOR", MASTER, "127.0.0.1", new, 1)
+            servers.running[old].send_signal(signal.SIGSTOP)
+            result_reaches(new)
 
 
 def test_a_result_that_is_stored_while_its_reader_connects_anew_is_read(redis_url: str, monkeypatch: pytest.MonkeyPatch) -> None:

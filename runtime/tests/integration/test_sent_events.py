@@ -7,9 +7,10 @@ import pytest
 from celery import Celery
 from celery.events.event import get_exchange
 from kombu import Queue
+from redis import Sentinel
 
 from celery_platform._brokers.redis import unawaited
-from support.sentinels import Servers
+from support.sentinels import MASTER, Servers
 from support.sites import free_port, wait_for
 
 
@@ -93,6 +94,21 @@ def test_event_connection_to_a_demoted_server_is_closed(on_redis, monkeypatch):
     assert all(publisher.publish(["topic"], "text") for _ in range(5))
     server.replicaof("127.0.0.1", free_port())
     wait_for("the role check", lambda: not publisher.publish(["topic"], "text"))
+
+
+def test_event_connection_goes_to_the_master_that_sentinel_names(tmp_path):
+    with Servers(tmp_path) as servers:
+        masters = servers.redis(), servers.redis()
+        sentinel = servers.client(port := servers.sentinel(masters[0]))
+        # Without this port, a connection that ignores Sentinel would use 6379.
+        client = Sentinel([("127.0.0.1", port)]).master_for(MASTER, port=free_port())
+        publisher = unawaited.UnawaitedPublisher(client.connection_pool)
+        for master in masters:
+            sentinel.execute_command("SENTINEL REMOVE", MASTER)
+            sentinel.execute_command("SENTINEL MONITOR", MASTER, "127.0.0.1", master, 1)
+            assert publisher.publish(["topic"], "text")
+            assert publisher._connection._sock.getpeername()[1] == master
+            publisher.close()
 
 
 def test_forked_process_does_not_share_the_event_connection(on_redis):

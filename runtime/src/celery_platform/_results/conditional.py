@@ -20,6 +20,7 @@ from kombu.utils.encoding import bytes_to_str
 from redis import Redis, exceptions
 from redis.sentinel import MasterNotFoundError
 
+from celery_platform._brokers.redis.failover import ensure_connected
 from celery_platform._brokers.redis.lua import Script
 from celery_platform._serialization.keyring import RESULT, bound_to
 from celery_platform._serialization.result_binding import BindingBackend
@@ -122,6 +123,8 @@ class ConditionalBackend(RedisBackend):
         """
         client = self._script_client()
         try:
+            if client.connection:
+                ensure_connected(client.connection)
             return STORE_STATE.run(client, [key], *arguments)
         except BaseException as error:
             if kept := client.connection:

@@ -80,6 +80,18 @@ def require_primary(client: Redis) -> None:
             raise _demoted(client.connection_pool.connection_kwargs["host"], "INFO reports the role of a replica")
 
 
+def ensure_connected(connection: Any) -> None:
+    """Open a closed redis-py connection that is kept outside its pool. Call this before each command.
+
+    The command would open it too, but without asking Sentinel: to the previous master, or at first to localhost.
+
+    Raises:
+        redis.ConnectionError, redis.TimeoutError: if the master is unknown or unreachable.
+    """
+    if connection._sock is None:
+        connection.connect()
+
+
 def _is_endpoint(host: object, port: int | str | None) -> bool:
     return (str(host).lower(), int(port or 0)) in _endpoints
 

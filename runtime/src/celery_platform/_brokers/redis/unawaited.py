@@ -14,7 +14,7 @@ from typing import Any
 
 from redis import ConnectionPool, exceptions
 
-from celery_platform._brokers.redis.failover import CHECK_INTERVAL
+from celery_platform._brokers.redis.failover import CHECK_INTERVAL, ensure_connected
 from celery_platform._brokers.redis.leases import UNAVAILABLE_ERRORS
 
 logger = logging.getLogger("celery_platform.redis_transport")
@@ -47,6 +47,7 @@ class UnawaitedPublisher:
         commands: list[tuple[str, ...]] = [("PUBLISH", topic, payload) for topic in topics]
         try:
             self._read_replies()
+            ensure_connected(self._connection)
             now = time.monotonic()
             # A demoted primary accepts PUBLISH, but the new primary's subscribers never get it.
             if now - self._role_checked_at > CHECK_INTERVAL:
