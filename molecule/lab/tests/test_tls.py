@@ -194,13 +194,14 @@ def test_new_names_are_a_new_certificate_which_a_service_must_load(node: Node, s
 def test_a_host_gets_a_new_key_and_no_secret_is_seen_on_the_way(node: Node, peer: Node, serve: Callable[..., None]) -> None:
     """Look for keys and passphrase in the output, in command lines, and in the files that are left on the controller."""
 
-    def keys() -> list[bytes]:
-        return [node.host.file(path).content for path in (KEY, CLIENT_KEY)]
+    def key_lines() -> list[bytes]:
+        # The last Base64 line of an elliptic-curve key holds only the public key, which is also in the certificate.
+        return [line for path in (KEY, CLIENT_KEY) for line in node.host.file(path).content.splitlines()[1:-2]]
 
     old, others = certificate_of(node), certificate_of(peer)
     secrets = [node.secrets["vault_pki_ca_passphrase"].encode()]
     authority_key = node.inventory / "pki/ca.key"
-    secrets += [line for text in (*keys(), authority_key.read_bytes()) for line in text.splitlines()[1:-1]]
+    secrets += key_lines() + authority_key.read_bytes().splitlines()[1:-1]
     seen = set()
     command = [Path(sys.executable).with_name("ansible-playbook"), "-i", node.inventory, "site.yml", "--tags=pki", "-vvv", "--diff"]
     command += [f"--limit={name_of(node)}", "-e", "pki_replace=true"]
@@ -215,7 +216,7 @@ def test_a_host_gets_a_new_key_and_no_secret_is_seen_on_the_way(node: Node, peer
             except OSError:
                 continue
     assert play.wait() == 0, output.decode()
-    secrets += [line for text in keys() for line in text.splitlines()[1:-1]]
+    secrets += key_lines()
     assert seen == set()
     assert b"pki : Create the private key" in output
     assert [secret for secret in secrets if secret in output] == []
