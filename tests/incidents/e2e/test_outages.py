@@ -38,7 +38,7 @@ def raise_maxmemory(lab: Lab) -> None:
 
 
 def deploy_to_full_redis(lab: Lab) -> None:
-    lab.type("make pause ENV=production QUEUE=batch")
+    lab.type("celery-stack -e production pause batch")
     assert "maxmemory" in lab.send("redis", 1000, queue="batch", size=200_000)
     before = current_releases(lab)
     (lab.source / "CHANGED").touch()
