@@ -40,6 +40,18 @@ def pins(commit: str) -> set[str]:
     return set(re.findall(r"(?m)^\w\S+", run("git", "show", f"{commit}:requirements.txt")))
 
 
+def borrow_environment(clone: Path) -> None:
+    """Let a clone use the tests' virtual environment. Call this after each checkout."""
+    venv = clone / ".venv"
+    if not venv.exists():
+        venv.mkdir()
+        # Python looks for pyvenv.cfg and its packages without resolving the link to its directory.
+        for name in ("bin", "lib", "pyvenv.cfg"):
+            (venv / name).symlink_to(BIN.with_name(name))
+    # Newer than requirements.txt, or make would install into the borrowed environment.
+    (venv / "controller").touch()
+
+
 class ReleasedSite:
     """An operator's clone at a released commit. The inventory and the application are untracked, so a checkout leaves them alone.
 
@@ -88,12 +100,7 @@ class ReleasedSite:
         """Move the clone to a commit."""
         run("git", "checkout", "--quiet", commit, cwd=self.clone)
         if self._borrows_ansible:
-            venv = self.clone / ".venv"
-            if not venv.exists():
-                venv.mkdir()
-                (venv / "bin").symlink_to(BIN)
-            # Newer than requirements.txt, or make would install into the borrowed environment.
-            (venv / "controller").touch()
+            borrow_environment(self.clone)
 
     def set_lab(self, state: str) -> None:
         """Start or remove the hosts with the current lab role. The released roles cannot boot a host under AppArmor."""

@@ -15,7 +15,7 @@ import yaml
 from support import REPOSITORY
 from support.incidents import runbook
 from support.incidents.model import Deployment
-from support.released_site import BIN, TIMEOUT, run
+from support.released_site import TIMEOUT, borrow_environment, run
 from support.waiting import wait_for
 
 HOST = "app1"
@@ -40,12 +40,9 @@ class Lab(Deployment):
         """Move the clone to HEAD. Deploy and take a snapshot, unless there is one already."""
         if not self.clone.exists():
             run("git", "clone", "--quiet", REPOSITORY, self.clone)
-            (self.clone / ".venv").mkdir()
-            (self.clone / ".venv/bin").symlink_to(BIN)
         run("git", "fetch", "--quiet", REPOSITORY, "HEAD", cwd=self.clone)
         run("git", "reset", "--quiet", "--hard", "FETCH_HEAD", cwd=self.clone)
-        # Newer than requirements.txt, or make would install into the borrowed environment.
-        (self.clone / ".venv/controller").touch()
+        borrow_environment(self.clone)
         if not self._saved_inventory.exists():
             self._write_files(REPOSITORY / "tests/incidents/inventory")
             self.type("make lab-hosts ENV=production")
