@@ -232,6 +232,17 @@ def test_task_selection_of_a_deploy_applies_only_to_the_site_playbook(checkout, 
     assert all({"a=b", "-v"} <= set(json.loads(run)) for run in runs)
 
 
+@pytest.mark.parametrize(("selection", "sends_tasks"), [("", True), ("--skip-tags pki", True), ("--tags redis", False), ("-tpki", False)])
+def test_deploy_of_selected_tags_sends_no_demo_tasks_to_a_lab(checkout, selection, sends_tasks):
+    (checkout / ".lab/inventories-quickstart").mkdir(parents=True)
+    (checkout / ".lab/inventories-quickstart/ssh_config").touch()
+
+    output = make(checkout, "deploy", f"ARGS={selection}").stdout
+
+    assert ("demo.yml" in output) == sends_tasks
+    assert "status.yml" in output
+
+
 def test_deploy_that_only_lists_tasks_runs_no_other_playbook(checkout):
     (run,) = make(checkout, "deploy", "ARGS=--list-tasks").stdout.splitlines()
 

@@ -132,14 +132,14 @@ def _lab(request: Request) -> int:
     return play(request, *request.site.sources(starts_lab=starts), *_words(request), log=log)
 
 
-def _split_selection(options: Sequence[str]) -> tuple[list[str], bool]:
-    """Return the options without those that select tasks of a single playbook, and whether they let Ansible run any task."""
+def _split_selection(options: Sequence[str]) -> tuple[argparse.Namespace, list[str]]:
+    """Return the options that select tasks of a single playbook, and the other options. `runs` is false if Ansible will run no task."""
     parser = argparse.ArgumentParser(add_help=False, allow_abbrev=False)
-    parser.add_argument("--tags", "-t", "--skip-tags", "--start-at-task", nargs="?")
+    parser.add_argument("--tags", "-t", nargs="?")
+    parser.add_argument("--skip-tags", "--start-at-task", nargs="?")
     parser.add_argument("--step", action="store_true")
     parser.add_argument("--list-hosts", "--list-tags", "--list-tasks", "--syntax-check", dest="runs", action="store_false")
-    selection, others = parser.parse_known_args(options)
-    return others, selection.runs
+    return parser.parse_known_args(options)
 
 
 def _deploy(request: Request) -> int:
@@ -147,8 +147,8 @@ def _deploy(request: Request) -> int:
     log = site.state / "deploy.log"
     with asked_once(request) as request:
         # With the tags of site.yml, the other playbooks would skip all their tasks.
-        arguments, runs = _split_selection(request.arguments)
-        if not runs:
+        selection, arguments = _split_selection(request.arguments)
+        if not selection.runs:
             return _single(request)
         untagged = replace(request, arguments=arguments)
         kept = {name: value for name, value in request.values.items() if name == "site_keep_release"}
@@ -161,7 +161,8 @@ def _deploy(request: Request) -> int:
         print()
         # The status is shown even if the demo fails.
         failed = False
-        if site.ssh_config.exists():
+        # The runbooks repair a broker with --tags. The demo would then time out behind the backlog, or add to it.
+        if site.ssh_config.exists() and not selection.tags:
             failed = bool(play(untagged, *site.sources(), playbook("operations.demo"), parts=False))
             print()
         reports = [playbook("operations.web_pages"), playbook("operations.status"), "-e", "status_strict=false"]
