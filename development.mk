@@ -1,5 +1,5 @@
 # Targets for developers of Celery Platform. The Makefile includes this file.
-.PHONY: lab-snapshot lab-restore check check-unit check-python test suites parts test-lab test-vm redises packages debian-packages lint unit _lifecycle coverage molecule test-all drills bench bench-converge bench-scale docs docs-site collection
+.PHONY: lab-snapshot lab-restore check check-unit check-python test suites parts test-lab test-vm redises packages debian-packages lint unit _untimed _timed _lifecycle coverage molecule test-all drills bench bench-converge bench-scale docs docs-site collection
 
 ##@ Develop
 lab-snapshot: $(VENV)/controller ## Take a snapshot of the lab hosts
@@ -13,16 +13,16 @@ check: $(VENV)/test ## Run the unit tests and the Python linters (no root, about
 
 # Each job spends much of its time waiting for a server.
 TWO_AT_A_TIME = $(MAKE) --no-print-directory --jobs=2 --output-sync=target --old-file=packages
-# The cluster's services use CPU for as long as they exist, so the many processes of `unit` must not slow that scenario down.
-TEST_JOBS := scenario-cluster-trixie scenario-default-bookworm _lifecycle unit
+# The cluster's services use CPU for as long as they exist, so the many processes of `_timed` must not slow that scenario down.
+TEST_JOBS := scenario-cluster-trixie scenario-default-bookworm _lifecycle _timed
 test: ## Run what CI runs
 	@$(MAKE) --no-print-directory --jobs=2 packages
-# The linters have no timeouts, so they can run at the lowest priority while the tests wait.
-	@nice -n 19 $(MAKE) --no-print-directory --jobs=2 --output-sync=target lint & trap 'kill $$!' INT; \
+# Jobs without timeouts can run at the lowest priority, while the others wait.
+	@nice -n 19 $(MAKE) --no-print-directory --jobs=2 --output-sync=target --old-file=packages lint _untimed & trap 'kill $$!' INT; \
 	  $(TWO_AT_A_TIME) $(TEST_JOBS); tests=$$?; wait $$! && exit $$tests
 
 # Tests start Python thousands of times. Many CI images set this variable, which would recompile the sources each time.
-check test unit _lifecycle coverage molecule drills: export PYTHONDONTWRITEBYTECODE :=
+check test unit _untimed _timed _lifecycle coverage molecule drills: export PYTHONDONTWRITEBYTECODE :=
 test-%: export PYTHONDONTWRITEBYTECODE :=
 scenario-%: export PYTHONDONTWRITEBYTECODE :=
 
@@ -54,9 +54,20 @@ packages: debian-packages $(VENV)/test
 debian-packages:
 	@$(call install,$(PACKAGES))
 
-unit: packages ## Run the unit and integration tests
 # Four on two cores: half of the time they wait, for a server or for time to pass.
-	$(BIN)/pytest -q --numprocesses=4 --dist=loadfile
+PARALLEL_PYTEST = $(BIN)/pytest -q --numprocesses=4 --dist=loadfile
+unit: packages ## Run the unit and integration tests
+	$(PARALLEL_PYTEST)
+
+# `make test` runs the tests of `unit` in two parts. These tests use only CPU time, and have no timeouts.
+UNTIMED_TESTS := $(filter-out %/test_systemd_units.py,$(wildcard tests/unit/test_*.py)) tests/integration/test_alert_rules.py
+_untimed: packages
+# Collection caches the test modules' bytecode. Otherwise each process of `_timed` would compile them all.
+	@$(BIN)/pytest --collect-only >/dev/null
+	@$(BIN)/pytest -q $(UNTIMED_TESTS)
+
+_timed: packages
+	@$(PARALLEL_PYTEST) $(addprefix --ignore=,$(UNTIMED_TESTS))
 
 _lifecycle: packages
 	$(BIN)/pytest -q -m e2e tests/e2e/operations/test_lifecycle.py

@@ -55,6 +55,8 @@ def running_rabbitmq(folder: Path, settings: str) -> Iterator[Callable[..., str]
         "RABBITMQ_LOG_BASE": str(folder / "log"),
         "RABBITMQ_ENABLED_PLUGINS_FILE": str(folder / "enabled_plugins"),
         "RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS": "+S 1:1 +sbwt none",
+        # Idle schedulers of rabbitmqctl would otherwise spin, at the expense of parallel tests.
+        "ERL_FLAGS": "+sbwt none +sbwtdcpu none +sbwtdio none",
     }
 
     def evaluate(expression: str) -> str:
