@@ -134,7 +134,7 @@ bench-code-deploy: $(VENV)/test ## Time a deploy of one changed line, without a 
 bench-scale: packages ## Time runs on 2, 12 and 40 hosts with workers (half an hour)
 	@$(BIN)/python bench/scale.py
 
-docs: $(VENV)/test ## Generate the tables of variables and settings, the dashboards and galaxy.yml's patterns
+docs: $(VENV)/test ## Generate the tables of variables and settings, and the dashboards
 	@for role in roles/*/; do $(BIN)/aar-doc --output-template docs/role-variables.md.j2 $$role markdown; done
 	@PYTHONPATH=collections $(BIN)/python docs/runtime_settings.py
 	@$(BIN)/python docs/all_settings.py
@@ -142,7 +142,6 @@ docs: $(VENV)/test ## Generate the tables of variables and settings, the dashboa
 	@$(BIN)/python tests/promises.py
 	@$(BIN)/python roles/dashboards/dashboards.py
 	@$(BIN)/python scripts/embed_erlang.py
-	@$(BIN)/python scripts/build_ignore.py
 
 collection: $(VENV)/controller ## Build the collection's tarball from the last commit
 	@$(BIN)/python scripts/build_collection.py $(ARGS)

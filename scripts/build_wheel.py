@@ -1,10 +1,11 @@
-"""Hatch hooks that build the package `celery-stack`: the launcher, and the files that ansible-galaxy would put into the collection."""
+"""Hatch hooks that build the package `celery-stack`: the launcher, and the files of the collection that Git tracks."""
 
 from __future__ import annotations
 
 import fnmatch
 import json
 import re
+import subprocess
 import tempfile
 from collections.abc import Iterator
 from pathlib import Path
@@ -17,16 +18,27 @@ from hatchling.metadata.plugin.interface import MetadataHookInterface
 ROOT = Path(__file__).resolve().parents[1]
 GALAXY = yaml.safe_load((ROOT / "galaxy.yml").read_text())
 COLLECTION = f"ansible_collections/{GALAXY['namespace']}/{GALAXY['name']}"
-IGNORED = re.compile("|".join(map(fnmatch.translate, [*GALAXY["build_ignore"], "*/__pycache__"])))
+IGNORED = re.compile("|".join(map(fnmatch.translate, [*GALAXY["build_ignore"], "*/__pycache__", "galaxy.yml", "PKG-INFO"])))
 #: The files outside the collection from which a source distribution builds the wheel.
 BUILD_FILES = ("galaxy.yml", "requirements-drill.txt", "scripts/build_wheel.py", "scripts/celery_stack.py")
 
 
-def collection_files(directory: Path = ROOT) -> Iterator[str]:
-    """Yield the names of the collection's files. Links are followed, because a wheel cannot hold them."""
+def _walk(directory: Path) -> Iterator[Path]:
+    """Yield the files that galaxy.yml does not exclude. Links are followed, because a wheel cannot hold them."""
     for path in sorted(directory.iterdir()):
-        if not IGNORED.match(name := path.relative_to(ROOT).as_posix()):
-            yield from collection_files(path) if path.is_dir() else [name]
+        if not IGNORED.match(path.relative_to(ROOT).as_posix()):
+            yield from _walk(path) if path.is_dir() else [path]
+
+
+def collection_files() -> list[str]:
+    """Return the names of the collection's files: the tracked ones in a clone, and all in a source archive."""
+    paths = list(_walk(ROOT))
+    if (ROOT / ".git").exists():
+        listing = subprocess.check_output(["git", "ls-files", "-z"], cwd=ROOT, text=True)  # noqa: S607
+        tracked = {ROOT / name for name in listing.split("\0")[:-1]}
+        # Git lists a link to a directory, but not the files below the link.
+        paths = [path for path in paths if path.resolve() in tracked and not tracked.isdisjoint([path, *path.parents])]
+    return [path.relative_to(ROOT).as_posix() for path in paths]
 
 
 def requirements(name: str) -> list[str]:

@@ -4,12 +4,11 @@ from __future__ import annotations
 
 import json
 import re
-import runpy
 import shutil
 import subprocess
 import sys
 import tarfile
-from fnmatch import fnmatchcase
+import zipfile
 
 import pytest
 import yaml
@@ -19,12 +18,11 @@ from support import REPOSITORY
 from support.collection import Project
 from support.targets import only_in_test_all
 
-#: Files that an operator may keep in a checkout.
+#: Files that an operator may keep in a checkout, and that galaxy.yml excludes.
 PRIVATE = [
     ".vault_pass",
     "backups/shop/redis.age",
     "credentials.yml",
-    "deploy.yml",
     "group_vars/all.yml",
     "id_ed25519",
     "inventories/shop/hosts.yml",
@@ -37,14 +35,16 @@ PRIVATE = [
     "roles/team/files/server.key",
     "roles/team/vars/vault.yml",
     "examples/orders/.env",
-    *("SECRETS.txt", "README.md.orig", "controller_ed25519", "doc", "playground/hosts.yml", "roles.tar", "runtime/token", "meta/team.yml"),
-    *("playbooks/team.yml", "playbooks/site.yml.bak", "playbooks/operations/token", "examples/orders/orders/local.py", "docs/logins.txt"),
-    *("roles/redis2/tasks/main.yml", "roles/redis/vars/production.yml", "roles/pki/files/client.p12", "roles/lab/files/deploy_key"),
-    *("plugins/lookup/account.json", "runtime/src/celery_platform/production.env"),
+    *(".lab/id", "README.md.orig", "controller_ed25519", "roles.tar", "playbooks/site.yml.bak", "roles/pki/files/client.p12"),
+    *("platform-vault-pass", "runtime/src/celery_platform/production.env"),
 ]
-#: New source files, which need no change to galaxy.yml. Only Git can tell them from an operator's files.
-LIKE_SOURCE = ["docs/new.md", "playbooks/_new.yml", "playbooks/operations/new.yml", "plugins/module_utils/a/b.py", "roles/pki/tasks/a.yml"]
-BUILD_IGNORE = runpy.run_path(str(REPOSITORY / "scripts/build_ignore.py"))
+#: Files that only Git can tell from source.
+UNTRACKED = ["do-token", "docs/logins.txt", "playbooks/secrets.yml", "playbooks/lookup_plugins/team.py", "roles/redis/vars/production.yml"]
+#: The top-level entries of the collection.
+CONTENTS = (
+    *("CHANGELOG.md", "LICENSE", "README.md", "SECURITY.md", "requirements.txt", "requirements.yml"),
+    *("containers", "docs", "examples", "meta", "playbooks", "plugins", "roles", "runtime"),
+)
 
 
 def git(folder, *arguments):
@@ -66,7 +66,7 @@ def checkout(tmp_path_factory):
         shutil.copy(REPOSITORY / name, folder / name, follow_symlinks=False)
     for command in ("init --quiet", "add --all", "commit --quiet --message=Release"):
         git(folder, *command.split())
-    for name in PRIVATE + LIKE_SOURCE:
+    for name in PRIVATE + UNTRACKED:
         (folder / name).parent.mkdir(parents=True, exist_ok=True)
         (folder / name).write_text("private")
     return folder
@@ -74,7 +74,7 @@ def checkout(tmp_path_factory):
 
 @pytest.fixture(scope="module")
 def product(checkout):
-    return set(BUILD_IGNORE["shipped"](git(checkout, "ls-files")))
+    return {name for name in git(checkout, "ls-files", *CONTENTS) if not re.search(r"/\.|/tests/|^docs/.*\.py$", name)}
 
 
 @pytest.fixture(scope="module")
@@ -113,13 +113,13 @@ def test_execution_environment_has_the_controllers_packages_without_pins():
     assert "age" in listed["system"]
 
 
-def test_generated_patterns_reject_every_near_miss_of_a_name():
-    names = {"examples/a-z.py", "examples/a.py", "examples/a_z", "examples/a"}
-    patterns = BUILD_IGNORE["patterns"](names)
-    edits = {name[:at] + text + name[at + cut :] for name in names for at in range(16) for text in ("", *"az.-_") for cut in (0, 1, 16)}
-    allowed = {name for name in edits if not any(fnmatchcase(name, pattern) for pattern in patterns)}
+def test_wheel_has_only_tracked_files(checkout, product, tmp_path):
+    Project(tmp_path).run(sys.executable, "-m", "pip", "wheel", "--no-deps", "--wheel-dir", tmp_path, checkout)
 
-    assert allowed - {"", "examples", "examples/"} == names
+    with zipfile.ZipFile(next(tmp_path.glob("*.whl"))) as wheel:
+        names = {name.split("/", 3)[3] for name in wheel.namelist() if name.startswith("ansible_collections/")}
+    link = "playbooks/operations/lookup_plugins"
+    assert names == product - {link} | {f"{link}/celery_platform.py", "MANIFEST.json"}
 
 
 def test_release_build_has_only_committed_files_and_the_publishers_url(checkout, product, tmp_path):
@@ -151,8 +151,8 @@ def test_git_url_installs_without_distlib(checkout, product, tmp_path):
 def test_tarball_has_the_product_and_no_test_inventory_or_secret(tarball, product):
     names = files_in(tarball)
 
-    assert product - names == set(), "galaxy.yml excludes these files. Add them to Git, and run `make docs`."
-    assert names - product == set(LIKE_SOURCE)
+    assert product - names == set(), "galaxy.yml excludes these files."
+    assert names - product == set(UNTRACKED)
     assert [name for name in names if re.search(r"(^|(?<!plugin_utils)/)(tests|molecule|inventories|collections)(/|$)", name)] == []
 
 
