@@ -1,4 +1,4 @@
-"""`ansible-doc` documents every plugin of the collection, and the documentation agrees with the code."""
+"""`ansible-doc` documents every plugin except the private filters, and the documentation agrees with the code."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ def load(directory: str, name: str) -> Any:
 
 
 def filters() -> dict[str, Callable[..., Any]]:
-    return {name: function for file in names_in("filter") for name, function in load("filter", file).FilterModule().filters().items()}
+    return {name: function for name, function in load("filter", "index").FilterModule().filters().items() if not name.startswith("_")}
 
 
 def defined(kind: str) -> set[str]:
@@ -81,6 +81,7 @@ def comparable(options: Mapping[str, Any]) -> dict[str, Any]:
 @only_in_test_all
 def test_every_plugin_is_listed_with_a_summary(kind: str) -> None:
     listed = ansible_doc(kind, "--list", COLLECTION)
+    listed = {name: summary for name, summary in listed.items() if kind != "filter" or not name.startswith("_")}
     assert set(listed) == defined(kind)
     assert [name for name, summary in listed.items() if not summary or "UNDOCUMENTED" in summary] == []
 
@@ -130,7 +131,7 @@ def test_filter_options_match_the_signature() -> None:
         assert actual == {key: [] if one.default == () else one.default for key, one in parameters.items()}, name
 
 
-def test_every_filter_sidecar_belongs_to_a_filter() -> None:
+def test_every_filter_sidecar_belongs_to_a_public_filter() -> None:
     assert names_in("filter", "yml") == set(filters())
 
 
