@@ -5,7 +5,7 @@ include:
 # Create a pipeline schedule to run the suites every night, or start them with "New pipeline".
 .nightly:
   rules:
-    - if: $CI_PIPELINE_SOURCE == "schedule" || $CI_PIPELINE_SOURCE == "web"
+    - if: $EXTENDED_TESTS == "true" && ($CI_PIPELINE_SOURCE == "schedule" || $CI_PIPELINE_SOURCE == "web")
 
 test:
   extends: .job
@@ -13,6 +13,9 @@ test:
 
 lab:
   extends: .job
+  rules:
+    # Unlike a job without rules, this one would also start a second pipeline for each merge request.
+    - if: $EXTENDED_TESTS == "true" && $CI_PIPELINE_SOURCE != "merge_request_event"
   script: [make test-lab]
 
 list-suites:

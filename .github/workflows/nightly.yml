@@ -7,6 +7,8 @@ on: # yamllint disable-line rule:truthy
 permissions: {contents: read}
 jobs:
   list:
+    # A user's clone inherits this schedule.
+    if: vars.EXTENDED_TESTS == 'true'
     runs-on: ubuntu-latest
     timeout-minutes: 5
     outputs:

@@ -10,6 +10,7 @@ jobs:
     with:
       command: .ci/run
   lab:
+    if: vars.EXTENDED_TESTS == 'true'
     uses: ./.github/workflows/job.yml
     with:
       command: make test-lab
