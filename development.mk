@@ -18,8 +18,13 @@ TEST_JOBS := scenario-cluster-trixie scenario-default-bookworm _lifecycle _timed
 test: ## Run what CI runs
 	@$(MAKE) --no-print-directory --jobs=2 packages
 # Jobs without timeouts can run at the lowest priority, while the others wait.
-	@nice -n 19 $(MAKE) --no-print-directory --jobs=2 --output-sync=target --old-file=packages lint _untimed & trap 'kill $$!' INT; \
-	  $(TWO_AT_A_TIME) $(TEST_JOBS); tests=$$?; wait $$! && exit $$tests
+	@nice -n 19 $(MAKE) --no-print-directory --jobs=2 --output-sync=target --old-file=packages _stage-lint _stage-_untimed & trap 'kill $$!' INT; \
+	  $(TWO_AT_A_TIME) $(TEST_JOBS:%=_stage-%); tests=$$?; wait $$! && exit $$tests
+
+# --output-sync holds back a job's output until it ends, except for a line that calls $(MAKE).
+_stage-%:
+	@say() { echo "== $$(date +%T) $(*:_%=% tests): $$1"; }; say started; \
+	  if $(MAKE) --old-file=packages $*; then say passed; else say FAILED; exit 1; fi
 
 # Tests start Python thousands of times. Many CI images set this variable, which would recompile the sources each time.
 check test unit _untimed _timed _lifecycle coverage molecule drills: export PYTHONDONTWRITEBYTECODE :=
