@@ -13,6 +13,7 @@ MISSING = "not measured"
 #: A description; the scenario, the contender, the baseline and the value of a ratio; and the baseline's scenario if it differs.
 _SUMMARY = (
     ("Tasks/s on Redis, against plain Celery", "redis", "platform", "celery", "rate", ""),
+    ("The same, with tasks of 50 ms", "redis-50ms", "platform", "celery", "rate", ""),
     ("Tasks/s on Redis, against Dramatiq", "redis", "platform", "dramatiq", "rate", ""),
     ("Tasks/s on RabbitMQ, against plain Celery without events", "rabbitmq", "platform", "celery", "rate", ""),
     ("Tasks/s with results stored, against results ignored", "redis-settings", "platform", "platform-no-results", "rate", ""),
@@ -45,9 +46,10 @@ def headline(results: Results) -> str:
     """Return the README's table."""
     rows = []
     for title, scenario, value, unit in (
-        ("Throughput, with Redis 1 ms away", "redis", "rate", "tasks/s"),
-        ("Throughput, with RabbitMQ 2 ms away", "rabbitmq", "rate", "tasks/s"),
         ("Memory, with Redis", "redis", "pss_mib", "MiB"),
+        ("Tasks of 50 ms, with Redis 1 ms away", "redis-50ms", "rate", "tasks/s"),
+        ("Nearly empty tasks, with Redis 1 ms away", "redis", "rate", "tasks/s"),
+        ("Nearly empty tasks, with RabbitMQ 2 ms away", "rabbitmq", "rate", "tasks/s"),
     ):
         if ratio := results.ratio(scenario, "platform", "celery", value):
             medians = (f"{median(results.value(scenario, name, value), 0)} {unit}" for name in ("platform", "celery"))
