@@ -12,6 +12,9 @@ from typing import Any, NamedTuple, Protocol
 
 from celery_platform._core.messages import MALFORMED_ERRORS
 
+#: The task name of the lane in which a worker leaves prefetched tasks without limits to other workers.
+UNLIMITED = "celery_platform.unlimited"
+
 
 class Lane(NamedTuple):
     """The held tasks of one name and priority from one queue. `key` stands for the name (`Lanes.key`)."""

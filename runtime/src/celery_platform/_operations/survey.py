@@ -29,7 +29,7 @@ def message_counts(app: Celery, queues: Sequence[str]) -> dict[str, int]:
         lanes = [held.name_of(lane) for lane in held.list_lanes(channel) if lane.queue in queues]
         for name in (*queues, *lanes):
             try:
-                counts[name] = channel.queue_declare(name, passive=True).message_count
+                counts[name] = held.declare_passively(channel, name).message_count
             except NotFound as error:
                 # RabbitMQ also answers 404 for a queue that is down.
                 if "no queue" not in str(error):

@@ -9,13 +9,19 @@ from __future__ import annotations
 import hashlib
 import random
 import time
+from collections import defaultdict
+from contextlib import suppress
+from fnmatch import fnmatchcase
 from typing import Any
 
 from amqp.exceptions import AccessRefused, NotFound
+from celery import Celery
 from kombu.exceptions import OperationalError
+from kombu.transport import pyamqp
 
-from celery_platform._brokers.lanes import Lane
+from celery_platform._brokers.lanes import UNLIMITED, Lane
 from celery_platform._core import layout
+from celery_platform.settings import Settings
 
 EXCHANGE, INDEX = layout.HELD_EXCHANGE, layout.HELD_INDEX
 #: Seconds to wait for the entries that other clients are reading.
@@ -35,6 +41,11 @@ def name_of(lane: Lane) -> str:
 def lane_of(name: str) -> Lane | None:
     """Return the lane that a queue is, or None for any other queue."""
     return Lane(found[1], found[2]) if (found := layout.LANE.fullmatch(name)) else None
+
+
+def declare_passively(channel: Any, name: str) -> Any:
+    """Return RabbitMQ's own reply to a passive declaration. `Channel.queue_declare` adds the held tasks to its message count."""
+    return pyamqp.Channel.queue_declare(channel, name, passive=True)
 
 
 def _inspect(channel: Any, name: str) -> tuple[int, int]:
@@ -73,19 +84,49 @@ class Index:
         self._entries = len(messages)
         return len(messages) >= ready
 
+    def probe(self, channel: Any, lanes: list[Lane]) -> None:
+        """Find out which of some lanes exist, in place of `update`, for a user who may count the entries but not read them."""
+        entries = _inspect(channel, INDEX)[0]
+        for lane in lanes:
+            with suppress(NotFound):
+                declare_passively(channel, name_of(lane))
+                self.lanes.add(lane)
+        self._entries = entries
 
-def list_lanes(channel: Any) -> list[Lane]:
-    """Return all lanes, including empty ones.
+
+#: For `count`, by host and vhost.
+_indexes: defaultdict[tuple[str, str], Index] = defaultdict(Index)
+
+
+def list_lanes(channel: Any, index: Index | None = None) -> list[Lane]:
+    """Return all lanes, including empty ones. With the `index` of an earlier call, entries are read only if any is new.
 
     Raises:
         kombu.exceptions.OperationalError: if another client keeps the index.
     """
-    index, deadline = Index(), time.monotonic() + INDEX_TIMEOUT
+    index, deadline = index or Index(), time.monotonic() + INDEX_TIMEOUT
     while not index.update(channel):
         if time.monotonic() > deadline:
             raise OperationalError(f"Cannot list the held tasks, because another client is consuming from {INDEX}")
         time.sleep(random.uniform(0.02, 0.2))  # noqa: S311
     return sorted(index.lanes)
+
+
+def count(channel: Any, queue: str, app: Celery, settings: Settings) -> int:
+    """Return the number of a queue's held tasks. This opens its own channel, and raises the errors of `list_lanes`."""
+    connection, patterns = channel.connection, (*settings.rate_limits, *settings.breakers, *settings.concurrency_limits)
+    # RabbitMQ logs an error for each look at a missing queue, such as the index of a deployment without limits.
+    if not patterns or queue not in app.amqp.queues:
+        return 0
+    index = _indexes[connection.host, connection.virtual_host]
+    with connection.channel() as spare:
+        try:
+            list_lanes(spare, index)
+        except AccessRefused:
+            # A producer may not read the index, because that permission includes purging it.
+            names = {name for name in (*app.tasks, *patterns) if any(fnmatchcase(name, pattern) for pattern in patterns)}
+            index.probe(spare, [Lane(origin, key_of(name)) for origin in app.amqp.queues for name in (*names, UNLIMITED)])
+        return sum(length(spare, lane) for lane in tuple(index.lanes) if lane.queue == queue)
 
 
 def purge(channel: Any, queue: str) -> int:
