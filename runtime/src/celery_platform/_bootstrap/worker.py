@@ -28,12 +28,13 @@ from celery_platform._execution import (
     time_limits,
     timers,
     token_buckets,
+    verdicts,
     watchdog,
 )
 from celery_platform._observability import alerts, event_receivers, stacks, task_events, telemetry
 from celery_platform._observability.logs import destinations, printing, records
 from celery_platform._resilience import protection
-from celery_platform._results import conditional, retries, started
+from celery_platform._results import conditional, retries, started, unstored
 from celery_platform._serialization import compression
 from celery_platform.settings import Settings, load_settings
 
@@ -74,7 +75,9 @@ def install_services(app: Celery, settings: Settings) -> None:
     _install_execution(app, settings)
     _install_control(app, settings)
     _install_observability(app, settings)
-    # After alerts, so that it wraps their request mixin: an alert names the exception that Celery receives.
+    # After alerts, so that it wraps their request mixin, which reads the verdict.
+    verdicts.install(app, settings)
+    # After verdicts, so that a verdict names the exception that Celery receives.
     exits.fail_on_memory_error()
     _install_beat(app, settings)
 
@@ -102,9 +105,9 @@ def _install_execution(app: Celery, settings: Settings) -> None:
     consumer.install(app, settings)
     holding.install(app, settings)
     exits.install(app, settings)
-    # After exits, so that a circuit breaker counts SystemExit as the failure that it has become.
     protection.install(app, settings)
     conditional.install(app, settings)
+    unstored.install(app, settings)
     started.install(app, settings)
     # After started, so that the first task of a thread does not wait for the backend to store STARTED.
     retries.install(app, settings)

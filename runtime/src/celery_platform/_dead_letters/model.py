@@ -22,6 +22,11 @@ from celery_platform._brokers.errors import is_too_large
 from celery_platform._core import layout
 from celery_platform._core.constants import DEAD_LETTERS
 from celery_platform._core.messages import BROKER_HISTORY, MALFORMED_ERRORS, MAX_NUMBER, is_plain, storable
+from celery_platform._core.outcomes import EXPECTED as EXPECTED
+from celery_platform._core.outcomes import FAILED as FAILED
+from celery_platform._core.outcomes import REJECTED as REJECTED
+from celery_platform._core.outcomes import RESULT_NOT_STORED, TIME_LIMIT
+from celery_platform._core.outcomes import WORKER_LOST as WORKER_LOST
 
 if TYPE_CHECKING:
     from kombu.message import Message
@@ -44,13 +49,22 @@ HISTORY_HEADERS = ("redelivered", RUNS_HEADER, SINCE_HEADER, PARKED_HEADER, *BRO
 #: The errors that Celery and kombu raise for unreadable messages and results.
 UNREADABLE_ERRORS = (*MALFORMED_ERRORS, InvalidTaskError, SerializationError, SerializerNotInstalled)
 
-FAILED, REJECTED, WORKER_LOST, TIME_LIMIT = "failed", "rejected", "worker-lost", "time-limit"
 UNKNOWN_TASK, UNDECODABLE, INVALID, EXPIRED = "unknown-task", "undecodable", "invalid", "expired"
-#: The reason of a failure that the task lists in `throws`. Such dead letters are stored apart, so that they displace no others.
-EXPECTED = "expected"
 #: The reason of a dead letter that cannot be read. It can be listed and removed, but not replayed.
 UNREADABLE_LETTER = "unreadable"
-REASONS = (FAILED, EXPECTED, REJECTED, WORKER_LOST, TIME_LIMIT, UNKNOWN_TASK, UNDECODABLE, INVALID, EXPIRED, UNREADABLE_LETTER)
+REASONS = (
+    FAILED,
+    EXPECTED,
+    REJECTED,
+    WORKER_LOST,
+    TIME_LIMIT,
+    RESULT_NOT_STORED,
+    UNKNOWN_TASK,
+    UNDECODABLE,
+    INVALID,
+    EXPIRED,
+    UNREADABLE_LETTER,
+)
 
 
 @dataclass(frozen=True, kw_only=True)

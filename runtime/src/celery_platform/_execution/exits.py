@@ -6,12 +6,13 @@ from collections.abc import Callable
 from typing import Any
 
 from billiard.common import _should_have_exited
-from billiard.einfo import ExceptionInfo, ExceptionWithTraceback
+from billiard.einfo import ExceptionInfo
 from celery import Celery, Task, signals
 from celery.exceptions import WorkerShutdown, WorkerTerminate
 from celery.worker.request import Request
 
 from celery_platform._compat import extensions, tracer
+from celery_platform._core.outcomes import exception_of
 from celery_platform.exceptions import TaskExited
 from celery_platform.settings import Settings
 
@@ -62,8 +63,7 @@ def fail_on_memory_error() -> None:
 
 class _MemoryErrorRequest(Request):
     def on_failure(self, exc_info: ExceptionInfo, *args: Any, **kwargs: Any) -> Any:
-        error = exc_info.exception
-        error = error.exc if isinstance(error, ExceptionWithTraceback) else error
+        error = exception_of(exc_info)
         if isinstance(error, MemoryError):
             # The result backend already has the MemoryError.
             exc_info.exception = TaskExited(f"The task raised {error!r}")

@@ -14,27 +14,19 @@ from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from billiard.einfo import ExceptionInfo, ExceptionWithTraceback
+from billiard.einfo import ExceptionInfo
 from celery import signals
-from celery.exceptions import (
-    Ignore,
-    InvalidTaskError,
-    Reject,
-    Retry,
-    TaskRevokedError,
-    Terminated,
-    TimeLimitExceeded,
-    WorkerLostError,
-)
+from celery.exceptions import InvalidTaskError, Reject, TaskRevokedError, TimeLimitExceeded, WorkerLostError
 from celery.worker.request import Request
 from celery.worker.state import successful_requests, task_ready
 
 from celery_platform._brokers.broadcast import is_broadcast
 from celery_platform._brokers.errors import RepublishFailed
 from celery_platform._brokers.rabbitmq.alarms import Blocked, alarm
-from celery_platform._core.failures import is_expected
+from celery_platform._core import outcomes
 from celery_platform._core.messages import BROKER_HISTORY, MALFORMED_ERRORS, validate_task
-from celery_platform._dead_letters.model import EXPECTED, FAILED, REJECTED, RUNS_HEADER, SINCE_HEADER, TIME_LIMIT, WORKER_LOST
+from celery_platform._core.outcomes import FAILED, REJECTED, TIME_LIMIT, WORKER_LOST, Outcome, Verdict
+from celery_platform._dead_letters.model import RUNS_HEADER, SINCE_HEADER
 from celery_platform._execution import attempts
 from celery_platform._execution.attempts import AttemptState, finished_attempts
 from celery_platform.exceptions import PlatformError
@@ -55,23 +47,13 @@ class Failure(NamedTuple):
     traceback: str | None = None
 
 
-def _failure_from(exception: BaseException, traceback: str | None) -> Failure | None:
-    """Classify a task's exception as celery.worker.request does. Return None if it is not a failure."""
-    if isinstance(exception, ExceptionWithTraceback):
-        exception = exception.exc
-    if isinstance(exception, RepublishFailed):
+def _failure_from(request: Request, info: ExceptionInfo) -> Failure | None:
+    """Return the cause for a run's dead letter, or None if it leaves none."""
+    if isinstance(error := outcomes.exception_of(info), RepublishFailed):
         # Even if it is requeued, so that its runs are counted.
-        return Failure(REJECTED, exception, traceback)
-    if isinstance(exception, (Ignore, Retry, Terminated)) or (isinstance(exception, Reject) and exception.requeue):
-        return None
-    if isinstance(exception, Reject):
-        return Failure(REJECTED, exception, traceback)
-    if isinstance(exception, (SystemExit, KeyboardInterrupt)):
-        # A client that read such a result would exit too.
-        exception = WorkerLostError(f"The process exited with {exception!r}")
-    if isinstance(exception, WorkerLostError):
-        return Failure(WORKER_LOST, exception)
-    return Failure(TIME_LIMIT if isinstance(exception, TimeLimitExceeded) else FAILED, exception, traceback)
+        return Failure(REJECTED, error, str(info.traceback))
+    _, reason, exception = outcomes.classify(request, info)
+    return None if exception is None else Failure(reason, exception, None if reason == WORKER_LOST else str(info.traceback))
 
 
 def _counting_runs(execute: Callable[..., Any]) -> Callable[..., Any]:
@@ -96,17 +78,14 @@ def _discard_job(request: Request, pool: BasePool) -> None:
         del jobs[job]
 
 
-def _recording_outcome(on_success: Callable[..., Any]) -> Callable[..., Any]:
-    def on_success_or_exit(self: CountedRequest, result: Any, **options: Any) -> Any:
-        if isinstance(result, ExceptionInfo):
-            # Pools without processes report a BaseException, such as SystemExit, this way.
-            return self.on_failure(result, return_ok=True)
-        if not result[0]:
+def _recording_finish(on_success: Callable[..., Any]) -> Callable[..., Any]:
+    def record_and_call(self: CountedRequest, result: Any, **options: Any) -> Any:
+        if not isinstance(result, ExceptionInfo) and not result[0]:
             # Before Celery removes it from the active requests, or it would appear to be lost.
             self.record_finish()
         return on_success(self, result, **options)
 
-    return on_success_or_exit
+    return record_and_call
 
 
 class TooEarly(InvalidTaskError, PlatformError):
@@ -133,7 +112,7 @@ class CountedRequest(Request):
         super().__init_subclass__(**options)
         if "execute_using_pool" in vars(cls):
             cls.execute_using_pool = _counting_runs(cls.execute_using_pool)
-            cls.on_success = _recording_outcome(cls.on_success)
+            cls.on_success = _recording_finish(cls.on_success)
 
     def __init__(self, message: Any, **options: Any) -> None:
         super().__init__(message, **options)
@@ -244,13 +223,11 @@ class CountedRequest(Request):
 
     def on_failure(self, exc_info: ExceptionInfo, *args: Any, **kwargs: Any) -> Any:
         """Record the failure, which is stored when the message is acknowledged or rejected."""
-        error = exc_info.exception.exc if isinstance(exc_info.exception, ExceptionWithTraceback) else exc_info.exception
+        error = outcomes.exception_of(exc_info)
         if isinstance(error, Reject) and isinstance(error.reason, Blocked):
             # An alarm blocked the task's retry. Its message is requeued instead, which does not count as a run.
-            exc_info.exception = Reject(error.reason, requeue=True)
-        self.failure = _failure_from(exc_info.exception, str(exc_info.traceback))
-        if self.failure and is_expected(self.task, self.failure.exception):
-            self.failure = self.failure._replace(reason=EXPECTED)
+            exc_info.exception = Reject(str(error.reason), requeue=True)
+        self.failure = _failure_from(self, exc_info)
         result = super().on_failure(exc_info, *args, **kwargs)
         if self.failure and self.acknowledged and not self.settling:
             # It was acknowledged before it ran (acks_late=False).
@@ -326,6 +303,7 @@ class CountedRequest(Request):
     def _give_up(self, exception: BaseException) -> None:
         """Store the dead letter, and report a failure that the task's own process could not report, as Celery would."""
         self.failure = self.failure or Failure(WORKER_LOST, exception)
+        outcomes.record(self, Verdict(Outcome.FAILURE, self.failure.reason, exception))
         self._store_dead_letter(super().acknowledge)
         signal_arguments = {"exception": exception, "args": self.args, "kwargs": self.kwargs, "traceback": None, "einfo": None}
         for report in (

@@ -16,6 +16,7 @@ from prometheus_client import CollectorRegistry, Counter, Histogram
 
 from celery_platform._compat.delayed_delivery import DELAY_PREFIX
 from celery_platform._core.messages import MALFORMED_ERRORS, storable
+from celery_platform._core.outcomes import Outcome
 from celery_platform._dead_letters.model import REASONS
 from celery_platform._exporter.queue_wait import QueueWaits
 from celery_platform.settings import Settings
@@ -154,7 +155,7 @@ class EventMetrics:
         # A task that is sent to RabbitMQ with a countdown has only a routing key, and no queue.
         if queue := event.get("queue") or DELAY_PREFIX.sub("", event.get("routing_key") or ""):
             task.queue = self._queue_label(queue)
-        self._count(task, state)
+        self._count(task, Outcome.NEUTRAL.value if state == "failed" and event.get("outcome") == Outcome.NEUTRAL else state)
         # A task that is revoked or has expired leaves its queue without starting.
         if state == "started" or (state == "revoked" and not task.started):
             priority = event.get("priority")

@@ -16,16 +16,14 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
 from billiard.common import human_status
-from billiard.einfo import ExceptionInfo, ExceptionWithTraceback
+from billiard.einfo import ExceptionInfo
 from billiard.pool import EX_OK, EX_RECYCLE
 from celery import Celery, bootsteps, signals
 from celery.app.task import Context
-from celery.exceptions import TimeLimitExceeded, WorkerLostError
 from celery.worker.request import Request
 
 from celery_platform._compat import extensions
-from celery_platform._core import patches
-from celery_platform._core.failures import is_expected
+from celery_platform._core import outcomes, patches
 from celery_platform._core.masking import masker
 from celery_platform._observability.logs.records import task_fields
 from celery_platform._observability.webhook import MAX_SUMMARY_LENGTH, Webhook
@@ -59,19 +57,18 @@ class AlertHooks:
         hooks = self
 
         class AlertingRequest(Request):
-            _failure: BaseException | None = None
+            _alerted = False
 
             def on_failure(self, exc_info: ExceptionInfo, *args: Any, **kwargs: Any) -> Any:
-                self._failure = exc_info.exception
-                if self.worker_pid and isinstance(_unwrapped(exc_info.exception), WorkerLostError):
+                if self.worker_pid and outcomes.verdict_of(self).reason == outcomes.WORKER_LOST:
                     hooks.lost[self.worker_pid] = self
                 return super().on_failure(exc_info, *args, **kwargs)
 
             def send_event(self, type: str, **fields: object) -> Any:
                 # At the hard time limit, Celery sends this event twice.
-                failure, self._failure = self._failure, None
-                if type == "task-failed" and failure is not None:
-                    hooks._call_safely(hooks._task_failed, self, failure)
+                if type == "task-failed" and not self._alerted:
+                    self._alerted = True
+                    hooks._call_safely(hooks._task_failed, self)
                 return super().send_event(type, **fields)
 
         extensions.add("request", AlertingRequest)
@@ -83,11 +80,13 @@ class AlertHooks:
             # An exception would prevent Celery from acknowledging the task.
             logger.exception("Failed to create an alert")
 
-    def _task_failed(self, request: Request, failure: BaseException) -> None:
-        exception = _unwrapped(failure)
-        if is_expected(request.task, exception):
+    def _task_failed(self, request: Request) -> None:
+        outcome, reason, exception = outcomes.verdict_of(request)
+        if reason == outcomes.RESULT_NOT_STORED:
+            self.alerts.add(f"{request.name} finished, but its result was not stored", task_id=request.id)
+        if outcome is not outcomes.Outcome.FAILURE:
             return
-        if isinstance(exception, TimeLimitExceeded) and request.worker_pid:
+        if reason == outcomes.TIME_LIMIT and request.worker_pid:
             self.killed.add(request.worker_pid)
         task = task_fields(request.name, Context(request.request_dict))
         first_line = self.alerts.mask(str(exception).partition("\n")[0])[:MAX_SUMMARY_LENGTH]
@@ -174,10 +173,6 @@ class AlertHooks:
                 watch_pool(getattr(parent.pool, "_pool", None))
 
         return Connection
-
-
-def _unwrapped(failure: BaseException) -> BaseException:
-    return failure.exc if isinstance(failure, ExceptionWithTraceback) else failure
 
 
 def _handled_error() -> str:

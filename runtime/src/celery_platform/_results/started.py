@@ -17,13 +17,12 @@ from celery.app import trace
 from celery.app.task import Context
 
 from celery_platform._compat import early_binding
+from celery_platform._core.outcomes import REPLACED
 from celery_platform._results.conditional import ConditionalBackend
 from celery_platform.settings import Settings
 
 logger = logging.getLogger("celery_platform.started")
 
-#: The message of the `Ignore` that `Task.replace` raises.
-REPLACED = "Replaced by new task"
 #: The stored state that STARTED has replaced, by running request.
 _earlier: WeakKeyDictionary[Context, dict[str, Any]] = WeakKeyDictionary()
 

@@ -1,0 +1,78 @@
+"""Records the verdict of every run on its request, before Celery removes the request from the active ones."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any
+
+from billiard.einfo import ExceptionInfo
+from celery import Celery, Task, signals
+from celery.exceptions import Retry, TimeLimitExceeded
+from celery.worker import state
+from celery.worker.request import Request
+
+from celery_platform._compat import extensions
+from celery_platform._core import outcomes
+from celery_platform._core.outcomes import Outcome, Verdict
+from celery_platform.settings import Settings
+
+
+def install(app: Celery, settings: Settings) -> None:
+    """Make the workers of this process record verdicts, and add the outcome to their `task-failed` events."""
+    extensions.add("request", _JudgedRequest)
+    signals.task_retry.connect(_on_retry, weak=False)
+
+
+def _on_retry(sender: Task, reason: object = None, einfo: ExceptionInfo | None = None, **_: object) -> None:
+    if isinstance(reason, Retry) and einfo is not None:
+        outcomes.keep_retry_context(sender, reason, einfo)
+
+
+def _recording_success(on_success: Callable[..., Any]) -> Callable[..., Any]:
+    def record_and_call(request: Request, result: Any, **options: Any) -> Any:
+        if isinstance(result, ExceptionInfo):
+            # Pools without processes report a BaseException, such as SystemExit, this way.
+            return request.on_failure(result, return_ok=True)
+        if not result[0]:
+            outcomes.record(request, outcomes.SUCCEEDED)
+        return on_success(request, result, **options)
+
+    return record_and_call
+
+
+class _JudgedRequest(Request):
+    def __init_subclass__(cls, **options: Any) -> None:
+        # Celery derives a class for each task (create_request_cls), whose methods do not call super().
+        super().__init_subclass__(**options)
+        if "on_success" in vars(cls):
+            cls.on_success = _recording_success(cls.on_success)
+
+    def on_failure(self, exc_info: ExceptionInfo, *args: Any, **kwargs: Any) -> Any:
+        outcomes.record(self, verdict := outcomes.classify(self, exc_info))
+        result = super().on_failure(exc_info, *args, **kwargs)
+        if verdict.reason == outcomes.REJECTED:
+            self._announce_failure(exc_info.traceback)
+        return result
+
+    def on_timeout(self, soft: bool, timeout: float) -> Any:
+        if not soft:
+            outcomes.record(self, Verdict(Outcome.FAILURE, outcomes.TIME_LIMIT, TimeLimitExceeded(timeout)))
+        result = super().on_timeout(soft, timeout)
+        if not soft and not state.should_terminate:
+            self._announce_failure("")
+        return result
+
+    def _announce_failure(self, traceback: str) -> None:
+        """Send the event that Celery omits before 5.7. `_observability/task_events.py` drops a duplicate."""
+        self.send_event("task-failed", exception=repr(outcomes.verdict_of(self).exception), traceback=traceback)
+
+    def _success_was_stored(self) -> Any:
+        if success := super()._success_was_stored():
+            outcomes.record(self, outcomes.SUCCEEDED)
+        return success
+
+    def send_event(self, type: str, **fields: Any) -> Any:
+        # An application's request class may send the event without calling `on_failure`.
+        if type == "task-failed" and outcomes.verdict_of(self).reason:
+            fields["outcome"] = outcomes.outcome_of(self).value
+        return super().send_event(type, **fields)
