@@ -28,9 +28,10 @@
       iif != lo meta l4proto != tcp drop; }; }'; sleep 20
     __drill_faults:
       broker_killed: "systemctl kill --signal=KILL {{ __drill_broker }}"
+      # Long enough for the other nodes of a RabbitMQ cluster to drop this node.
       broker_frozen: >-
         trap 'systemctl kill --signal=CONT {{ __drill_broker }}' EXIT;
-        systemctl kill --signal=STOP {{ __drill_broker }}; sleep 15
+        systemctl kill --signal=STOP {{ __drill_broker }}; sleep 30
       broker_cut_off: "{{ __drill_cut }}"
       broker_disk_full: >-
         trap 'rm -f {{ __drill_data }}/drill' EXIT;
@@ -44,6 +45,7 @@
     __drill_master: "{{ groups['redis'] | map('extract', hostvars) | selectattr('__drill_role.rank', 'eq', 1)
       | sort(attribute='__drill_role.replicas') | map(attribute='inventory_hostname') | last }}"
     __drill_from: "{{ groups['celery_worker'] | first }}"
+    __drill_beat: "{{ groups['celery_beat'] | default([]) | first | default('') }}"
   tasks:
     - name: Read the shared variables
       ansible.builtin.import_role:
@@ -90,7 +92,9 @@
 
     - name: Start the stream of test tasks
       ansible.builtin.command:
-        argv: [celery-exec, --application, "{{ celery_app_name }}", celery-platform, stream, "--seconds={{ drill_seconds | default(60) }}"]
+        # Not --mixed, which the running release may not know.
+        argv: [celery-exec, --application, "{{ celery_app_name }}", env, STREAM_MIXED=1,
+               celery-platform, stream, "--seconds={{ drill_seconds | default(60) }}"]
       async: "{{ drill_seconds | default(60) | int + 540 }}"
       poll: 0
       changed_when: true
@@ -120,9 +124,19 @@
       retries: "{{ (drill_seconds | default(60) | int + 540) // 2 }}"
       delay: 2
 
+    - name: Read the periodic tasks
+      ansible.builtin.command:
+        argv: [celery-exec, --application, "{{ celery_app_name }}", celery-platform, periodic, list, --json]
+      changed_when: false
+      # The report says that their outcome is unknown.
+      failed_when: false
+      when: inventory_hostname == __drill_beat
+      register: __drill_periodic
+
     - name: Create the report
       celery_platform.stack.drill_report:
         tasks: "{{ hostvars[__drill_from].__drill_told.stdout | from_json }}"
+        periodic: "{{ (hostvars[__drill_beat].__drill_periodic.stdout | default('{}', true)) | from_json if __drill_beat else omit }}"
         title: "{{ __drill_fault | replace('_', ' ') | capitalize }} on {{ __drill_on }} ({{ __drill_site }})"
         begun: "{{ hostvars[__drill_on].__drill_broken.stdout_lines | first }}"
         ended: "{{ hostvars[__drill_on].__drill_broken.stdout_lines | last }}"

@@ -9,6 +9,7 @@ short_description: Write an HTML report on a stream of tasks during a failure dr
 description: Reports lost, refused, duplicated and delayed tasks in a table, and plots throughput and latency over time.
 options:
   tasks: {description: The output of C(celery-platform stream)., type: list, elements: dict, required: true}
+  periodic: {description: The output of C(celery-platform periodic list --json) afterwards. Empty if that failed., type: dict}
   title: {description: The title of the report., type: str, required: true}
   begun: {description: "The start of the fault, in seconds since the epoch.", type: float, required: true}
   ended: {description: "The end of the fault, in seconds since the epoch.", type: float, required: true}
@@ -45,6 +46,8 @@ from typing import Any
 
 from ansible.module_utils.basic import AnsibleModule
 
+from ..module_utils.probes import drill_figures
+
 #: Seconds without the end of a task from which on tasks count as standing still.
 PAUSE = 1
 PAGE = """<!doctype html>
@@ -68,7 +71,7 @@ def figures(tasks: list[dict[str, Any]], begun: float) -> dict[str, str]:
     done = sorted(task["done"] for task in taken if task["done"])
     pauses = [(later - earlier, later) for earlier, later in pairwise(done) if later > begun]
     longest, over = max(pauses, default=(0, begun))
-    late = sorted(task["done"] - task["due"] for task in taken if task["done"])
+    late = sorted(drill_figures.latency(task) for task in taken if task["done"])
     return {
         "sent and acknowledged": str(len(taken)),
         "refused by the broker": str(len(tasks) - len(taken)),
@@ -90,7 +93,7 @@ def plot(tasks: list[dict[str, Any]], begun: float, ended: float, dest: str) -> 
     from matplotlib import pyplot
 
     start = min(task["due"] for task in tasks)
-    done = [(task["due"] - start, task["done"] - start) for task in tasks if task["done"]]
+    done = [(task["due"] + task.get("delay", 0) - start, task["done"] - start) for task in tasks if task["done"]]
     seconds = int(max(end for _, end in done)) + 1 if done else 1
     figure, (flow, delay) = pyplot.subplots(2, 1, sharex=True, figsize=(10, 6), layout="constrained")
     flow.hist([end for _, end in done], bins=range(seconds + 1), color="#3b7dd8")
@@ -113,6 +116,7 @@ def main() -> None:
     module = AnsibleModule(
         {
             "tasks": {"type": "list", "elements": "dict", "required": True},
+            "periodic": {"type": "dict"},
             "title": {"type": "str", "required": True},
             "begun": {"type": "float", "required": True},
             "ended": {"type": "float", "required": True},
@@ -123,7 +127,9 @@ def main() -> None:
     if not tasks:
         module.fail_json(msg="No task was sent.")
     os.makedirs(dest, exist_ok=True)
-    summary = figures(tasks, begun)
+    summary = figures(tasks, begun) | drill_figures.delayed_figures(tasks)
+    if (periodic := module.params["periodic"]) is not None:
+        summary["due periodic entries that succeeded"] = drill_figures.periodic_figure(periodic, begun)
     try:
         plot(tasks, begun, ended, dest)
     except ImportError as error:

@@ -20,6 +20,7 @@ from support.targets import FULL
 
 #: Where the stream's tasks wait, and the service that runs them.
 QUEUE, WORKER = "critical", "celery-orders-worker@critical"
+KINDS = ("plain", "countdown", "retry", "periodic")
 #: How often a broker is killed, and the workers of all hosts.
 BROKERS_KILLED = 5 if FULL else 1
 WORKERS_KILLED = 20 if FULL else 2
@@ -36,13 +37,19 @@ rate, with_results, longest_countdown, seconds = float(sys.argv[1]), sys.argv[2]
 stop = threading.Event()
 threading.Thread(target=lambda: (sys.stdin.read(), stop.set()), daemon=True).start()
 number, results = 0, []
+kinds = {3: "countdown", 6: "retry"} if sys.argv[6] == "True" else {}
 while not stop.is_set():
     number += 1
     begun, countdown = time.time(), random.uniform(min(1, longest_countdown), longest_countdown)
+    kind = kinds.get(number % 7, "plain")
     try:
         task = ("orders.tasks.batch_import", (seconds,)) if seconds else ("orders.tasks.send_email", (number,))
-        result = app.send_task(*task, queue=sys.argv[5], ignore_result=not with_results, countdown=countdown or None)
-        told = {"id": result.id}
+        countdown = countdown if kind == "plain" else random.randint(1, 7)
+        options = {"countdown": countdown or None}
+        if kind == "retry":
+            task, options = ("celery_platform.ping",), {"headers": {"ping_retry": countdown}}
+        result = app.send_task(*task, queue=sys.argv[5], ignore_result=not with_results, **options)
+        told = {"id": result.id, "kind": kind}
         results.append(result)
     except Exception as error:
         told = {"error": repr(error)}
@@ -75,6 +82,8 @@ class Report:
     longest_pause: float
     #: Seconds from when each task was due to its first end, in order.
     late: list[float]
+    #: By kind of task: the accepted IDs, the IDs that ran, and the most seconds that one was late. `late` covers only plain tasks.
+    kinds: dict[str, tuple[int, int, float]]
 
     def __str__(self) -> str:
         median, most, longest = (self.late[round((len(self.late) - 1) * part)] for part in (0.5, 0.99, 1))
@@ -82,6 +91,7 @@ class Report:
             f"acknowledged {self.acknowledged}, refused {len(self.refused)}, lost {len(self.lost)}, duplicated {self.duplicated}, "
             f"longest publish {self.longest_publish:.1f} s, longest pause {self.longest_pause:.1f} s, "
             f"late {median:.1f} s (median), {most:.1f} s (99 of 100), {longest:.1f} s (longest)"
+            + "".join(f"\n    {kind}: {ran} of {sent} ran, at most {late:.1f} s late" for kind, (sent, ran, late) in self.kinds.items())
             + "".join(f"\n    refused: {error}" for error in sorted(set(self.refused)))
         )
 
@@ -98,6 +108,7 @@ class Stream:
         seconds: how long each task takes.
         countdown: seconds until the task is due that waits longest; each one's is by chance.
         environment: settings that the producer has for itself, as NAME=value.
+        mixed: whether to add countdowns and retries, and to track the periodic tasks that beat sends from the workers' hosts.
     """
 
     producer: Node
@@ -107,13 +118,14 @@ class Stream:
     seconds: float = 0
     countdown: float = 0
     environment: Sequence[str] = ()
+    mixed: bool = False
     process: subprocess.Popen[str] = field(init=False)
     output: IO[str] = field(init=False)
 
     def __enter__(self) -> Stream:
         """Begin to send once the site is at rest, and wait until tasks run."""
         wait_for("a site at rest", lambda: not unrest(self.workers), seconds=180, every=1, why=lambda: unrest(self.workers))
-        arguments = [PRODUCER, str(self.rate), str(self.results), str(self.countdown), str(self.seconds), QUEUE]
+        arguments = [PRODUCER, str(self.rate), str(self.results), str(self.countdown), str(self.seconds), QUEUE, str(self.mixed)]
         command = self.producer.ssh("celery-exec", "env", *self.environment, "python", "-c", *arguments)
         # A file takes what nobody reads yet, however long it goes on.
         self.output = tempfile.NamedTemporaryFile("a")
@@ -144,6 +156,13 @@ class Stream:
                     found.setdefault(id[1], []).append(datetime.fromisoformat(line.split()[0]).timestamp())
         return found
 
+    def periodic(self, since: float) -> list[dict[str, Any]]:
+        """Return the tasks that beat has logged as sent since a Unix time, in the form of the producer's lines."""
+        logs = (node.host.run("zgrep -h ' with the ID ' /var/log/celery/orders/beat.log*").stdout for node in self.workers)
+        found = re.findall(r"^(\S+) .* Sent .* with the ID ([0-9a-f-]{36})", "".join(logs), re.MULTILINE)
+        sent = [{"id": id, "kind": "periodic", "due": datetime.fromisoformat(time).timestamp(), "took": 0} for time, id in found]
+        return [entry for entry in sent if entry["due"] > since]
+
     def goes_on(self) -> None:
         """Wait until a hundred more tasks have ended."""
         before = len(self.ended())
@@ -160,11 +179,14 @@ class Stream:
         self.stop()
         self.process.wait(120)
         *sent, results = self.told()
+        sent += self.periodic(since=sent[0]["due"]) if self.mixed else []
         acknowledged = {entry["id"]: entry["due"] for entry in sent if "id" in entry}
         end = time.monotonic() + seconds
         while (missing := acknowledged.keys() - (ended := self.ended()).keys()) and time.monotonic() < end:
             time.sleep(1)
-        times = sorted(time for id in acknowledged.keys() & ended.keys() for time in ended[id])
+        kinds = {kind: {entry["id"] for entry in sent if entry.get("kind") == kind} for kind in KINDS}
+        late = {kind: sorted(min(ended[id]) - acknowledged[id] for id in ids & ended.keys()) for kind, ids in kinds.items()}
+        times = sorted(time for id in kinds["plain"] & ended.keys() for time in ended[id])
         return Report(
             acknowledged=len(acknowledged),
             refused=[entry["error"] for entry in sent if "error" in entry],
@@ -174,7 +196,8 @@ class Stream:
             failed=results["failed"],
             longest_publish=max(entry["took"] for entry in sent),
             longest_pause=max(later - earlier for earlier, later in pairwise(times)),
-            late=sorted(min(ended[id]) - due for id, due in acknowledged.items() if id in ended),
+            late=late["plain"],
+            kinds={kind: (len(ids), len(late[kind]), max(late[kind], default=0)) for kind, ids in kinds.items() if ids},
         )
 
 
@@ -205,16 +228,45 @@ def drill(name: str, workers: Sequence[Node], fault: Callable[[], None], well: C
         options: of the stream.
     """
     well()
-    with Stream(workers[0], workers, **options) as stream:
+    with Stream(workers[0], workers, mixed=True, **options) as stream:
         time.sleep(2)
         fault()
         well()
         stream.goes_on()
         report = stream.report(60 + stream.countdown)
-    with (REPOSITORY / ".lab/drills.txt").open("a") as table:
-        table.write(f"{name}: {report}\n")
+    record(name, report)
     assert report.acknowledged > 200, report.refused
     return report
+
+
+def record(name: str, report: Report) -> None:
+    """Add a report to the table of all drills."""
+    with (REPOSITORY / ".lab/drills.txt").open("a") as table:
+        table.write(f"{name}: {report}\n")
+
+
+@contextmanager
+def killed(node: Node, unit: str) -> Iterator[None]:
+    """Kill a service, and keep it down. If systemd restarted it at once, a test would also pass without a failover."""
+    drop_in = f"/run/systemd/system/{unit}.service.d/zz-stay-down.conf"
+    node.write(drop_in, "[Service]\nRestart=no\n")
+    try:
+        node.host.check_output(f"systemctl daemon-reload && systemctl kill --signal=KILL {unit}")
+        wait_for(f"{unit} to be down", lambda: node.show(unit, "ActiveState")["ActiveState"] == "failed")
+        yield
+        assert node.show(unit, "ActiveState")["ActiveState"] == "failed"
+    finally:
+        node.host.check_output(f"rm {drop_in} && systemctl daemon-reload && systemctl start {unit}")
+
+
+@contextmanager
+def frozen(node: Node, unit: str) -> Iterator[None]:
+    """Freeze a service. As after a power loss, its connections go silent instead of closing."""
+    node.host.check_output(f"systemctl kill --signal=STOP {unit}")
+    try:
+        yield
+    finally:
+        node.host.check_output(f"systemctl kill --signal=CONT {unit}")
 
 
 def kill_workers(workers: Sequence[Node]) -> None:

@@ -1,11 +1,12 @@
-"""The Redis master and a RabbitMQ node are killed under a stream of tasks."""
+"""The Redis master and a RabbitMQ node are killed or frozen under a stream of tasks."""
 
 import re
+import time
 
 import pytest
 
 from support.cluster import REDIS, SENTINEL
-from support.drills import QUEUE, Stream
+from support.drills import KINDS, QUEUE, Stream, frozen, killed, record
 from support.nodes import wait_for
 from support.rabbit import SERVICE, RabbitCluster
 
@@ -17,23 +18,15 @@ def cluster(node, tmp_path_factory):
     return RabbitCluster(node.inventory, tmp_path_factory.mktemp("client"), data=("data1", "data2", "ops1"), workers=("data1",))
 
 
-def kill_under_load(cluster, name, unit):
-    """Kill a service, and keep it down until tasks flow again. Every accepted task must run and have a result.
-
-    If systemd restarted the service at once, the test would also pass without a failover.
-    """
-    node, drop_in = cluster.nodes[name], f"/run/systemd/system/{unit}.service.d/zz-stay-down.conf"
-    node.write(drop_in, "[Service]\nRestart=no\n")
-    node.host.check_output("systemctl daemon-reload")
-    try:
-        with Stream(cluster.application, cluster.workers, rate=10, results=True) as stream:
-            node.host.check_output(f"systemctl kill --signal=KILL {unit}")
-            wait_for(f"{unit} to be down", lambda: node.show(unit, "ActiveState")["ActiveState"] == "failed")
-            stream.goes_on()
-            report = stream.report()
-        assert node.show(unit, "ActiveState")["ActiveState"] == "failed"
-    finally:
-        node.host.check_output(f"rm {drop_in} && systemctl daemon-reload && systemctl start {unit}")
+def fail_under_load(cluster, fault, name, unit):
+    """Keep a service killed or frozen until every accepted task has run and has a result."""
+    with Stream(cluster.application, cluster.workers, rate=10, results=True, mixed=True) as stream, fault(cluster.nodes[name], unit):
+        begun = time.time()
+        stream.goes_on()
+        wait_for("a periodic task", lambda: stream.periodic(since=begun), seconds=120, every=1)
+        report = stream.report()
+    record(f"{unit} {fault.__name__}", report)
+    assert tuple(report.kinds) == KINDS
     assert (report.lost, report.without_result, report.failed) == ([], [], [])
     return report
 
@@ -66,7 +59,7 @@ def test_no_task_or_result_is_lost_when_the_redis_master_is_killed(cluster):
     cluster.forget_refusals()
     master = cluster.master()
 
-    report = kill_under_load(cluster, master, "redis-server")
+    report = fail_under_load(cluster, killed, master, "redis-server")
 
     assert report.refused == []
     cluster.replicas_follow()
@@ -78,10 +71,33 @@ def test_no_task_or_result_is_lost_when_the_redis_master_is_killed(cluster):
 def test_no_task_is_lost_when_a_queue_leader_is_killed(cluster):
     leader = cluster.leader(QUEUE)
 
-    kill_under_load(cluster, leader, SERVICE)
+    fail_under_load(cluster, killed, leader, SERVICE)
 
     cluster.whole()
     assert cluster.leader(QUEUE) != leader
+
+
+def test_every_rabbitmq_node_runs_the_watchdog(cluster):
+    alive = cluster.ctl(
+        "data1", "eval '[is_pid(rpc:call(Node, erlang, whereis, [celery_platform_watchdog])) || Node <- [node() | nodes()]].'"
+    )
+    assert alive == "[true,true,true]"
+
+
+@pytest.mark.slow
+def test_all_kinds_of_tasks_run_while_a_rabbitmq_node_is_frozen(cluster):
+    fail_under_load(cluster, frozen, cluster.leader(QUEUE), SERVICE)
+
+    cluster.whole()
+
+
+@pytest.mark.slow
+def test_all_kinds_of_tasks_run_while_the_redis_master_is_frozen(cluster):
+    cluster.replicas_follow()
+
+    fail_under_load(cluster, frozen, cluster.master(), "redis-server")
+
+    cluster.replicas_follow()
 
 
 @pytest.mark.promise("`site.yml` runs after a failover")

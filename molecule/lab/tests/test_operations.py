@@ -35,6 +35,7 @@ def test_a_drill_tells_what_became_of_the_tasks(cluster: Cluster, fault: str) ->
     shown, code = cluster.application.type_make(f"drill FAULT={fault} ARGS='-e drill_seconds=40 -e drill_directory={folder}'")
     assert code == 0, shown
     assert re.search(r"^  lost +0$", shown, re.MULTILINE), shown
+    assert len(re.findall(r"^  (?:countdowns|retries|due periodic) .* (\d+) of \1$", shown, re.MULTILINE)) == 3, shown
     (page,) = folder.glob(f"*-{fault}/index.html")
     assert str(page) in shown
     assert {path.name for path in Path(page).parent.iterdir()} == {"index.html", "plot.png", "plot.svg"}

@@ -14,7 +14,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from support import web as servers
-from support.drills import BROKERS_KILLED, QUEUE, RECOVERY, WORKER, Report, cut_off, drill, kill_workers
+from support.drills import BROKERS_KILLED, QUEUE, RECOVERY, WORKER, Report, cut_off, drill, frozen, kill_workers
 from support.nodes import Node, wait_for
 from support.rabbit import SERVICE, RabbitCluster
 from support.targets import FULL, only_in_drills, only_in_test_all
@@ -29,6 +29,11 @@ KILL = f"systemctl kill --signal=KILL {SERVICE}"
 
 def leader_killed(cluster: RabbitCluster) -> None:
     cluster.nodes[cluster.leader(QUEUE)].host.check_output(KILL)
+
+
+def leader_frozen(cluster: RabbitCluster) -> None:
+    with frozen(cluster.nodes[cluster.leader(QUEUE)], SERVICE):
+        time.sleep(40)
 
 
 def two_nodes_killed_in_turn(cluster: RabbitCluster) -> None:
@@ -108,6 +113,7 @@ def workers_stopped(cluster: RabbitCluster) -> None:
     "fault",
     [
         pytest.param(workers_killed, marks=only_in_test_all),
+        pytest.param(leader_frozen, marks=only_in_drills),
         pytest.param(workers_stopped, marks=only_in_drills),
         pytest.param(two_nodes_killed_in_turn, marks=only_in_drills),
         pytest.param(leader_cut_off, marks=[only_in_test_all, pytest.mark.promise("A node is partitioned")]),

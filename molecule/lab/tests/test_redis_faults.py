@@ -15,7 +15,7 @@ import pytest
 
 from celery_platform.settings import Settings
 from support.cluster import Cluster
-from support.drills import BROKERS_KILLED, RECOVERY, Report, cut_off, drill, kill_workers
+from support.drills import BROKERS_KILLED, RECOVERY, Report, cut_off, drill, frozen, kill_workers
 from support.targets import FULL, only_in_drills, only_in_test_all
 
 testinfra_hosts = ["ansible://app1"]
@@ -33,10 +33,8 @@ def master_killed(cluster: Cluster) -> None:
 
 
 def master_frozen(cluster: Cluster) -> None:
-    node = cluster.nodes[cluster.master()]
-    node.host.check_output("systemctl kill --signal=STOP redis-server")
-    time.sleep(15)
-    node.host.check_output("systemctl kill --signal=CONT redis-server")
+    with frozen(cluster.nodes[cluster.master()], "redis-server"):
+        time.sleep(15)
 
 
 def master_alone_with_a_producer(cluster: Cluster) -> None:

@@ -21,6 +21,8 @@ POLL_INTERVAL = 0.005
 PING_INTERVAL, MAX_BATCH = 0.1, 50
 #: Seconds to wait for surplus pings after the last worker has answered, so that their results can be deleted.
 CLEANUP_TIMEOUT = 2
+#: The header that makes a ping retry once, after so many seconds. Drills use it.
+RETRY_HEADER = "ping_retry"
 
 
 class PingResult(NamedTuple):
@@ -41,6 +43,8 @@ def install(app: Celery, _: Settings) -> None:
     # The application's own base class could have side effects. Celery's decorator is untyped.
     @app.task(bind=True, base=Task, name=PING, shared=False, ignore_result=False, typing=False, track_started=False)  # type: ignore[untyped-decorator]
     def ping(self: Task, *_: object, **__: object) -> str:
+        if (countdown := self.request.get(RETRY_HEADER)) and not self.request.retries:
+            raise self.retry(countdown=countdown, max_retries=1)
         return str(self.request.hostname)
 
 
