@@ -19,9 +19,9 @@ from celery_platform._brokers.stats import BrokerStats
 from celery_platform._core.constants import LIMITS_STATE_EVENT, SLOT_USAGE_EVENT
 from celery_platform._core.patches import REGISTRY
 from celery_platform._core.patching import Patch
-from celery_platform._exporter import collector, concurrency, event_metrics, pauses, periodic, set_aside
+from celery_platform._exporter import collector, concurrency, delays, event_metrics, pauses, periodic, set_aside
 from celery_platform._exporter.limits import LimitsCollector
-from celery_platform._observability import periodic_report
+from celery_platform._observability import delay_probes, periodic_report
 from celery_platform.settings import Settings
 
 DOCS = Path(__file__).parent
@@ -145,6 +145,9 @@ def exported_metrics() -> list[Metric]:
     suspensions = LimitsCollector(per_queue)
     suspensions.record({"type": LIMITS_STATE_EVENT, "hostname": "worker", "active": 1})
     registry.register(suspensions)
+    probes = delays.DelayCollector()
+    probes.record({"type": delay_probes.PROBE_EVENT, "runtime": 0})
+    registry.register(probes)
     entries = periodic.PeriodicCollector()
     entries.report = periodic_report.Report("file", 1, {"id": periodic_report.Record("entry", "task", "", last_success=1)})
     registry.register(entries)

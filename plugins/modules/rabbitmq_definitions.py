@@ -296,7 +296,8 @@ class Difference:
             self.left += left
         #: Queues with messages in the vhosts of applications that were renamed or removed.
         abandoned = {key for key in by_key(found, "queues") if key[0] in own - vhosts}
-        abandoned -= {key for key in abandoned if key[1].startswith(layout.PAUSE_PREFIX) or key[1] in (*PERIODIC_SUCCESSES, HELD_INDEX)}
+        auxiliary = (*PERIODIC_SUCCESSES, HELD_INDEX, *layout.DELAY_PROBES.values())
+        abandoned -= {key for key in abandoned if key[1].startswith(layout.PAUSE_PREFIX) or key[1] in auxiliary}
         self.stranded = ["/".join(key) for key, queue in cluster.queues("", abandoned).items() if not queue["empty"]]
 
     def _compare(self, kind: str, wanted: dict[Key, Item], found: dict[Key, Item]) -> None:

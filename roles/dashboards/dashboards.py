@@ -54,7 +54,7 @@ LONGEST_GAP = 60_000
 #: What the exporter for Celery measures, with the labels that are asked for.
 OF_CELERY = re.compile(r'(?<!["\w])(celery_\w+)(?:{(.*?)})?')
 #: Selects the RabbitMQ queues that hold tasks.
-TASK_QUEUES = '{queue!~"celery_delayed_.*|celeryev.*|paused:.*|held:index|.*pidbox"}'
+TASK_QUEUES = '{queue!~"celery_delayed_.*|celeryev.*|paused:.*|held:index|scheduled:.*|.*pidbox"}'
 
 
 def query(expression: str, name: str = "__auto", letter: str = "A") -> prometheus.Dataquery:
@@ -637,8 +637,8 @@ BROKERS = [
     ),
     lines(
         "Scheduled tasks (countdown, ETA)",
-        "Tasks that are not due yet. They wait in the celery_delayed_* queues.",
-        {"tasks": 'sum(rabbitmq_detailed_queue_messages_ready{queue=~"celery_delayed_.*"})'},
+        "Tasks in the celery_delayed_* queues, including due tasks that RabbitMQ has yet to forward.",
+        {"tasks": 'sum(rabbitmq_detailed_queue_messages{queue=~"celery_delayed_.*"})'},
     ),
     lines(
         "Published and delivered",

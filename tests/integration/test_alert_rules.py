@@ -36,6 +36,7 @@ SITE = {
     "site_pace": 1,
 }
 MODEL = {
+    "vhosts": ["orders"],
     "time_limits": {900: ["critical", "default"], 1500: ["batch", "empty"]},
     "worker_hosts": ["app1", "app2"],
     "beat_hosts": ["app1", "app2"],

@@ -133,6 +133,24 @@ def test_paused_queue_is_shown_but_is_not_a_problem(consumers: int, suffix: str)
     assert status_table(status, coloured=True).splitlines()[-2].endswith(shown)
 
 
+@pytest.mark.parametrize(
+    ("stalled", "remark"), [([], ""), (None, "delivery not checked"), (["celery_delayed_2"], "STALLED in celery_delayed_2")]
+)
+def test_delayed_tasks_are_counted_and_a_stall_does_not_block_an_upgrade(stalled, remark):
+    reading = queues(("default", 0, 2))
+    reading["stdout"] = json.dumps(json.loads(reading["stdout"]) | {"delays": {"tasks": 5, "stalled": stalled}})
+    status = site_status({"app1": told([GOOD])}, ["app1"], ["app1"], [reading])
+    assert status_table(status).splitlines()[-2].split() == f"delayed tasks 0 5 {remark}".split()
+    assert (status["problems"], bool(status["nonblocking_problems"])) == ([], bool(stalled))
+
+
+def test_node_with_stalled_tasks_is_a_nonblocking_problem():
+    brokers = {"rabbitmq": "3.10.8, 3 of 3 nodes running, leads 9 of 40 queues, 7 delayed tasks STALLED"}
+    status = site_status({"data1": told([], __status_brokers=brokers)}, ["data1"], ["data1"])
+    assert status["problems"] == []
+    assert status["nonblocking_problems"][0].startswith("RabbitMQ on data1 does not forward its due tasks.")
+
+
 def test_of_several_applications_each_has_its_queues() -> None:
     hostvars = {
         "app1": told([GOOD], celery_app_name="orders"),

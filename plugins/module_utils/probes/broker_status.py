@@ -62,7 +62,8 @@ def rabbitmq_line(module: AnsibleModule, node: str) -> str:
     if not summary:
         raise RabbitError(f"RabbitMQ is stopped in the node {node}")
     alarms = "".join(f", {resource} ALARM" for resource in summary["alarms"])
-    return "{version}, {running} of {members} nodes running, leads {led} of {queues} queues".format(**summary) + alarms
+    stalled = f", {summary['stalled']} delayed tasks STALLED" if summary["stalled"] else ""
+    return "{version}, {running} of {members} nodes running, leads {led} of {queues} queues".format(**summary) + alarms + stalled
 
 
 ARGUMENTS = {"redis": {name: value for name, value in SERVER.items() if name != "required"}, "rabbitmq": {"type": "str"}}

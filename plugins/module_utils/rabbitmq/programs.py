@@ -54,6 +54,7 @@ Summary = fun() -> #{
     running => Nodes(list_running, all_running),
     led => length(rabbit_amqqueue:list_local_leaders()),
     queues => length(rabbit_amqqueue:list()),
+    stalled => persistent_term:get(celery_platform_stalled, 0),
     alarms => lists:usort([Resource || {{resource_limit, Resource, _}, _} <- rabbit_alarm:get_alarms()])} end,
 io:format("~s~n", [rabbit_json:encode(case rabbit:is_running() of true -> Summary(); false -> #{} end)])
 """
@@ -135,10 +136,15 @@ IsWanted = fun(VHost) ->
 IsOwn = fun(VHost, Name) ->
     lists:member(Name, DeadLetters ++ Queues) orelse re:run(Name, QueuePattern) =/= nomatch
     orelse element(1, rabbit_exchange:lookup(rabbit_misc:r(VHost, exchange, <<ExchangePrefix/binary, Name/binary>>))) =:= ok end,
+%% Due messages that RabbitMQ has yet to forward are neither ready nor readable.
+Unforwarded = fun(Queue) ->
+    case catch ra:local_query(amqqueue:get_pid(Queue), fun rabbit_fifo:overview/1) of
+        {ok, {_, #{num_discarded := Waiting, num_discard_checked_out := Taken}}, _} -> Waiting + Taken;
+        _ -> 0 end end,
 [begin
     {ok, Ready, _} = rabbit_amqqueue:stat(Queue),
     [{_, State}, {_, Held}] = rabbit_amqqueue:info(Queue, [state, messages_unacknowledged]),
-    Counts = [integer_to_binary(if is_integer(Count) -> Count; true -> 0 end) || Count <- [Ready, Held]],
+    Counts = [integer_to_binary(if is_integer(Count) -> Count; true -> 0 end) || Count <- [Ready + Unforwarded(Queue), Held]],
     Print("queue", [VHost, Name, atom_to_binary(State) | Counts]),
     [Read(Queue, VHost, Name, Position) || Position <- lists:seq(min(Ready, MostRead), 1, -1)]
  end || VHost <- rabbit_vhost:list_names(), IsWanted(VHost), Queue <- rabbit_amqqueue:list(VHost),

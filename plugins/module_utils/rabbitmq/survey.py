@@ -11,7 +11,7 @@ import re
 from collections import Counter
 from collections.abc import Iterable
 
-from ..formats.layout import DEAD_LETTERS, EXPECTED_LETTERS, LANE, LANE_KEY, TASK_EXCHANGE_PREFIX, lane_name
+from ..formats.layout import DEAD_LETTERS, DELAY_PROBES, EXPECTED_LETTERS, LANE, LANE_KEY, TASK_EXCHANGE_PREFIX, lane_name
 from ..storage import stored_items as items
 from ..storage.stored_items import Item, Tally
 from . import programs
@@ -95,8 +95,8 @@ def count(rabbit: Rabbit, tally: Tally, vhost: str | None, queues: Iterable[str]
                 tally.add(name, name, unread_item(queue), int(fields[4]))
             continue
         unread[name, queue] -= 1
-        if tag == "message":
-            tally.add(name, name, _item(queue, fields[2:]))
+        if tag == "message" and (item := _item(queue, fields[2:])).queue not in DELAY_PROBES.values():
+            tally.add(name, name, item)
     for (name, queue), number in unread.items():
         tally.add(name, name, unread_item(queue), number)
 

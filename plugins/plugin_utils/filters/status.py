@@ -22,7 +22,11 @@ BROKER_FAULTS = {
     "disconnected": ", DISCONNECTED",
     "degraded": r", (\d+) of (?!\1 )\d+ nodes running",
     "blocking publishers": " ALARM",
+    "stalled": " STALLED",
 }
+#: States of a service that do not block an upgrade, whose restarts may cure them.
+NONBLOCKING = ("outdated", "stalled")
+STALLED, STALL_ADVICE = "STALLED", "Countdowns and retries are late. See the runbook CeleryCountdownsStalled."
 #: The fields of a queue's pause, each with the words that precede it.
 PAUSE_LABELS = {"since": " since ", "by": " by ", "reason": ": "}
 
@@ -50,7 +54,15 @@ def queues_of(result: Mapping[str, Any], application: str = "", drained: Collect
         found.append(queue | {"name": f"{prefix}{queue['name']}", "what": what})
         if what == "NO CONSUMER":
             wrong.append(f"{prefix}queue {queue['name']} has {queue['waiting']} tasks and no consumer")
+    if delays := told.get("delays"):
+        found.append({"name": f"{prefix}delayed tasks", "waiting": 0, "scheduled": delays["tasks"], "what": _delivery(delays["stalled"])})
     return [*found, {"name": f"{prefix}dead letters", "waiting": told["dead_letters"], "what": hint}], wrong
+
+
+def _delivery(stalled: Sequence[str] | None) -> str:
+    if stalled is None:
+        return "delivery not checked"
+    return f"{STALLED} in {plain(', '.join(stalled))}" if stalled else ""
 
 
 def describe_pause(pause: Mapping[str, Any], consumers: int) -> str:
@@ -174,8 +186,12 @@ def site_status(
         found = services_of(host, told)
         services += found
         problems += [
-            f"{service['name']} on {host} is {service['state']}" for service in found if service["wrong"] and service["state"] != "outdated"
+            f"{service['name']} on {host} is {service['state']}"
+            for service in found
+            if service["wrong"] and service["state"] not in NONBLOCKING
         ]
+        if any(service["state"] == "stalled" for service in found):
+            nonblocking.append(f"RabbitMQ on {host} does not forward its due tasks. {STALL_ADVICE}")
         if outdated := [service["name"] for service in found if service["state"] == "outdated"]:
             remedy = f"Run `{command('upgrade')}` to restart them."
             nonblocking.append(f"Services on {host} use replaced libraries: {', '.join(outdated)}. {remedy}")
@@ -191,6 +207,7 @@ def site_status(
         read, wrong = queues_of(result, application if len(readings) > 1 else "", drained_queues(duties, application))
         queues += read
         problems += wrong
+        nonblocking += [f"{queue['name']} are {queue['what']}. {STALL_ADVICE}" for queue in read if queue["what"].startswith(STALLED)]
     for name, runs in releases.items():
         if len(runs) > 1:
             told = "; ".join(f"{release} on {', '.join(on)}" for release, on in runs.items())
@@ -216,7 +233,7 @@ def status_table(status: Mapping[str, Any], coloured: bool = False) -> str:
         rows += ["", row(QUEUE_ROW, False, "QUEUE", "WAITING", "SCHEDULED", "CONSUMERS", "")]
     for queue in status["queues"]:
         cells = ["-" if queue.get(name, "") is None else queue.get(name, "") for name in ("waiting", "scheduled", "consumers")]
-        rows.append(row(QUEUE_ROW, queue["what"] == "NO CONSUMER", queue["name"], *cells, queue["what"]))
+        rows.append(row(QUEUE_ROW, queue["what"].startswith(("NO CONSUMER", STALLED)), queue["name"], *cells, queue["what"]))
     return "\n".join(rows)
 
 

@@ -252,6 +252,11 @@ class Prometheus(Section):
         return self.settings.group("celery_beat")
 
     @derived
+    def vhosts(self) -> list[str]:
+        """The applications' vhosts in the deployment's RabbitMQ."""
+        return [application.name for application in self.model.celery_monitor.applications]
+
+    @derived
     def beat_applications(self) -> list[str]:
         return unique(self.settings.value("celery_app_name", host=host, default="") for host in self.beat_hosts)
 

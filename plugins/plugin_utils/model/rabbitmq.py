@@ -19,7 +19,14 @@ SERIES = ("3.10", "3.11", "3.12", "3.13", "4.0", "4.1", "4.2")
 EPMD_PORT = 4369
 #: One port for each command that runs on a host at the same time.
 COMMAND_PORTS = (35672, 35673, 35674, 35675)
-OWN_FILES = ("rabbitmq.conf", "rabbitmq-env.conf", "inter_node_tls.config", "enabled_plugins", "no-definitions.json")
+OWN_FILES = (
+    "rabbitmq.conf",
+    "rabbitmq-env.conf",
+    "inter_node_tls.config",
+    "enabled_plugins",
+    "no-definitions.json",
+    "forwarding-watchdog.erl",
+)
 
 
 def _series(version: Any) -> str:

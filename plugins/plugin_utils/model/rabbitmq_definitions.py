@@ -204,6 +204,8 @@ def _queues(vhost: Vhost) -> Iterator[Entry]:
     yield queue(layout.HELD_INDEX, BROWSED)
     for name in LETTERS:
         yield queue(name, BROWSED)
+    for name in layout.DELAY_PROBES.values():
+        yield queue(name, layout.DELAY_PROBE_ARGUMENTS)
     for level in range(DELAY_LEVELS):
         expiry = {
             "x-message-ttl": 1000 * 2**level,
@@ -234,6 +236,8 @@ def _bindings(vhost: Vhost) -> Iterator[Entry]:
     yield _binding(vhost, layout.HELD_EXCHANGE, layout.HELD_INDEX, layout.HELD_INDEX)
     for name in LETTERS:
         yield _binding(vhost, LETTER_EXCHANGE, name, name)
+    for name in layout.DELAY_PROBES.values():
+        yield _binding(vhost, _delayed(-1), any_delay + name, name)
     yield _binding(vhost, TASKS + highest, f"{any_delay}#", highest, "exchange")
     for level in range(DELAY_LEVELS):
         skipped = "*." * (DELAY_LEVELS - 1 - level)

@@ -516,3 +516,34 @@ tests:
               description: "Workers cannot reach Redis, so they run tasks without these limits. Affected workers: 2."
               runbook_url: https://ops1/prometheus/user/runbooks/CeleryLimitsSuspended.html
       - {eval_time: 11m, alertname: CeleryLimitsSuspended, exp_alerts: []}
+
+  - name: a delay probe stays overdue
+    interval: 30s
+    input_series:
+      - {series: 'celery_delay_probe_overdue_seconds{instance="ops1", job="celery"}', values: "0 20 0x7 20+30x9 0x9"}
+    alert_rule_test:
+      - {eval_time: 6m, alertname: CeleryCountdownsStalled, exp_alerts: []}
+      - eval_time: 8m
+        alertname: CeleryCountdownsStalled
+        exp_alerts:
+          - exp_labels: {severity: page}
+            exp_annotations: &stalled_countdowns
+              summary: Countdowns and retries have stalled
+              description: RabbitMQ does not deliver due tasks from its delay queues. They are late, but not lost.
+              runbook_url: https://ops1/prometheus/user/runbooks/CeleryCountdownsStalled.html
+      - {eval_time: 11m, alertname: CeleryCountdownsStalled, exp_alerts: []}
+
+  - name: a busy delay queue stalls, and another vhost's queue is ignored
+    interval: 30s
+    input_series:
+      - {series: 'rabbitmq_detailed_queue_messages{vhost="orders", queue="celery_delayed_7"}', values: "7 9 6 9 7 8 6 9 7 9 6 9+1x12"}
+      - {series: 'rabbitmq_detailed_queue_messages_ready{vhost="orders", queue="celery_delayed_7"}', values: "5x24"}
+      - {series: 'rabbitmq_detailed_queue_messages{vhost="other", queue="celery_delayed_7"}', values: "9x24"}
+      - {series: 'rabbitmq_detailed_queue_messages_ready{vhost="other", queue="celery_delayed_7"}', values: "5x24"}
+    alert_rule_test:
+      - {eval_time: 5m, alertname: CeleryCountdownsStalled, exp_alerts: []}
+      - eval_time: 10m
+        alertname: CeleryCountdownsStalled
+        exp_alerts:
+          - exp_labels: {severity: page, vhost: orders}
+            exp_annotations: *stalled_countdowns

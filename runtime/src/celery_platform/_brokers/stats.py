@@ -140,7 +140,7 @@ class RabbitMQPoller:
         with self.connection.channel() as channel:
             for name in [*self.names, DEAD_LETTERS]:
                 try:
-                    _, messages, consumers = channel.queue_declare(name, passive=True)
+                    _, messages, consumers = held.declare_passively(channel, name)
                 except self.connection.channel_errors as error:
                     # py-amqp has reopened the channel.
                     logger.debug("Cannot inspect queue %s: %s", name, error)

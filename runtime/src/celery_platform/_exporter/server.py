@@ -27,6 +27,7 @@ from celery_platform._brokers import stats
 from celery_platform._core.sd_notify import notify
 from celery_platform._exporter.collector import Collector
 from celery_platform._exporter.concurrency import ConcurrencyCollector
+from celery_platform._exporter.delays import DelayCollector
 from celery_platform._exporter.event_metrics import EventMetrics
 from celery_platform._exporter.limits import LimitsCollector
 from celery_platform._exporter.pauses import PauseCollector
@@ -142,14 +143,15 @@ def serve(
         limits.lanes = events.queue_waits.lanes()
         poller.list_lanes = lambda _: limits.lanes
     registry.register(Collector(poller.poll, events))
-    concurrency, periodic = ConcurrencyCollector(), PeriodicCollector()
-    for collector in (concurrency, limits, periodic, PauseCollector(app, settings), SetAsideCollector(settings)):
+    concurrency, delays, periodic = ConcurrencyCollector(), DelayCollector(), PeriodicCollector()
+    for collector in (concurrency, delays, limits, periodic, PauseCollector(app, settings), SetAsideCollector(settings)):
         registry.register(collector)
     survey = ReleaseSurvey(app)
 
     def record(event: dict[str, Any]) -> None:
         events.record(event)
         concurrency.record(event)
+        delays.record(event)
         limits.record(event)
         periodic.record_untrusted(event, survey.has_older_workers)
 

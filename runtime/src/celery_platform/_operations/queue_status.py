@@ -16,6 +16,7 @@ from kombu.exceptions import OperationalError
 
 from celery_platform._brokers import connections, stats
 from celery_platform._brokers.pauses.model import Pause
+from celery_platform._brokers.rabbitmq import delays
 from celery_platform._brokers.rabbitmq.alarms import Blocked
 from celery_platform._brokers.stats import REPLY_TIMEOUT
 from celery_platform._core.layout import PRIORITIES, list_key, tasks_key, times_key
@@ -71,6 +72,12 @@ def read_status(app: Celery, settings: Settings) -> tuple[list[QueueStatus], int
         counts |= pausing.count_ignoring_workers(app, pauses) if pauses else {}
     found = [QueueStatus(name, waiting[name], snapshot.scheduled.get(name), counts.get(name, 0), pauses.get(name)) for name in names]
     return found, snapshot.dead_letters
+
+
+def read_delays(app: Celery) -> delays.DelayStatus:
+    """Return the state of RabbitMQ's delay queues. Raises the same errors as `read_status`."""
+    with app.connection_for_write() as connection:
+        return delays.read_status(connection.default_channel)
 
 
 def _poll(app: Celery, settings: Settings) -> tuple[stats.BrokerStats, Counter[str]]:

@@ -7,7 +7,8 @@ from dataclasses import asdict
 
 import click
 
-from celery_platform._operations.queue_status import QueueStatus, read_status
+from celery_platform._brokers.rabbitmq.delays import DelayStatus
+from celery_platform._operations.queue_status import QueueStatus, read_delays, read_status
 from celery_platform.cli.console import format_cell, open_deployment, print_table, read_settings
 
 
@@ -17,22 +18,34 @@ def _remark(queue: QueueStatus) -> str:
     return "no consumer" if queue.stalled else ""
 
 
+def _describe_delays(delays: DelayStatus) -> str:
+    count = f"{'An unknown number of' if delays.tasks is None else delays.tasks} delayed tasks"
+    if delays.stalled is None:
+        return f"{count}; their delivery could not be checked"
+    return f"{count}; delivery has stalled in {', '.join(delays.stalled)}" if delays.stalled else count
+
+
 @click.command()
 @click.option("--json", "as_json", is_flag=True, help="Print JSON.")
 def queues(as_json: bool) -> None:
     """Show the number of waiting tasks and consumers for each queue, and which queues are paused.
 
-    Exits with status 1 if tasks are waiting in a queue that has no consumer and is not paused.
+    On RabbitMQ, also counts the delayed tasks, and checks their delivery with a probe.
+
+    Exits with status 1 if tasks are waiting in a queue that has no consumer and is not paused, or if delayed delivery has stalled.
     """
     settings = read_settings()
     with open_deployment() as (app, _):
         found, dead = read_status(app, settings)
+        delays = read_delays(app) if settings.uses_rabbitmq else None
     if as_json:
         described = [asdict(queue) | {"paused": queue.paused and queue.paused.as_json()} for queue in found]
-        click.echo(json.dumps({"queues": described, "dead_letters": dead}, indent=2))
+        click.echo(json.dumps({"queues": described, "dead_letters": dead} | ({"delays": asdict(delays)} if delays else {}), indent=2))
     else:
         rows = [(queue.name, *map(format_cell, (queue.waiting, queue.scheduled, queue.consumers)), _remark(queue)) for queue in found]
         print_table(("Queue", "Waiting", "Scheduled", "Consumers", ""), rows)
+        if delays:
+            click.echo(_describe_delays(delays))
         click.echo(f"{dead} dead letters")
-    if any(queue.stalled for queue in found):
+    if any(queue.stalled for queue in found) or (delays and delays.stalled):
         raise click.exceptions.Exit(1)
