@@ -31,7 +31,7 @@ from celery_platform._execution import (
     verdicts,
     watchdog,
 )
-from celery_platform._observability import alerts, event_receivers, stacks, task_events, telemetry
+from celery_platform._observability import alerts, delay_probes, event_receivers, stacks, task_events, telemetry
 from celery_platform._observability.logs import destinations, printing, records
 from celery_platform._resilience import protection
 from celery_platform._results import conditional, retries, started, unstored
@@ -128,6 +128,7 @@ def _install_observability(app: Celery, settings: Settings) -> None:
     # After records, whose mask its handlers use.
     destinations.install(app, settings)
     stacks.install(app, settings)
+    delay_probes.install(app, settings)
     event_receivers.install(app, settings)
     task_events.install(app, settings)
     telemetry.install(app, settings)
