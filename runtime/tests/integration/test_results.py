@@ -138,6 +138,7 @@ def test_a_result_that_is_stored_while_its_reader_connects_anew_is_read(redis_ur
     awaited = reader.AsyncResult("one")
     backend = reader.backend
     backend.add_pending_result(awaited)
+    backend.result_consumer.drain_events(timeout=0)
     subscribe = backend.client.pubsub
 
     def store_first(**options: object) -> object:
@@ -149,3 +150,32 @@ def test_a_result_that_is_stored_while_its_reader_connects_anew_is_read(redis_ur
     backend.result_consumer._reconnect_pubsub()
     # Asked by `ready()` or `get()`, it would look once more.
     assert awaited.on_ready.ready
+
+
+@pytest.fixture
+def reader(redis_url: str) -> Celery:
+    app = Celery(broker="memory://", backend=f"{redis_url}/1", set_as_current=False)
+    redis_backend.install(app, Settings(application="shop", broker_url=redis_url))
+    return app
+
+
+def test_states_stored_before_the_wait_reach_callbacks(reader: Celery) -> None:
+    finished, running = reader.send_task("one"), reader.send_task("two")
+    seen = []
+    finished.then(lambda result: seen.append(result.result))
+    assert reader.backend.client.pubsub_channels() == []
+    reader.backend.store_result(finished.id, 1, "SUCCESS")
+    reader.backend.store_result(running.id, None, "PROGRESS")
+
+    def finish_after_progress(meta: dict) -> None:
+        if meta["status"] == "PROGRESS":
+            reader.backend.store_result(running.id, 2, "SUCCESS")
+
+    assert running.get(timeout=30, on_message=finish_after_progress) == 2
+    assert seen == [1]
+
+
+def test_result_that_the_subscription_missed_is_read(reader: Celery) -> None:
+    result, backend = reader.send_task("one"), reader.backend
+    stored = backend.encode({"task_id": result.id, "status": "SUCCESS", "result": 7})
+    assert result.get(timeout=30, on_interval=lambda: backend.client.set(backend.get_key_for_task(result.id), stored)) == 7

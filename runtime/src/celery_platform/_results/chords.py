@@ -27,6 +27,7 @@ from celery import Celery, maybe_signature, states
 from celery.app.task import Context
 from celery.backends.redis import RedisBackend
 from celery.exceptions import ChordError
+from kombu.exceptions import OperationalError
 
 from celery_platform._brokers.errors import is_transient_write_error
 from celery_platform._brokers.redis.failover import Demoted
@@ -63,12 +64,28 @@ class ChordBackend(RedisBackend):
                 maintain_chord(self, request) if HAS_CHORD_EXPIRES else extend_counters(self, request.group)
         return result
 
+    def apply_chord(self, header_result_args: tuple[str, Any], *args: Any, **kwargs: Any) -> Any:
+        """Prepare a chord. Raises OperationalError if Redis is unreachable."""
+        with _requiring_redis(self, "The chord was not sent"):
+            # Celery may not use Redis until it has sent all header tasks but the last.
+            self.ensure(self.get, (self.get_key_for_group(header_result_args[0]),))
+            return super().apply_chord(header_result_args, *args, **kwargs)
+
     def set_chord_size(self, group_id: str, chord_size: int) -> None:
-        """Store the number of header tasks."""
-        super().set_chord_size(group_id, chord_size)
+        """Store the number of header tasks. Raises OperationalError if Redis is unreachable."""
+        with _requiring_redis(self, "Some of its header tasks may run, but its body will not"):
+            super().set_chord_size(group_id, chord_size)
         if not HAS_CHORD_EXPIRES:
             with _logging_errors(group_id):
                 extend_counters(self, group_id)
+
+
+@contextmanager
+def _requiring_redis(backend: RedisBackend, consequence: str) -> Iterator[None]:
+    try:
+        yield
+    except backend.connection_errors as error:
+        raise OperationalError(f"A chord needs the result backend, which is unavailable. {consequence}: {error}") from error
 
 
 @contextmanager

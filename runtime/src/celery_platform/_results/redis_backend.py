@@ -20,6 +20,7 @@ from celery_platform._compat import extensions
 from celery_platform._core import patching
 from celery_platform._core.messages import MAX_ERROR_LENGTH, MAX_TRACEBACK_LENGTH, shortened
 from celery_platform._results.conditional import ConditionalBackend
+from celery_platform._results.subscriptions import LazyBackend, LazyResultConsumer
 from celery_platform.settings import Settings
 
 #: Characters of the error message, and of the traceback, that are kept when Redis has no room for a whole failure.
@@ -34,9 +35,10 @@ def install(app: Celery, settings: Settings) -> None:
         UnsupportedVersion: if Celery lacks a method that is overridden here.
     """
     patching.require(RedisBackend, "_create_client", "_set", "_set_with_state", "_store_result", "_get_result_meta", "ResultConsumer")
-    patching.require(ResultConsumer, "_reconnect_pubsub")
+    patching.require(ResultConsumer, "_reconnect_pubsub", "_wait_for_pending")
     extensions.add("backend", ConditionalBackend)
     extensions.add("backend", FailoverBackend)
+    extensions.add("backend", LazyBackend)
 
 
 class FailoverResultConsumer(ResultConsumer):
@@ -79,7 +81,7 @@ class FailoverBackend(RedisBackend):
     """Repeats the writes that Celery does not retry, and distinguishes an oversized result from a lost connection."""
 
     def __init__(self, *args: Any, **kwargs: Any) -> None:
-        self.ResultConsumer: type = extensions.subclass(self.ResultConsumer, [FailoverResultConsumer])
+        self.ResultConsumer: type = extensions.subclass(self.ResultConsumer, [FailoverResultConsumer, LazyResultConsumer])
         super().__init__(*args, **kwargs)
 
     def _create_client(self, **params: Any) -> Any:

@@ -1,0 +1,123 @@
+"""Subscribes to a result in Redis only when the process waits for results, so that sending a task needs only the broker.
+
+Celery subscribes before it publishes a task, and for each member of a group (celery/backends/redis.py, 5.4 to 5.7).
+"""
+
+from __future__ import annotations
+
+import logging
+import threading
+import time
+from collections.abc import Callable, Iterator
+from typing import Any
+
+from celery import states
+from celery.backends.asynchronous import greenletDrainer
+from celery.backends.redis import RedisBackend, ResultConsumer
+
+logger = logging.getLogger("celery_platform.results")
+
+#: Celery discards the confirmation of SUBSCRIBE, so a read on another connection can overtake the command, and both can miss the result.
+#: A result is therefore read again at this interval, in seconds, and this many times.
+REREAD_INTERVAL, REREADS = 1, 10
+
+OnMessage = Callable[[dict[str, Any]], object]
+
+
+class LazyResultConsumer(ResultConsumer):
+    """Postpones subscriptions until the next wait, and then reads the states that were stored in the meantime."""
+
+    def __init__(self, *args: Any, **kwargs: Any) -> None:
+        super().__init__(*args, **kwargs)
+        #: The IDs of the pending results, and those among them that have no subscription yet.
+        self._wanted: set[str] = set()
+        self._postponed: set[str] = set()
+        #: The remaining reads, by task ID.
+        self._rereads: dict[str, int] = {}
+        self._reread_at = 0.0
+        self._subscribing = threading.RLock()
+
+    def consume_from(self, task_id: str) -> None:
+        """Subscribe to a result at the next wait."""
+        self._wanted.add(task_id)
+        self._postponed.add(task_id)
+
+    def cancel_for(self, task_id: str) -> None:
+        """Stop waiting for a result. The garbage collector may call this at any time."""
+        self._wanted.discard(task_id)
+        self._postponed.discard(task_id)
+        self._rereads.pop(task_id, None)
+        super().cancel_for(task_id)
+
+    def _wait_for_pending(self, *args: Any, on_message: OnMessage | None = None, **kwargs: Any) -> Iterator[None]:
+        try:
+            self._catch_up(on_message)
+        except RuntimeError as error:
+            # Celery's message asks for a restart, which is not needed.
+            if isinstance(error.__cause__, self._connection_errors):
+                raise error.__cause__ from None
+            raise
+        yield from super()._wait_for_pending(*args, on_message=on_message, **kwargs)
+
+    def drain_events(self, timeout: float | None = None) -> None:
+        """Wait for results. Under gevent, a background greenlet calls this for the callbacks of `then()`."""
+        try:
+            if not self._catch_up():
+                super().drain_events(timeout)
+        except Exception as error:
+            is_outage = isinstance(error, self._connection_errors) or isinstance(error.__cause__, self._connection_errors)
+            if not (is_outage and isinstance(self.drainer, greenletDrainer)):
+                raise
+            # Celery never replaces that greenlet, and cannot send a group without it.
+            logger.warning("Cannot wait for results. Retrying: %s", error.__cause__ or error)
+            time.sleep(REREAD_INTERVAL)
+
+    def _catch_up(self, on_message: OnMessage | None = None) -> bool:
+        """Make the postponed subscriptions, and read the results that they may have missed. Return whether any was ready."""
+        ids = self._subscribe()
+        if time.monotonic() >= self._reread_at:
+            self._reread_at = time.monotonic() + REREAD_INTERVAL
+            due = self._rereads.copy()
+            self._rereads = {id: left - 1 for id, left in due.items() if left > 1}
+            ids |= due.keys() & self._wanted
+        stored: list[bytes | None] = []
+        if ids:
+            with self.reconnect_on_error():
+                stored = self.backend.mget([self._get_key_for_task(id) for id in ids])
+        is_any_ready = False
+        for meta in map(self._decode_result, filter(None, stored)):
+            if on_message:
+                on_message(meta)
+            if meta["status"] in states.READY_STATES:
+                is_any_ready = True
+                self.on_state_change(meta, None)
+        return is_any_ready
+
+    def _subscribe(self) -> set[str]:
+        """Make the postponed subscriptions, and return their task IDs."""
+        with self._subscribing:
+            if self._pubsub is None:
+                # After a failed reconnection, Celery still lists the lost subscriptions.
+                self.subscribed_to.clear()
+                self._postponed |= self._wanted
+            ids = self._postponed.copy()
+            for id in ids:
+                if id in self._wanted:
+                    super().consume_from(id)
+                    self._rereads[id] = REREADS
+                self._postponed.discard(id)
+            return ids
+
+
+class LazyBackend(RedisBackend):
+    """Does not contact Redis when a task is sent. redis_backend.py gives it `LazyResultConsumer`."""
+
+    def on_task_call(self, producer: object, task_id: str) -> None:
+        """Do nothing. Waiting for the result registers it."""
+
+    def add_pending_result(self, result: Any, weak: bool = False, start_drainer: bool = True) -> Any:
+        """Register a result before the background greenlet starts, which would otherwise sleep for a second."""
+        super().add_pending_result(result, weak=weak, start_drainer=False)
+        if start_drainer:
+            self.result_consumer.drainer.start()
+        return result
