@@ -5,6 +5,7 @@ import signal
 
 import pytest
 
+from support.graceful_stop import assert_finished_tasks_are_acknowledged
 from support.sites import wait_for
 from support.targets import only_in_test_all
 
@@ -51,3 +52,9 @@ def test_task_that_starts_during_the_stop_is_acknowledged(site, request, broker)
     assert (site.folder / "ran").read_text() == "ran\n"
     with app.connection_for_read() as connection:
         assert connection.default_channel.basic_get("default") is None
+
+
+@pytest.mark.parametrize("limited", ["redis", pytest.param("rabbitmq", marks=only_in_test_all)], indirect=True)
+@pytest.mark.parametrize("pool", ["threads", *(pytest.param(pool, marks=only_in_test_all) for pool in ("prefork", "gevent"))])
+def test_tasks_that_finish_during_the_stop_are_acknowledged(limited, pool, request):
+    assert_finished_tasks_are_acknowledged(limited, pool, request)

@@ -1,6 +1,10 @@
-"""Keeps the prefork pool from forgetting a task that it has already sent to a process."""
+"""Keeps the prefork pool from forgetting a task that it has already sent to a process, or reading its result late."""
 
 from __future__ import annotations
+
+from collections.abc import Mapping
+from contextlib import suppress
+from typing import Any
 
 from celery import Celery
 from celery.concurrency import asynpool
@@ -9,15 +13,30 @@ from celery_platform._compat import extensions
 from celery_platform._core import patching
 from celery_platform.settings import Settings
 
+#: Seconds in which a stopping worker checks all its processes for results.
+ROUND = 0.5
+
 
 def install(app: Celery, settings: Settings) -> None:
     """Add `KeepDispatched` to the prefork pools of this process.
 
     Raises:
-        UnsupportedVersion: if Celery lacks the method that is overridden here.
+        UnsupportedVersion: if Celery lacks a method that is overridden here.
     """
     patching.require(asynpool.AsynPool, "flush")
+    patching.require(asynpool.ResultHandler, "_flush_outqueue")
     extensions.add("process_pool", KeepDispatched)
+
+
+class _ResultHandler(asynpool.ResultHandler):
+    """Reads results promptly while the pool stops. Celery (5.7.0) sleeps half a second for each process that has none."""
+
+    def _flush_outqueue(self, fd: int, remove: object, process_index: Mapping[int, Any], on_state_change: object) -> Any:
+        # Celery handles a process that is gone.
+        with suppress(KeyError, OSError):
+            if not process_index[fd].outq._reader.poll(ROUND / len(process_index)):
+                return None
+        return super()._flush_outqueue(fd, remove, process_index, on_state_change)
 
 
 class KeepDispatched(asynpool.AsynPool):
@@ -26,6 +45,8 @@ class KeepDispatched(asynpool.AsynPool):
     A stopping worker discards the tasks whose start it has not read yet. Their processes run them anyway, but their messages are
     requeued, so they run twice. Can be removed when `flush` in celery/concurrency/asynpool.py (5.7.0) keeps the jobs that were written.
     """
+
+    ResultHandler = _ResultHandler
 
     def flush(self) -> None:
         """Discard the tasks that no process has received."""

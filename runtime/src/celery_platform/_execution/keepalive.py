@@ -2,7 +2,8 @@
 
 The loop is blocked while the solo pool runs a task, while a task of the gevent pool does not yield, and while a stopping worker waits
 for its tasks. RabbitMQ would close the silent connection, and under gevent the leases in Redis would expire. The broker would then
-redeliver tasks that are still running. A native thread therefore sends the heartbeats and renews the leases.
+redeliver tasks that are still running. A native thread therefore sends the heartbeats and renews the leases. While the pool stops,
+it also acknowledges the tasks that finish, because the worker may be killed before the last one does.
 """
 
 from __future__ import annotations
@@ -18,6 +19,7 @@ from typing import TYPE_CHECKING, Any
 from celery import Celery, bootsteps
 from celery.worker import state
 from kombu.asynchronous import get_event_loop
+from kombu.message import Message
 
 from celery_platform._brokers.redis.leases import Leases
 from celery_platform._compat import extensions
@@ -58,8 +60,16 @@ class _BlockingPool(extensions.Wrapper):
 
     def on_stop(self) -> None:
         on_stop, step = super().on_stop, self.keep_alive
-        blocks = step and not (step.green or step.solo) and self.misses_heartbeats
-        (step.unlocked(on_stop) if step and blocks else on_stop)()
+        # The gevent pool acknowledges its own tasks (gevent_pool.py), and the solo pool has none left.
+        if step is None or step.green or step.solo:
+            on_stop()
+        elif _runs_timers(on_stop):
+            # Celery's timer thread uses the connection, so no other thread may.
+            step.consumer.hub.call_repeatedly(INTERVAL / 2, step.settle_finished)
+            on_stop()
+        else:
+            step.settles = True
+            step.unlocked(on_stop)()
 
 
 class _EventConnection(extensions.Wrapper):
@@ -80,11 +90,11 @@ class KeepAlive(bootsteps.Step):
         self.consumer, pool = consumer, consumer.pool
         self.lock = monkey.original("_thread", "allocate_lock")()
         self.lock.acquire()
-        self.started = False
+        self.started = self.settles = False
         self.green = is_gevent(type(pool))
         self.solo = any(base.__module__ == "celery.concurrency.solo" for base in type(pool).__mro__)
         self.sent: tuple[int, float] = (-1, 0.0)
-        if pool is None or consumer.hub is None or not (self.green or consumer.conninfo.supports_heartbeats):
+        if pool is None or consumer.hub is None or (self.solo and not consumer.conninfo.supports_heartbeats):
             return
         pool.keep_alive = self
         if self.green:
@@ -132,11 +142,21 @@ class KeepAlive(bootsteps.Step):
             if self.lock.acquire(timeout=INTERVAL):
                 try:
                     self._send_heartbeat()
+                    if self.settles:
+                        self.settle_finished()
                 finally:
                     self.lock.release()
         if self.green:
             with suppress(Exception):
                 self._renew_leases()
+
+    def settle_finished(self) -> None:
+        """Send the acknowledgements and rejections that wait for the event loop. Its other callbacks could deliver new tasks."""
+        ready = self.consumer.hub._ready
+        for callback in ready.copy():
+            if isinstance(getattr(getattr(callback, "fun", None), "__self__", None), Message):
+                ready.discard(callback)
+                callback()
 
     def _send_heartbeat(self) -> None:
         # The public properties would open a connection.

@@ -19,6 +19,8 @@ import redis
 from support import REPOSITORY
 from support.differential import Scenario, assert_parity
 from support.early_binding import assert_same_as_unused
+from support.graceful_stop import assert_finished_tasks_are_acknowledged
+from support.limited_site import LimitedSite
 from support.permissions import APPLICATION, PRODUCER, add_redis_user
 from support.sites import Site, wait_for
 from support.targets import only_in_test_all
@@ -249,7 +251,9 @@ def collect_and_send(*arguments, **options):
     return send(*arguments, **options)
 
 pubsub.connection.send_command = collect_and_send
-left = add.delay(1, 2)
+left = app.AsyncResult("pending")
+left.then(id, weak=True)
+app.backend.result_consumer.drain_events(timeout=0)
 left.itself = left
 del left
 print(add.delay(3, 4).get(timeout=20), add.delay(5, 6).get(timeout=20))
@@ -304,3 +308,8 @@ def test_a_time_limit_holds(site: Site, pinned: None, redis_url: str, loses_brok
         wait_for("its end", task.ready, seconds=20)
         assert ("Connection to broker lost" in site.log()) == loses_broker
     assert type(task.result).__name__ in ("TimeLimitExceeded", "SoftTimeLimitExceeded")
+
+
+@only_in_test_all
+def test_prefork_acknowledges_during_a_stop(pinned: None, limited: LimitedSite, request: pytest.FixtureRequest) -> None:
+    assert_finished_tasks_are_acknowledged(limited, "prefork", request)
