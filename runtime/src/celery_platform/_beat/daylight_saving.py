@@ -130,7 +130,8 @@ def patch_redbeat() -> None:
         return None if left is None else entry.default_now().astimezone(UTC) + max(left, timedelta())
 
     def acquire_lock(sender: Service, **kwargs: Any) -> None:
-        if isinstance(sender.scheduler, RedBeatScheduler):
+        # service.py has provided the lock, unless beat is embedded in a worker.
+        if isinstance(sender.scheduler, RedBeatScheduler) and sender.scheduler.lock is None:
             acquire_distributed_beat_lock(sender=sender, **kwargs)
 
     # Once imported, RedBeat asks the scheduler of any beat for its lock. Reconnecting also lets a standby report to systemd before

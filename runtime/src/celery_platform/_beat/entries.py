@@ -50,8 +50,9 @@ def kind_of(scheduler: type) -> str:
     if "django_celery_beat.schedulers" in modules:
         return DJANGO
     # extensions.subclass records the class that it has extended.
-    is_plain = vars(scheduler).get("_extends", scheduler) is Scheduler
-    return FILE if is_plain or issubclass(scheduler, PersistentScheduler) else OTHER
+    while "_extends" in vars(scheduler):
+        scheduler = vars(scheduler)["_extends"]
+    return FILE if scheduler is Scheduler or issubclass(scheduler, PersistentScheduler) else OTHER
 
 
 @dataclass
@@ -175,6 +176,35 @@ def find_entry(app: Celery, kind: str, name: str) -> ScheduleEntry | None:
         is_listed = get_redis(app).zrank(conf.schedule_key, conf.key_prefix + name) is not None
         return _redbeat_entry(app, conf.key_prefix + name) if is_listed else None
     return _configured_entries(app).get(name)
+
+
+def recordable(scheduler: Scheduler, entry: ScheduleEntry) -> ScheduleEntry | None:
+    """Return the current version of an entry that was just sent, or None if its task has already deleted or rescheduled it in RedBeat.
+
+    Raises:
+        redis.RedisError: if RedBeat's entry cannot be read.
+    """
+    if kind_of(type(scheduler)) != REDBEAT:
+        return entry
+    try:
+        stored = scheduler.Entry.from_key(entry.key, app=scheduler.app)
+    except KeyError:
+        return None
+    return stored if stored.last_run_at == entry.last_run_at else None
+
+
+def has_expired(entry: ScheduleEntry, seconds: float, outage_at: float) -> bool:
+    """Return whether an entry was due at the Unix time `outage_at`, and has not become due again within the last `seconds`."""
+    timing = _from_row(entry.model) if type(entry).__module__ == "django_celery_beat.schedulers" else _from_entries([entry])[0]
+    due, now = timing._next_run(timing.counts_from), time.time()
+    if due is None or due > min(outage_at, now - seconds):
+        return False
+    if timing.one_off:
+        return True
+    if isinstance(entry.schedule, schedule):
+        return bool(entry.schedule.seconds and (now - due) % entry.schedule.seconds > seconds)
+    again = timing._next_run(now - seconds)
+    return again is None or again > now
 
 
 def _configured_entries(app: Celery) -> dict[str, ScheduleEntry]:

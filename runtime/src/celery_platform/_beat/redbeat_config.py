@@ -1,8 +1,7 @@
-"""The settings of RedBeat, the default scheduler for several beats. service.py runs other schedulers under the same lock.
+"""The settings of RedBeat, the default scheduler for several beats.
 
-RedBeat stores the schedule and each entry's last run time in Redis, along with a lock that the active beat extends on every tick. If
-that beat dies, the lock expires and a standby takes over. A beat that has lost its lock exits, and becomes a standby when systemd
-restarts it. The arguments of entries are stored in plain text, even if encryption is enabled.
+RedBeat stores the schedule and each entry's last run time in Redis. Its lock settings apply to all schedulers (lock.py).
+The arguments of entries are stored in plain text, even if encryption is enabled.
 """
 
 from __future__ import annotations
@@ -14,7 +13,7 @@ from celery_platform._brokers.tls import redis_tls
 from celery_platform._core.urls import parse_nodes
 from celery_platform.settings import Settings
 
-#: Seconds without a tick after which another beat takes over. Beat ticks at least every `--max-interval` seconds.
+#: Seconds until a dead beat's lock expires.
 LOCK_TIMEOUT = 30
 #: Seconds for which commands are retried while Redis is unavailable.
 RETRY_PERIOD = 60

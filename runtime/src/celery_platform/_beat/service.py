@@ -1,4 +1,4 @@
-"""Runs beat with the application's own scheduler and interval, and under a lock if there are several beats.
+"""Runs beat with the application's own scheduler and interval, and under a lock if it is RedBeat or there are several beats.
 
 Beat's unit controls this with two environment variables. A release with an older runtime package ignores them, and still works by the
 command line alone. That is why they are neither options nor settings, which it would reject.
@@ -6,23 +6,37 @@ command line alone. That is why they are neither options nor settings, which it 
 
 from __future__ import annotations
 
+import contextlib
 import functools
+import logging
 import os
+import signal
+import threading
+from collections.abc import Iterator
 from typing import Any
 
+import redis
 from celery import Celery
 from celery.beat import PersistentScheduler, Scheduler
 
-from celery_platform._beat import redbeat_config, schedule_file, scheduler_mixins
-from celery_platform._beat.entries import FILE, REDBEAT, kind_of
-from celery_platform._beat.lock import ATTEMPTS, TIMEOUT, LastRuns, Lock
+from celery_platform._beat import django_schedule, redbeat_config, redbeat_errors, runs, schedule_file, scheduler_mixins
+from celery_platform._beat.broker_probe import BrokerProbe, disconnect
+from celery_platform._beat.entries import DJANGO, FILE, REDBEAT, kind_of
+from celery_platform._beat.lock import ATTEMPTS, TIMEOUT, LastRuns, Lock, RedBeatLock
+from celery_platform._beat.sending import ConfirmingScheduler, Sender
 from celery_platform._brokers import connections
 from celery_platform._compat import extras
 from celery_platform._compat.conf import is_set
-from celery_platform._core import patches
+from celery_platform._core import patches, patching
 from celery_platform.exceptions import BadSettings
 from celery_platform.settings import Settings
 
+logger = logging.getLogger("celery_platform.beat")
+
+#: Seconds between two checks during an outage.
+POLL_INTERVAL = 1
+#: Seconds for which a stop waits for the current tick.
+STOP_TIMEOUT = 10
 #: The options of the command line, separated by commas, that yield to the application's settings: `schedule`, `max-interval`.
 DEFAULT_OPTIONS = "BEAT_DEFAULT_OPTIONS"
 #: Set if there are several beats: the scheduler to run. If it is empty, the application's scheduler runs, or else the `--scheduler` value.
@@ -59,67 +73,109 @@ def _service_class(base: Any, settings: Settings) -> type:
             self.interval_limit = None
             if "max-interval" in defaults:
                 self.interval_limit, self.max_interval = self.max_interval, app.conf.beat_max_loop_interval
-            self.shared_lock = None
-            if locked_scheduler is not None and settings.redis_store and not is_redbeat(scheduler):
-                self.shared_lock = Lock(
-                    connections.state_client(settings, *settings.redis_store, TIMEOUT),
-                    redbeat_config.celery_config(settings)["redbeat_lock_key"],
-                    app.conf.get("redbeat_lock_timeout") or redbeat_config.LOCK_TIMEOUT,
-                )
 
         def get_scheduler(self, *args: Any, **kwargs: Any) -> Scheduler:
             scheduler = super().get_scheduler(*args, **kwargs)
             if self.interval_limit:
                 scheduler.max_interval = min(scheduler.max_interval, self.interval_limit)
             if is_redbeat(type(scheduler)) and scheduler.lock_key:
-                # RedBeat renews its lock only when it ticks. The inventory may ask for a third of the lock's timeout.
+                # RedBeat finds new entries, and renews a lock of its own, only when it ticks.
+                # The inventory may ask for a third of the lock's timeout.
                 ticks = ATTEMPTS if self.interval_limit else 3
                 scheduler.max_interval = min(scheduler.max_interval, scheduler.lock_timeout / ticks)
             return scheduler
 
         def start(self, *args: Any, **kwargs: Any) -> Any:
-            if self.shared_lock is None:
+            lock, probe, connection = self._lock(), BrokerProbe(), self.app.connection_for_write()
+            with lock.held(lambda: probe.check(connection)) if lock else contextlib.nullcontext():
+                disconnect(connection)
+                runs.intercept_tasks(self.app)
+                # The scheduler is created only now: it caches the last run times, which the active beat keeps changing.
+                _control_ticks(self.scheduler, settings, probe, lock)
                 return super().start(*args, **kwargs)
-            # The scheduler is created only now: it caches the last run times, which the active beat keeps changing.
-            with self.shared_lock.held():
-                _tick_under(self.shared_lock, self.scheduler, settings)
-                return super().start(*args, **kwargs)
+
+        def _lock(self) -> Lock | None:
+            if not settings.redis_store:
+                return None
+            key = None if locked_scheduler is None else redbeat_config.celery_config(settings)["redbeat_lock_key"]
+            timeout = self.app.conf.get("redbeat_lock_timeout") or redbeat_config.LOCK_TIMEOUT
+            if is_redbeat(scheduler_mixins.resolve(self.scheduler_cls)):
+                # A subclass may choose both.
+                redbeat = self.get_scheduler(lazy=True)
+                key, timeout = redbeat.lock_key or key, redbeat.lock_timeout
+            client = connections.state_client(settings, *settings.redis_store, TIMEOUT)
+            return Lock(client, key, f"{settings.key_prefix}beat:standby", timeout) if key else None
 
         def sync(self) -> None:
             # SIGTERM calls this, which would create the scheduler of a standby and save it.
-            if self.shared_lock is None or "scheduler" in vars(self):
+            if "scheduler" in vars(self):
                 super().sync()
 
     return Service
 
 
-def _tick_under(lock: Lock, scheduler: Scheduler, settings: Settings) -> None:
-    tick, last_runs = scheduler.tick, None
-    if kind_of(type(scheduler)) == FILE:
+def _control_ticks(scheduler: Scheduler, settings: Settings, probe: BrokerProbe, lock: Lock | None) -> None:
+    tick, sender, last_runs = scheduler.tick, Sender(scheduler, settings, probe, lock), None
+    kind = kind_of(type(scheduler))
+    if lock and kind == REDBEAT:
+        scheduler.lock = RedBeatLock(lock)
+    if lock and kind == FILE:
         last_runs = LastRuns(lock.client, f"{settings.key_prefix}beat:last-runs", scheduler)
         last_runs.load()
 
     @functools.wraps(tick)
-    def locked_tick(*args: Any, **kwargs: Any) -> Any:
-        # The process may have been suspended for longer than the lock lasts.
-        lock.renew()
-        try:
-            return tick(*args, **kwargs)
-        finally:
+    def controlled_tick(*args: Any, **kwargs: Any) -> Any:
+        is_ready = sender.check()
+        with _deferring_stop():
+            try:
+                pause = sender.tick(lambda: tick(*args, **kwargs)) if is_ready else POLL_INTERVAL
+            except (redis.ConnectionError, redis.TimeoutError) as error:
+                # A restart would forget which tasks are sent, but not yet recorded.
+                logger.warning("Cannot read the schedule, because Redis is unavailable: %s", error)
+                pause = POLL_INTERVAL
             if last_runs:
                 last_runs.save()
+        return pause
 
-    patches.SCHEDULER_TICK.set(scheduler, locked_tick)
+    patches.SCHEDULER_TICK.set(scheduler, controlled_tick)
+
+
+@contextlib.contextmanager
+def _deferring_stop() -> Iterator[None]:
+    """Handle SIGTERM after the block, or after STOP_TIMEOUT. A stop between sending a task and recording it would repeat the task."""
+    if threading.current_thread() is not threading.main_thread():
+        yield
+        return
+    timer = threading.Timer(STOP_TIMEOUT, os.kill, (os.getpid(), signal.SIGTERM))
+    handler, is_requested = signal.getsignal(signal.SIGTERM), False
+
+    def defer(*_: object) -> None:
+        nonlocal is_requested
+        is_requested = True
+        signal.signal(signal.SIGTERM, handler)
+        timer.start()
+
+    signal.signal(signal.SIGTERM, defer)
+    try:
+        yield
+    finally:
+        signal.signal(signal.SIGTERM, handler)
+        timer.cancel()
+    if is_requested:
+        signal.raise_signal(signal.SIGTERM)
 
 
 def install(app: Celery, settings: Settings) -> None:
-    """Replace beat's service class if the unit asks for it, and make the schedule file durable.
+    """Replace beat's service class, and extend its scheduler.
 
     Raises:
         BadSettings: if there are several beats, but no Redis for their lock.
     """
     if LOCKED_SCHEDULER in os.environ and settings.redis_store is None:
         raise BadSettings(f"{LOCKED_SCHEDULER} is set, but neither the broker nor the result backend is Redis, which holds the beat lock")
+    patching.require(Scheduler, "_heap", "_when", "_do_sync")
     schedule_file.install(app)
-    if {DEFAULT_OPTIONS, LOCKED_SCHEDULER} & os.environ.keys():
-        app.Beat.Service = _service_class(app.Beat.Service, settings)
+    scheduler_mixins.add(app, ConfirmingScheduler)
+    scheduler_mixins.add(app, django_schedule.CatchingUpScheduler, DJANGO)
+    scheduler_mixins.add(app, redbeat_errors.TolerantScheduler, REDBEAT)
+    app.Beat.Service = _service_class(app.Beat.Service, settings)

@@ -22,7 +22,7 @@ from celery import Celery
 from celery.beat import ScheduleEntry, Scheduler
 from kombu.connection import Connection
 
-from celery_platform._beat import scheduler_mixins, successes
+from celery_platform._beat import runs, scheduler_mixins, successes
 from celery_platform._beat.entries import Entry, entry_id, kind_of, labeler, read_entries
 from celery_platform._beat.report_store import ReportStore, publish_event, store_for
 from celery_platform._compat import extensions
@@ -91,7 +91,7 @@ class Tracker:
         self.exiting = threading.Event()
 
     def note_send(self, name: str, now: float) -> None:
-        """Record that an entry is being sent at the Unix time `now`."""
+        """Record that an entry was sent at the Unix time `now`."""
         id = entry_id(name)
         self.sent[id] = now
         if self.seen and (entry := self.entries.get(id)):
@@ -191,10 +191,13 @@ def _tracking_mixin(app: Celery, settings: Settings, store: ReportStore) -> type
 
         def apply_async(self, entry: ScheduleEntry, *args: Any, **options: Any) -> Any:
             now = time.time()
-            # First, because a run is also missed if sending fails.
-            self._periodic_tracker.note_send(str(entry.name), now)
-            with successes.marked(str(entry.name), now):
-                return super().apply_async(entry, *args, **options)
+            try:
+                with successes.marked(str(entry.name), now):
+                    return super().apply_async(entry, *args, **options)
+            finally:
+                # A run that has failed permanently or expired counts, so that the entry becomes overdue.
+                if not runs.is_postponed():
+                    self._periodic_tracker.note_send(str(entry.name), now)
 
     return TrackedScheduler
 

@@ -144,7 +144,7 @@ def _report_ready(**_: object) -> None:
 
 
 def _watch_beat(sender: Service, **_: object) -> None:
-    """Ping the watchdog on each tick of beat's scheduler, and while a standby waits for RedBeat's lock."""
+    """Ping the watchdog on each tick of beat's scheduler, and while a standby waits for a lock outside the deployment's Redis."""
     tick, ticking, interval = sender.scheduler.tick, threading.Event(), watchdog_interval()
 
     def stand_by() -> None:
@@ -152,14 +152,14 @@ def _watch_beat(sender: Service, **_: object) -> None:
             notify("WATCHDOG=1\nSTATUS=Standing by; another beat holds the lock")
             ticking.wait(interval or 10)
 
-    if getattr(sender.scheduler, "lock_key", None):
+    if getattr(sender.scheduler, "lock_key", None) and getattr(sender.scheduler, "lock", None) is None:
         threading.Thread(target=stand_by, daemon=True, name="signs-of-life").start()
 
     @functools.wraps(tick)
     def tick_and_ping(*args: Any, **kwargs: Any) -> Any:
         ticking.set()
         pause = tick(*args, **kwargs)
-        notify(f"WATCHDOG=1\nSTATUS=Next task in {pause or 0:.0f} s at the latest")
+        notify("WATCHDOG=1")
         return pause
 
     patches.SCHEDULER_TICK.set(sender.scheduler, tick_and_ping)

@@ -1,0 +1,367 @@
+"""A periodic task that falls due during an outage is sent once afterwards, by any scheduler."""
+
+import contextlib
+import json
+import os
+import signal
+import sqlite3
+import subprocess
+import sys
+import time
+from pathlib import Path
+
+import pytest
+import redis
+from kombu import Connection
+
+from support.brokers import lasting_redis
+from support.managers import Manager
+from support.released_runtime import released_runtime
+from support.sites import free_port, wait_for
+from support.targets import slow_cases
+
+ACTIVE, STANDBY, WAITING = "STATUS=Next task", "STATUS=Standing by", "STATUS=Waiting for the broker"
+LOCK, LOCK_TIMEOUT = "shop:redbeat::lock", 6
+SCHEDULERS = {
+    "redbeat": "redbeat.RedBeatScheduler",
+    "file": "celery.beat:PersistentScheduler",
+    "django": "django_celery_beat.schedulers:DatabaseScheduler",
+    "tenants": "shop:Tenants",
+}
+each_scheduler = pytest.mark.parametrize("scheduler", ["redbeat", "file", "django"])
+SHOP = f"""
+import os, signal
+from datetime import UTC, datetime, timedelta
+from celery import Celery, beat, schedules, signals
+
+app = Celery("shop")
+app.conf.redbeat_lock_timeout = {LOCK_TIMEOUT}
+app.conf.beat_schedule = {{"often": {{"task": "often", "schedule": 1}}}}
+
+def daily(name, **options):
+    app.conf.beat_schedule[name] = {{"task": name, "schedule": 86400, "options": options}}
+    # django-celery-beat would overwrite the stored time at each start.
+    if not os.path.exists("stored"):
+        app.conf.beat_schedule[name]["last_run_at"] = datetime.fromtimestamp(os.path.getmtime(__file__), UTC) - timedelta(hours=49)
+
+daily("daily")
+
+# The test decides when the daily entries fall due.
+is_due = schedules.schedule.is_due
+schedules.schedule.is_due = lambda self, last: is_due(self, last) if self.seconds < 86400 or os.path.exists("due") else (False, 0.5)
+schedules.schedule.is_due.__module__ = is_due.__module__
+
+class Tenants(beat.PersistentScheduler):
+    def apply_entry(self, entry, producer=None):
+        for queue in ("default", os.environ.get("SECOND_QUEUE", "default")):
+            try:
+                self.app.send_task(entry.task, queue=queue, producer=producer)
+            except Exception:
+                pass
+"""
+DJANGO = """
+INSTALLED_APPS, USE_TZ, TIME_ZONE, SECRET_KEY = ["django_celery_beat"], True, "UTC", "test"
+DATABASES = {"default": {"ENGINE": "django.db.backends.sqlite3", "NAME": "db.sqlite3"}}
+"""
+
+
+class Shop:
+    """Runs beats as their units do, and reads the tasks that reach the broker."""
+
+    def __init__(self, site, stack, redis_url):
+        self.site, self.stack, self.redis = site, stack, redis.Redis.from_url(redis_url)
+        self.rabbitmq, self.received, self.count = None, [], 0
+        site.set(broker_url=f"{redis_url}/0", key_prefix="shop:", publish_timeout="1")
+
+    def use(self, scheduler, code=""):
+        self.scheduler = scheduler
+        self.site.write(f"{SHOP}\n{code}")
+        if scheduler == "django":
+            (self.site.folder / "shop_settings.py").write_text(DJANGO)
+            self.site.environment["DJANGO_SETTINGS_MODULE"] = "shop_settings"
+            self.site.run("python", "-m", "django", "migrate")
+
+    def beat(self, status=ACTIVE, alone=False, **variables):
+        self.count += 1
+        folder = self.site.folder.parent / str(self.count)
+        folder.mkdir()
+        manager, scheduler = Manager(folder), SCHEDULERS[self.scheduler]
+        variables |= {"NOTIFY_SOCKET": manager.address, "HOME": str(folder)} | ({} if alone else {"BEAT_LOCKED_SCHEDULER": scheduler})
+        command = [Path(sys.executable).with_name("celery"), "-A", "celery_platform.worker:app", "beat", "--max-interval=1", "-l", "INFO"]
+        command += [f"--scheduler={scheduler}", f"--schedule={'schedule' if alone else folder / 'schedule'}"]
+        log = self.stack.enter_context((self.site.folder / "beat.log").open("ab"))
+        options = {"env": os.environ | self.site.environment | variables, "cwd": self.site.folder, "stdout": log, "stderr": log}
+        process = self.stack.enter_context(subprocess.Popen(command, **options))
+        self.stack.callback(process.kill)
+        process.manager = manager
+        self.wait(status, lambda: manager.last(status))
+        if self.scheduler == "django":
+            (self.site.folder / "stored").touch()
+        return process
+
+    def log(self):
+        return (self.site.folder / "beat.log").read_text()
+
+    def wait(self, what, condition):
+        wait_for(what, condition, seconds=90, why=lambda: self.log()[-4000:])
+
+    def fall_due(self):
+        (self.site.folder / "due").touch()
+
+    def ids(self, task):
+        if self.rabbitmq:
+            with Connection(self.rabbitmq) as connection:
+                while message := connection.default_channel.basic_get("default", no_ack=True):
+                    self.received.append(message.headers)
+        else:
+            self.received = [json.loads(message)["headers"] for message in self.redis.lrange("shop:default", 0, -1)]
+        return [headers["id"] for headers in self.received if headers["task"] == task]
+
+    def settled(self, task="daily"):
+        """Return a task's IDs once it has arrived, and beat has had time to repeat it."""
+        self.wait(task, lambda: self.ids(task))
+        before = len(set(self.ids("often")))
+        self.wait("further runs", lambda: len(set(self.ids("often"))) >= before + 3)
+        return self.ids(task)
+
+
+@pytest.fixture
+def shop(site, redis_url):
+    with contextlib.ExitStack() as stack:
+        yield Shop(site, stack, redis_url)
+
+
+@pytest.fixture
+def on_rabbitmq(shop, restricted_rabbitmq, rabbitmq, redis_url):
+    shop.rabbitmq = rabbitmq[0].replace("guest@", "guest:guest@")
+    shop.site.set(result_backend=f"{redis_url}/0")
+    with shop.stack:
+        yield
+
+
+@pytest.fixture
+def alarm(on_rabbitmq, rabbitmq_node):
+    control = rabbitmq_node[1]
+
+    @contextlib.contextmanager
+    def raised():
+        control("eval", f"rabbit_disk_monitor:set_disk_free_limit({10**18}).")
+        try:
+            wait_for("the alarm", lambda: "disk" in control("eval", "rabbit_alarm:get_alarms()."))
+            yield
+        finally:
+            control("eval", "rabbit_disk_monitor:set_disk_free_limit(50000000).")
+
+    return raised
+
+
+@pytest.mark.parametrize(("scheduler", "tasks"), [("redbeat", 1), *slow_cases(("file", 1), ("django", 1), ("tenants", 2))])
+def test_two_beats_send_once_after_an_alarm_and_a_kill(shop, alarm, scheduler, tasks):
+    shop.use(scheduler)
+    first, second = shop.beat(), shop.beat(STANDBY)
+    holder = shop.redis.get(LOCK)
+    with alarm():
+        shop.fall_due()
+        time.sleep(LOCK_TIMEOUT + 2)
+        assert shop.redis.get(LOCK) == holder
+        first.kill()
+        shop.wait("a takeover", lambda: second.manager.last(WAITING))
+        pinged = second.manager.last("WATCHDOG=1")
+        shop.wait("a watchdog ping", lambda: second.manager.last("WATCHDOG=1") > pinged)
+    ids = shop.settled()
+    assert len(ids) == len(set(ids)) == tasks
+    assert f"Sent daily with the ID {ids[0]}" in shop.log()
+
+
+@pytest.mark.slow
+@each_scheduler
+def test_restart_during_a_redis_outage_skips_only_expired_runs(shop, tmp_path, scheduler):
+    port, expires = free_port(), "expire_seconds" if scheduler == "django" else "expires"
+    # The latest of the missed runs was due an hour ago.
+    shop.use(scheduler, f"daily('stale', {expires}=1800); daily('fresh', {expires}=7200)")
+    shop.site.set(broker_url=f"redis://127.0.0.1:{port}/0")
+    shop.redis = redis.Redis(host="127.0.0.1", port=port)
+    with lasting_redis(port, tmp_path):
+        first = shop.beat(alone=True)
+    shop.wait("the outage", lambda: first.manager.last(WAITING) or first.poll())
+    shop.fall_due()
+    first.terminate()
+    first.wait(60)
+    before = shop.log().count("Periodic tasks wait")
+    shop.beat("READY=1", alone=True)
+    shop.wait("the outage", lambda: shop.log().count("Periodic tasks wait") > before)
+    with lasting_redis(port, tmp_path):
+        assert (len(shop.settled()), len(shop.ids("fresh")), shop.ids("stale")) == (1, 1, [])
+    assert "scheduled task stale: The run expired" in shop.log()
+
+
+@pytest.mark.slow
+@each_scheduler
+def test_nothing_is_sent_without_the_locks_redis(shop, on_rabbitmq, tmp_path, scheduler):
+    port = free_port()
+    shop.use(scheduler)
+    shop.site.set(result_backend=f"redis://127.0.0.1:{port}/0")
+    with lasting_redis(port, tmp_path):
+        first, _ = shop.beat(), shop.beat(STANDBY)
+    shop.fall_due()
+    assert first.wait(60) == 1
+    assert not shop.ids("daily")
+    with lasting_redis(port, tmp_path):
+        assert len(shop.settled()) == 1
+
+
+@pytest.mark.slow
+@each_scheduler
+def test_run_stays_due_while_redis_is_full(shop, scheduler):
+    shop.use(scheduler)
+    shop.beat()
+    shop.redis.setrange("filler", 40 * 2**20, "x")
+    shop.redis.config_set("maxmemory", 2**20)
+    try:
+        shop.fall_due()
+        shop.wait("several attempts", lambda: shop.log().count("daily stays due") >= 3)
+        assert not shop.ids("daily")
+    finally:
+        shop.redis.config_set("maxmemory", 0)
+    assert len(shop.settled()) == 1
+
+
+AFTER_PUBLISH = """
+@signals.after_task_publish.connect(sender="daily")
+def interfere(**_):
+    if not os.path.exists("done"):
+        open("done", "w").close()
+        {}
+"""
+
+
+@pytest.mark.slow
+@each_scheduler
+@pytest.mark.parametrize(("stop", "copies"), [(signal.SIGKILL, 2), (signal.SIGTERM, 1)])
+def test_stop_between_sending_and_recording(shop, scheduler, stop, copies):
+    shop.use(scheduler, AFTER_PUBLISH.format(f"os.kill(os.getpid(), {stop:d})"))
+    first, _ = shop.beat(), shop.beat(STANDBY)
+    shop.fall_due()
+    assert first.wait(60) == (0 if stop == signal.SIGTERM else -stop)
+    ids = shop.settled()
+    assert ids == ids[:1] * copies
+
+
+LOSE_REPLY = """
+import redis.connection, socket
+send = redis.connection.AbstractConnection.send_packed_command
+def send_and_disconnect(self, command, *args, **options):
+    send(self, command, *args, **options)
+    if b"LPUSH" in (data := b"".join(command)) and b'"daily"' in data and not os.path.exists("done"):
+        open("done", "w").close()
+        self._sock.recv(1000)
+        self._sock.shutdown(socket.SHUT_RDWR)
+redis.connection.AbstractConnection.send_packed_command = send_and_disconnect
+"""
+
+
+@pytest.mark.slow
+def test_lost_confirmation_repeats_the_task_id(shop):
+    shop.use("redbeat", LOSE_REPLY)
+    shop.beat()
+    shop.fall_due()
+    shop.wait("the second attempt", lambda: "Sent daily" in shop.log())
+    ids = shop.settled()
+    assert ids == ids[:1] * 2
+
+
+@pytest.mark.slow
+def test_redbeat_entry_that_its_task_deletes_stays_deleted(shop):
+    shop.use("redbeat", AFTER_PUBLISH.format("import redbeat; redbeat.RedBeatSchedulerEntry('daily', app=app).delete()"))
+    shop.beat()
+    shop.fall_due()
+    assert len(shop.settled()) == 1
+    assert not shop.redis.exists("shop:redbeat:daily")
+
+
+@pytest.mark.slow
+def test_invalid_redbeat_entries_do_not_stop_beat(shop):
+    shop.use("redbeat")
+    shop.beat()
+    impossible = {"name": "never", "task": "never", "schedule": {"__type__": "crontab", "day_of_month": 30, "month_of_year": 2}}
+    for key, definition in {"shop:redbeat:broken": "{", "shop:redbeat:never": json.dumps(impossible)}.items():
+        shop.redis.hset(key, mapping={"definition": definition, "meta": shop.redis.hget("shop:redbeat:daily", "meta")})
+        shop.redis.zadd("shop:redbeat::schedule", {key: 1})
+    shop.fall_due()
+    assert len(shop.settled()) == 1
+    assert shop.log().count("is invalid") == shop.redis.exists("shop:redbeat:broken", "shop:redbeat:never") == 2
+
+
+@pytest.mark.parametrize("scheduler", ["file", *slow_cases("redbeat", "django")])
+def test_failing_entries_do_not_hold_up_the_others(shop, scheduler):
+    shop.use(scheduler, "daily('invalid', queue='undeclared'); daily('refused', queue='other')")
+    shop.site.set(queues='["default", "other"]')
+    shop.redis.set("shop:other", "not a list")
+    shop.fall_due()
+    shop.beat()
+    assert len(shop.settled()) == 1
+    shop.wait("a report", lambda: shop.redis.exists("shop:beat:report"))
+    records = json.loads(shop.redis.get("shop:beat:report"))["records"].values()
+    assert [record["sent"] for record in records if record["name"] == "refused"] == [None]
+    shop.redis.delete("shop:other")
+    shop.wait("the refused task", lambda: shop.redis.llen("shop:other") == 1)
+    assert shop.log().count("Sending due task invalid") == 1
+
+
+@pytest.mark.slow
+def test_run_with_several_tasks_repeats_only_the_refused_task(shop):
+    shop.use("tenants")
+    shop.site.set(queues='["default", "other"]')
+    shop.redis.set("shop:other", "not a list")
+    shop.fall_due()
+    shop.beat(SECOND_QUEUE="other")
+    shop.wait("several attempts", lambda: shop.log().count("daily stays due") >= 2)
+    shop.redis.delete("shop:other")
+    shop.wait("the refused task", lambda: shop.log().count("Sent daily") >= 2)
+    assert len(shop.settled()) == 1
+
+
+@pytest.mark.slow
+def test_isolated_beat_hands_over(shop, on_rabbitmq):
+    shop.use("redbeat")
+    shop.fall_due()
+    first = shop.beat(WAITING, CELERY_PLATFORM_BROKER_URL=f"amqp://shop@127.0.0.1:{free_port()}/shop")
+    shop.beat()
+    assert first.wait(60) == 1
+    assert len(shop.settled()) == 1
+
+
+@pytest.mark.slow
+def test_django_crontab_survives_a_long_outage_before_its_first_run(shop):
+    # django-celery-beat always loads the crontabs of hour 4.
+    hour = next(hour for ago in (6, 7) if (hour := (time.gmtime().tm_hour - ago) % 24) != 4)
+    shop.use("django", f"app.conf.beat_schedule['nightly'] = {{'task': 'nightly', 'schedule': schedules.crontab(0, {hour})}}")
+    first = shop.beat(alone=True)
+    first.kill()
+    first.wait()
+    assert not shop.ids("nightly")
+    with contextlib.closing(sqlite3.connect(shop.site.folder / "db.sqlite3")) as database, database:
+        database.execute("UPDATE django_celery_beat_periodictask SET date_changed = datetime('now', '-9 hours')")
+    shop.beat(alone=True)
+    assert len(shop.settled("nightly")) == 1
+
+
+@pytest.mark.slow
+@each_scheduler
+def test_upgrade_and_rollback_beside_the_previous_release(shop, alarm, tmp_path, scheduler):
+    shop.use(scheduler)
+    previous = f"{shop.site.folder}:{released_runtime(tmp_path, '0952e461')}"
+    old, new = shop.beat(PYTHONPATH=previous), shop.beat(STANDBY)
+    shop.settled("often")
+    assert not new.manager.last(ACTIVE)
+    old.terminate()
+    shop.wait("the upgrade", lambda: new.manager.last(ACTIVE))
+    old = shop.beat(STANDBY, PYTHONPATH=previous)
+    with alarm():
+        shop.fall_due()
+        time.sleep(LOCK_TIMEOUT + 2)
+    assert len(shop.settled()) == 1
+    assert not old.manager.last(ACTIVE)
+    new.terminate()
+    shop.wait("the rollback", lambda: old.manager.last(ACTIVE))
+    assert len(shop.settled()) == 1
