@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import sys
 import time
 from collections.abc import Iterator
 from contextlib import suppress
@@ -51,6 +52,15 @@ def findings(app: Celery, settings: Settings) -> Iterator[Finding]:
         fix = "Turn it off. If it depends on a broker URL in the application's own variable, list that in celery_app_broker_url_variables"
         yield Finding("task_always_eager", reason, fix)
     yield from _destinations(app, app_routing.new_router(app))
+
+
+def likely_mistakes(app: Celery) -> Iterator[str]:
+    """Yield warnings for an application that loads, but is probably not the one that is meant for production."""
+    if all(name.startswith(BUILT_IN_PREFIXES) for name in app.tasks):
+        yield "the application has no tasks. Check that celery_app_application names the module that sets up Celery and imports the tasks."
+    django = getattr(sys.modules.get("django.conf"), "settings", None)
+    if django is not None and django.configured and django.DEBUG:
+        yield "Django's DEBUG is on, which leaks memory in workers. Set DJANGO_SETTINGS_MODULE to the production settings."
 
 
 def added_time_limits(app: Celery) -> str:

@@ -12,8 +12,8 @@ from celery_platform._beat import entries, scheduler_mixins
 from celery_platform._bootstrap import diagnostics, preload
 from celery_platform._brokers import app_routing
 from celery_platform._brokers.stats import REPLY_TIMEOUT
-from celery_platform._checks import add_ons, brokers, commands, signals
-from celery_platform._checks.application import added_time_limits, findings, time_zone_problem
+from celery_platform._checks import add_ons, brokers, commands, patterns, signals
+from celery_platform._checks.application import added_time_limits, findings, likely_mistakes, time_zone_problem
 from celery_platform._core.constants import BUILT_IN_PREFIXES
 from celery_platform._core.masking import masker
 from celery_platform._dead_letters.model import UNKNOWN_TASK, UNREADABLE_LETTER
@@ -125,6 +125,8 @@ def check(
         if scheduler is not None:
             preload.check_scheduler(app, scheduler)
     _report_differences(app, settings)
+    for text in (*likely_mistakes(app), *patterns.unused_patterns(app.tasks, settings)):
+        click.echo(f"Warning: {printable(text)}", err=True)
     if note := added_time_limits(app):
         click.echo(note)
     _report(brokers.check_redis_client(app, settings), required, settings)
