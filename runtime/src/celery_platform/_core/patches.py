@@ -189,7 +189,7 @@ MINGLE_SYNC = Patch(
 
 SCHEDULER_TICK = Patch(
     "celery.beat:Scheduler.tick",
-    "Adds a layer each for the beat lock, the watchdog, the `beat-tick` event and beat's report. Beat has no signal for a tick.",
+    "Adds a layer each for outages, the watchdog, the `beat-tick` event and beat's report. Beat has no signal for a tick.",
     per_instance=True,
 )
 CRONTAB_ESTIMATE = Patch(
@@ -207,6 +207,10 @@ REDBEAT_ENCODER = Patch(
     "redbeat.decoder:RedBeatJSONEncoder.default",
     "RedBeat does not store `fold`, so it confuses the two occurrences of a time in the repeated hour.",
     bug=True,
+)
+REDBEAT_CLIENT = Patch(
+    "redbeat.schedulers:RetryingConnection",
+    "Names the missing setting when Redis denies a producer access to RedBeat's entries. RedBeat has no hook for its client.",
 )
 
 # --- Logs and alerts ---
