@@ -22,9 +22,9 @@ JINJA_FILES = [path for folder in ("playbooks", "roles") for path in (REPOSITORY
 
 
 def defaults_of(role: str) -> dict[str, Any]:
-    """Return a role's own defaults, as written; those of `site` are links to the other roles' but for one file."""
-    file = next((path for path in (REPOSITORY / "roles" / role / "defaults").rglob("*.yml") if not path.is_symlink()), None)
-    return (yaml.safe_load(file.read_text()) or {}) if file else {}
+    """Return a role's own defaults, as written; `site` also has aliases and links to the other roles' defaults."""
+    file = REPOSITORY / "roles" / role / "defaults" / ("main/site.yml" if role == "site" else "main.yml")
+    return (yaml.safe_load(file.read_text()) or {}) if file.exists() else {}
 
 
 @pytest.mark.parametrize("role", ROLES)
