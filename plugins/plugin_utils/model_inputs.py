@@ -19,7 +19,7 @@ from . import model_store
 from .model.deployment import SECTIONS, Deployment
 from .model.inputs import UndefinedError
 from .model.section import attributes
-from .scope import runs_own_playbooks
+from .scope import play_id, runs_own_playbooks
 from .variable_names import PREFIX, has_alias
 
 T = TypeVar("T")
@@ -27,6 +27,8 @@ VariablePath = tuple[str, ...]
 
 #: An attribute of the model in a template, such as `__redis.service`.
 REFERENCE = re.compile(rf"(?<![\w.])__({'|'.join(SECTIONS)})[.](\w+)")
+#: A word of a template that may be a variable.
+WORD = re.compile(r"(?<![\w.])[A-Za-z_]\w*")
 #: Variables whose values are never stored: secrets, settings that may include a login, and the results of tasks.
 UNSTORED = re.compile(
     r"^(vault_|migrate_|__)|(password|requirepass|passphrase|cookie|keys|credentials|environment|webhook|_users|previous_secrets)$"
@@ -95,6 +97,26 @@ def _is_template(value: Any) -> bool:
     return isinstance(value, str) and ("{{" in value or "{%" in value)
 
 
+def _reads_facts(name: str, variables: Mapping[str, Any], seen: set[str]) -> bool:
+    """Return whether a variable's templates name a fact, directly or through other variables."""
+    seen.add(name)
+    text = " ".join(filter(_is_template, _leaves(variables.get(name))))
+    others = (word for word in WORD.findall(text) if word not in seen and word not in PLAIN | EXTERNAL)
+    return bool(FACT.search(text)) or any(_reads_facts(other, variables, seen) for other in others)
+
+
+def _lifetime(variables: Mapping[str, Any]) -> str:
+    """Return the ID of the part of the run within which values may be reused; '' if they must not be stored.
+
+    The collection's plays do not change the settings of hosts. Any task of a user's play may, for example with set_fact.
+    """
+    if not model_store.is_active() or OVERRIDES in variables:
+        return ""
+    if runs_own_playbooks():
+        return "run"
+    return play_id() if "__site_playbook" in variables else ""
+
+
 class TaskInputs:
     """The model's `Inputs` for the variables of a task."""
 
@@ -102,7 +124,7 @@ class TaskInputs:
         self.model = Deployment(self)
         self._templar = templar
         self._variables = variables
-        self._stores = model_store.is_active() and OVERRIDES not in variables
+        self._lifetime = _lifetime(variables)
         self._hosts = _of_hosts if model_store.is_active() else {}
         self._outcomes: dict[str, Outcome] = {}
         self._values: dict[tuple[VariablePath, str | None], Outcome] = {}
@@ -174,7 +196,7 @@ class TaskInputs:
                 trace.storable &= not (isinstance(leaf, str) and LOGIN.search(leaf))
                 if _is_template(leaf):
                     references.update(REFERENCE.findall(leaf))
-                    words = set(re.findall(r"(?<![\w.])[A-Za-z_]\w*", REFERENCE.sub("", leaf)))
+                    words = set(WORD.findall(REFERENCE.sub("", leaf)))
                     trace.storable &= not words & EXTERNAL
                     waiting += [(word,) for word in words - EXTERNAL]
         for reference in references:
@@ -184,13 +206,15 @@ class TaskInputs:
     def _trace_of_host(self, name: str, host: str) -> Trace:
         variables = self._of_host(host)
         storable = name != "ansible_facts" and not UNSTORED.search(name)
-        leaves = _leaves(variables.get(self._name_in(name, variables))) if storable else ()
-        return Trace({INVENTORY}, {name}, storable and not any(_is_template(leaf) and FACT.search(leaf) for leaf in leaves))
+        return Trace({INVENTORY}, {name}, storable and not _reads_facts(self._name_in(name, variables), variables, set()))
 
     # The store
 
+    def _scope(self, *, shared: bool) -> str:
+        return f"{self._lifetime} {model_store.SHARED if shared else self._variables['inventory_hostname']}"
+
     def _stored(self, key: str) -> Outcome | None:
-        for scope in (str(self._variables["inventory_hostname"]), model_store.SHARED) if self._stores else ():
+        for scope in (self._scope(shared=False), self._scope(shared=True)) if self._lifetime else ():
             for entry in model_store.entries(scope, key):
                 if all(self._digest(path) == digest for path, digest in entry.digests.items()):
                     return Outcome(Trace(set(entry.digests), set(entry.of_hosts)), entry.value)
@@ -208,16 +232,15 @@ class TaskInputs:
             outcome.error = error
         finally:
             del self._running[key]
-        if self._stores and trace.storable and not outcome.error:
+        if self._lifetime and trace.storable and not outcome.error:
             is_shared = all(path[0] in ("groups", *INVENTORY) for path in trace.paths)
             entry = model_store.Entry(outcome.value, {path: self._digest(path) for path in trace.paths}, frozenset(trace.of_hosts))
-            model_store.add(model_store.SHARED if is_shared else str(self._variables["inventory_hostname"]), key, entry)
+            model_store.add(self._scope(shared=is_shared), key, entry)
         return outcome
 
     def _digest(self, path: VariablePath) -> bytes:
         if path not in self._digests:
-            # The collection's playbooks do not change the settings of hosts. A user's own play may, so each play starts afresh.
-            raw = self._raw(path) if path != INVENTORY else runs_own_playbooks() or self._variables.get("ansible_play_name")
+            raw = ABSENT if path == INVENTORY else self._raw(path)
             self._digests[path] = b"" if raw is ABSENT else hashlib.blake2s(ascii(raw).encode(), digest_size=12).digest()
         return self._digests[path]
 

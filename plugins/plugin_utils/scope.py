@@ -73,6 +73,12 @@ def runs_own_task() -> bool:
     return task is not None and _is_own_location(task.get_path())
 
 
+def play_id() -> str:
+    """Return the unique ID of this worker's play; '' outside a worker. Names of plays can repeat."""
+    task = getattr(multiprocessing.current_process(), "_task", None)
+    return str(task.get_play()._uuid) if task else ""
+
+
 @functools.cache
 def _is_own_location(file_and_line: str) -> bool:
     return is_own_file(Path(file_and_line.rpartition(":")[0]))

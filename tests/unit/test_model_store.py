@@ -28,6 +28,7 @@ APPLICATIONS = {"alias": "billing", "one": "orders", "three": "billing", "two": 
 def site(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Site:
     """Return a deployment with two applications, in a process that stands in for the workers of one run."""
     monkeypatch.setattr(model_store, "is_active", lambda: True)
+    monkeypatch.setattr(model_inputs, "runs_own_playbooks", lambda: True)
     monkeypatch.setattr(model_inputs, "_of_hosts", {})
     monkeypatch.setattr(constants, "DEFAULT_LOCAL_TMP", str(tmp_path))
     hosts = {host: {"celery_app_name": name} for host, name in APPLICATIONS.items()}
@@ -71,11 +72,20 @@ def test_variable_behind_a_template_applies(site: Site) -> None:
     assert task(site, "__redis.service", **setting, team_server="valkey")[0] == "valkey-server.service"
 
 
-def test_next_play_of_a_user_sees_changed_settings_of_other_hosts(site: Site) -> None:
-    assert task(site, "__celery_app.hosts", ansible_play_name="first")[0] == ["one", "two"]
-    site.manager.set_nonpersistent_facts("three", {"celery_app_name": "orders"})
+def test_imported_play_reuses_values(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(model_inputs, "runs_own_playbooks", lambda: False)
+    monkeypatch.setattr(model_inputs, "play_id", lambda: "1")
 
-    assert task(site, "__celery_app.hosts", ansible_play_name="second")[0] == ["one", "three", "two"]
+    assert [task(site, "__celery_app.hosts", __site_playbook=True)[1] > 0 for _ in range(2)] == [True, False]
+
+
+def test_fact_behind_several_variables_of_another_host_is_read_again(site: Site) -> None:
+    templates = {"redis_address": "{{ private }}", "private": "{{ ansible_fqdn | default('unknown') }}"}
+    site.manager.set_nonpersistent_facts("data", {name: trust_as_template(text) for name, text in templates.items()})
+    assert task(site, "redis_endpoints")[0] == ["unknown:6379"]
+
+    site.manager.set_nonpersistent_facts("data", {"ansible_fqdn": "data.example"})
+    assert task(site, "redis_endpoints")[0] == ["data.example:6379"]
 
 
 def test_secrets_are_not_stored_and_can_be_rotated(site: Site, tmp_path: Path) -> None:
