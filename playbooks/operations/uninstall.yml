@@ -80,14 +80,14 @@
       register: __uninstalled_applications
 
     # Producers may have sent more while the workers finished.
-    - name: Read which brokers hold data that will be deleted
+    - name: Read which brokers can be checked without the applications
       ansible.builtin.set_fact:
         __uninstall_surveys: "{{ __uninstall_surveys | selectattr('local') }}"
       run_once: true
 
-    - name: Check again before the data is deleted
+    - name: Check again before the brokers are removed
       ansible.builtin.import_tasks: tasks/uninstall_guard.yml
-      when: __uninstall.options.purge and not ansible_check_mode
+      when: not ansible_check_mode
 
     - name: Remove the firewall
       ansible.builtin.include_role:
@@ -121,7 +121,7 @@
         facts:
           applications: "{{ dict(__machines | zip(__machines | map('extract', hostvars, '__uninstalled_applications'))) }}"
           results: "{{ dict(__machines | zip(__machines | map('extract', hostvars, '__uninstalled'))) }}"
-          dead_letters: "{{ __uninstall_letters }}"
+          contents: "{{ __uninstall_contents }}"
           check: "{{ ansible_check_mode }}"
       run_once: true
       register: __uninstall_report

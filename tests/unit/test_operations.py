@@ -267,3 +267,12 @@ def test_uninstall_refuses_while_tasks_may_wait(answers, deployed, abandon, prob
 
     with pytest.raises(RefusedError, match=problem) if problem else contextlib.nullcontext():
         uninstall.guard(chosen, surveys=[{"id": "redis"}], answers=answers, deployed=deployed)
+
+
+@pytest.mark.parametrize("kind", ["queued", "unacknowledged"])
+def test_tasks_left_after_the_workers_stopped_block_a_purge_and_are_otherwise_reported(kind):
+    facts = {"surveys": [{"id": "redis"}], "answers": stored(kind), "deployed": ["shop"], "stopped": True}
+
+    assert uninstall.guard(options("uninstall"), **facts) == {"contents": [f"shop has 2 {kind} tasks in redis."]}
+    with pytest.raises(RefusedError, match="deploy`, because this deployment has no workers"):
+        uninstall.guard(options("uninstall", purge=True), **facts)

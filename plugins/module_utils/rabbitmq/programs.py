@@ -7,6 +7,16 @@ Applied = fun({_, Node} = Replica) ->
         _ -> -1 end end
 """
 
+COUNT_MESSAGES = r"""
+[begin
+    {ok, Ready, _} = rabbit_amqqueue:stat(Queue),
+    [{_, State}, {_, All}] = rabbit_amqqueue:info(Queue, [state, messages]),
+    Count = lists:max([0 | [Number || Number <- [Ready, All], is_integer(Number)]]),
+    io:format("queue ~s ~w ~b~n", [base64:encode(VHost), State, Count])
+ end || VHost <- rabbit_vhost:list_names(), Queue <- rabbit_amqqueue:list(VHost), amqqueue:get_exclusive_owner(Queue) =:= none],
+done
+"""
+
 EVALUATE_SETTINGS = r"""
 [Plugins, Advanced | Files] = init:get_plain_arguments(),
 logger:update_formatter_config(default, #{template => [msg, "\n"], legacy_header => false}),

@@ -21,6 +21,8 @@ from .release_history import HISTORY_FILE
 
 IMPLEMENTATIONS = ("redis", "valkey")
 RABBITMQ = "rabbitmq-server.service"
+#: The kind of a count of all Redis keys with a prefix, including those that hold its tasks and results.
+KEY = "key"
 #: The units that roles write or configure, in the order in which they stop: clients before their servers.
 SERVICES = (
     *("flower*.service", "celery-platform-*.service", "nginx.service", "prometheus*.service", "log-forwarder.service"),
@@ -64,7 +66,7 @@ DATA = {
     RABBITMQ: (
         *("/var/lib/rabbitmq/mnesia", "/var/lib/rabbitmq/.erlang.cookie"),
         *(f"/etc/rabbitmq/{name}" for name in ("rabbitmq.conf", "rabbitmq-env.conf", "inter_node_tls.config", "enabled_plugins")),
-        *(f"/etc/rabbitmq/{name}" for name in ("no-definitions.json", "inetrc", "conf.d/nodes.conf")),
+        *(f"/etc/rabbitmq/{name}" for name in ("no-definitions.json", "forwarding-watchdog.erl", "inetrc", "conf.d/nodes.conf")),
     ),
     "prometheus.service": ("/var/lib/prometheus/metrics2",),
     "prometheus-alertmanager.service": ("/var/lib/prometheus/alertmanager",),

@@ -318,7 +318,7 @@ MAINTAIN = (
         "Remove the deployment from its hosts, unless tasks are waiting.",
         (
             _switch("purge", "uninstall_purge", "Also delete the brokers' data, the applications' state and the logs."),
-            Option("abandon", "site_abandon_data", "Applications whose waiting tasks do not stop the removal.", Kind.LIST),
+            Option("abandon", "site_abandon_data", "Applications, key prefixes or vhosts whose data does not stop the removal.", Kind.LIST),
             Option("sure", "uninstall_sure", "Confirms the removal.", Kind.SWITCH, default=False),
         ),
         destructive=True,

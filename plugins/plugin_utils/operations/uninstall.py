@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Any
 
 from ...module_utils.host.text import printable
+from ...module_utils.releases.uninstall import KEY
 from ...module_utils.storage.stored_items import DEAD_LETTER, RESULT, UNACKNOWLEDGED
 from ..commands import command
 from ..filters.stored_data import counted_items
@@ -60,36 +62,84 @@ def plan(
     }
 
 
-def guard(options: Facts, *, surveys: Sequence[Facts], answers: Sequence[Facts], deployed: Sequence[str]) -> dict[str, Any]:
-    """Refuse while tasks wait or cannot be counted. Return the `dead_letters` as text.
+def guard(
+    options: Facts,
+    *,
+    surveys: Sequence[Facts],
+    answers: Sequence[Facts],
+    deployed: Sequence[str],
+    stopped: bool = False,
+    purged: Sequence[Facts] = (),
+    applications: Sequence[str] = (),
+    users: Sequence[str] = (),
+) -> dict[str, Any]:
+    """Refuse while tasks wait or cannot be counted, or a purge would delete other users' data. Return the brokers' `contents` as lines.
 
     Args:
         options: the validated options.
-        surveys: the surveys of the brokers.
+        surveys: the surveys of the applications' tasks.
         answers: their answers.
-        deployed: the applications that still have a revision on a host. Without any, an interrupted run may have stopped the brokers.
+        deployed: the applications that had a revision when the run began. Without any, an interrupted run may have stopped the brokers.
+        stopped: whether this run has removed the workers.
+        purged: the answers of the module `_purged_data`.
+        applications: the names of the inventory's applications.
+        users: the names in `redis_users`.
     """
-    abandoned = set(options["abandon"] or ())
-    rows = [row for answer in answers for row in answer.get("rows", ())]
-    # Workers finish their running tasks before they are removed.
-    waiting = [row for row in rows if row["kind"] not in (DEAD_LETTER, RESULT, UNACKNOWLEDGED) and row["application"] not in abandoned]
-    names = sorted({row["application"] for row in waiting})
-    problems = [f"{name} has {counted_items([row for row in waiting if row['application'] == name])}." for name in names]
-    for survey in surveys if set(deployed) - abandoned else ():
-        own = [answer for answer in answers if answer["id"] == survey["id"]]
-        if not any("rows" in answer for answer in own):
-            problems.append(f"{survey['id']} cannot be checked: {own[0]['error'] if own else 'no server answered'}")
-            names = sorted({*names, *deployed})
-    if problems:
-        advice = f"Stop the producers and let the workers finish, or add --abandon {','.join(names)} (site_abandon_data)."
-        raise RefusedError(
-            printable("\n".join(["Tasks may still be waiting, so the brokers were left as they are.", *problems, advice]), keep="\n")
-        )
-    return {"dead_letters": counted_items([row for row in rows if row["kind"] == DEAD_LETTER])}
+    running, own = () if stopped else deployed, {*applications, *deployed}
+    # Each problem, with the names that must be abandoned to override it.
+    problems: dict[str, Collection[str]] = {}
+    contents = []
+    for broker in (survey["id"] for survey in surveys):
+        answer = _fullest(answers, broker)
+        if "error" in answer:
+            contents.append(text := f"{broker} cannot be checked: {answer['error']}")
+            problems[text] = deployed
+        for name, rows in _by_owner(answer):
+            contents.append(f"{name} has {counted_items(rows)} in {broker}.")
+            # Workers finish their running tasks before they are removed. RabbitMQ requeues the others, but Redis needs a worker for that.
+            ignored = (DEAD_LETTER, RESULT, UNACKNOWLEDGED) if name in running or broker == "rabbitmq" else (DEAD_LETTER, RESULT)
+            if waiting := [row for row in rows if row["kind"] not in ignored]:
+                problems[f"{name} has {counted_items(waiting)} in {broker}."] = [name]
+    for broker in sorted({answer["id"] for answer in purged}):
+        answer = _fullest(purged, broker)
+        if "error" in answer:
+            contents.append(text := f"The purge includes all data in {broker}, which cannot be counted: {answer['error']}")
+            problems[text] = own.union(users if broker == "redis" else ()) or [broker]
+        for name, rows in _by_owner(answer):
+            contents.append(text := f"The purge includes this data of {name} in {broker}: {counted_items(rows)}.")
+            # Keys with an unknown prefix may be an application's own locks or cache.
+            if name not in own and (name in users or any(row["kind"] != KEY for row in rows)):
+                problems[text] = [name]
+    # Without a purge, tasks that arrived while the workers stopped stay on disk, and the report names them.
+    if options["purge"] or not stopped:
+        _refuse(problems, set(options["abandon"] or ()), has_workers=bool(running))
+    return {"contents": contents}
+
+
+def _fullest(answers: Sequence[Facts], broker: str) -> Facts:
+    found = [answer for answer in answers if answer["id"] == broker] or [{"error": "no server answered"}]
+    return max(found, key=lambda answer: ("rows" in answer, sum(row["count"] for row in answer.get("rows", ()))))
+
+
+def _by_owner(answer: Facts) -> Iterator[tuple[str, list[Facts]]]:
+    rows = answer.get("rows", ())
+    for name in sorted({row["application"] for row in rows}):
+        yield name, [row for row in rows if row["application"] == name]
+
+
+def _refuse(problems: Mapping[str, Collection[str]], abandoned: set[str], has_workers: bool) -> None:
+    if lines := [text for text, names in problems.items() if not abandoned.issuperset(names)]:
+        remedy = "let the workers finish" if has_workers else f"run `{command('deploy')}`, because this deployment has no workers now"
+        names = shlex.quote(",".join(sorted(set().union(*problems.values()))))
+        lines += [
+            f"To run waiting tasks, stop the producers and {remedy}.",
+            f"To continue anyway, add --abandon {names} (site_abandon_data).",
+        ]
+        raise RefusedError(printable("\n".join(["The brokers may still be in use, so they were left as they are.", *lines]), keep="\n"))
 
 
 def report(
-    options: Facts, *, applications: Mapping[str, Facts], results: Mapping[str, Facts], dead_letters: str, check: bool
+    options: Facts, *, applications: Mapping[str, Facts], results: Mapping[str, Facts], contents: Sequence[str], check: bool
 ) -> dict[str, str]:
     """Return the `text` that lists what was removed from each host, and what stays, from both results of the module `_uninstall`."""
     lines = []
@@ -101,8 +151,7 @@ def report(
         for title, items in _sections(applications[host], result, check):
             lines += [f"  {title}:", *(f"    {item}" for item in items)] if items else []
         lines.append("")
-    if dead_letters:
-        lines.append(f"The brokers' data includes {dead_letters}.")
+    lines += contents
     lines.append("Debian packages, accounts and the audit log stay on the hosts.")
     if check and not options["purge"] and any("" in result.get("kept", {}).values() for result in results.values()):
         lines.append(f"To delete the data too, run `{command('uninstall --purge')}` instead. That is not possible afterwards.")
