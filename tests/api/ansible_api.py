@@ -115,11 +115,19 @@ def has_choice(entry: str) -> bool:
     return value in _options()[name].get("choices", [value]) if name in _options() else has_variable(f"{name} = {json.dumps(value)}")
 
 
+@functools.cache
+def _shared_variables() -> set[str]:
+    """Return the variables that are not settings, but that an inventory or a user's play can read."""
+    files = _files("roles/*/vars/**/*.yml", "roles/site/defaults/main/aliases.yml")
+    return {name for file in files for name in _load(file) if not name.startswith("_")}
+
+
 def _variables() -> Iterator[tuple[str, str]]:
     defaults: dict[str, Any] = {}
     for file in _files("roles/*/defaults/**/*.yml"):
         defaults |= yaml.safe_load(file.read_text()) or {}
-    declared = {name for name in (*_options(), *defaults) if not name.startswith("_")}
+    yield from (("shared-variable", name) for name in _shared_variables())
+    declared = {name for name in (*_options(), *defaults) if not name.startswith("_")} - _shared_variables()
     for name in declared:
         default = defaults.get(name)
         plain = isinstance(default, str | int | float) and re.fullmatch(r"[\w./-]+", str(default))
@@ -173,6 +181,9 @@ def _tags_in(tasks: Any) -> Iterator[str]:
     for task in tasks if isinstance(tasks, list) else ():
         if isinstance(task, dict):
             tags = task.get("tags", [])
+            if "{{" in str(tags):
+                # The quoted words of a template are its possible tags.
+                tags = [word for tag in ([tags] if isinstance(tags, str) else tags) for word in re.findall(r"(?:^|')([\w-]+)(?:$|')", tag)]
             yield from re.findall(r"[\w-]+", tags) if isinstance(tags, str) else tags
             for section in ("pre_tasks", "roles", "tasks", "post_tasks", "block", "rescue", "always"):
                 yield from _tags_in(task.get(section))
@@ -217,7 +228,7 @@ def names() -> Iterator[tuple[str, str]]:
         groups |= set(_load(file)["all"].get("children", ()))
     yield from (("group", name) for name in groups - {"all", "localhost"} if has_group(name))
     yield from (("tag", name) for name in _tags())
-    yield from (("playbook", str(file)) for file in _playbooks())
+    yield from (("playbook", str(file)) for file in _playbooks() if not file.name.startswith("_"))
     yield from (("role", path.name) for path in Path("roles").iterdir())
     yield from (("role", f"{role} {name}") for role, name, _ in _specs() if has_role(f"{role} {name}"))
     yield from public_plugins()
@@ -234,6 +245,7 @@ loader.init_plugin_loader()
 
 CHECKS = {
     "variable": has_variable,
+    "shared-variable": lambda name: name in _shared_variables() or name in _options(),
     "choice": has_choice,
     "playbook-variable": is_read,
     "environment": is_read,

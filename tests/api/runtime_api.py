@@ -101,14 +101,14 @@ def _parameters(command: click.Command) -> Iterator[str]:
             yield from (f"{flags[0]}={choice}" for choice in parameter.type.choices)
 
 
-def _commands(command: click.Command, path: str) -> Iterator[tuple[str, str]]:
+def commands(command: click.Command, path: str) -> Iterator[tuple[str, str]]:
     yield "command", path
     yield from (("option", f"{path} {parameter}") for parameter in _parameters(command))
     if isinstance(command, click.Group):
         context = click.Context(command)
         for name in command.list_commands(context):
             if subcommand := command.get_command(context, name):
-                yield from _commands(subcommand, f"{path} {name}")
+                yield from commands(subcommand, f"{path} {name}")
 
 
 def _find_command(path: str) -> click.Command | None:
@@ -237,7 +237,7 @@ def has_python_name(entry: str) -> bool:
 def names() -> Iterator[tuple[str, str]]:
     """Yield the kind and name of each part of the interface of the importable package."""
     yield from _settings()
-    yield from _commands(_resolve("cli:main"), "celery-platform")
+    yield from commands(_resolve("cli:main"), "celery-platform")
     yield from (("metric", name) for name in _metrics())
     yield from (("python", name) for name in _python_names())
 

@@ -40,6 +40,9 @@ CONTROLS = [
     "role never_released",
     "setting CELERY_PLATFORM_NEVER_RELEASED",
     "setting-choice CELERY_PLATFORM_LOG_FORMAT never_released",
+    "shared-variable site_never_released",
+    "stack-command celery-stack never-released",
+    "stack-option celery-stack status --never-released",
     "tag never_released",
     "variable celery_worker_list.never_released",
     "variable never_released",
@@ -56,14 +59,16 @@ def kind_of(entry):
 
 
 EXCEPTIONS = entries(API / "exceptions.txt")
-KINDS = sorted({kind_of(entry) for entry in entries(*SNAPSHOTS)})
+#: tests/integration/test_released_output.py checks the other kinds, which need a deployment.
+NAMES = [entry for entry in entries(*SNAPSHOTS) if kind_of(entry) not in ("exit-status", "json-field")]
+KINDS = sorted(set(map(kind_of, NAMES)))
 
 
 @pytest.fixture(scope="module")
 def missing(tmp_path_factory):
-    controls = tmp_path_factory.mktemp("api") / "controls.txt"
-    controls.write_text("\n".join(CONTROLS))
-    result = subprocess.run([sys.executable, API / "snapshot.py", "missing", *SNAPSHOTS, controls], capture_output=True, text=True)
+    names = tmp_path_factory.mktemp("api") / "names.txt"
+    names.write_text("\n".join(NAMES + CONTROLS))
+    result = subprocess.run([sys.executable, API / "snapshot.py", "missing", names], capture_output=True, text=True)
     assert result.returncode == 0, result.stderr
     return set(result.stdout.splitlines())
 
@@ -77,6 +82,11 @@ def test_released_names_still_work(missing, kind):
 def test_every_kind_of_check_can_fail(missing):
     assert {kind_of(entry) for entry in CONTROLS} == set(KINDS)
     assert set(CONTROLS) - missing == set()
+
+
+def test_each_name_is_recorded_once():
+    names = [entry.partition(" = ")[0] for file in SNAPSHOTS for entry in entries(file)]
+    assert len(names) == len(set(names))
 
 
 def test_exceptions_are_still_needed(missing):
@@ -94,16 +104,17 @@ def test_plugins_with_a_leading_underscore_are_not_recorded(tmp_path):
     assert shown.strip() == str([("filter", "public"), ("lookup", "public"), ("module", "public")])
 
 
-def released_module_utils(commit):
-    paths = {entry.split()[1] for entry in entries(API / "releases" / f"{commit}.txt") if kind_of(entry) == "plugin-code"}
+def released_module_utils(version):
+    files = SNAPSHOTS[: SNAPSHOTS.index(API / "releases" / f"{version}.txt") + 1]
+    paths = {entry.split()[1] for entry in entries(*files) if kind_of(entry) == "plugin-code"}
     # application_variables needs the controller, so no module could import it.
     return sorted(path for path in paths if path.startswith("module_utils.") and ":" not in path and "application_variables" not in path)
 
 
 def test_own_module_can_import_released_module_utils(tmp_path):
     # On a host, only the files that Ansible has packed with the module are importable.
-    paths = [f"ansible_collections.celery_platform.stack.plugins.{path}" for path in released_module_utils("601b4d3")]
-    paths += [f"ansible.{path}" for path in released_module_utils("ce70bec")]
+    paths = [f"ansible_collections.celery_platform.stack.plugins.{path}" for path in released_module_utils("0.3.0")]
+    paths += [f"ansible.{path}" for path in released_module_utils("0.2.0")]
     (tmp_path / "own.py").write_text(
         "".join(f"import {path}\n" for path in paths)
         + "from ansible.module_utils.basic import AnsibleModule\n"

@@ -40,6 +40,10 @@ class Case:
     def has_on_call(self):
         return self.release not in ("33998d3", "ce70bec")
 
+    @property
+    def has_deployment_id(self):
+        return self.has_on_call and self.release != "601b4d3"
+
 
 CASES = {
     "33998d3-redis": Case("33998d3", "celery-worker@batch"),
@@ -48,6 +52,8 @@ CASES = {
     "ce70bec-sentinel-rabbitmq": Case("ce70bec", "celery-orders-worker@batch", "lab", THREE_HOSTS, "rabbitmq", redbeat=True),
     "601b4d3-redis": Case("601b4d3", "celery-orders-worker@batch"),
     "601b4d3-sentinel-rabbitmq": Case("601b4d3", "celery-orders-worker@batch", "lab", THREE_HOSTS, "rabbitmq", redbeat=True),
+    "0952e46-redis": Case("0952e46", "celery-orders-worker@batch"),
+    "0952e46-sentinel-rabbitmq": Case("0952e46", "celery-orders-worker@batch", "lab", THREE_HOSTS, "rabbitmq", redbeat=True),
 }
 
 
@@ -114,6 +120,8 @@ def test_released_deployment_upgrades(case, site):
         site.make("backup")
         (backup,) = site.clone.glob("backups/*/*.age")
 
+    released_id = deployment_id(site) if case.has_deployment_id else None
+
     # The steps of docs/upgrading.md.
     site.check_out(site.head)
     site.make("secrets")
@@ -123,6 +131,7 @@ def test_released_deployment_upgrades(case, site):
     site.deploy()
     upgraded = time.time()
     deployment = deployment_id(site)
+    assert released_id in (None, deployment)
 
     assert site.deploy() == dict.fromkeys(case.groups["redis"], 0), site.last_output
     assert site.ssh("systemctl show --property=DropInPaths --value celery-orders-report") == ""
@@ -269,7 +278,7 @@ def check_held_tasks(site, on_call):
 def check_history(site, on_call, deployment):
     runs = history(site)
     assert [run["operation"] for run in on_call.history.values()] == ["deploy"]
-    assert {name: runs[name] for name in on_call.history} == {name: run | {"deployment": ""} for name, run in on_call.history.items()}
+    assert {name: runs[name] for name in on_call.history} == {name: {"deployment": ""} | run for name, run in on_call.history.items()}
     assert list(runs.values())[-1]["deployment"] == deployment
 
 
@@ -349,8 +358,8 @@ def check_restore(case, site, stored, backup):
     site.ssh("systemctl stop 'celery-orders-worker@*' celery-orders-beat")
     site.erase_redis()
     assert site.client("results", [*stored.results, *stored.queued, *stored.countdowns]) == {}
-    # The backup names no deployment, so it must be selected explicitly.
-    site.make("restore", f"FILE={backup}")
+    # A backup that names no deployment must be selected explicitly.
+    site.make("restore", *([] if case.has_deployment_id else [f"FILE={backup}"]))
 
     assert site.client("results", list(stored.results)) == stored.results
     counts = [f"{len(stored.results)} results"]
