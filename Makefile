@@ -126,8 +126,8 @@ clean: $(VENV)/controller ## Remove labs, images, virtual environment and caches
 # may not keep what it compiles, as in many CI images, each process would compile all that it imports again.
 PIP_INSTALL = $(BIN)/pip install --quiet --disable-pip-version-check $(if $(PYTHONDONTWRITEBYTECODE),--compile,--no-compile)
 $(VENV)/controller: requirements.txt
-	@test -x $(BIN)/python || { $(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 11))' || \
-	  { echo "Ansible needs Python 3.11 or later, but found $$($(PYTHON) --version). Select another interpreter, for example with PYTHON=python3.12" >&2; exit 1; }; \
+	@test -x $(BIN)/python || { $(PYTHON) -c 'import sys; sys.exit(not (3, 11) <= sys.version_info < (3, 16))' || \
+	  { echo "Ansible needs Python 3.11 to 3.15, but found $$($(PYTHON) --version). Select another interpreter, for example with PYTHON=python3.12" >&2; exit 1; }; \
 	  $(PYTHON) -m venv $(VENV); }
 	@echo "Installing Ansible into $(VENV) …"
 	@started=$$(date +%s); $(PIP_INSTALL) -r requirements.txt && \

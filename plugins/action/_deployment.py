@@ -11,6 +11,7 @@ from ansible.plugins.action import ActionBase
 from ansible_collections.celery_platform.stack.plugins.module_utils.host.deployment_record import Record
 from ansible_collections.celery_platform.stack.plugins.plugin_utils import remote_shell
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.filters.topology import variables_of
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.host_python import unsupported_python
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.identity.decision import new_record, shown
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.identity.run import Host, deployment_of, inventory_of, parsed
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.run import lock_keeper, run_state
@@ -52,7 +53,7 @@ class ActionModule(ActionBase):
         except AnsibleConnectionFailure as error:
             return {"outage": {"unreachable": True, "msg": error.message}}
         except AnsibleError as error:
-            return {"msg": error.message}
+            return {"msg": error.message, "python_problem": unsupported_python(self, self._variables)}
 
     def _reach(self) -> dict[str, Any]:
         # A second attempt would double the wait for a host that is down.
@@ -69,6 +70,10 @@ class ActionModule(ActionBase):
     def _identify(self) -> dict[str, Any]:
         inventory = inventory_of(self._variables)
         answers = {host: variables_of(host, self._variables["hostvars"]).get("__site_identity", {}) for host in inventory.members}
+        problems = [answer["python_problem"] for answer in answers.values() if answer.get("python_problem")]
+        # Only a deploy stops. On-call operations continue on the other hosts.
+        if problems and self._variables.get("__site_assigns_id"):
+            raise AnsibleActionFail("\n".join([*problems, "Nothing was changed on any host."]))
         answers |= {answer["item"]: answer for answer in self._variables["__site_excluded"].get("results", [])}
         unchecked = [host for host, answer in answers.items() if "record" not in answer]
         found = {host: record for host, answer in answers.items() if host not in unchecked and (record := parsed(answer))}

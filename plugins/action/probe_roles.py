@@ -8,6 +8,7 @@ from typing import Any
 
 from ansible.errors import AnsibleError
 from ansible.plugins.action import ActionBase
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.host_python import unsupported_python
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.paths import COLLECTION, ROLES
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.role_variables import with_role_variables
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.run import run_state
@@ -47,6 +48,8 @@ class ActionModule(ActionBase):
             # The first task of a run that needs root.
             if "you must have a tty" in answer.get("module_stderr", ""):
                 answer["msg"] = "sudo requires a terminal on this host (requiretty). Set ansible_pipelining: false for the host."
+            elif problem := unsupported_python(self, task_vars or {}):
+                return result | {"failed": True, "msg": problem}
             return result | dict(answer)
         result |= answer["found"]
         unmade |= answer["unmade"]

@@ -16,6 +16,7 @@ from typing import Any
 
 import pytest
 import yaml
+from packaging.requirements import Requirement
 
 from support import REPOSITORY
 from support.controller import Controller
@@ -36,8 +37,9 @@ def run(*command: Any, cwd: Path = REPOSITORY, stdin: str = "") -> str:
 
 
 def pins(commit: str) -> set[str]:
-    """Return the controller's requirements at a commit."""
-    return set(re.findall(r"(?m)^\w\S+", run("git", "show", f"{commit}:requirements.txt")))
+    """Return the controller's requirements at a commit, for this Python."""
+    found = map(Requirement, re.findall(r"(?m)^\w[^#\n]+", run("git", "show", f"{commit}:requirements.txt")))
+    return {f"{pin.name}{pin.specifier}" for pin in found if not pin.marker or pin.marker.evaluate()}
 
 
 def borrow_environment(clone: Path) -> None:

@@ -62,16 +62,27 @@ def test_ubuntu_22_04_is_refused_for_what_its_packages_are_too_old_for(tmp_path:
 
     assert "one runs Ubuntu 22.04, which is too old for redis" in problems
     assert "Redis 6.0 has no ACL rules for channels" in problems
-    assert 'celery_app_python is "python3"' in problems
-    assert "python3 is version 3.10.12" in problems
 
 
-def test_ubuntu_22_04_runs_workers_with_a_python_of_their_own(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.mark.parametrize(
+    ("modules", "application", "problem"),
+    [("3.10.12", PYTHON, "Set ansible_python_interpreter"), ("3.11.0", "python3", "is version 3.10.12"), ("3.11.0", PYTHON, "")],
+)
+def test_workers_on_ubuntu_22_04_need_a_newer_python_for_modules_and_application(tmp_path, monkeypatch, modules, application, problem):
+    monkeypatch.setitem(FACTS, "Ubuntu 22.04", ("22", "22.04", modules))
     monkeypatch.setitem(preflight.PROBE["host"], "paths", [PYTHON])
-    settings = OF_OTHERS | {"celery_app_python": PYTHON, "site_allow_untested_releases": True}
-    taken = judge(tmp_path, monkeypatch, "Ubuntu 22.04", {"celery_worker": ["one"]}, **settings)
+    monkeypatch.setitem(preflight.PROBE["host"], "pythons", {"python3": "3.10.12", PYTHON: "3.12.3"})
+    settings = OF_OTHERS | {"celery_app_python": application, "site_allow_untested_releases": True}
 
-    assert taken == ("", ["Celery Platform is not tested on Ubuntu 22.04."])
+    problems, _ = judge(tmp_path, monkeypatch, "Ubuntu 22.04", {"celery_worker": ["one"]}, **settings)
+
+    assert problem in problems if problem else not problems
+
+
+def test_producer_may_keep_python_3_10(tmp_path: Path) -> None:
+    here = site(tmp_path, ONE_HOST | {"celery_producer": ["web", "one"]})
+
+    assert [here.value("__site.oldest_python", host) for host in ("web", "one")] == ["3.10", "3.11"]
 
 
 # --- Valkey ---

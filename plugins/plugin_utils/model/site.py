@@ -211,6 +211,11 @@ class Site(Section):
         return [{"key": role, "value": reason} for role, reason in reasons.items() if role in self.settings.items("site_roles")]
 
     @derived
+    def oldest_python(self) -> str:
+        """The oldest Python that runs this host's modules. Those of a producer also run on Ubuntu 22.04."""
+        return "3.10" if set(self.roles) <= {"packages", "pki", "celery_producer", "log_forwarder", "firewall"} else "3.11"
+
+    @derived
     def python_suffix(self) -> str:
         """The host's Python as it appears in the names of releases, such as `py3.13`."""
         version = self.settings.mapping("ansible_facts", "python", "version")

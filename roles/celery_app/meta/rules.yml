@@ -158,10 +158,7 @@ rules:
     allowed: >-
       python3, or the absolute path of a Python interpreter that exists on the host. The path may contain letters, digits and . _ / @ + -
   - variable: celery_app_python
-    that: celery_app_python != 'python3' or ansible_facts['python_version'] is version('3.11', '>=')
-    allowed: the path of Python 3.11 or later. The host's python3 is version {{ ansible_facts['python_version'] }}
-  - variable: celery_app_python
-    that: celery_app_python == 'python3' or __celery_app.python_version | default('3.11', true) is version('3.11', '>=')
+    that: __celery_app.python_version | default('3.11', true) is version('3.11', '>=')
     allowed: the path of Python 3.11 or later. This interpreter is version {{ __celery_app.python_version }}
   - variable: celery_app_uv
     that: celery_app_uv == '' or celery_app_uv is match('^/') and celery_app_uv in __common_probe.host.paths

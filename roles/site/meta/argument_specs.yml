@@ -12,7 +12,8 @@ argument_specs:
       site_allow_untested_releases:
         description: >-
           Whether to accept untested operating system releases with a warning. These are Ubuntu 24.04 and, for roles that work with its
-          older packages, Ubuntu 22.04.
+          older packages, Ubuntu 22.04. There, workers and beat need Python 3.11 or later in both C(ansible_python_interpreter) and
+          C(celery_app_python).
         type: bool
         default: false
       site_takeover:

@@ -23,6 +23,11 @@ rules:
     file: hosts.yml
     allowed: >-
       a newer operating system release: {{ __site.too_old | map(attribute='value') | unique | join('; ') }}
+  - variable: "{{ inventory_hostname }}"
+    that: ansible_facts['python_version'] is version(__site.oldest_python, '>=')
+    problem: runs Ansible's modules with Python {{ ansible_facts['python_version'] }}
+    file: host_vars/{{ inventory_hostname }}.yml
+    allowed: Python {{ __site.oldest_python }} or later. Set ansible_python_interpreter to the path of such an interpreter
   - variable: group celery_alias
     that: __site.machine_names | reject('in', groups['celery_alias'] | default([])) | length == 1
     problem: >-
