@@ -156,6 +156,7 @@ def alarm(on_rabbitmq, rabbitmq_node):
 
 
 @pytest.mark.parametrize(("scheduler", "tasks"), [("redbeat", 1), *slow_cases(("file", 1), ("django", 1), ("tenants", 2))])
+@pytest.mark.promise("A periodic task falls due")
 def test_two_beats_send_once_after_an_alarm_and_a_kill(shop, alarm, scheduler, tasks):
     shop.use(scheduler)
     first, second = shop.beat(), shop.beat(STANDBY)
