@@ -14,6 +14,7 @@ import click
 from celery import Celery
 
 from celery_platform._core.masking import Mask, masker
+from celery_platform._core.outcomes import RESULT_NOT_STORED
 from celery_platform._dead_letters.model import REASONS, DeadLetter, Letters
 from celery_platform._dead_letters.store import Store
 from celery_platform.cli.console import (
@@ -113,9 +114,12 @@ def show(id: str, arguments: bool, as_json: bool) -> None:
 @_filters
 @click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
 def replay(ids: tuple[str, ...], everything: bool, yes: bool, **filters: Any) -> None:
-    """Requeue dead letters as fresh tasks with their original IDs, and remove them from the dead letter store."""
+    """Requeue dead letters as fresh tasks with their original IDs, and remove them from the dead letter store.
+
+    --all skips the tasks that finished but could not store their result, unless --reason selects them.
+    """
     with open_deployment() as (_, store):
-        selected = _selected(store, ids, everything, filters)
+        selected = _selected(store, ids, everything, filters, skip_finished=everything and not filters["reason"])
         if selected and not yes and everything:
             confirm(f"Replay {len(selected)} tasks?")
         report("replayed", store.replay(selected), selected, ids, "dead letter")
@@ -135,9 +139,13 @@ def purge(ids: tuple[str, ...], everything: bool, yes: bool, **filters: Any) -> 
         report("deleted", store.remove(selected), selected, ids, "dead letter")
 
 
-def _selected(store: Store, ids: tuple[str, ...], everything: bool, filters: dict[str, Any]) -> list[str]:
+def _selected(store: Store, ids: tuple[str, ...], everything: bool, filters: dict[str, Any], skip_finished: bool = False) -> list[str]:
     validate_selection(ids, everything, filters)
-    return [letter.id for letter in _filtered(store.list(), **filters) if everything or letter.id in ids]
+    letters = [letter for letter in _filtered(store.list(), **filters) if everything or letter.id in ids]
+    selected = [letter.id for letter in letters if not (skip_finished and letter.reason == RESULT_NOT_STORED)]
+    if skipped := len(letters) - len(selected):
+        click.echo(f"Skipped {skipped} finished tasks whose result was not stored. To run them again, add --reason {RESULT_NOT_STORED}.")
+    return selected
 
 
 def _describe(letter: DeadLetter, app: Celery | None, mask: Mask) -> dict[str, Any]:
