@@ -50,11 +50,12 @@ class TaskDeferred(PlatformError):
 
 
 if TYPE_CHECKING:
+    from celery_platform._brokers.errors import OutcomeUnknown as OutcomeUnknown
     from celery_platform._brokers.errors import TooLarge as TooLarge
 else:
 
     def __getattr__(name: str) -> type[PlatformError]:
-        """Import `TooLarge` on first use, because it derives from an exception of kombu."""
-        if name != "TooLarge":
+        """Import `OutcomeUnknown` and `TooLarge` on first use, because they derive from an exception of kombu."""
+        if name not in ("OutcomeUnknown", "TooLarge"):
             raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-        return pkgutil.resolve_name("celery_platform._brokers.errors:TooLarge")
+        return pkgutil.resolve_name(f"celery_platform._brokers.errors:{name}")

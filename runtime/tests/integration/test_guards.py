@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import itertools
 import json
 import os
 import signal
@@ -18,7 +17,6 @@ from contextlib import ExitStack, contextmanager, suppress
 from datetime import UTC, datetime, timedelta
 from ipaddress import ip_address
 from pathlib import Path
-from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -40,6 +38,7 @@ from celery_platform._brokers.rabbitmq import channel as rabbitmq_channel
 from celery_platform._brokers.rabbitmq import transport
 from celery_platform._execution import exits
 from celery_platform.settings import Settings
+from support.outages import without_majority
 from support.silent_port import silent_port
 from support.sites import Site, wait_for
 from support.targets import only_in_test_all
@@ -317,17 +316,6 @@ def test_a_queue_that_is_full_for_a_while_only_delays(rabbitmq: RabbitMQ) -> Non
     assert (set(others), last) == ({"runs"}, "last")
 
 
-@contextmanager
-def without_majority(control: Callable[..., str], queue: str, url: str) -> Iterator[None]:
-    """Stop the only member of a quorum queue: it has no majority, while RabbitMQ itself is as before."""
-    member = f"{{'{url.rpartition('/')[2]}_{queue}', node()}}"
-    control("eval", f"ra:stop_server(quorum_queues, {member}).")
-    try:
-        yield
-    finally:
-        control("eval", f"ra:restart_server(quorum_queues, {member}).")
-
-
 @only_in_test_all
 def test_a_queue_without_a_majority_is_an_error_for_the_sender_in_time(rabbitmq: RabbitMQ, rabbitmq_node: RabbitMQ) -> None:
     url, _ = rabbitmq
@@ -337,7 +325,7 @@ def test_a_queue_without_a_majority_is_an_error_for_the_sender_in_time(rabbitmq:
     for options in ({}, {"retry_policy": {"max_retries": 1000}}, {"countdown": 0}):
         with without_majority(rabbitmq_node[1], "default", url):
             start = time.monotonic()
-            with pytest.raises(OperationalError, match="did not accept the task"):
+            with pytest.raises(OperationalError, match=r"did not (accept the|confirm) task"):
                 app.send_task("during", **options)
             assert time.monotonic() - start >= 5
     app.send_task("after")
@@ -345,18 +333,15 @@ def test_a_queue_without_a_majority_is_an_error_for_the_sender_in_time(rabbitmq:
     assert (sent[0], sent[-1]) == ("before", "after")
 
 
-def test_nodes_that_refuse_connections_are_tried_again_for_that_time(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_nodes_that_refuse_connections_are_tried_again_for_that_time() -> None:
     with socket.create_server(("127.0.0.1", 0)) as listener:
         port = listener.getsockname()[1]
     url = ";".join(f"amqp://guest@{host}:{port}/" for host in ("127.0.0.1", "127.0.0.2", "127.0.0.3"))
-    for seconds in (1, 4):
-        # Each reading advances the clock by a second.
-        clock = itertools.count()
-        monkeypatch.setattr(publishing, "time", SimpleNamespace(monotonic=clock.__next__))
-        app = guarded(broker_url=url, queues=["default"], publish_timeout=seconds)
-        with pytest.raises(OperationalError, match=r"did not accept the task: .*refused"):
-            app.send_task("runs")
-        assert next(clock) == seconds + 2
+    app = guarded(broker_url=url, queues=["default"], publish_timeout=2)
+    start = time.monotonic()
+    with pytest.raises(OperationalError, match=r"did not accept the task: .*refused"):
+        app.send_task("runs")
+    assert time.monotonic() - start >= 2
 
 
 @only_in_test_all
@@ -601,7 +586,7 @@ def test_a_publisher_does_not_wait_for_ever(vhost: str, process: int) -> None:
         # Less than the 30 seconds after which a connection that is silent is taken for lost anyway.
         failing.join(25)
         assert [thread.is_alive() for thread in (waiting, failing, trying)] == [True, False, True]
-        assert failures == ["OperationalError"]
+        assert failures == ["OutcomeUnknown"]
     trying.join(60)
     assert not trying.is_alive()
     apps[1].send_task("works")

@@ -400,7 +400,7 @@ def test_the_user_of_producers_can_do_all_that_sending_and_reading_results_takes
     # One that is not confirmed is taken back.
     site.set(confirm_replicas="1", confirm_timeout="1", publish_timeout="1")
     told = run(site, "from shop import sell; sell.apply_async((1,), queue='idle')", check=False)
-    assert re.search(r"The broker did not accept the task: .* removed from queue \S+ because only 0 of 1 replicas confirmed it", told)
+    assert re.search(r"which may still run: .* removed from queue \S+ because only 0 of 1 replicas confirmed it", told)
     assert server.llen("shop:idle\x06\x163") == 0
 
 

@@ -2,43 +2,23 @@
 
 import json
 import os
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack
 
 import pytest
 
 from support.busy_site import BusySite
 from support.managers import Manager
+from support.outages import alarm
 from support.sites import cli, wait_for
 from support.targets import only_in_test_all
 
-#: The function that sets each limit, a value that raises the alarm, and the default.
-LIMITS = {
-    "memory": ("vm_memory_monitor:set_vm_memory_high_watermark", "0.00001", "0.4"),
-    "disk": ("rabbit_disk_monitor:set_disk_free_limit", 10**18, 50_000_000),
-}
+__all__ = ["alarm"]
 
 
 @pytest.fixture
 def shop(site, restricted_rabbitmq, redis_url):
     site.set(result_backend=f"{redis_url}/0")
     return BusySite(site)
-
-
-@pytest.fixture
-def alarm(rabbitmq_node):
-    control = rabbitmq_node[1]
-
-    @contextmanager
-    def raised(resource="memory"):
-        function, exceeded, default = LIMITS[resource]
-        control("eval", f"{function}({exceeded}).")
-        try:
-            wait_for("the alarm", lambda: resource in control("eval", "rabbit_alarm:get_alarms()."))
-            yield
-        finally:
-            control("eval", f"{function}({default}).")
-
-    return raised
 
 
 def pools(*others):

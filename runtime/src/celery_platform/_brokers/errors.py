@@ -28,6 +28,18 @@ class TooLarge(OperationalError, PlatformError):
     """A message that exceeds a size limit of the broker."""
 
 
+class OutcomeUnknown(OperationalError, PlatformError):
+    """The broker did not confirm a write, which may have taken effect or may still do so.
+
+    Attributes:
+        task_id: The ID of the task that may still run, or None if it is not known.
+    """
+
+    def __init__(self, *args: object, task_id: str | None = None) -> None:
+        super().__init__(*args)
+        self.task_id = task_id
+
+
 class RepublishFailed(Reject, PlatformError):
     """A task whose retry could not be published."""
 
@@ -56,6 +68,13 @@ def is_permanent(error: BaseException) -> bool:
         # A refused login says nothing about the message.
         or (isinstance(cause, IrrecoverableChannelError) and cause.method_sig not in (spec.Connection.Open, (0, 0)))
         for cause in _causes(error)
+    )
+
+
+def is_redis_refusal(error: BaseException) -> bool:
+    """Return whether an error is a reply from Redis. Those of a replica, a full disk and a loading server become ConnectionErrors."""
+    return isinstance(error, exceptions.ResponseError | exceptions.BusyLoadingError) or isinstance(
+        error.__context__, exceptions.ReadOnlyError
     )
 
 
@@ -117,7 +136,11 @@ REFUSED_WAIT = 0.5
 
 
 class Unconfirmed(OperationalError, PlatformError):
-    """Redis refused a publish temporarily, or too few replicas confirmed it in time. It is safe to publish again."""
+    """Redis refused a publish temporarily, or too few replicas confirmed it in time."""
 
     # Result backends store this name, and processes of earlier releases look it up.
     __module__ = "celery_platform.redis_transport"
+
+
+class Withdrawn(Unconfirmed, OutcomeUnknown):
+    """A message was removed again because too few replicas confirmed it. A replica that received it may still become the master."""

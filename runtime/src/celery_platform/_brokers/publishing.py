@@ -9,23 +9,24 @@ import functools
 import logging
 import math
 import threading
-import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, nullcontext
 from datetime import UTC, datetime
 from typing import Any
 
 from celery import Celery, signals
 from celery.exceptions import QueueNotFound
 from celery.utils.time import maybe_make_aware
-from kombu.exceptions import OperationalError
+from kombu.exceptions import LimitExceeded, OperationalError
 
-from celery_platform._brokers import app_routing, routing
+from celery_platform._brokers import app_routing, routing, writes
 from celery_platform._brokers.options import publish_policy
+from celery_platform._compat import extensions
 from celery_platform._compat.delayed_delivery import (
     bind_queue_to_native_delayed_delivery_exchange,
     declare_native_delayed_delivery_exchanges_and_queues,
 )
-from celery_platform._core import patches
+from celery_platform._core import patches, patching
 from celery_platform.settings import Settings
 
 logger = logging.getLogger("celery_platform.publishing")
@@ -49,36 +50,93 @@ def install(app: Celery, settings: Settings) -> None:
 def limit_publish_time(app: Celery, seconds: float) -> None:
     """Make `send_task` raise OperationalError if the broker has not accepted the task after `seconds`, and not earlier.
 
+    The error is an `OutcomeUnknown` if the task may still run.
+
     kombu only counts attempts (kombu/connection.py, ensure), whose duration varies widely. On RabbitMQ, each attempt may wait for its
     confirmation, which adds up to half an hour if most nodes are down, or be refused immediately while all nodes restart. On Redis, each
     may wait for an unresponsive host, or be refused immediately while there is no master. The first connection is not retried at all
     after four seconds (default_channel).
-
-    The last attempt may overrun the limit by the time for a connection and a reply, or for a confirmation.
-    Can be removed when kombu also accepts a time limit.
     """
-    send = app.send_task
+    send, default_policy = app.send_task, publish_policy(seconds)
+
+    def prepare(given: dict[str, Any] | None) -> tuple[dict[str, Any], float]:
+        policy = app.conf.task_publish_retry_policy
+        # The application's own policy takes precedence.
+        is_limited = policy == default_policy
+        policy = (policy | {"max_retries": None} if is_limited else dict(policy or {})) | (given or {})
+        policy["errback"] = functools.partial(_on_error, policy.get("errback"))
+        return policy, seconds if is_limited else math.inf
 
     @functools.wraps(send)
     def send_task(*args: Any, retry_policy: dict[str, Any] | None = None, **options: Any) -> Any:
-        # The application's own policy takes precedence. A seventh positional argument is the caller's producer.
-        if app.conf.task_publish_retry_policy != publish_policy(seconds) or len(args) > 6:
-            return send(*args, retry_policy=retry_policy, **options)
-        producer = options.pop("producer", None) or options.pop("publisher", None)
-        deadline = time.monotonic() + seconds
+        policy, limit = prepare(retry_policy)
+        with writes.Write(limit):
+            # A seventh positional argument is the caller's producer.
+            if len(args) > 6 or options.get("connection"):
+                return send(*args, retry_policy=policy, **options)
+            given = options.pop("producer", None) or options.pop("publisher", None)
+            with nullcontext(given) if given else pooled_producer(app) as producer:
+                if limit < math.inf and not producer.connection.connected:
+                    _connect(producer.connection, policy, options.get("retry", app.conf.task_publish_retry))
+                return send(*args, retry_policy=policy, producer=producer, **options)
 
-        def check_deadline(error: Exception, interval: float) -> None:
-            if time.monotonic() > deadline:
-                raise OperationalError(f"The broker did not accept the task: {error}") from error
+    class TrackedSender(extensions.Wrapper):
+        def _create_task_sender(self) -> Callable[..., Any]:
+            publish = super()._create_task_sender()
 
-        policy = app.conf.task_publish_retry_policy | {"errback": check_deadline, "max_retries": None} | (retry_policy or {})
-        if options.get("connection") or not options.get("retry", app.conf.task_publish_retry):
-            return send(*args, retry_policy=policy, producer=producer, **options)
-        with app.producer_or_acquire(producer) as connected:
-            connected.connection.ensure_connection(**{name: policy[name] for name in (RETRY_OPTIONS | {"errback"}) & policy.keys()})
-            return send(*args, retry_policy=policy, producer=connected, **options)
+            def send_task_message(producer: Any, name: str, message: Any, *args: Any, **options: Any) -> Any:
+                if writes.current() is None:
+                    # A producer's first `send_task` may load the configuration, too late for its own wrapper.
+                    options["retry_policy"], limit = prepare(options.get("retry_policy"))
+                    with writes.Write(limit):
+                        return send_task_message(producer, name, message, *args, **options)
+                if not getattr(producer.connection.transport, "records_writes", False):
+                    # kombu's own transports do not tell whether a failed attempt has sent the message.
+                    writes.record_sent(message[1].get("correlation_id"))
+                return publish(producer, name, message, *args, **options)
+
+            return send_task_message
 
     patches.SEND_TASK.set(app, send_task)
+    patching.require(app.amqp, "_create_task_sender")
+    extensions.extend_sender(app, TrackedSender)
+
+
+def _connect(connection: Any, policy: dict[str, Any], retry: bool) -> None:
+    # Even without `retry`, kombu tries to connect for this long.
+    timeout = None if retry else connection.transport_options.get("connect_retries_timeout", connection.connect_timeout)
+    connection.ensure_connection(timeout=timeout, **{name: policy[name] for name in (RETRY_OPTIONS | {"errback"}) & policy.keys()})
+
+
+def _on_error(errback: Callable[[Exception, float], None] | None, error: Exception, interval: float) -> None:
+    if errback:
+        errback(error, interval)
+    writes.check(error, interval)
+
+
+@contextmanager
+def pooled_producer(app: Celery) -> Iterator[Any]:
+    """Yield a producer with a connection from the application's pool.
+
+    kombu's producer pool waits for a connection indefinitely. It also replaces the connection after any error, but RabbitMQ keeps a blocked
+    connection open until the alarm ends, so that each failed publish would leak one.
+
+    Raises:
+        OperationalError: if no connection is free at the deadline of the current write.
+    """
+    pool, configured = app.producer_pool, app.conf.get("broker_pool_acquire_timeout")
+    try:
+        connection = pool.connections.acquire(block=True, timeout=writes.limit(threading.TIMEOUT_MAX if configured is None else configured))
+    except LimitExceeded as error:
+        raise OperationalError(f"The broker did not accept the task: all {pool.limit} pooled connections are in use") from error
+    try:
+        yield pool.Producer(connection)
+    except BaseException as error:
+        if not (isinstance(error, OperationalError) and connection.connected and getattr(connection.connection, "blocked", False)):
+            connection.collect()
+        raise
+    finally:
+        connection.release()
 
 
 def fix_delayed_delivery(app: Celery, declares: bool = True) -> None:
@@ -142,11 +200,16 @@ class Once:
 
     def __call__(self) -> None:
         """Call the function, unless it has already succeeded."""
-        if not self.done:
-            with self.lock:
-                if not self.done:
-                    self.do()
-                    self.done = True
+        if self.done:
+            return
+        if not self.lock.acquire(timeout=writes.limit(threading.TIMEOUT_MAX)):
+            raise OperationalError("The broker did not accept the task: another thread is still declaring the queues")
+        try:
+            if not self.done:
+                self.do()
+                self.done = True
+        finally:
+            self.lock.release()
 
 
 def declare_delays(app: Celery) -> None:
@@ -159,7 +222,7 @@ def declare_delays(app: Celery) -> None:
     """
     policy = app.conf.task_publish_retry_policy
     with app.connection_for_write() as connection:
-        connection.ensure_connection(**{name: policy[name] for name in RETRY_OPTIONS & policy.keys()})
+        connection.ensure_connection(errback=writes.check, **{name: policy[name] for name in RETRY_OPTIONS & policy.keys()})
         try:
             declare_native_delayed_delivery_exchanges_and_queues(connection, "quorum")
             for queue in app.amqp.queues.values():

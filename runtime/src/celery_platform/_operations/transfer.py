@@ -151,7 +151,7 @@ def _messages(connection: Connection, name: str, settings: Settings, unfinished:
     with connection.channel() as channel:
 
         def length() -> int:
-            return int(channel._size(name) if settings.uses_redis_broker else channel.queue_declare(name, passive=True).message_count)
+            return int(channel._size(name) if settings.uses_redis_broker else held.declare_passively(channel, name).message_count)
 
         remaining = length()
         channel.basic_qos(0, PREFETCH, False)

@@ -92,7 +92,7 @@ class Settings:
     pool_limit: Count = 10
     """Maximum number of broker connections in each process's connection pool."""
     publish_timeout: Annotated[int, Between(0, unit="seconds")] = 60
-    """Seconds to keep retrying a failed publish. Must be longer than a broker failover. For producers, the default is 10."""
+    """Time limit for sending a task, including retries. Must exceed a broker failover. 0 means one attempt. Producers default to 10."""
     redis_transport: Literal["atomic", "kombu"] = "atomic"
     """Transport for a Redis broker. `atomic` loses no messages when a worker is killed.
 

@@ -19,6 +19,7 @@ from celery._state import get_current_worker_task
 from kombu.exceptions import OperationalError
 
 from celery_platform._brokers import broadcast
+from celery_platform._brokers.errors import OutcomeUnknown
 from celery_platform._core.constants import EVENT_EXCHANGE
 from celery_platform.exceptions import PlatformError
 
@@ -35,6 +36,10 @@ _no_wait = ContextVar("no_wait", default=False)
 
 class Blocked(OperationalError, PlatformError):
     """RabbitMQ did not accept a message because of an alarm."""
+
+
+class BlockedInTransit(Blocked, OutcomeUnknown):
+    """An alarm blocked a message that was already sent. RabbitMQ may accept it when the alarm ends."""
 
 
 class Alarm:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+import math
 import re
 import time
 from typing import Any
@@ -10,13 +11,15 @@ from uuid import uuid4
 from weakref import WeakKeyDictionary
 
 from amqp import spec
-from amqp.exceptions import MessageNacked, RecoverableConnectionError, ResourceLocked
+from amqp.exceptions import ChannelError, MessageNacked, RecoverableConnectionError, ResourceLocked
 from celery import Celery
 from kombu.transport import pyamqp
 
+from celery_platform._brokers import writes
 from celery_platform._brokers.errors import TooLarge
 from celery_platform._brokers.rabbitmq import alarms, held
 from celery_platform._brokers.rabbitmq.decoding import with_valid_routing_key
+from celery_platform._brokers.rabbitmq.probe import probe
 from celery_platform._brokers.rabbitmq.unconfirmed import UnconfirmedChannel
 from celery_platform._compat import extensions
 from celery_platform._core.constants import EVENT_EXCHANGE, TASK_SENT_KEY
@@ -29,6 +32,10 @@ logger = logging.getLogger("celery_platform.rabbitmq_transport")
 REPLY_TIMEOUT = 10
 #: The same on a connection that an alarm blocks. RabbitMQ replies only if the alarm has just ended.
 BLOCKED_REPLY_TIMEOUT = 1
+#: Seconds until a publisher replaces a blocked connection, whose node may have frozen. RabbitMQ keeps the old one until the alarm ends.
+MAX_BLOCKED = 120
+#: Bytes of a body that fits into the socket's buffer, so that writing it needs no timeout.
+SMALL_BODY = 8192
 #: The replies to a published message.
 CONFIRMATIONS = [spec.Basic.Ack, spec.Basic.Nack]
 #: Seconds before a nacked message is published again.
@@ -102,6 +109,8 @@ class Channel(ReplyTimeout, pyamqp.Channel):
     Message = Message
     #: The exchange, the headers and the timeout of the message that is being published.
     _publishing: tuple[str, dict[str, Any], float] | None = None
+    #: Whether that message has been written to the socket.
+    _in_transit = False
     #: Whether an alarm has delayed the confirmation of an earlier message, which must not be taken for that of the next one.
     _owes_confirmation = False
 
@@ -194,34 +203,56 @@ class Channel(ReplyTimeout, pyamqp.Channel):
             if not alarms.is_expendable(exchange):
                 raise
             return None
+        except ChannelError:
+            if self._in_transit:
+                writes.record_refused()
+            raise
         except MessageNacked:
+            writes.record_refused()
             # kombu retries immediately, with a new connection each time.
-            time.sleep(NACK_INTERVAL)
+            time.sleep(writes.limit(NACK_INTERVAL))
             raise MessageNacked("RabbitMQ refused the message: the queue is full or has lost its quorum") from None
         finally:
-            self._publishing = None
+            self._publishing, self._in_transit = None, False
             self.events["basic_return"].discard(on_return)
         if returned:
+            writes.record_refused()
             raise returned[0]
         if alarms.is_probe(exchange, options.get("routing_key") or ""):
             self._record_alarm(blocked=False)
         return result
 
-    def send_method(self, sig: Any, format: Any = None, args: Any = None, *rest: Any, **options: Any) -> Any:
+    def send_method(self, sig: Any, format: Any = None, args: Any = None, content: Any = None, *rest: Any, **options: Any) -> Any:
         """Send a method, but no message during a known alarm. py-amqp reads RabbitMQ's notification just before, and ignores it."""
         if self._publishing and sig == spec.Basic.Publish and self.connection is not None:
-            exchange, headers, timeout = self._publishing
-            deadline = time.monotonic() + timeout
-            while self._is_blocked(exchange, routing_key=args[2]):
-                if not alarms.may_wait(exchange, headers):
-                    raise alarms.Blocked(alarms.BLOCKED)
-                if time.monotonic() > deadline:
-                    raise RecoverableConnectionError(alarms.BLOCKED)
-                time.sleep(alarms.POLL_INTERVAL)
-            if self._owes_confirmation:
-                self.wait(CONFIRMATIONS, timeout=timeout)
-                self._on_late_confirmation()
-        return super().send_method(sig, format, args, *rest, **options)
+            self._wait_until_writable(args[2], *self._publishing)
+            self._in_transit = True
+            writes.record_sent(content.properties.get("correlation_id"))
+            if len(content.body) > SMALL_BODY:
+                with self.connection.transport.having_timeout(writes.limit(self._publishing[2])):
+                    return super().send_method(sig, format, args, content, *rest, **options)
+        return super().send_method(sig, format, args, content, *rest, **options)
+
+    def _wait_until_writable(self, routing_key: str, exchange: str, headers: dict[str, Any], timeout: float) -> None:
+        connection = self.connection
+        # A probe costs a round trip, so most publishers send one only on a new connection, which every retry uses.
+        wants_probe = not connection.probed or writes.is_at_most_once()
+        if wants_probe and self._is_deployed and not alarms.is_expendable(exchange) and not self._is_blocked(exchange, routing_key):
+            probe(connection, exchange, routing_key, timeout)
+            connection.probed = True
+        started = time.monotonic()
+        while self._is_blocked(exchange, routing_key):
+            if not alarms.may_wait(exchange, headers):
+                raise alarms.Blocked(alarms.BLOCKED)
+            # At its deadline, a write keeps the connection, which tells the next write when the alarm ends.
+            writes.check(alarms.Blocked(alarms.BLOCKED))
+            is_stale = connection.blocked and time.monotonic() > connection.blocked_at + MAX_BLOCKED
+            if is_stale or (not _has_deadline() and time.monotonic() > started + timeout):
+                raise RecoverableConnectionError(alarms.BLOCKED)
+            time.sleep(alarms.POLL_INTERVAL)
+        if self._owes_confirmation:
+            self.wait(CONFIRMATIONS, timeout=timeout)
+            self._on_late_confirmation()
 
     def _is_blocked(self, exchange: str, routing_key: str) -> bool:
         if self.connection.is_blocked():
@@ -243,9 +274,10 @@ class Channel(ReplyTimeout, pyamqp.Channel):
             return super()._limit_blocked_wait(timeout)
         self._record_alarm(blocked=True)
         if alarms.may_wait(*self._publishing[:2]):
-            return timeout
+            # Giving up before the deadline would make kombu send a second copy.
+            return math.inf if _has_deadline() else timeout
         self._owes_confirmation = True
-        raise alarms.Blocked(alarms.BLOCKED)
+        raise (alarms.BlockedInTransit if self._in_transit else alarms.Blocked)(alarms.BLOCKED)
 
     def _on_late_confirmation(self, *_: object) -> None:
         self._owes_confirmation = False
@@ -268,7 +300,7 @@ class Channel(ReplyTimeout, pyamqp.Channel):
         """Declare a queue. If the deployment has declared the durable queues, only check that a durable queue exists.
 
         Celery's queues for remote control and events are always exclusive. RabbitMQ 4.3 rejects a queue that is neither durable nor
-        exclusive, which is how Celery declares them before 5.7.
+        exclusive, which is how Celery declares them before 5.7. The count of a passive declaration includes the queue's held tasks.
 
         Raises:
             amqp.exceptions.NotFound: if a queue that is only checked does not exist.
@@ -278,8 +310,11 @@ class Channel(ReplyTimeout, pyamqp.Channel):
             if not passive:
                 return self._declare_exclusive(queue, *args, **options)
             queue = self._real_name(queue)
-        passive = passive or (durable and not self._declares)
+        counts_held, passive = passive, passive or (durable and not self._declares)
         declared = super().queue_declare(queue, passive, durable, exclusive, *args, **options)
+        if counts_held and declared and self._is_deployed:
+            waiting = max((held.count(self, queue, app, settings) for app, settings in list(installed.items())), default=0)
+            return declared._replace(message_count=declared.message_count + waiting)
         if not passive:
             # With `nowait` there is no reply. An empty name refers to the channel's last declared queue.
             connection.own.update({queue, declared.queue} if declared else {queue})
@@ -335,6 +370,10 @@ class Channel(ReplyTimeout, pyamqp.Channel):
     def basic_consume(self, queue: str = "", *arguments: Any, **options: Any) -> Any:
         """Consume from a queue, or from its substitute."""
         return super().basic_consume(self._real_name(queue), *arguments, **options)
+
+
+def _has_deadline() -> bool:
+    return writes.limit(math.inf) < math.inf
 
 
 def _publish_options(args: tuple[Any, ...], options: dict[str, Any]) -> dict[str, Any]:

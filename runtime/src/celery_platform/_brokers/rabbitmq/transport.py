@@ -16,6 +16,8 @@ from celery import Celery
 from kombu import transport
 from kombu.transport import pyamqp
 
+from celery_platform._brokers import writes
+from celery_platform._brokers.rabbitmq.alarms import BLOCKED
 from celery_platform._brokers.rabbitmq.channel import Channel, EventChannel, ReplyTimeout, installed
 from celery_platform._brokers.rabbitmq.decoding import decode_any_properties
 from celery_platform._core import patches, patching
@@ -37,6 +39,7 @@ OVERRIDDEN = (
     (pyamqp.Connection, "_on_blocked"),
     (pyamqp.Connection, "_on_unblocked"),
     (pyamqp.Connection, "collect"),
+    (pyamqp.Connection, "connect"),
     (pyamqp.Connection, "drain_events"),
     (pyamqp.Connection, "wait"),
     (pyamqp.Connection, "blocking_read"),
@@ -49,8 +52,11 @@ class Connection(ReplyTimeout, pyamqp.Connection):
 
     Channel = Channel
     event_channel: EventChannel | None = None
-    #: Whether RabbitMQ has stopped reading from this connection because of an alarm.
-    blocked = False
+    #: Whether RabbitMQ has stopped reading from this connection because of an alarm, and since when (time.monotonic).
+    blocked, blocked_at = False, 0.0
+    #: Whether this connection has checked for an alarm (probe.py).
+    probed = False
+    connect_timeout: float | None
     #: Whether `blocked` has changed since `is_blocked` was called. An idle connection may have further, unread notifications.
     _notified = False
     #: Set while a channel waits for a reply. It shortens that wait on a blocked connection, or raises.
@@ -77,7 +83,21 @@ class Connection(ReplyTimeout, pyamqp.Connection):
         #: Names of the queues that this connection uses in place of locked ones, by the locked queue's name.
         self.substitutes: dict[str, str] = {}
 
+    def connect(self, callback: Any = None) -> Any:
+        """Connect before the deadline of the current write."""
+        configured = self.connect_timeout
+        self.connect_timeout = shortened = configured and writes.limit(configured)
+        try:
+            result = super().connect(callback)
+        finally:
+            self.connect_timeout = configured
+        if self.ssl and shortened != configured:
+            # With TLS, py-amqp leaves the timeout on the socket.
+            self.sock.settimeout(configured)
+        return result
+
     def _on_blocked(self, *arguments: Any) -> Any:
+        self.blocked_at = time.monotonic()
         self.blocked = self._notified = True
         return super()._on_blocked(*arguments)
 
@@ -95,14 +115,14 @@ class Connection(ReplyTimeout, pyamqp.Connection):
         return self.blocked
 
     def collect(self) -> None:
-        """Close the socket. With TLS, py-amqp waits for the server's acknowledgement, which a blocked connection does not get."""
-        if self.blocked and (sock := getattr(self._transport, "sock", None)):
+        """Close the socket. With TLS, py-amqp waits for the server's acknowledgement, which a blocked or frozen server does not send."""
+        if (self.blocked or writes.current()) and (sock := getattr(self._transport, "sock", None)):
             with suppress(OSError):
                 sock.settimeout(0)
         super().collect()
 
     def drain_events(self, timeout: float | None = None) -> None:
-        """Wait at most `timeout` seconds for a method from the broker.
+        """Wait at most `timeout` seconds for a method from the broker, and not beyond the deadline of the current write.
 
         In py-amqp (amqp/connection.py, drain_events), each heartbeat restarts the timeout, so it waits indefinitely for a broker that is
         alive but does not reply. Can be removed when py-amqp uses a deadline.
@@ -115,17 +135,25 @@ class Connection(ReplyTimeout, pyamqp.Connection):
             return
         if self.blocked and self.limit_blocked_wait:
             timeout = self.limit_blocked_wait(timeout)
+        timeout = writes.limit(timeout)
         deadline = time.monotonic() + timeout
-        while not self.blocking_read(timeout):
-            timeout = deadline - time.monotonic()
-            if timeout <= 0:
-                raise TimeoutError("Timed out waiting for RabbitMQ")
+        try:
+            while not self.blocking_read(timeout):
+                timeout = deadline - time.monotonic()
+                if timeout <= 0:
+                    raise TimeoutError("Timed out waiting for RabbitMQ")
+        except TimeoutError as error:
+            if self.blocked:
+                raise TimeoutError(BLOCKED) from error
+            raise
 
 
 class Transport(pyamqp.Transport):
     """kombu's RabbitMQ transport, with this module's connection class and support for password rotation."""
 
     Connection = Connection
+    #: See _brokers/writes.py.
+    records_writes = True
 
     def establish_connection(self) -> Any:
         """Connect, and fall back to the previous password if the new one is refused.

@@ -20,8 +20,16 @@ from kombu.utils.json import dumps
 from redis import exceptions
 from redis.client import Pipeline
 
-from celery_platform._brokers.errors import REFUSED_WAIT, Unconfirmed, is_protocol_error, is_transient_write_error, within_redis_limits
-from celery_platform._brokers.redis import admission, failover, overdraft
+from celery_platform._brokers import writes
+from celery_platform._brokers.errors import (
+    REFUSED_WAIT,
+    Unconfirmed,
+    Withdrawn,
+    is_protocol_error,
+    is_transient_write_error,
+    within_redis_limits,
+)
+from celery_platform._brokers.redis import admission, deadlines, failover, overdraft
 from celery_platform._brokers.redis.lua import SCHEDULE
 from celery_platform._brokers.redis.message import with_sent_time
 from celery_platform._brokers.redis.priorities import default_step_index
@@ -37,6 +45,8 @@ if TYPE_CHECKING:
 WAKE_UP_EXPIRES = 60
 #: Scheduled tasks that a purge deletes with one command, so that Redis is not blocked.
 PURGE_BATCH = 1000
+#: The share of the time until a deadline for which Redis waits for its replicas. The rest is for its reply.
+WAIT_SHARE = 0.7
 #: `listeners.count` is the number of subscribers that received this thread's latest fanout message.
 listeners = threading.local()
 
@@ -68,6 +78,7 @@ class PublishingChannel(extensions.Wrapper):
         pool = super()._get_pool(asynchronous)
         # Monitors may delete only the keys of event and reply queues.
         overdraft.grant(pool, f"{self.global_keyprefix}{EVENT_EXCHANGE}.", admission.broker_share)
+        deadlines.enforce(pool)
         return pool
 
     def _disconnect_pools(self) -> None:
@@ -119,7 +130,8 @@ class PublishingChannel(extensions.Wrapper):
         tag = f"{default_step_index(self._get_message_priority(message, reverse=False))}{uuid4()}"
         confirmed = self.confirm_replicas and not transient
         if confirmed:
-            commands.append(("wait", self.confirm_replicas, round(self.confirm_timeout * 1000)))
+            timeout = round(min(self.confirm_timeout, writes.limit(math.inf) * WAIT_SHARE), 2)
+            commands.append(("wait", self.confirm_replicas, max(1, round(timeout * 1000))))
 
         def write(client: Redis) -> Any:
             # Within a transaction, WAIT does not wait.
@@ -131,7 +143,7 @@ class PublishingChannel(extensions.Wrapper):
                     rest = commands[-1:] if confirmed else []
                 for name, *arguments in rest:
                     getattr(pipe, name)(*arguments)
-                replies = pipe.execute(raise_on_error=False)
+                replies = deadlines.execute_write(pipe, message["properties"].get("correlation_id"))
             if is_protocol_error(replies[0]):
                 raise replies[0]
             return replies
@@ -147,8 +159,8 @@ class PublishingChannel(extensions.Wrapper):
                 if isinstance(error, exceptions.ResponseError):
                     raise error
             if confirmed and replicas < self.confirm_replicas and self._withdraw(client, queue, tag, key, text):
-                reason = f"{replicas} of {self.confirm_replicas} replicas confirmed it within {self.confirm_timeout} s"
-                raise Unconfirmed(f"The message was removed from queue {queue} because only {reason}")
+                reason = f"{replicas} of {self.confirm_replicas} replicas confirmed it within {timeout:g} s"
+                raise Withdrawn(f"The message was removed from queue {queue} because only {reason}")
 
     def _withdraw(self, client: Redis, queue: str, tag: str, key: str, text: str) -> bool:
         """Remove a message that no worker has claimed, and return whether it was still there."""

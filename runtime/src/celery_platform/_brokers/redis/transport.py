@@ -51,6 +51,8 @@ class SentinelChannel(ConsumingChannel, PublishingChannel, SubscribingChannel, k
 
 
 class _Transport(extensions.Wrapper):
+    #: See _brokers/writes.py.
+    records_writes = True
     #: After these errors, kombu retries a publish according to its policy, with and without reconnecting. If a transport does not
     #: define them, kombu gives up at the second consecutive error, which happens during a slow failover.
     recoverable_connection_errors = kombu_redis.Transport.connection_errors

@@ -1,0 +1,108 @@
+"""Tracks the deadline and the outcome of a write to the broker: done, not done or unknown.
+
+kombu passes neither between a caller and its transport, so they share the current `Write` through a context variable.
+"""
+
+from __future__ import annotations
+
+import math
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager
+from contextvars import ContextVar
+
+from amqp.exceptions import AMQPError
+from kombu.exceptions import OperationalError
+
+from celery_platform._brokers.errors import OutcomeUnknown, TooLarge
+
+#: Seconds that a reply may always take, before and after the deadline. With less, the last attempt would end as unknown even though the
+#: broker answers.
+MIN_WAIT, OVERDUE_WAIT = 1.0, 0.25
+
+_current: ContextVar[Write | None] = ContextVar("write", default=None)
+_at_most_once = ContextVar("at_most_once", default=False)
+current, is_at_most_once = _current.get, _at_most_once.get
+
+
+class Write:
+    """A block that publishes one message. An OperationalError leaves it as `OutcomeUnknown` if the message may still arrive.
+
+    Args:
+        seconds: The time limit. With 0, there is a single attempt, which has the transport's own timeouts.
+    """
+
+    #: The number of copies that were sent, and that the broker has not refused.
+    copies = 0
+    task_id: str | None = None
+
+    def __init__(self, seconds: float = math.inf) -> None:
+        self._retries = seconds > 0
+        self._deadline = time.monotonic() + (seconds or math.inf)
+
+    def __enter__(self) -> Write:
+        self._token = _current.set(self)
+        return self
+
+    def __exit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
+        _current.reset(self._token)
+        if error is None or not self.copies or isinstance(error, TooLarge):
+            return
+        subject = f"task {self.task_id}, which may still run" if self.task_id else "the message, which may still arrive"
+        text = f"The broker did not confirm {subject}"
+        if isinstance(error, OutcomeUnknown):
+            error.args, error.task_id = (f"{text}: {error}",), self.task_id
+        elif isinstance(error, OperationalError):
+            raise OutcomeUnknown(f"{text}: {error}", task_id=self.task_id) from error
+        elif isinstance(error, AMQPError):
+            # A retry was refused permanently, and callers catch that error by its class.
+            error.add_note(text)
+
+    def check(self, error: Exception, interval: float = 0) -> None:
+        """Raise OperationalError unless another attempt may follow the failed one in `interval` seconds."""
+        if self._retries and not (self.copies and is_at_most_once()):
+            if (left := self.remaining()) > interval:
+                return
+            time.sleep(max(0, left))
+        raise OperationalError(str(error) if self.copies else f"The broker did not accept the task: {error}") from error
+
+    def remaining(self) -> float:
+        """Return the seconds until the deadline. They may be negative or infinite."""
+        return self._deadline - time.monotonic()
+
+
+@contextmanager
+def at_most_once() -> Iterator[None]:
+    """Make each write in the block check for a RabbitMQ alarm before it sends, and never send again after a lost confirmation."""
+    token = _at_most_once.set(True)
+    try:
+        yield
+    finally:
+        _at_most_once.reset(token)
+
+
+def check(error: Exception, interval: float = 0) -> None:
+    """Call `check` of the current write, if any. This is the `errback` for kombu, which keeps it on the connection after the write."""
+    if write := current():
+        write.check(error, interval)
+
+
+def limit(timeout: float) -> float:
+    """Shorten a timeout, in seconds, so that it ends at the deadline of the current write."""
+    if (write := current()) is None:
+        return timeout
+    left = write.remaining()
+    return min(timeout, max(left, MIN_WAIT) if left > 0 else OVERDUE_WAIT)
+
+
+def record_sent(task_id: str | None) -> None:
+    """Record that the transport is about to send a copy of the message."""
+    if write := current():
+        write.copies += 1
+        write.task_id = write.task_id or task_id
+
+
+def record_refused() -> None:
+    """Record that the broker has refused the latest copy."""
+    if write := current():
+        write.copies -= 1

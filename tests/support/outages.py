@@ -1,0 +1,43 @@
+"""Alarms and lost majorities on the test node of RabbitMQ."""
+
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+
+import pytest
+
+from support.waiting import wait_for
+
+#: The function that sets each limit, a value that raises the alarm, and the default.
+LIMITS = {
+    "memory": ("vm_memory_monitor:set_vm_memory_high_watermark", "0.00001", "0.4"),
+    "disk": ("rabbit_disk_monitor:set_disk_free_limit", 10**18, 50_000_000),
+}
+
+
+@pytest.fixture
+def alarm(rabbitmq_node):
+    """Return a context manager that raises a `memory` or `disk` alarm."""
+    control = rabbitmq_node[1]
+
+    @contextmanager
+    def raised(resource="memory"):
+        function, exceeded, default = LIMITS[resource]
+        control("eval", f"{function}({exceeded}).")
+        try:
+            wait_for("the alarm", lambda: resource in control("eval", "rabbit_alarm:get_alarms()."))
+            yield
+        finally:
+            control("eval", f"{function}({default}).")
+
+    return raised
+
+
+@contextmanager
+def without_majority(control: Callable[..., str], queue: str, url: str) -> Iterator[None]:
+    """Stop the only member of a quorum queue: it has no majority, while RabbitMQ itself is as before."""
+    member = f"{{'{url.rpartition('/')[2]}_{queue}', node()}}"
+    control("eval", f"ra:stop_server(quorum_queues, {member}).")
+    try:
+        yield
+    finally:
+        control("eval", f"ra:restart_server(quorum_queues, {member}).")
