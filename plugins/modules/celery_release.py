@@ -61,10 +61,24 @@ options:
     type: path
     required: true
   exclude:
-    description: Glob patterns of files and directories in I(source) to exclude.
+    description: Glob patterns of files and directories in I(source) to exclude. A pattern with a slash is a path from the top.
     type: list
     elements: str
     default: []
+  private:
+    description: Paths that are never packaged. Inventories, vaults, CA keys, backups and lab state are recognized without it.
+    type: list
+    elements: path
+    default: []
+  build_commands:
+    description: Commands that the host runs in the source before the release is used. Changing them creates a new release.
+    type: list
+    elements: str
+    default: []
+  member:
+    description: The member of a uv workspace whose dependencies are exported from the lock file.
+    type: str
+    default: ""
   include:
     description: Glob patterns of files in I(source) to include even if a .gitignore or this module would exclude them.
     type: list
@@ -209,7 +223,7 @@ from ansible.module_utils.basic import AnsibleModule
 from packaging.requirements import Requirement
 from packaging.version import Version
 
-from ..module_utils.builds import lock_file, pins, wheels
+from ..module_utils.builds import exclusions, lock_file, pins, wheels
 from ..module_utils.builds.build_system import builders, is_no_package, pyproject
 from ..module_utils.builds.logins import variables_of_git, without_repository_logins
 from ..module_utils.builds.required_python import required_python
@@ -346,7 +360,7 @@ def names_of(folder: Path) -> set[str]:
     return {f"{name}/" if mode.startswith("160000") else name for mode, _, name in tracked} | set(git(folder, *others))
 
 
-def files_of(folder: Path, exclude: tuple[str, ...]) -> Iterator[Path]:
+def files_of(folder: Path, exclude: tuple[str, ...], top: Path | None = None) -> Iterator[Path]:
     """Yield the files and links of a folder that git would keep, in a fixed order, without what is excluded.
 
     Raises:
@@ -357,7 +371,7 @@ def files_of(folder: Path, exclude: tuple[str, ...]) -> Iterator[Path]:
         raise FileNotFoundError(f"the directory {folder} does not exist")
     for name in sorted(names_of(folder), key=lambda name: name.split("/")):
         path, parts = folder / name, Path(name).parts
-        if any(fnmatch.fnmatch(part, pattern) for part in parts for pattern in exclude):
+        if exclusions.is_excluded(path.relative_to(top or folder), exclude):
             continue
         # Tracked, but replaced by a link to elsewhere.
         if any(parent.is_symlink() for parent in list(path.parents)[: len(parts) - 1]):
@@ -366,7 +380,7 @@ def files_of(folder: Path, exclude: tuple[str, ...]) -> Iterator[Path]:
             if path.is_file() or path.is_symlink():
                 yield path
         elif (path / ".git").exists():
-            yield from files_of(path, exclude)
+            yield from files_of(path, exclude, top or folder)
         elif path.exists():
             raise OSError(f"the submodule {path} is not checked out. Run: git -C {folder} submodule update --init --recursive")
 
@@ -374,7 +388,7 @@ def files_of(folder: Path, exclude: tuple[str, ...]) -> Iterator[Path]:
 def included(folder: Path, include: tuple[str, ...], exclude: tuple[str, ...]) -> Iterator[Path]:
     """Yield the files of a folder that are asked for by name, or by their path in it; not from what is excluded."""
     for parent, folders, files in os.walk(folder) if include else ():
-        folders[:] = [name for name in folders if not any(fnmatch.fnmatch(name, pattern) for pattern in exclude)]
+        folders[:] = [name for name in folders if not exclusions.is_excluded(Path(parent, name).relative_to(folder), exclude)]
         for path in (Path(parent, name) for name in files):
             if any(fnmatch.fnmatch(path.name, one) or fnmatch.fnmatch(str(path.relative_to(folder)), one) for one in include):
                 yield path
@@ -388,14 +402,14 @@ def environment_files(folder: Path, packed: Iterable[Path]) -> list[str]:
     return sorted(str(path.relative_to(folder)) for path in found - packed if path.suffix not in SAMPLES)
 
 
-def chosen_files(source: Path, exclude: tuple[str, ...] = (), include: tuple[str, ...] = ()) -> list[Path]:
+def chosen_files(source: Path, exclude: tuple[str, ...] = (), include: tuple[str, ...] = (), private: Iterable[str] = ()) -> list[Path]:
     """Return the files and links of an application that are deployed, in a fixed order.
 
     Raises:
         OSError: if git cannot tell what is in it.
     """
     files = set(files_of(source, (*ALWAYS_EXCLUDED, *exclude))) | set(included(source, include, (*ALWAYS_EXCLUDED, *exclude)))
-    return sorted(files, key=lambda path: path.parts)
+    return sorted(files - exclusions.deployment_files(source, files, private), key=lambda path: path.parts)
 
 
 def commit_of(source: Path, files: list[Path]) -> str:
@@ -426,7 +440,7 @@ def commit_of(source: Path, files: list[Path]) -> str:
 
 
 def required(
-    path: Path, source: Path, extras: Iterable[str] = (), groups: Iterable[str] = (), warn: Callable[[str], None] = print
+    path: Path, source: Path, extras: Iterable[str] = (), groups: Iterable[str] = (), warn: Callable[[str], None] = print, member: str = ""
 ) -> list[Line]:
     """Return the lines of a requirements file, or what a lock file is exported as; `warn` is told of what should be known.
 
@@ -437,7 +451,7 @@ def required(
     if not path.exists() and (others := [name for name in (*lock_file.TOOLS, "pdm.lock") if (path.parent / name).exists()]):
         raise BadRequirements(f"{path} does not exist, but {others[0]} does. Set celery_app_requirements to the file to use")
     if path.name in lock_file.TOOLS:
-        return lock_file.requirements(path, source, list(extras), list(groups), warn)
+        return lock_file.requirements(path, source, list(extras), list(groups), warn, member)
     if path.suffix == ".lock":
         raise BadRequirements(
             f"{path.name}: only {' and '.join(lock_file.TOOLS)} are supported. Export other lock files as requirements.txt"
@@ -509,6 +523,7 @@ def contents(
     build_id: str = "",
     locked: bool = False,
     without_extras: Sequence[str] = (),
+    build_commands: Sequence[str] = (),
 ) -> Iterator[tuple[str, Content]]:
     """Yield the name and content of everything in a release."""
     if source.is_dir():
@@ -537,7 +552,7 @@ def contents(
     required = any(line.address == SOURCE for line in lines)
     project = source.is_dir() and builders(source) is not None
     manifest = {"python_path": list(python_path), "install": install and not required and project, "group": group}
-    optional = {"build_id": build_id, "locked": locked, "without_extras": without_extras}
+    optional = {"build_id": build_id, "locked": locked, "without_extras": without_extras, "build_commands": build_commands}
     yield "release.json", json.dumps(manifest | {name: value for name, value in optional.items() if value}).encode()
 
 
@@ -565,10 +580,11 @@ def pack(entries: Iterable[tuple[str, Content]]) -> bytes:
 
 def main() -> None:
     """Run the module."""
-    lists = {name: {"type": "list", "elements": "str", "default": []} for name in LISTS}
+    lists = {name: {"type": "list", "elements": "str", "default": []} for name in (*LISTS, "build_commands")}
+    lists |= {"private": {"type": "list", "elements": "path", "default": []}}
     paths = {name: {"type": "path", "required": True} for name in ("source", "requirements", "runtime", "dest")}
     more = {"install": {"type": "bool", "default": True}} | {name: {"type": "str", "default": ""} for name in ("state", "group")}
-    more |= {name: {"type": "str", "default": ""} for name in ("subdirectory", "build_id")}
+    more |= {name: {"type": "str", "default": ""} for name in ("subdirectory", "build_id", "member")}
     more |= {"environment": {"type": "dict", "default": {}, "no_log": True}}
     more |= {"repository": {"type": "str", "default": "", "no_log": True}, "version": {"type": "str", "default": "HEAD"}}
     package = {"requirements": {"type": "list", "elements": "str", "required": True}, "pins": {"type": "path", "required": True}}
@@ -601,8 +617,14 @@ def work(module: AnsibleModule, dest: Path) -> None:
         if module.params["package"]:
             (lines, locked), files = pinned(module, source, runtime, environment), []
         else:
-            lines, locked = required(requirements, source, extras, groups, module.warn), requirements.name in lock_file.TOOLS
-            files = chosen_files(source, exclude, include) if source.is_dir() else []
+            lines = required(requirements, source, extras, groups, module.warn, module.params["member"])
+            locked = requirements.name in lock_file.TOOLS
+            files = chosen_files(source, exclude, include, module.params["private"]) if source.is_dir() else []
+            if exclude and source.is_dir():
+                dropped = set(map(Path, names_of(source))) - {path.relative_to(source) for path in files}
+                unexpected = [name for name in dropped if not exclusions.is_excluded(name, ALWAYS_EXCLUDED)]
+                for warning in exclusions.nested_python_warnings(unexpected, exclude):
+                    module.warn(warning)
         places = [(folder, "python_path") for folder in python_path]
         places += [(line.address.removeprefix(SOURCE).strip("/"), line.origin) for line in lines if line.address.startswith(SOURCE)]
         for folder, origin in places:
@@ -623,7 +645,7 @@ def work(module: AnsibleModule, dest: Path) -> None:
             # Where packages are is no question any more.
             lines = [line for line in lines if not set(line.options) & set(INDEX_OPTIONS)]
         options: dict[str, Any] = {"python_path": python_path, "state_paths": state_paths, "without_extras": without_extras}
-        options |= {name: module.params[name] for name in ("install", "state", "group", "build_id")}
+        options |= {name: module.params[name] for name in ("install", "state", "group", "build_id", "build_commands")}
         # A login is no part of the name: that of a job in CI is another one each time.
         plain = [replace(line, text=without_logins(line.text)) for line in lines]
         release = hashlib.sha256(pack(contents(source, plain, runtime, files, **options))).hexdigest()[:12]

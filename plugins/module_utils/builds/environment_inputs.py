@@ -88,7 +88,7 @@ class Inputs:
 
     def key(self, host: Mapping[str, object]) -> str:
         """Return a digest that is equal for releases with the same dependencies. `host` holds the inputs from outside the release."""
-        manifest = {name: value for name, value in self._manifest.items() if name != "python_path"}
+        manifest = {name: value for name, value in self._manifest.items() if name not in ("python_path", "build_commands")}
         inputs = [self._lines, digests(self._release, self._files), manifest, len(self.local_requirements), host]
         return hashlib.sha256(json.dumps(inputs, sort_keys=True).encode()).hexdigest()
 

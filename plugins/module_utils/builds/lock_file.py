@@ -56,7 +56,7 @@ MISMATCH = 1
 
 
 def requirements(
-    path: Path, top: Path, extras: Sequence[str] = (), groups: Sequence[str] = (), warn: Callable[[str], None] = print
+    path: Path, top: Path, extras: Sequence[str] = (), groups: Sequence[str] = (), warn: Callable[[str], None] = print, member: str = ""
 ) -> list[Line]:
     """Return what a lock file holds, for production, as lines of a requirements file.
 
@@ -68,6 +68,7 @@ def requirements(
         extras: Extras of the project that are wanted, too.
         groups: Groups of dependencies that are wanted, too.
         warn: Is told if it could not be compared with its project.
+        member: The member of a uv workspace to export instead of its root.
 
     Raises:
         BadRequirements: if it does not match its project, or cannot be exported.
@@ -79,6 +80,7 @@ def requirements(
     if checked.returncode:
         warn(f"{path.name} could not be compared with its pyproject.toml: {_told(checked)}")
     export = (*tool.export, *(f"{tool.extra}={name}" for name in extras), *(f"{tool.group}={name}" for name in groups))
+    export += (f"--package={member}",) if member else ()
     lines = parse(_exported(tool, export, path), path.name, top)
     if any(line.address or (line.requirement and line.requirement.url) for line in lines):
         lines = parse(_exported(tool, (*export, tool.without_hashes), path), path.name, top)

@@ -11,6 +11,8 @@ from pathlib import Path
 #: The collection's directory.
 ROOT = Path(__file__).resolve().parents[3]
 IS_CLONE = not (ROOT / "MANIFEST.json").exists()
+#: The directory that holds the project inside an application's repository.
+NESTED = "celery-stack"
 _EXTENSIONS = (".yml", ".yaml", ".ini", ".json", ".toml", ".py", ".sh")
 #: The names of inventory files that stand for their whole directory.
 _GENERIC = {name + extension for name in ("hosts", "inventory") for extension in ("", *_EXTENSIONS)}
@@ -20,9 +22,32 @@ class UsageError(Exception):
     """The command cannot start. It exits with status 2."""
 
 
+def is_project(folder: Path) -> bool:
+    """Return whether a directory's Ansible configuration or inventories use this collection."""
+    files = [folder / "ansible.cfg", *folder.glob("inventor*/group_vars/**/*.y*ml"), *folder.glob("inventories/*/group_vars/**/*.y*ml")]
+    return any(os.access(file, os.R_OK) and re.search(rb"celery_(platform|app_)", file.read_bytes()) for file in files)
+
+
+def nearest() -> Path:
+    """Return the project in the current directory or in a parent within the same repository; by default, the current directory."""
+    here = Path.cwd()
+    for folder in (here, *here.parents):
+        status = folder.stat()
+        # An ansible.cfg can run code, so one that another user may have placed is not trusted.
+        if status.st_mode & 0o002 or (folder != here and status.st_uid not in (0, os.getuid(), here.stat().st_uid)):
+            break
+        if is_project(folder):
+            return folder
+        if (folder / NESTED / "ansible.cfg").is_file():
+            return folder / NESTED
+        if (folder / ".git").exists() or (folder / "ansible.cfg").exists():
+            break
+    return here
+
+
 def config_file() -> Path:
     """Return the project's ansible.cfg, which may not exist."""
-    return ROOT / "ansible.cfg" if IS_CLONE else Path(os.environ.get("ANSIBLE_CONFIG") or "ansible.cfg").absolute()
+    return ROOT / "ansible.cfg" if IS_CLONE else Path(os.environ.get("ANSIBLE_CONFIG") or nearest() / "ansible.cfg").absolute()
 
 
 def directory() -> Path:
@@ -30,7 +55,7 @@ def directory() -> Path:
     return config_file().parent if config_file().name == "ansible.cfg" else Path.cwd()
 
 
-def path(name: str) -> str:
+def path(name: str | Path) -> str:
     """Return a path in the project, relative to the current directory."""
     return os.path.relpath(directory() / name)
 
@@ -49,15 +74,17 @@ def setting(name: str) -> str:
 def environments() -> dict[str, str]:
     """Return the inventory of each environment by name."""
     found = {}
-    default = path(setting("inventory") or "inventory")
-    if os.path.exists(default) and os.path.abspath(default) != str(directory() / "inventories"):
+    # A clone's command also serves the project that it has created in an application's repository.
+    top = nearest() if IS_CLONE and nearest().name == NESTED else directory()
+    default = path(top / ((top == directory() and setting("inventory")) or "inventory"))
+    if os.path.exists(default) and os.path.abspath(default) != str(top / "inventories"):
         name = Path(default).absolute().name
         found["production" if name in _GENERIC else name.removesuffix(Path(name).suffix * os.path.isfile(default))] = default
-    for entry in sorted((directory() / "inventories").glob("[!.]*")):
+    for entry in sorted((top / "inventories").glob("[!.]*")):
         if entry.is_dir() and entry.name not in ("group_vars", "host_vars", "pki", "vendor"):
-            found[entry.name] = path(f"inventories/{entry.name}")
+            found[entry.name] = path(entry)
         elif entry.suffix in _EXTENSIONS and entry.name != "lab.yml":
-            found.setdefault(entry.stem, path(f"inventories/{entry.name}"))
+            found.setdefault(entry.stem, path(entry))
     return dict(sorted(found.items()))
 
 

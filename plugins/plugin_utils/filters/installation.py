@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+import os
+from collections.abc import Callable, Iterable
 
+from ansible import constants, context
 from ansible_collections.celery_platform.stack.plugins.plugin_utils import commands, paths
 
 
@@ -22,6 +24,15 @@ def collection_path(name: str) -> str:
     return str(paths.ROOT / name)
 
 
+def _private_paths(inventories: Iterable[str]) -> list[str]:
+    """Return the run's inventory sources and password files, which no release may contain."""
+    identities = [*(context.CLIARGS.get("vault_ids") or ()), *constants.DEFAULT_VAULT_IDENTITY_LIST]
+    files = [*(context.CLIARGS.get("vault_password_files") or ()), constants.DEFAULT_VAULT_PASSWORD_FILE]
+    files += [identity.split("@", 1)[-1] for identity in identities]
+    files += [context.CLIARGS.get(f"{kind}_file") for kind in ("become_password", "connection_password", "private_key")]
+    return [*inventories, *(os.path.abspath(file) for file in files if file and os.path.isfile(file))]
+
+
 def unchanged(text: str, target: str = "") -> str:
     """Return the text. The released filter `commands` used to rewrite it for an installed collection."""
     return text
@@ -30,7 +41,7 @@ def unchanged(text: str, target: str = "") -> str:
 class FilterModule:
     """What Ansible looks for in this file."""
 
-    def filters(self) -> dict[str, Callable[..., str]]:
+    def filters(self) -> dict[str, Callable[..., object]]:
         """Return the filters by name."""
         locations = {"collection_path": collection_path, "output_path": output_path, "project_path": project_path}
-        return locations | {"_command": commands.command, "commands": unchanged}
+        return {**locations, "_command": commands.command, "_private_paths": _private_paths, "commands": unchanged}

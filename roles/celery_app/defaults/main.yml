@@ -8,10 +8,12 @@ celery_app_requirements: requirements.txt
 # Extras and groups of dependencies that its lock file is asked for, besides what the project needs in any case.
 celery_app_lock_extras: []
 celery_app_lock_groups: []
+# The member of a uv workspace whose dependencies are installed.
+celery_app_lock_member: ""
 # The Celery application, as `celery -A` takes it: module:attribute. Or the Flask application that uses it,
 # or a factory of either without arguments.
 # celery_app_application:
-# Names in the source, with globs, that are not deployed; nor is what its .gitignore files name, and git does not track.
+# Names or paths in the source, with globs, that are not deployed; nor is what its .gitignore files name, and git does not track.
 celery_app_exclude: []
 # Files, by name or path in the source, with globs, that are deployed though a .gitignore names them or they are a .env file.
 celery_app_include: []
@@ -33,8 +35,12 @@ celery_app_user: "celery-{{ celery_app_name }}"
 celery_app_home: "/opt/celery/{{ celery_app_name }}"
 # Releases that are kept besides the one that runs, to go back to.
 celery_app_keep_releases: 3
-# The Python on the hosts that its virtual environment is made of: a path, for one that Debian does not have.
+# The application's Python: Debian's python3, a version to install ("3.12"), or the path of an interpreter on the hosts.
 celery_app_python: python3
+# Another source for that version: {mirror} or {archive, sha256}.
+celery_app_python_download: {}
+# Commands that run once for each release on every host, while its source is writable (python manage.py collectstatic --noinput).
+celery_app_build_commands: []
 # A uv on the hosts that builds it in place of pip, in a third of the time (/usr/local/bin/uv).
 celery_app_uv: ""
 # Debian packages that are there while a release is built, and are removed then (gcc, python3-dev, libpq-dev).
@@ -117,6 +123,8 @@ celery_app_config_files: []
 celery_app_companions: []
 # Whether web servers and other producers may inspect workers and revoke tasks. They can always ping.
 celery_app_producer_control: false
+# Whether producers may manage RedBeat entries.
+celery_app_producer_redbeat: false
 # Days that log files in /var/log/celery/<application> are kept.
 celery_app_log_days: 14
 # Folders that the services may write to, besides their state directory /var/lib/celery/<application>, which is their HOME.

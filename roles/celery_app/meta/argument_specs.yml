@@ -53,12 +53,29 @@ argument_specs:
         type: list
         elements: str
         default: []
+      celery_app_lock_member:
+        description: The name of the uv workspace member whose dependencies are installed. By default, those of the workspace's root.
+        type: str
+        default: ""
       celery_app_python:
         description: >-
-          Python interpreter on the hosts that creates the application's virtual environment. For a version that Debian does not package,
-          give a path such as C(/opt/python3.14/bin/python3.14).
+          The application's Python: Debian's C(python3), a version to install such as C("3.12"), or the path of an interpreter on the
+          hosts.
         type: str
         default: python3
+      celery_app_python_download:
+        description: >-
+          Another source for the version in C(celery_app_python): either C(mirror), a URL, or C(archive), a file on the controller, with
+          its C(sha256).
+        type: dict
+        default: {}
+      celery_app_build_commands:
+        description: >-
+          Commands that run once for each release on every host, while its source is writable, such as
+          C(python manage.py collectstatic --noinput). Not available for containers.
+        type: list
+        elements: str
+        default: []
       celery_app_uv:
         description: >-
           Path of uv on the hosts, such as C(/usr/local/bin/uv). uv builds the virtual environment in about a third of pip's time. If
@@ -98,8 +115,8 @@ argument_specs:
         required: true
       celery_app_exclude:
         description: >-
-          File names or glob patterns in the source to exclude from the release. Untracked files that match a .gitignore are also
-          excluded.
+          Glob patterns to exclude from the release. A pattern with a slash, such as C(/docs), is a path from the top of the source; any
+          other matches a name at every level. Untracked files that match a .gitignore are also excluded.
         type: list
         elements: str
         default: []
@@ -350,6 +367,12 @@ argument_specs:
         description: >-
           Whether producers may inspect workers, which shows them the arguments of tasks, and revoke or terminate tasks. They can always
           ping workers and list their queues, and can never consume tasks or shut a worker down. It has no effect with an external broker.
+        type: bool
+        default: false
+      celery_app_producer_redbeat:
+        description: >-
+          Whether producers may create, read, change and delete RedBeat entries, including those of C(beat_schedule) and their arguments.
+          It has no effect with an external Redis.
         type: bool
         default: false
       celery_app_log_days:

@@ -8,12 +8,13 @@ probes:
         - /etc/celery
         - "{{ celery_app_home }}/releases"
         - "{{ celery_app_home }}/releases/*/.complete"
+        - "{{ celery_app_home }}/py3*/.complete"
         - "{{ celery_app_python }}"
         - "{{ celery_app_uv }}"
         - /sys/fs/cgroup/cgroup.controllers
         - /sys/fs/cgroup/unified
         - /usr/bin/cc
-      pythons: "{{ [] if __celery_app.in_container else [celery_app_python] }}"
+      pythons: "{{ [] if __celery_app.in_container or __celery_app.python_directory else [celery_app_python] }}"
   - name: order
     module: unit_order
     when: celery_app_after | length > 0 and celery_app_after | celery_platform.stack.invalid_unit_names | length == 0
@@ -153,10 +154,23 @@ rules:
       controller
   - variable: celery_app_python
     that: >-
-      celery_app_python == 'python3'
+      celery_app_python == 'python3' or __celery_app.python_directory != ''
       or celery_app_python is match('^/[A-Za-z0-9._/@+-]+$') and celery_app_python in __common_probe.host.paths
     allowed: >-
-      python3, or the absolute path of a Python interpreter that exists on the host. The path may contain letters, digits and . _ / @ + -
+      python3, a version to install such as "3.12", or the absolute path of a Python interpreter that exists on the host. The path may
+      contain letters, digits and . _ / @ + -
+  - variable: celery_app_python_download
+    that: celery_app_python_download | sort in [[], ['mirror']] or (celery_app_python_download | sort == ['archive', 'sha256']
+      and celery_app_python_download.sha256 is match('^[0-9a-fA-F]{64}$'))
+    found: celery_app_python_download | list
+    allowed: either mirror, or archive together with its sha256 of 64 hexadecimal digits
+  - variable: celery_app_build_commands
+    that: celery_app_build_commands | celery_platform.stack.invalid_commands | length == 0
+    found: celery_app_build_commands | celery_platform.stack.invalid_commands
+    allowed: non-empty commands with balanced quotes
+  - variable: celery_app_build_commands
+    that: celery_app_build_commands | length == 0 or not __celery_app.in_image
+    allowed: an empty list for containers. Run the commands before the deploy, and list their output in celery_app_include
   - variable: celery_app_python
     that: __celery_app.python_version | default('3.11', true) is version('3.11', '>=')
     allowed: the path of Python 3.11 or later. This interpreter is version {{ __celery_app.python_version }}
@@ -164,8 +178,8 @@ rules:
     that: celery_app_uv == '' or celery_app_uv is match('^/') and celery_app_uv in __common_probe.host.paths
     allowed: the absolute path of a uv executable that exists on the host, or "" to use pip
   - variable: celery_app_vendor
-    that: not celery_app_vendor or celery_app_python == 'python3'
-    allowed: false if celery_app_python is a custom interpreter, because the controller cannot determine its version
+    that: not celery_app_vendor or celery_app_python | string is match('^(python3|3[.][0-9]+[.][0-9]+)$')
+    allowed: false unless celery_app_python is python3 or a full version such as 3.12.8, because the controller must know the version
   - variable: celery_app_build_packages
     that: celery_app_build_packages | length == 0 or not packages_vendor
     found: celery_app_build_packages

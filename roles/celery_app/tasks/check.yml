@@ -1,4 +1,12 @@
 ---
+# They need the revision's environment and secrets, so they cannot run when the release is installed.
+- name: Run the build commands
+  celery_platform.stack._build_commands:
+    application: "{{ celery_app_name }}"
+    release: "{{ __celery_app.next }}/release"
+    user: "{{ celery_app_user }}"
+  when: celery_app_build_commands | length > 0 and (__celery_app_rollback is defined or not site_keep_release)
+
 # All hosts, before any of them is switched: what does not start must not become current anywhere.
 - name: Check that the application starts with its settings
   celery_platform.stack.celery_revision:

@@ -11,15 +11,18 @@
     dest: "{{ celery_app_build_directory }}"
     exclude: "{{ celery_app_exclude }}"
     include: "{{ celery_app_include }}"
+    private: "{{ ansible_inventory_sources | celery_platform.stack._private_paths }}"
+    build_commands: "{{ celery_app_build_commands }}"
     python_path: "{{ celery_app_python_path }}"
     extras: "{{ celery_app_lock_extras }}"
     groups: "{{ celery_app_lock_groups }}"
+    member: "{{ celery_app_lock_member }}"
     install: "{{ celery_app_install }}"
     state_paths: "{{ celery_app_state_folders + celery_app_state_files }}"
     state: "{{ __celery_app.state }}/app"
     group: "{{ celery_app_user }}"
     build_id: "{{ celery_app_build_id }}"
-    vendor: "{{ __site.python_targets if celery_app_vendor else [] }}"
+    vendor: "{{ __celery_app.python_targets if celery_app_vendor else [] }}"
     environment: "{{ celery_app_build_environment }}"
   delegate_to: localhost
   become: false
@@ -32,7 +35,8 @@
     __pins: "{{ (__own_pins if celery_app_requirements == 'requirements.txt' else celery_app_requirements)
       | celery_platform.stack.project_path }}"
     __own_pins: "{{ inventory_dir | default('.', true) }}/{{ celery_app_name }}-pins.txt"
-    __interpreters: "{{ image_python_base if __celery_app.in_image else __celery_app.hosts | map('extract', hostvars) }}"
+    __interpreters: "{{ image_python_base if __celery_app.in_image
+      else 'python:' ~ celery_app_python if __celery_app.python_directory else __celery_app.hosts | map('extract', hostvars) }}"
   when:
     - inventory_hostname == __celery_app.first_host
     - not celery_app_image

@@ -1,4 +1,14 @@
 ---
+- name: Install the application's Python
+  ansible.builtin.include_tasks:
+    file: python.yml
+    apply:
+      tags: [celery_app, celery_app_release]
+  when:
+    - __celery_app.python_directory != ''
+    - __celery_app.python_directory ~ '/.complete' not in __common_probe.host.paths | default([])
+    - not ansible_check_mode
+
 - name: Install the release
   ansible.builtin.import_role:
     name: celery_platform.stack.common
@@ -10,7 +20,7 @@
       group: "{{ celery_app_user }}"
       mode: "0750"
       note: "{{ __celery_app.source_shown }}"
-      python: "{{ celery_app_python }}"
+      python: "{{ __celery_app.interpreter }}"
       uv: "{{ celery_app_uv }}"
       packages: "{{ celery_app_build_packages }}"
       environment: "{{ celery_app_build_environment }}"

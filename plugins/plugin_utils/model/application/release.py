@@ -61,8 +61,30 @@ class Release(Base):
         raise UndefinedError(f"No host of {self.name} has packed its source")
 
     @derived
+    def python_directory(self) -> str:
+        """Where the role installs Python if `celery_app_python` is a version; otherwise empty."""
+        version = self.settings.text("celery_app_python")
+        if not re.fullmatch(r"3([.][0-9]{1,2}){1,2}", version):
+            return ""
+        checksum = self.settings.text("celery_app_python_download", "sha256", default="")
+        return f"{self._home()}/py{version}-uv{checksum[:8]}"
+
+    @derived
+    def interpreter(self) -> str:
+        python = self.settings.text("celery_app_python")
+        return f"{self.python_directory}/bin/python3.{python.split('.')[1]}" if self.python_directory else python
+
+    @derived
+    def python_targets(self) -> list[str]:
+        """The Python versions and architectures for which wheels are vendored."""
+        targets = self.model.site.python_targets
+        return unique(f"{self.python_version}-{target.partition('-')[2]}" for target in targets) if self.python_directory else targets
+
+    @derived
     def python_version(self) -> str:
         """Empty if the host was not probed, or the interpreter did not run."""
+        if self.python_directory:
+            return self.settings.text("celery_app_python")
         return self.settings.text("__common_probe", "host", "pythons", self.settings.text("celery_app_python"), default="")
 
     @derived
@@ -72,7 +94,7 @@ class Release(Base):
             return f"{self.model.image.name.rpartition(':')[2]}-container"
         python = self.settings.text("celery_app_python")
         suffix = self.model.site.python_suffix if python == "python3" else re.sub("[^A-Za-z0-9.]+", "_", python).strip("_")
-        return f"{self.packed['id']}-{suffix}"
+        return f"{self.packed['id']}-{self.python_directory.rpartition('/')[2] or suffix}"
 
     @derived
     def release_directory(self) -> str:

@@ -1,0 +1,106 @@
+#!/usr/bin/python
+"""Ansible module `_build_commands`: run a release's build commands."""
+
+from __future__ import annotations
+
+DOCUMENTATION = r"""
+module: _build_commands
+short_description: Run the build commands of the next revision's release, once
+description:
+  - Private. The commands run through C(celery-exec), on a writable copy of the source. The copy replaces the source if all succeed.
+options:
+  application: {description: The application's name., type: str, required: true}
+  release: {description: "The release's directory, or a link to it.", type: path, required: true}
+  user: {description: The application's account., type: str, required: true}
+author: Celery Platform
+"""
+
+EXAMPLES = r"""
+- name: Run the build commands
+  celery_platform.stack._build_commands:
+    application: shop
+    release: /etc/celery/shop/next/release
+    user: celery-shop
+"""
+
+RETURN = r"""
+commands: {description: The number of commands that ran., returned: success, type: int}
+"""
+
+import json
+import os
+import shlex
+import shutil
+import stat
+import subprocess
+from collections.abc import Sequence
+from pathlib import Path
+
+from ansible.module_utils.basic import AnsibleModule
+
+from ..module_utils.builds.build_sandbox import own, seal
+from ..module_utils.host.private_environment import LOGIN
+
+
+def _run(command: Sequence[str], copy: Path, number: int) -> None:
+    environment = os.environ | {"CELERY_REVISION": "next", "_CELERY_WRITABLE_SOURCE": f"{copy}:{copy.with_name('app')}"}
+    done = subprocess.run(command, env=environment, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, check=False)  # noqa: S603
+    if done.returncode:
+        output = LOGIN.sub("://", done.stdout.decode(errors="replace"))[-2000:]
+        shown = "".join(character for character in output if character.isprintable() or character == "\n")
+        raise OSError(f"command {number} of celery_app_build_commands exited with status {done.returncode}:\n{shown}")
+
+
+def build(release: Path, user: str, launcher: Sequence[str]) -> int:
+    """Run a release's commands through a launcher, unless they have run. Return their number.
+
+    Raises:
+        OSError: if a command fails. The source is then unchanged.
+    """
+    manifest = release / "release.json"
+    # A rollback may select a release of 0.1.0, which has no manifest.
+    commands = json.loads(manifest.read_text()).get("build_commands", []) if manifest.exists() else []
+    source, copy, original, marker = (release / name for name in ("app", ".app.new", ".app.old", ".built"))
+    if not commands or marker.exists():
+        return 0
+    if original.exists():
+        # An earlier run was interrupted between the renames and the marker.
+        shutil.rmtree(source, ignore_errors=True)
+        original.rename(source)
+    shutil.rmtree(copy, ignore_errors=True)
+    try:
+        shutil.copytree(source, copy, symlinks=True)
+        # Closed while its contents change owners, so that a running task cannot redirect root through a link.
+        copy.chmod(0o700)
+        own(list(copy.iterdir()), user)
+        shutil.chown(copy, user)
+        for number, command in enumerate(commands, 1):
+            _run([*launcher, *shlex.split(command)], copy, number)
+        seal([copy])
+        # The services' umask would leave the new files readable only by their owner, which is now root.
+        for path in (copy, *(Path(parent, name) for parent, directories, files in os.walk(copy) for name in directories + files)):
+            if not stat.S_ISLNK(mode := path.lstat().st_mode):
+                path.chmod(0o755 if mode & 0o100 else 0o644)
+        source.rename(original)
+        copy.rename(source)
+    finally:
+        shutil.rmtree(copy, ignore_errors=True)
+    marker.touch()
+    shutil.rmtree(original)
+    return len(commands)
+
+
+def main() -> None:
+    """Run the module."""
+    kinds = {"application": "str", "release": "path", "user": "str"}
+    module = AnsibleModule(argument_spec={name: {"type": kind, "required": True} for name, kind in kinds.items()})
+    launcher = ["/usr/local/sbin/celery-exec", "--application", module.params["application"]]
+    try:
+        count = build(Path(module.params["release"]).resolve(), module.params["user"], launcher)
+    except OSError as error:
+        module.fail_json(msg=f"Cannot build the release. The running services were not changed. Cause: {error}")
+    module.exit_json(changed=count > 0, commands=count)
+
+
+if __name__ == "__main__":
+    main()
