@@ -170,6 +170,7 @@ def release_files(home: str) -> list[str]:
     if not (found := releases(home)):
         return []
     support = [f"{home}/releases/{file}" for file in (HISTORY_FILE, ".building")]
+    support += sorted(map(os.path.dirname, glob.glob(f"{glob.escape(home)}/py3.*-uv*/.complete")))
     return existing(*support, *(path for release in found for path in (release, f"{release}.tar.gz")))
 
 
