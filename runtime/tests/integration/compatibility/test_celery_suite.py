@@ -18,12 +18,15 @@ FILES = ("t/integration/test_tasks.py", "t/integration/test_canvas.py")
 TIMEOUT = 2400
 SEES_STARTED = "It expects RETRY after PENDING, and can see STARTED in between. docs/compatibility.md declares that state"
 RESETS_LATE = "It resets a flag after publishing, by which time the worker can have set it"
+SUBSCRIBES_LATE = "It expects a subscription before the result is awaited. docs/compatibility.md declares the difference"
 #: Tests that pass on plain Celery and may fail on the runtime, with the reason.
 EXPECTED = {
     "test_tasks::test_retry": SEES_STARTED,
     "test_tasks::test_retry_with_unpickleable_exception": SEES_STARTED,
     "test_task_replacement::test_replaced_task_nesting_level_0": RESETS_LATE,
     "test_task_replacement::test_replaced_task_nesting_level_1": RESETS_LATE,
+    "test_task_redis_result_backend::test_asyncresult_forget_cancels_subscription": SUBSCRIBES_LATE,
+    "test_task_redis_result_backend::test_asyncresult_get_cancels_subscription": SUBSCRIBES_LATE,
 }
 
 
