@@ -13,13 +13,7 @@
   hosts: ~^celery_platform$:localhost
   vars_files: "{{ lookup('celery_platform') }}"
   gather_facts: false
-  vars:
-    __on_call_operation: backlog
-    __on_call_group: celery_worker
+  vars: {__operation_name: backlog}
   tasks:
-    - name: Read the shared variables
-      ansible.builtin.import_role:
-        name: celery_platform.stack.site
-
-    - name: Run celery-platform backlog
-      ansible.builtin.import_tasks: tasks/on_call.yml
+    - name: Run the operation
+      ansible.builtin.import_tasks: tasks/operate.yml

@@ -24,6 +24,7 @@
       celery_platform.stack._config:
         roles: "{{ site_roles }}"
         pattern: "{{ __config_request.options.pattern }}"
+        only_set: "{{ __config_request.options.only_set }}"
       register: __config
 
     - name: Read the settings of all hosts

@@ -11,13 +11,7 @@
   hosts: ~^celery_platform$:localhost
   vars_files: "{{ lookup('celery_platform') }}"
   gather_facts: false
-  vars:
-    __on_call_operation: periodic
-    __on_call_group: celery_beat
+  vars: {__operation_name: periodic}
   tasks:
-    - name: Read the shared variables
-      ansible.builtin.import_role:
-        name: celery_platform.stack.site
-
-    - name: Run celery-platform periodic
-      ansible.builtin.import_tasks: tasks/on_call.yml
+    - name: Run the operation
+      ansible.builtin.import_tasks: tasks/operate.yml

@@ -1,6 +1,6 @@
 ---
-# Restarts workers after their running tasks have finished, one host and one worker at a time. A failure stops the run.
-#   -e restart_workers=<name>,…   by default, all
+# Restarts one host and one service at a time. Workers finish their running tasks first. A failure stops the run.
+#   -e restart_workers=<name>,…   workers, companions or beat; by default, all workers
 #   -e restart_application=<name>
 - name: Read which hosts belong to the deployment
   import_playbook: ../_identity.yml
@@ -11,16 +11,29 @@
   vars_files: "{{ lookup('celery_platform') }}"
   gather_facts: false
   any_errors_fatal: true
-  vars:
-    __plan_operation: restart
-    __plan_function: restart.plan
   tasks:
     - name: Read the shared variables
       ansible.builtin.import_role:
         name: celery_platform.stack.site
 
+    - name: Read the services of each host
+      ansible.builtin.set_fact:
+        __restart_host: ["{{ inventory_hostname }}", "{{ celery_app_name }}", "{{ __celery_app.service_names }}"]
+      when: "'celery_worker' in group_names or 'celery_beat' in group_names"
+
     - name: Check the options
-      ansible.builtin.import_tasks: tasks/application_hosts.yml
+      celery_platform.stack._operation:
+        name: restart
+        call: restart.plan
+        facts:
+          hosts: "{{ ansible_play_hosts | map('extract', hostvars) | map(attribute='__restart_host', default=[]) | select }}"
+      run_once: true
+      register: __plan
+
+    - name: Check which hosts are reachable
+      ansible.builtin.ping:
+      any_errors_fatal: false
+      when: inventory_hostname in __plan.units
 
     - name: Create the deploy lock
       celery_platform.stack.deploy_lock:
@@ -30,7 +43,7 @@
       tags: [always]
 
 - name: Restart the workers, host by host
-  hosts: "{{ groups | celery_platform.stack._hosts('celery_worker') }}"
+  hosts: "{{ groups | celery_platform.stack._hosts('celery_worker:celery_beat') }}"
   vars_files: "{{ lookup('celery_platform') }}"
   become: true
   gather_facts: false

@@ -11,13 +11,7 @@
   hosts: ~^celery_platform$:localhost
   vars_files: "{{ lookup('celery_platform') }}"
   gather_facts: false
-  vars:
-    __on_call_operation: resume
-    __on_call_group: celery_worker
+  vars: {__operation_name: resume}
   tasks:
-    - name: Read the shared variables
-      ansible.builtin.import_role:
-        name: celery_platform.stack.site
-
-    - name: Run celery-platform resume
-      ansible.builtin.import_tasks: tasks/on_call.yml
+    - name: Run the operation
+      ansible.builtin.import_tasks: tasks/operate.yml

@@ -69,7 +69,7 @@
           names: "{{ __site.machine_names }}"
           applications: "{{ __site.application_entries }}"
           services: "{{ groups['celery_worker'] | default([]) + groups['celery_beat'] | default([]) }}"
-        by_host: {duties: __status_duties}
+          duties: "{{ __operation.extra.duties }}"
       register: __upgrade
 
 # After the package lists were reloaded, because it checks the RabbitMQ version that apt offers.

@@ -7,7 +7,6 @@
   when:
     - "'redis' in group_names"
     - ansible_facts['all_ipv4_addresses'] is not defined
-    - __plain_stage != 'migrated' or migrate_broker_url is defined
 
 - name: Read the old broker and result backend
   celery_platform.stack.plain_celery_info:
@@ -27,8 +26,8 @@
       has_beat: "{{ __celery_app.hosts | select('in', groups['celery_beat'] | default([])) | length > 0 }}"
       host: "{{ __site.machine }}"
       redis_hosts: "{{ groups['redis'] | default([]) }}"
-      broker_url: "{{ site_app_storage.settings.broker_url if __plain_stage != 'migrated' else '' }}"
-      result_backend: "{{ site_app_storage.settings.result_backend if __plain_stage != 'migrated' else '' }}"
+      broker_url: "{{ site_app_storage.settings.broker_url }}"
+      result_backend: "{{ site_app_storage.settings.result_backend }}"
       encryption: "{{ celery_app_settings.encryption | default('off') | string }}"
       redis_addresses: "{{ (__redis_facts | map(attribute='all_ipv4_addresses', default=[])
         + __redis_facts | map(attribute='all_ipv6_addresses', default=[])) | flatten }}"

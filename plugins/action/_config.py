@@ -5,6 +5,7 @@ from __future__ import annotations
 import fnmatch
 import functools
 import re
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
@@ -38,16 +39,26 @@ class ActionModule(ActionBase):
         given = {name: self._source(name) for name in variables["hostvars"][variables["inventory_hostname"]] if not MAGIC.match(name)}
         self._given, self._inputs = given, TaskInputs(self._templar, variables)
         # What no plain file defines may come from an encrypted one.
-        self._hidden = {name for name, source in given.items() if not source or isinstance(variables[name], EncryptedString)}
-        secret_names = self._hidden | {name for name in given if config.SECRET.search(name)}
+        unknown = {name for name, source in given.items() if not source}
+        parts = {name: [*config.external(variables[name])] for name in given}
+        self._hidden = unknown | {name for name in given if parts[name]}
+        secret_names = unknown | {name for name in given if config.SECRET.search(name)}
         self._secrets = {text for name in secret_names for text in config.strings(self._resolved(name))}
+        # Lookups are not run for this, because those of unrelated variables may have side effects.
+        for part in (part for own in parts.values() for part in own if isinstance(part, EncryptedString)):
+            with suppress(AnsibleError):
+                self._secrets.update(config.strings(self._templar.template(part)))
+        self._raw_variables = functools.cache(variables["hostvars"].raw_get)
         self._has_secret = functools.cache(self._find_secret)
         roles, pattern = ("site", *self._task.args["roles"]), self._task.args["pattern"]
         names = sorted({name for role in roles for name in role_options(role)})
-        settings = {name: self._setting(name) for name in fnmatch.filter(names, pattern)}
+        only_set = self._task.args["only_set"]
+        settings = {name: self._setting(name) for name in fnmatch.filter(names, pattern) if not only_set or self._defined_as(name)}
         keys = [f"{role}.{name}" for role in roles if role in SECTIONS for name in sorted(attributes(SECTIONS[role]))]
-        model = {key: found for key in fnmatch.filter(keys, pattern) if (found := self._attribute(*key.split(".")))}
-        return result | {"changed": False, "settings": settings | model}
+        settings |= {key: found for key in fnmatch.filter(keys, pattern) if not only_set and (found := self._attribute(*key.split(".")))}
+        for name in settings.keys() & config.fallbacks([name for name in given if variables[name] is not None]):
+            settings[name]["overridable"] = True
+        return result | {"changed": False, "settings": settings}
 
     def _setting(self, name: str) -> dict[str, Any]:
         defined_as = self._defined_as(name)
@@ -91,6 +102,8 @@ class ActionModule(ActionBase):
         if name in self._hidden or PREFIX + name in self._hidden:
             return True
         hosts = [] if MAGIC.match(name) else self._variables["groups"]["celery_platform"]
+        if any(True for host in hosts for one in (name, PREFIX + name) for _ in config.external(self._raw_variables(host).get(one))):
+            return True
         try:
             values = [self._inputs.read((name,), host) for host in hosts if self._inputs.is_set(name, host)]
         # Such a template needs the roles' defaults, so only this host's value is known.

@@ -10,7 +10,7 @@ from ansible.errors import AnsibleActionFail, AnsibleConnectionFailure, AnsibleE
 from ansible.plugins.action import ActionBase
 from ansible_collections.celery_platform.stack.plugins.module_utils.host.deployment_record import Record
 from ansible_collections.celery_platform.stack.plugins.plugin_utils import remote_shell
-from ansible_collections.celery_platform.stack.plugins.plugin_utils.filters.topology import variables_of
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.filters.topology import assigned_hosts, variables_of
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.host_python import unsupported_python
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.identity.decision import new_record, shown
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.identity.run import Host, deployment_of, inventory_of, parsed
@@ -68,26 +68,14 @@ class ActionModule(ActionBase):
         return {"reachable": not outage}
 
     def _identify(self) -> dict[str, Any]:
-        inventory = inventory_of(self._variables)
-        answers = {host: variables_of(host, self._variables["hostvars"]).get("__site_identity", {}) for host in inventory.members}
+        members = assigned_hosts(self._variables["groups"])
+        answers = {host: variables_of(host, self._variables["hostvars"]).get("__site_identity", {}) for host in members}
         problems = [answer["python_problem"] for answer in answers.values() if answer.get("python_problem")]
         # Only a deploy stops. On-call operations continue on the other hosts.
         if problems and self._variables.get("__site_assigns_id"):
             raise AnsibleActionFail("\n".join([*problems, "Nothing was changed on any host."]))
         answers |= {answer["item"]: answer for answer in self._variables["__site_excluded"].get("results", [])}
-        unchecked = [host for host, answer in answers.items() if "record" not in answer]
-        found = {host: record for host, answer in answers.items() if host not in unchecked and (record := parsed(answer))}
-        stored = self._host.identify(inventory, found)
-        record = inventory.described_in(stored or new_record())
-        own = [one for one in found.values() if isinstance(one, Record) and one.id in record.ids]
-        departed = sorted({host for one in own for host in one.members + one.departed} - set(inventory.members))
-        return {
-            "id": record.id if stored or self._variables.get("__site_assigns_id") else "",
-            "record": asdict(replace(record, provisional=record.provisional and bool(unchecked), departed=departed, names=[])),
-            "created": not stored and bool(self._variables.get("__site_assigns_id")),
-            "unchecked": unchecked,
-            "names": sorted(set(inventory.members).union(*(one.names for one in found.values() if isinstance(one, Record)))),
-        }
+        return self._host.deployment(answers)
 
     def _inspect(self) -> dict[str, Any]:
         script = f'for path in {TRACES}; do [ ! -e "$path" ] || echo deployed; done; head -c 4096 "$0" | sed "s/^/marker=/"'

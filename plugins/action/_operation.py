@@ -6,14 +6,11 @@ import importlib
 from typing import Any
 
 from ansible.plugins.action import ActionBase
-from ansible.utils.vars import load_extra_vars
 from ansible_collections.celery_platform.stack.plugins.plugin_utils import operations
-from ansible_collections.celery_platform.stack.plugins.plugin_utils.operations.options import SPLIT_OPTION, Kind, Operation, RefusedError
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.operations.given import options_of
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.operations.options import RefusedError
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.operations.registry import OPERATIONS
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.run import run_record
-from ansible_collections.celery_platform.stack.plugins.plugin_utils.variable_names import all_options
-
-DECLARED = {option.variable for operation in OPERATIONS.values() for option in operation.options}
 
 
 def _by_host(name: str, variables: dict[str, Any]) -> dict[str, Any]:
@@ -32,7 +29,7 @@ class ActionModule(ActionBase):
         result: dict[str, Any] = super().run(tmp, task_vars) | {"changed": False}
         variables, arguments = task_vars or {}, self._task.args
         try:
-            options = self._options(OPERATIONS[arguments["name"]], variables) if "name" in arguments else {}
+            options = options_of(OPERATIONS[arguments["name"]], self._loader, variables) if "name" in arguments else {}
             if "call" not in arguments:
                 return result | {"options": options}
             module, _, name = arguments["call"].partition(".")
@@ -45,18 +42,3 @@ class ActionModule(ActionBase):
             return result | {"options": options} | answer
         except RefusedError as error:
             return result | {"failed": True, "msg": str(error)}
-
-    def _options(self, operation: Operation, variables: dict[str, Any]) -> dict[str, Any]:
-        extra = load_extra_vars(self._loader)
-        # Ansible splits -e name=value at spaces, and puts the remaining words into _raw_params.
-        if "_raw_params" in extra and any(option.variable in extra for option in operation.options):
-            raise RefusedError(SPLIT_OPTION)
-        unknown = extra.keys() - DECLARED
-        # Reading the roles' argument specs is slow, so it comes last.
-        if any(operation.misspelled(unknown)) and (misspelled := list(operation.misspelled(unknown - all_options().keys()))):
-            raise RefusedError("\n".join([*misspelled, "Nothing was changed."]))
-        given = [option for option in operation.options if option.variable in variables]
-        values = {option.variable: self._templar.template(variables[option.variable]) for option in given}
-        names_application = any(option.kind is Kind.APPLICATION and values[option.variable] for option in given)
-        applications = self._templar.resolve_variable_expression("__site.applications") if names_application else []
-        return operation.validated(values, [application["name"] for application in applications])

@@ -9,6 +9,7 @@ description:
 options:
   roles: {description: The roles whose variables to resolve., type: list, elements: str, required: true}
   pattern: {description: A glob that selects variables and attributes by name., type: str, required: true}
+  only_set: {description: Whether to omit defaults and derived values., type: bool, required: true}
 """
 
 EXAMPLES = r"""
@@ -16,6 +17,7 @@ EXAMPLES = r"""
   celery_platform.stack._config:
     roles: [redis]
     pattern: "*"
+    only_set: false
 """
 
 RETURN = r"""

@@ -42,8 +42,6 @@ precedes: {description: Whether the host's record matches this inventory., retur
 belongs: {description: Whether the host is a former member., returned: by C(inspect), type: bool}
 """
 
-from dataclasses import asdict
-
 from ansible.module_utils.basic import AnsibleModule
 
 from ..module_utils.host import deployment_record
@@ -57,10 +55,9 @@ def main() -> None:
     try:
         if module.params["record"] and not module.check_mode:
             deployment_record.write(marker, deployment_record.Record.parse(module.params["record"]), module.params["replaces"])
-        found = deployment_record.read(marker)
     except (OSError, ValueError) as error:
         module.exit_json(changed=False, record={}, error=f"{marker}.json: {error}")
-    module.exit_json(changed=False, record=asdict(found) if found else {})
+    module.exit_json(changed=False, **deployment_record.answer(marker))
 
 
 if __name__ == "__main__":

@@ -140,6 +140,10 @@ revision:
   description: The digest of the desired revision.
   returned: when state is checked or active
   type: str
+release:
+  description: The name of the desired revision's release, for the audit log.
+  returned: when state is checked or active
+  type: str
 new_release:
   description: Whether its release differs from the current revision's release.
   returned: when state is checked or active
@@ -330,6 +334,10 @@ class Site:
     def running(self) -> str:
         """Return the current revision; '' if there is none."""
         return os.path.basename(os.readlink(self._current)) if os.path.islink(self._current) else ""
+
+    def release(self) -> str:
+        """Return the name of the wanted revision's release."""
+        return os.path.basename(os.path.realpath(os.path.join(self._next, RELEASE)))
 
     def new_release(self) -> bool:
         """Tell whether the wanted revision has another release than the current one."""
@@ -681,6 +689,7 @@ def work(module: AnsibleModule, systemd: Systemd) -> dict[str, Any]:
         return {"changed": bool(gone), "removed": gone}
     site, legacy = Site(module, systemd), LegacyLayout(module.params["path"])
     result = {"revision": site.wanted, "new_release": site.new_release(), "new_revision": site.wanted != site.running()}
+    result["release"] = site.release()
     if state == "checked":
         if not module.check_mode:
             if legacy.is_here():

@@ -1,4 +1,4 @@
-"""pause.yml, resume.yml, backlog.yml, periodic.yml and limits.yml, run locally with a stand-in for celery-exec."""
+"""The on-call operations, directly and as playbooks, run locally with a stand-in for celery-exec."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ if os.environ["STAND_IN_HOST"] == "new":
 if arguments[2:] != ["true"]:
     with open(folder + "/calls", "a") as calls:
         print(json.dumps([os.environ["STAND_IN_HOST"], *arguments]), file=calls)
-    if "refused" in arguments:
+    if "refused" in arguments or "queues" in arguments:
         sys.exit("Error: the broker is unavailable")
     print(json.dumps({{"changed": "paused" not in arguments, "last": arguments[-1]}}) if "--json" in arguments else "Task\\tCount\\nx\\t1")
 """
@@ -76,8 +76,9 @@ class Site:
         return "".join(file.read_text() for file in self.folder.glob("lock/**/*") if file.is_file())
 
 
-@pytest.fixture
-def site(tmp_path):
+@pytest.fixture(params=["yes", "no"], ids=["direct", "playbook"])
+def site(tmp_path, request, monkeypatch):
+    monkeypatch.setenv("CELERY_STACK_DIRECT", request.param)
     return Site(tmp_path)
 
 
@@ -97,6 +98,7 @@ def test_pause_runs_on_a_working_host_while_a_deploy_holds_the_inventory(site):
     assert "shop: payments" in site.audit_log()
 
 
+@pytest.mark.parametrize("site", ["no"], indirect=True)
 @pytest.mark.parametrize(("queue", "option", "changes"), [("default", "-v", 1), ("paused", "-v", 0), ("default", "--check", 1)])
 def test_changed_follows_the_command(site, queue, option, changes):
     done = site.make("resume", f"QUEUE={queue}", "APP=mail", f"ARGS={option}")
@@ -149,6 +151,7 @@ def test_failure_of_the_command_fails_the_operation(site):
     assert site.calls() == [("mail1", "mail", ["backlog", "delete", "--json", "--yes", "refused"])]
 
 
+@pytest.mark.parametrize("site", ["no"], indirect=True)
 def test_installed_collection_runs_the_operation_and_names_its_variables(site, tmp_path):
     project = Project(tmp_path)
     project.install(project.build(), "--no-deps")
@@ -168,3 +171,11 @@ def test_dead_host_fails_an_operation_only_if_its_application_has_no_other_host(
     done = site.make(target, "ARGS=--limit=down,mail1")
     assert done.returncode != 0
     assert "down" in done.stdout + done.stderr
+
+
+def test_status_reads_the_queues_from_a_host_that_the_limit_excludes(site):
+    done = site.make("status", "FORMAT=json", "ARGS=--limit=down,shop1")
+
+    assert "Error 4" in done.stderr
+    assert "down is unreachable" in json.loads(done.stdout)["problems"]
+    assert site.calls() == [("mail1", "mail", ["queues", "--json"]), ("shop1", "shop", ["queues", "--json"])]

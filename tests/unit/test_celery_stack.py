@@ -42,6 +42,7 @@ class Project:
     def __init__(self, installation, folder):
         self.folder, self.program = folder, [installation / "python", installation / "celery_stack.py"]
         self.environment = {"HOME": str(folder), "PYTHONPATH": os.pathsep.join(path for path in sys.path if path.endswith("-packages"))}
+        self.environment["CELERY_STACK_DIRECT"] = "no"
         (folder / "inventories/production").mkdir(parents=True)
         (folder / "calls").touch()
 
@@ -71,6 +72,9 @@ def project(installation, tmp_path):
         (["status", "--json", "--no-strict", "-vv"], {"status_format": "json", "status_strict": False}, "status --verbose --verbose"),
         (["undrain", "app1", "--check", "-e", "a=b"], {"drain_state": "active"}, "drain --limit=app1 --check --extra-vars=a=b"),
         (["dead-letters", "--task", "a b"], {"dead_letters_do": "list '--task=a b'"}, "dead_letters"),
+        (["logs", "-f", "-n", "5"], {"logs_follow": True, "logs_lines": 5}, "logs --forks=500"),
+        (["logs", "-f", "3", "-f4"], {}, "logs --forks=3 --forks=4"),
+        (["rollback", "0a1b", "--yes"], {"rollback_to": "0a1b"}, "rollback"),
         (["backlog", "delete", "x", "--yes"], {"backlog_do": "delete x", "backlog_sure": True}, "backlog"),
     ],
 )
@@ -90,7 +94,16 @@ def test_several_environments_need_a_choice(project):
     assert [words for _, words in project.calls()] == ["-i inventories/staging.yml celery_platform.stack.operations.rollback"] * 2
 
 
-@pytest.mark.parametrize("words", [["history", "--count", "0"], ["pause", "batch", "--resaon", "x"], ["-e", "prod", "status"]])
+@pytest.mark.parametrize(
+    "words",
+    [
+        ["history", "--count", "0"],
+        ["pause", "batch", "--resaon", "x"],
+        ["-e", "prod", "status"],
+        ["rollback", "a", "--to", "b"],
+        ["rollback", ""],
+    ],
+)
 def test_invalid_command_line_starts_nothing(project, words):
     assert (project.run(*words).returncode, project.calls()) == (2, [])
 

@@ -50,7 +50,7 @@ def checkout(tmp_path):
 
 
 def make(checkout, *arguments, **environment):
-    environment = {"PATH": os.environ["PATH"], "HOME": str(checkout.parent), **environment}
+    environment = {"PATH": os.environ["PATH"], "HOME": str(checkout.parent), "CELERY_STACK_DIRECT": "no", **environment}
     return subprocess.run(["make", *arguments], cwd=checkout, env=environment, capture_output=True, text=True)
 
 

@@ -6,7 +6,7 @@ import re
 
 import pytest
 import yaml
-from ansible_collections.celery_platform.stack.plugins.modules import _logs
+from ansible_collections.celery_platform.stack.plugins.module_utils.remote.log_entries import Line, joined
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.operations import (
     backup,
     drain,
@@ -43,13 +43,18 @@ def test_playbook_takes_the_declared_lock_and_writes_the_declared_record(operati
     locks = "stack.deploy_lock:" in text or ("preflight.yml" in text and not re.search("__lock_wanted: false|without_hosts: true", text))
 
     assert locks == (operation.lock is Lock.HOSTS or operation.name == "unlock")
-    if "tasks/on_call.yml" not in text:
+    assert bool(operation.direct) == (f"__operation_name: {operation.name}}}" in text)
+    if not operation.direct:
         assert (locks or "stack.audit_record:" in text) == (operation.audit is not Audit.NEVER)
 
 
 def test_every_playbook_validates_its_options():
     # The preflight validates the options of the first two, and the others check their names themselves.
-    unchecked = {name for name, one in OPERATIONS.items() if one.options and "._operation:" not in text_with_imports(PLAYBOOKS / one.file)}
+    unchecked = {
+        name
+        for name, one in OPERATIONS.items()
+        if one.options and not one.direct and "._operation:" not in text_with_imports(PLAYBOOKS / one.file)
+    }
 
     assert unchecked <= {"deploy", "lab-hosts", "environment"}
 
@@ -138,7 +143,11 @@ def test_backup_needs_a_redis_host(redis, reason):
         backup.require_redis({}, redis=redis, hosts=["app"])
 
 
-HOSTS = [["a", "shop", ["default", "batch"]], ["b", "shop", []], ["c", "mail", ["default"]]]
+HOSTS = [
+    ["a", "shop", ["worker@default", "worker@batch", "companion@web"]],
+    ["b", "shop", ["beat", "timer@sync"]],
+    ["c", "mail", ["worker@default"]],
+]
 
 
 def options(name, **values):
@@ -154,14 +163,17 @@ def test_restart_selects_workers_by_name():
         restart.plan(options("restart", workers="default,btach"), hosts=HOSTS)
 
 
-def test_logs_select_units_and_a_period():
-    assert logs.plan(options("logs", worker="batch", since="2h"), hosts=HOSTS) == {
-        "units": {"a": ["celery-shop-worker@batch.service", "celery-shop-worker@batch-overlap*.service"]},
-        "seconds": 7200,
+def test_restart_covers_beat_and_companions_only_by_name():
+    assert restart.plan(options("restart", workers="beat,web"), hosts=HOSTS)["units"] == {
+        "a": ["celery-shop-companion@web.service"],
+        "b": ["celery-shop-beat.service"],
     }
+    assert restart.plan(options("restart"), hosts=HOSTS)["details"] == "shop, mail: batch default"
+    with pytest.raises(RefusedError, match="no worker sync"):
+        restart.plan(options("restart", workers="sync"), hosts=HOSTS)
 
 
-def journal(*messages, start=0, pattern=None):
+def journal(*messages, start=0):
     records = [
         {
             "__CURSOR": "c",
@@ -171,27 +183,31 @@ def journal(*messages, start=0, pattern=None):
         }
         for number, text in enumerate(messages)
     ]
-    return _logs.collect([json.dumps(record).encode() for record in reversed(records)], 10, pattern)
+    entries = joined(Line.parse(json.dumps(record).encode()) for record in records)
+    return {"entries": [entry.document() for entry in entries], "partial": False}
 
 
 def test_logs_are_merged_by_time_without_control_characters():
-    results = {"a": journal("one", list(b"three \x1b[2J"), "  Traceback"), "b": journal("two", start=1), "c": {"msg": "timed out"}}
+    results = {"a": journal("one", list(b"three \x1b[2J\nTraceback")), "b": journal("two", start=1), "c": {"msg": "timed out"}}
 
-    report = logs.report(options("logs"), results=results)
+    entries, notes = logs.merged(results, 10)
 
-    assert [line[14:] if line[0] != " " else line for line in report["output"].splitlines()] == [
+    assert [line[14:] if line[0] != " " else line for line in logs.formatted(entries).splitlines()] == [
         "00:00.000Z a shop-beat one",
         "00:01.000Z b shop-beat two",
         "00:02.000Z a shop-beat three \N{REPLACEMENT CHARACTER}[2J",
         "  Traceback",
     ]
-    assert report["warnings"] == ["The log of c was not read: timed out"]
+    assert notes == ["The log of c was not read: timed out"]
 
 
-def test_search_returns_the_whole_traceback():
-    (entry,) = journal("other", "failed", "  Traceback", "  KeyError", pattern="KeyError")["entries"]
+@pytest.mark.parametrize(("other", "is_absent"), [(journal(), True), (journal() | {"partial": True}, False), ({"msg": "down"}, False)])
+def test_task_is_reported_absent_only_after_a_complete_search(other, is_absent):
+    plan = {"json": False, "changes": False}
 
-    assert entry["message"] == "failed\nTraceback\nKeyError"
+    report = task.report(options("task", id="7"), results={}, plan=plan, journals={"a": journal(), "b": other})
+
+    assert ("No host has logged" in report.output) == is_absent
 
 
 def test_task_report_has_the_application_that_knows_it_and_its_attempts():
@@ -202,7 +218,7 @@ def test_task_report_has_the_application_that_knows_it_and_its_attempts():
     }
     plan = {"json": True, "changes": False, "arguments": ["--json"]}
 
-    found = json.loads(task.report(options("task", id="7"), results=results, plan=plan, journals=journals)["output"])
+    found = json.loads(task.report(options("task", id="7"), results=results, plan=plan, journals=journals).output)
 
     assert found["applications"] == {"shop": {"state": "dead"}}
     assert [(run["attempt"], run["host"], run["last"][17:19]) for run in found["attempts"]] == [(1, "a", "02"), (2, "b", "09")]
@@ -215,7 +231,7 @@ def test_replay_is_listed_as_another_attempt():
 
     report = task.report(options("task", id="7"), results={}, plan=plan, journals={"a": journal(*run, dead, *run)})
 
-    assert [(run["first"][17:19], run["last"][17:19]) for run in json.loads(report["output"])["attempts"]] == [("00", "02"), ("06", "08")]
+    assert [(run["first"][17:19], run["last"][17:19]) for run in report.data["attempts"]] == [("00", "02"), ("06", "08")]
 
 
 def uninstall_plan(records, deployed=()):

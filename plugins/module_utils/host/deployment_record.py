@@ -15,8 +15,6 @@ from dataclasses import asdict, dataclass, field, fields
 from pathlib import Path
 from typing import Any
 
-from .systemd_units import replace_file
-
 MARKER = "/etc/celery-platform-deployment"
 ID = re.compile(r"[0-9a-f]{12}")
 MAX_BYTES = 1024**2
@@ -86,6 +84,15 @@ def read(marker: str) -> Record | None:
         return None
 
 
+def answer(marker: str) -> dict[str, Any]:
+    """Return the host's `record` for the controller. It is empty if the host has no ID, or there is an `error`."""
+    try:
+        found = read(marker)
+    except (OSError, ValueError) as error:
+        return {"record": {}, "error": f"{marker}.json: {error}"}
+    return {"record": asdict(found) if found else {}}
+
+
 def write(marker: str, record: Record, replaces: Collection[str] | None) -> None:
     """Store the record if the host has no ID or one of `replaces`. None replaces anything.
 
@@ -93,6 +100,9 @@ def write(marker: str, record: Record, replaces: Collection[str] | None) -> None
         ValueError: if the host belongs to another deployment, or its record is invalid.
         OSError: if a file cannot be written.
     """
+    # It imports Ansible, which reading a record must not need.
+    from .systemd_units import replace_file
+
     # A machine's aliases write at the same time, and a backup takes no deploy lock.
     mutex = os.open(f"{marker}.lock", os.O_WRONLY | os.O_CREAT, 0o600)
     try:

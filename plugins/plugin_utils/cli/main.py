@@ -87,11 +87,21 @@ def _site(environment: str = "", inventory: str = "") -> Site:
     return project.select(environment or chosen["environment"], chosen["inventory"] or inventory)
 
 
-@stack.command()
+def _site_from(given: dict[str, Any]) -> Site:
+    """Return the site, and remove the options that select it. After the subcommand, -e and -i would otherwise be Ansible's."""
+    names = [value for value in given["ansible_extra_vars"] if re.fullmatch(r"[\w.-]+", value)]
+    given["ansible_extra_vars"] = [value for value in given["ansible_extra_vars"] if value not in names]
+    inventory, *others = given["ansible_inventory"] or [""]
+    if not click.get_current_context().find_root().params["inventory"]:
+        given["ansible_inventory"] = others
+    return _site(names[-1] if names else "", inventory)
+
+
+@stack.command(params=[*ansible_options.parameters(())], epilog="Ansible's options for the connection and the vault apply.")
 @click.argument("host", default="")
-def ssh(host: str) -> None:
-    """Open a shell on a lab host, by default the first worker host."""
-    sys.exit(workflows.ssh(_site(), host))
+def ssh(host: str, **given: Any) -> None:
+    """Open a shell on a host, by default the first worker host."""
+    sys.exit(workflows.ssh(_site_from(given), host, ansible_options.words(given)))
 
 
 @stack.command(context_settings={"ignore_unknown_options": True}, add_help_option=False)
@@ -123,14 +133,27 @@ class _DefaultingGroup(click.Group):
         return super().parse_args(context, arguments)
 
 
+class _FollowingCommand(click.Command):
+    def parse_args(self, context: click.Context, arguments: list[str]) -> list[str]:
+        # With a number, -f is still Ansible's --forks.
+        pairs = zip(arguments, [*arguments[1:], ""], strict=False)
+        words = ["--forks" if word == "-f" and after.isdigit() else re.sub(r"^-f(?=\d+$)", "--forks=", word) for word, after in pairs]
+        return super().parse_args(context, words)
+
+
 def _is_destructive(operation: Operation, subcommand: Subcommand | None) -> bool:
     return subcommand.destructive if subcommand else operation.destructive
 
 
 def _command(operation: Operation, subcommand: Subcommand | None = None) -> click.Command:
     parameters: list[click.Parameter] = [*_subcommand_parameters(subcommand), *map(_parameter, operation.typed_options)]
-    if _is_destructive(operation, subcommand):
-        parameters.append(click.Option(["-y", "--yes"], is_flag=True, help="Skip the preview and the question."))
+    aliases = [(option, alias) for option in operation.typed_options for alias in option.aliases]
+    parameters += [
+        click.Argument([f"{one.key}_argument"], required=False, metavar=f"[{alias}]") for one, alias in aliases if alias[0] != "-"
+    ]
+    # Scripts need not know which commands ask.
+    asks = _is_destructive(operation, subcommand)
+    parameters.append(click.Option(["-y", "--yes"], is_flag=True, hidden=not asks, help="Skip the preview and the question."))
     parameters.append(click.Option(["-C", "--check"], is_flag=True, help="Show what would change, and change nothing."))
     parameters.append(click.Option(["--json", "as_json"], is_flag=True, help="Print JSON."))
     parameters += ansible_options.parameters({name for parameter in parameters for name in parameter.opts})
@@ -138,7 +161,8 @@ def _command(operation: Operation, subcommand: Subcommand | None = None) -> clic
     callback = functools.partial(_run, operation, subcommand)
     # The options of a command that is run on a host are its own.
     settings = {"allow_interspersed_args": not any(option.kind is Kind.WORDS for option in operation.typed_options)}
-    return click.Command(described.name, settings, callback, parameters, help=described.help, epilog=EPILOG)
+    kind = _FollowingCommand if any(alias == "-f" for _, alias in aliases) else click.Command
+    return kind(described.name, settings, callback, parameters, help=described.help, epilog=EPILOG)
 
 
 def _parameter(option: Option) -> click.Parameter:
@@ -155,13 +179,16 @@ def _parameter(option: Option) -> click.Parameter:
         return click.Argument(
             [option.key], required=option.required, nargs=-1 if option.kind in (Kind.WORDS, Kind.LIST) else 1, callback=convert
         )
+    aliases = [alias for alias in option.aliases if alias[0] == "-"]
     if option.kind is Kind.SWITCH:
         names = f"--{option.name}/--no-{option.name}" if option.default else f"--{option.name}"
-        return click.Option([names, option.key], is_flag=True, default=None, help=option.help)
+        return click.Option([names, *aliases, option.key], is_flag=True, default=None, help=option.help)
     default = f"  [default: {option.default}]" if option.default else ""
     kind = click.Choice(option.choices) if option.choices else click.Path() if option.kind is Kind.PATH else None
     metavar = _METAVARS.get(option.kind)
-    return click.Option([f"--{option.name}", option.key], type=kind, metavar=metavar, callback=convert, help=option.help + default)
+    return click.Option(
+        [f"--{option.name}", *aliases, option.key], type=kind, metavar=metavar, callback=convert, help=option.help + default
+    )
 
 
 def _subcommand_parameters(subcommand: Subcommand | None) -> Iterator[click.Parameter]:
@@ -187,19 +214,16 @@ def _run(operation: Operation, subcommand: Subcommand | None, **given: Any) -> N
     values = {option.variable: given[option.key] for option in operation.typed_options if given[option.key] is not None}
     destructive = _is_destructive(operation, subcommand)
     for option in operation.options:
-        if option.name == "do" and subcommand:
+        if (argument := given.get(f"{option.key}_argument")) is not None and option.aliases:
+            if not argument or values.setdefault(option.variable, argument) != argument:
+                raise UsageError(f"Give one value, either as the argument or with --{option.name}.")
+        elif option.name == "do" and subcommand:
             values[option.variable] = _do(subcommand, given)
         elif option.name == "format" and given["as_json"]:
             values[option.variable] = "json"
         elif option.name == "sure" and destructive:
             values[option.variable] = True
-    # After the subcommand, -e and -i are Ansible's. They must not be ignored if they were meant to select the environment.
-    names = [value for value in given["ansible_extra_vars"] if re.fullmatch(r"[\w.-]+", value)]
-    given["ansible_extra_vars"] = [value for value in given["ansible_extra_vars"] if value not in names]
-    inventory, *others = given["ansible_inventory"] or [""]
-    if not click.get_current_context().find_root().params["inventory"]:
-        given["ansible_inventory"] = others
-    site = Site("", ()) if operation.name in ("init", "environment") else _site(names[-1] if names else "", inventory)
+    site = Site("", ()) if operation.name in ("init", "environment") else _site_from(given)
     request = runner.Request(
         operation,
         site,

@@ -40,7 +40,7 @@ def _run(target: str, arguments: Sequence[str]) -> int:
         return _clean()
     site = _site(target)
     if target == "ssh":
-        return workflows.ssh(site, _variable("HOST"), from_make=True)
+        return workflows.ssh(site, _variable("HOST"), arguments, from_make=True)
     operation = OPERATIONS[target]
     return workflows.run(Request(operation, site, _values(operation), arguments, from_make=True))
 

@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Any
 
 from ..operations.options import Operation
-from .project import IS_CLONE, ROOT, Site
+from .project import IS_CLONE, ROOT, Site, config_file
 
 COLLECTION = "celery_platform.stack"
 #: The inventory of playbooks that must not open a vault.
@@ -74,10 +74,10 @@ def environment() -> dict[str, str]:
     found = {name: value for name, value in os.environ.items() if not name.startswith("CELERY_STACK_MAKE_")}
     # macOS ends processes that fork, as Ansible does, without it.
     found["OBJC_DISABLE_INITIALIZE_FORK_SAFETY"] = "YES"
-    if IS_CLONE:
-        found["ANSIBLE_CONFIG"] = str(ROOT / "ansible.cfg")
-        if others := found.get("ANSIBLE_COLLECTIONS_PATH"):
-            found["ANSIBLE_COLLECTIONS_PATH"] = f"{ROOT / 'collections'}:{others}"
+    if config_file().exists():
+        found["ANSIBLE_CONFIG"] = str(config_file())
+    if IS_CLONE and (others := found.get("ANSIBLE_COLLECTIONS_PATH")):
+        found["ANSIBLE_COLLECTIONS_PATH"] = f"{ROOT / 'collections'}:{others}"
     return found
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import argparse
 import json
 import os
+import select
 import shlex
 import subprocess
 import sys
@@ -15,7 +16,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from ..operations.registry import OPERATIONS
-from . import project, runner
+from . import direct, project, runner
 from .passwords import asked_once
 from .project import Site, UsageError
 from .runner import LOCALHOST, Request, play, playbook, variables
@@ -32,7 +33,7 @@ def run(request: Request) -> int:
     """
     if request.operation.name not in WITHOUT_INVENTORY:
         require_inventory(request.site)
-    workflow = _WORKFLOWS.get(request.operation.name, _single)
+    workflow = _direct if request.operation.direct else _WORKFLOWS.get(request.operation.name, _single)
     if not request.asks or request.check:
         return workflow(request)
     with asked_once(request) as request:
@@ -100,11 +101,37 @@ def _logs(request: Request) -> int:
     return play(request, *request.site.sources(), *_words(request), *forks)
 
 
-def _exec(request: Request) -> int:
-    if request.values.get("exec_command") and not request.values.get("exec_tty"):
-        return _single(request)
-    if not sys.stdin.isatty():
+def _direct(request: Request) -> int:
+    is_exec = request.operation.name == "exec"
+    if is_exec and _is_interactive(request) and not sys.stdin.isatty():
         raise UsageError("An interactive session needs a terminal. Name a command instead, without --tty.")
+    with asked_once(request) as request:
+        try:
+            return direct.run(request)
+        except direct.NeedsPlaybookError as reason:
+            if is_exec and not _is_interactive(request) and not request.check:
+                _refuse_pipe(request, str(reason))
+        return _WORKFLOWS.get(request.operation.name, _single)(request)
+
+
+def _is_interactive(request: Request) -> bool:
+    return not request.values.get("exec_command") or bool(request.values.get("exec_tty"))
+
+
+def _refuse_pipe(request: Request, reason: str) -> None:
+    """Raise UsageError if `exec` needs more than its playbook offers."""
+    problem = f"The command was not run. It needs a playbook ({reason}), which cannot"
+    if request.values.get("exec_exit_status"):
+        raise UsageError(f"{problem} return its exit status. Remove --exit-status.")
+    is_ansibles = any(word.endswith(("/dev/stdin", "=-")) for word in request.arguments)
+    # A pipe that is open and silent may still bring input.
+    if sys.stdin and not sys.stdin.isatty() and not is_ansibles and (not select.select([0], [], [], 1)[0] or os.read(0, 1)):
+        raise UsageError(f"{problem} pass standard input. If the command needs none, add </dev/null.")
+
+
+def _exec(request: Request) -> int:
+    if not _is_interactive(request):
+        return _single(request)
     with tempfile.TemporaryDirectory(prefix="celery-platform-") as folder:
         session = Path(folder, "session.json")
         status = _single(replace(request, values={**request.values, "__exec_session": str(session)}))
@@ -184,10 +211,12 @@ def typed(name: str, site: Site, from_make: bool) -> str:
     return shlex.join(["make", name, *site.selector] if from_make else ["celery-stack", *site.selector, name])
 
 
-def ssh(site: Site, host: str, *, from_make: bool = False) -> int:
-    """Open a shell on a lab host, by default the first worker host, and return its exit status."""
+def ssh(site: Site, host: str, arguments: Sequence[str] = (), *, from_make: bool = False) -> int:
+    """Open a shell on a host, by default the first worker host, and return its exit status. `arguments` are Ansible's options."""
     require_inventory(site)
     if not site.ssh_config.exists():
+        if command := direct.login(site, host, list(arguments)):
+            return runner.call(command, os.environ)
         print(
             f"The lab {site.inventory} is not running on this machine. Start it with: {typed('deploy', site, from_make)}", file=sys.stderr
         )

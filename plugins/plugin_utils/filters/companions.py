@@ -11,6 +11,7 @@ from typing import Any
 
 from ansible_collections.celery_platform.stack.plugins.module_utils.releases.revisions import TIMERS
 
+from ..model.topology import runs_companion
 from .commands import invalid_commands
 
 Entry = Mapping[str, Any]
@@ -34,8 +35,8 @@ def companion_units(
     """See _companion_units.yml."""
     units = []
     for companion in companions:
-        schedule, hosts = companion.get("schedule"), _listed(companion.get("hosts"))
-        if not set(names) & set(hosts or ([first_host] if schedule else names)):
+        schedule = companion.get("schedule")
+        if not runs_companion(companion, names, first_host):
             continue
         variables = {"companion": {"name": companion["name"], "words": shlex.split(companion["command"]), "schedule": schedule or ""}}
         stem = f"{TIMERS}/{prefix}-timer@{companion['name']}" if schedule else f"units/{prefix}-companion@{companion['name']}"

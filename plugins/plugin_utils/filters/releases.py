@@ -7,17 +7,12 @@ from typing import Any
 
 from ...module_utils.host.text import printable
 from ..operations import rollback
-from ..operations.releases import Release, release_table
+from ..operations.releases import Release, release_states, release_table
 
 #: The lines of a failed command's output that are shown.
 OUTPUT_LINES = 40
 #: A released name.
 PREVIOUS = rollback.PREVIOUS
-
-
-def release_states(releases: Sequence[Release]) -> list[list[Any]]:
-    """Return the parts of a host's listing that are equal on hosts with the same history. Times and Python versions are not."""
-    return sorted([release["id"], release["state"], release["steps_back"], release["outcome"]] for release in releases)
 
 
 def rollback_target(kept: Sequence[Sequence[Release]]) -> str:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 from collections.abc import Mapping
 from contextlib import suppress
+from dataclasses import asdict, replace
 from pathlib import Path
 from typing import Any
 
@@ -13,7 +14,7 @@ from ansible.errors import AnsibleActionFail, AnsibleError
 from ...module_utils.host.deployment_record import MARKER, Record
 from ..filters.topology import assigned_hosts, first_set
 from ..paths import COLLECTION, user_directory
-from .decision import ForeignHostError, identify
+from .decision import ForeignHostError, identify, new_record
 from .inventory import Inventory, repository_of
 
 #: The passwords that identify a vault, each with the groups whose first host defines it.
@@ -64,11 +65,11 @@ def parsed(answer: Mapping[str, Any]) -> Record | str | None:
         return f"its record: {error}"
 
 
-class Host:
-    """The host of an action plugin."""
+class Checks:
+    """The identity checks, with the settings of one host."""
 
-    def __init__(self, action: Any, variables: Variables) -> None:
-        self._action, self._variables = action, variables
+    def __init__(self, templar: Any, variables: Variables) -> None:
+        self._templar, self._variables = templar, variables
         self.name = str(variables["inventory_hostname"])
         # Tests set this variable for hosts that are directories.
         directory = self.setting("__lock_directory")
@@ -76,7 +77,7 @@ class Host:
 
     def setting(self, name: str) -> Any:
         """Return a variable's value; None if it is not set."""
-        return self._action._templar.template(self._variables.get(name))
+        return self._templar.template(self._variables.get(name))
 
     def moved_hosts(self) -> list[str]:
         """Return `site_move_hosts`. The preflight validates its type later."""
@@ -89,6 +90,32 @@ class Host:
             return identify(inventory, found, self.moved_hosts(), str(self.setting("site_confirm_deployment") or ""))
         except ForeignHostError as error:
             raise AnsibleActionFail(str(error)) from None
+
+    def deployment(self, answers: Mapping[str, Mapping[str, Any]]) -> dict[str, Any]:
+        """Return the run's deployment from the members' answers. Raises AnsibleActionFail if a host belongs to another deployment."""
+        inventory = inventory_of(self._variables)
+        answers = {host: answers.get(host, {}) for host in inventory.members}
+        unchecked = [host for host, answer in answers.items() if "record" not in answer]
+        found = {host: record for host, answer in answers.items() if host not in unchecked and (record := parsed(answer))}
+        stored = self.identify(inventory, found)
+        record = inventory.described_in(stored or new_record())
+        own = [one for one in found.values() if isinstance(one, Record) and one.id in record.ids]
+        departed = sorted({host for one in own for host in one.members + one.departed} - set(inventory.members))
+        return {
+            "id": record.id if stored or self._variables.get("__site_assigns_id") else "",
+            "record": asdict(replace(record, provisional=record.provisional and bool(unchecked), departed=departed, names=[])),
+            "created": not stored and bool(self._variables.get("__site_assigns_id")),
+            "unchecked": unchecked,
+            "names": sorted(set(inventory.members).union(*(one.names for one in found.values() if isinstance(one, Record)))),
+        }
+
+
+class Host(Checks):
+    """The host of an action plugin."""
+
+    def __init__(self, action: Any, variables: Variables) -> None:
+        super().__init__(action._templar, variables)
+        self._action = action
 
     def call(self, **arguments: Any) -> dict[str, Any]:
         """Run the module `_deployment`. Raises AnsibleActionFail if it cannot run."""

@@ -109,3 +109,9 @@ def longest_beat_interval(beats: Iterable[Mapping[str, Any]], scheduler: str, in
     return max(
         int(beat.get("celery_beat_max_interval") or intervals.get(beat.get("celery_beat_scheduler", scheduler), others)) for beat in beats
     )
+
+
+def runs_companion(companion: Mapping[str, Any], names: Sequence[str], first_host: str) -> bool:
+    """Return whether the host with these names and groups runs a companion. By default, only the first host runs a scheduled one."""
+    hosts = companion.get("hosts") or (first_host if companion.get("schedule") else names)
+    return not set(names).isdisjoint([hosts] if isinstance(hosts, str) else hosts)

@@ -7,6 +7,8 @@ import re
 from collections.abc import Collection, Iterator, Mapping
 from typing import Any
 
+from ansible.parsing.vault import EncryptedString
+
 from ...module_utils.host.text import printable
 from .options import RefusedError
 
@@ -18,6 +20,15 @@ SECRET = re.compile(
 )
 #: The names of variables and keys with free text, in which a secret cannot be recognised.
 FREE_TEXT = re.compile(r"environment$|commands?$|options$|^alertmanager_(global|receivers)$|^(rabbitmq|redis)_settings$|_config_files$")
+#: Environment variables that only name a module or a locale.
+HARMLESS = frozenset(("DJANGO_SETTINGS_MODULE", "DJANGO_CONFIGURATION", "FLASK_APP", "PYTHONPATH", "LANG", "LC_ALL", "TZ"))
+#: A template that reads from outside the inventory.
+LOOKUP = re.compile(r"(?s)\{[{%].*\b(lookup|query|q)\s*\(")
+#: The `celery_app_` settings that yield to the application's own configuration unless the inventory sets them.
+OVERRIDABLE = (
+    *("soft_time_limit", "time_limit", "visibility_timeout", "result_backend", "result_expires"),
+    *("max_tasks_per_child", "timezone", "default_queue", "routes"),
+)
 #: The login and the query of a URL.
 URL_PARTS = re.compile(r"(?<=://)[^/\s]*(?=@)|(?<=[?&])([\w-]+=)[^&#\s]+")
 #: Shorter secrets would match harmless text. They are still hidden where they are the whole value.
@@ -33,17 +44,32 @@ def strings(value: Any) -> Iterator[str]:
         yield value
 
 
-def masked(name: str, value: Any, secrets: Collection[str], *, hidden: bool = False) -> Any:
+def external(value: Any) -> Iterator[Any]:
+    """Yield the parts of an unrendered value that are encrypted or use a lookup, at any depth."""
+    if isinstance(value, Mapping | list | tuple):
+        for item in value.values() if isinstance(value, Mapping) else value:
+            yield from external(item)
+    elif isinstance(value, EncryptedString) or (isinstance(value, str) and LOOKUP.search(value)):
+        yield value
+
+
+def fallbacks(given: Collection[str]) -> set[str]:
+    """Return the settings and attributes of the model whose values apply only if the application sets none itself."""
+    return {f"celery_app{joint}{name}" for name in OVERRIDABLE if f"celery_app_{name}" not in given for joint in "_."}
+
+
+def masked(name: str, value: Any, secrets: Collection[str], *, hidden: bool = False, free: bool = False) -> Any:
     """Return a value without secrets. The keys of mappings stay visible. `secrets` are texts to hide wherever they occur."""
-    hidden = hidden or bool(SECRET.search(name) or FREE_TEXT.search(name))
+    hidden = hidden or bool(SECRET.search(name))
+    free = (free or bool(FREE_TEXT.search(name))) and name not in HARMLESS
     if isinstance(value, Mapping):
         # The keys of this mapping are passwords too.
-        return MASK if name == "site_previous_secrets" and value else _masked_items(value, secrets, hidden)
+        return MASK if name == "site_previous_secrets" and value else _masked_items(value, secrets, hidden, free)
     if isinstance(value, list | tuple):
-        return [masked(name, item, secrets, hidden=hidden) for item in value]
+        return [masked(name, item, secrets, hidden=hidden, free=free) for item in value]
     if value is None or isinstance(value, bool) or value == "":
         return value
-    if hidden or value in secrets:
+    if hidden or free or value in secrets:
         return MASK
     if not isinstance(value, str):
         return value
@@ -52,8 +78,8 @@ def masked(name: str, value: Any, secrets: Collection[str], *, hidden: bool = Fa
     return URL_PARTS.sub(lambda found: (found[1] or "") + MASK, value)
 
 
-def _masked_items(value: Mapping[Any, Any], secrets: Collection[str], hidden: bool) -> dict[str, Any]:
-    return {str(key): masked(str(key), item, secrets, hidden=hidden) for key, item in value.items()}
+def _masked_items(value: Mapping[Any, Any], secrets: Collection[str], hidden: bool, free: bool) -> dict[str, Any]:
+    return {str(key): masked(str(key), item, secrets, hidden=hidden, free=free) for key, item in value.items()}
 
 
 def origin(chosen: Mapping[str, str], *, reads_groups: bool) -> str:
@@ -77,5 +103,7 @@ def report(options: Mapping[str, Any], *, hosts: Mapping[str, Mapping[str, Any]]
         for name, setting in settings.items():
             if host == first or setting != hosts[first].get(name):
                 value = json.dumps(setting["value"], ensure_ascii=False) if "value" in setting else "(not set, or read from the host)"
+                if setting.get("overridable"):
+                    value = f"(the application's own setting, or else {value if setting.get('value') else 'the default'})"
                 lines.append(printable(f"  {name}: {value}  # {setting['source']}"))
     return {"output": "\n".join(lines)}

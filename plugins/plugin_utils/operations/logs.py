@@ -8,32 +8,46 @@ from datetime import UTC, datetime
 from typing import Any
 
 from ...module_utils.host.text import printable
+from .fleet import Call, Fleet, Report, error_of
 from .options import RefusedError
+from .restart import named
 
-#: An entry that the module `_logs` returns, with its `host` added.
+#: An entry of module_utils/remote/journal.py, with its `host` added.
 Entry = Mapping[str, Any]
 SECONDS = {"s": 1, "m": 60, "h": 3600, "d": 86400}
+ALL_SERVICES = ("worker@*", "beat", "companion@*", "timer@*")
 
 
-def plan(options: Mapping[str, Any], *, hosts: Sequence[Sequence[Any]]) -> dict[str, Any]:
-    """Return the globs of the `units` to read by host, and the `seconds` to look back.
+def hosts_of(fleet: Fleet, application: str | None) -> list[str]:
+    """Return the hosts with the logs of one application or of all, regardless of --limit."""
+    return [host for host in fleet.members("celery_worker", "celery_beat") if application in (None, fleet.host(host).application)]
 
-    Args:
-        options: the validated options.
-        hosts: the name, the application and the workers' names of each host.
-    """
-    chosen = [(host, name, workers) for host, name, workers in hosts if options["application"] in (None, name)]
-    worker, since = options.get("worker"), options.get("since")
-    if worker:
-        known = sorted({name for *_, workers in chosen for name in workers})
-        if worker not in known:
-            raise RefusedError(f"There is no worker {worker!r}. Set logs_worker (--worker) to one of: {', '.join(known)}")
-        chosen = [entry for entry in chosen if worker in entry[2]]
-    if not chosen:
+
+def plan(fleet: Fleet, options: Mapping[str, Any]) -> dict[str, dict[str, Any]]:
+    """Return for each host the globs of the `units` to read, and the `seconds` to look back."""
+    hosts = [fleet.host(host) for host in hosts_of(fleet, options["application"]) if host in fleet.hosts]
+    if not hosts:
         raise RefusedError("This run includes no host of the application. Check the inventory and --limit.")
-    kinds = (f"worker@{worker}", f"worker@{worker}-overlap*") if worker else ("worker@*", "beat")
-    units = {host: [f"celery-{name}-{kind}.service" for kind in kinds] for host, name, _ in chosen}
-    return {"units": units, "seconds": int(since[:-1]) * SECONDS[since[-1]] if since else 0}
+    kinds: Sequence[str] = ALL_SERVICES
+    if options.get("worker"):
+        service = named(options["worker"], {name for host in hosts for name in host.model.celery_app.service_names})
+        hosts = [host for host in hosts if service in host.model.celery_app.service_names]
+        kinds = (service, f"{service}-overlap*")
+    seconds = int(since[:-1]) * SECONDS[since[-1]] if (since := options["since"]) else 0
+    return {host.name: {"units": [f"{host.model.celery_app.units}-{kind}.service" for kind in kinds], "seconds": seconds} for host in hosts}
+
+
+def run(fleet: Fleet, options: Mapping[str, Any]) -> Report:
+    """Return the latest entries. To `follow`, `extra` has each host's arguments for the streaming call of that name."""
+    selection, pattern = plan(fleet, options), options["grep"]
+    shared = {"count": options["lines"], "pattern": pattern, "follows": options["follow"]}
+    results = fleet.call(selection, lambda host: Call("journal", selection[host.name] | shared))
+    entries, notes = merged(results, options["lines"])
+    if not (read := [host for host, result in results.items() if "entries" in result]):
+        raise RefusedError("\n".join(notes))
+    follow = {host: {"units": selection[host]["units"], "pattern": pattern, "cursor": results[host]["cursor"]} for host in read}
+    extra = {"follow": follow} if options["follow"] else {}
+    return Report([*map(document, entries)], formatted(entries, options["format"]), warnings=notes, extra=extra)
 
 
 def merged(results: Mapping[str, Mapping[str, Any]], count: int) -> tuple[list[Entry], list[str]]:
@@ -42,18 +56,10 @@ def merged(results: Mapping[str, Mapping[str, Any]], count: int) -> tuple[list[E
     notes = []
     for host, result in results.items():
         if "entries" not in result:
-            notes.append(f"The log of {host} was not read: {printable(str(result.get('msg', 'no response'))[:500])}")
-        elif result.get("searched_until"):
-            notes.append(f"The search on {host} took too long, and stopped at {timestamp(result['searched_until'])}.")
+            notes.append(f"The log of {host} was not read: {error_of(result)}")
+        elif result["partial"]:
+            notes.append(f"The search on {host} took too long, and did not reach its oldest entries.")
     return sorted(entries, key=lambda entry: entry["time"])[-count:], notes
-
-
-def report(options: Mapping[str, Any], *, results: Mapping[str, Mapping[str, Any]]) -> dict[str, Any]:
-    """Return the `output`, and `warnings`, which Ansible prints."""
-    entries, notes = merged(results, options["lines"])
-    if all("entries" not in result for result in results.values()):
-        raise RefusedError("\n".join(notes))
-    return {"output": formatted(entries, options["format"]), "warnings": notes}
 
 
 def timestamp(seconds: float) -> str:

@@ -53,6 +53,17 @@ class Audit(Enum):
     ALWAYS = "yes"
 
 
+class Unreachable(Enum):
+    """What an operation does about a host that is down. The value is its description in the manual."""
+
+    NOT_CONTACTED = "does not matter"
+    REPLACED = "is replaced by another host of the application"
+    SKIPPED = "is skipped with a warning"
+    REPORTED = "is reported as a problem"
+    LEFT_BEHIND = "fails the run after the other hosts were changed"
+    FAILS = "fails the run if the operation needs it"
+
+
 @dataclass(frozen=True)
 class Option:
     """An option of an operation."""
@@ -71,6 +82,8 @@ class Option:
     required: bool = False
     #: Whether `celery-stack` takes the value as an argument instead of an option.
     positional: bool = False
+    #: Further spellings for `celery-stack`: an option with its dashes, or an optional argument in capitals.
+    aliases: tuple[str, ...] = ()
 
     @property
     def key(self) -> str:
@@ -155,6 +168,11 @@ class Operation:
     destructive: bool = False
     #: Whether a run takes long enough to print a line for each play.
     long: bool = False
+    unreachable: Unreachable = Unreachable.FAILS
+    #: The module of this package whose function `run` is the operation. `celery-stack` then needs no playbook for it.
+    direct: str = ""
+    #: Whether a direct operation includes the hosts that have left their groups.
+    former_hosts: bool = False
 
     @property
     def file(self) -> str:

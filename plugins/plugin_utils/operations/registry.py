@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from .options import Audit, Kind, Lock, Operation, Option, Subcommand
+from .options import Audit, Kind, Lock, Operation, Option, Subcommand, Unreachable
 
 #: Operations that change no host.
 _READS: dict[str, Any] = {"lock": Lock.NONE, "audit": Audit.NEVER}
@@ -12,6 +12,8 @@ _READS: dict[str, Any] = {"lock": Lock.NONE, "audit": Audit.NEVER}
 _EMERGENCY: dict[str, Any] = {"lock": Lock.NONE, "audit": Audit.CHANGES}
 #: Operations that change only the controller.
 _LOCAL: dict[str, Any] = {"lock": Lock.INVENTORY, "audit": Audit.NEVER}
+#: Operations that run a `celery-platform` command on one host of each application.
+_RUNTIME_COMMAND: dict[str, Any] = {"direct": "runtime_command", "unreachable": Unreachable.REPLACED}
 
 
 def _application(variable: str, make: str = "APP") -> Option:
@@ -85,8 +87,17 @@ SET_UP = (
         (_switch("next", "pki_next_ca", "Create the CA that replace-ca will install.", "NEXT"),),
         **_LOCAL,
     ),
-    Operation("deploy", "site", "Deploy all services, and start the lab hosts if there are any.", (_KEEP_RELEASE, _ABANDON), long=True),
-    Operation("demo", "operations.demo", "Send tasks through all queues and show their results.", **_READS),
+    Operation(
+        "deploy",
+        "site",
+        "Deploy all services, and start the lab hosts if there are any.",
+        (_KEEP_RELEASE, _ABANDON),
+        unreachable=Unreachable.LEFT_BEHIND,
+        long=True,
+    ),
+    Operation(
+        "demo", "operations.demo", "Send tasks through all queues and show their results.", unreachable=Unreachable.REPLACED, **_READS
+    ),
     Operation("web-pages", "operations.web_pages", "Show the address of Flower and the dashboards.", **_READS),
     Operation("compose", "operations.compose", "Run an application and its broker in containers.", long=True, **_LOCAL),
     Operation("vendor", "operations.vendor", "Download packages for hosts without internet access.", long=True, **_LOCAL),
@@ -100,6 +111,9 @@ INSPECT = (
             _format("status_format"),
             Option("strict", "status_strict", "Also fail for problems that do not block an upgrade.", Kind.SWITCH, default=True),
         ),
+        direct="status",
+        former_hosts=True,
+        unreachable=Unreachable.REPORTED,
         **_READS,
     ),
     Operation(
@@ -112,21 +126,25 @@ INSPECT = (
             _application("task_application", make=""),
             _format("task_format", make=""),
         ),
+        direct="task",
+        unreachable=Unreachable.SKIPPED,
         **_READS,
     ),
     Operation(
         "logs",
         "operations.logs",
-        "Show the logs of the workers and beat from all hosts, merged by time.",
+        "Show the logs of the workers, beat and companions from all hosts, merged by time.",
         (
-            _switch("follow", "logs_follow", "Keep showing new entries until interrupted."),
+            Option("follow", "logs_follow", "Keep showing new entries until interrupted.", Kind.SWITCH, default=False, aliases=("-f",)),
             Option("since", "logs_since", "Show only this period, such as 30m, 2h or 7d.", Kind.DURATION),
-            Option("worker", "logs_worker", "Show only the worker with this name."),
+            Option("worker", "logs_worker", "Show only the worker or companion with this name, or `beat`.", aliases=("--service",)),
             Option("grep", "logs_grep", "Show only entries that contain this regular expression.", Kind.PATTERN),
-            Option("lines", "logs_lines", "The number of entries to show.", Kind.NUMBER, default=100, minimum=1),
+            Option("lines", "logs_lines", "The number of entries to show.", Kind.NUMBER, default=100, minimum=1, aliases=("-n",)),
             _application("logs_application", make=""),
             _format("logs_format", make=""),
         ),
+        direct="logs",
+        unreachable=Unreachable.SKIPPED,
         **_READS,
     ),
     Operation(
@@ -135,16 +153,31 @@ INSPECT = (
         "Show each host's settings and derived values with their sources, and without secrets.",
         (
             Option("pattern", "config_pattern", "A glob that selects values by name.", default="*", positional=True),
+            _switch("only-set", "config_only_set", "Show only the settings that the inventory or the command line sets."),
             _format("config_format", make=""),
         ),
+        unreachable=Unreachable.NOT_CONTACTED,
         **_READS,
     ),
-    Operation("releases", "operations.releases", "List the releases on the hosts.", **_READS),
+    Operation(
+        "releases",
+        "operations.releases",
+        "List the releases on the hosts.",
+        direct="list_releases",
+        unreachable=Unreachable.SKIPPED,
+        **_READS,
+    ),
     Operation(
         "history",
         "operations.history",
         "Show who ran which operation, and who holds the deploy lock.",
-        (_format("history_format"), Option("count", "history_count", "The number of runs to show.", Kind.NUMBER, default=50, minimum=1)),
+        (
+            _format("history_format"),
+            Option("count", "history_count", "The number of runs to show.", Kind.NUMBER, default=50, minimum=1, aliases=("-n",)),
+        ),
+        direct="history",
+        former_hosts=True,
+        unreachable=Unreachable.SKIPPED,
         **_READS,
     ),
     Operation(
@@ -152,6 +185,7 @@ INSPECT = (
         "operations.limits",
         "Show the concurrency limits and the tasks that hold their slots.",
         (_application("limits_application"), _format("limits_format")),
+        **_RUNTIME_COMMAND,
         **_READS,
     ),
 )
@@ -166,6 +200,7 @@ ON_CALL = (
             _application("pause_application"),
             _format("pause_format"),
         ),
+        **_RUNTIME_COMMAND,
         **_EMERGENCY,
     ),
     Operation(
@@ -173,6 +208,7 @@ ON_CALL = (
         "operations.resume",
         "Let the workers consume a paused queue again.",
         (_queue("resume_queue"), _application("resume_application"), _format("resume_format")),
+        **_RUNTIME_COMMAND,
         **_EMERGENCY,
     ),
     Operation(
@@ -180,6 +216,7 @@ ON_CALL = (
         "operations.dead_letters",
         "List, replay or delete permanently failed tasks.",
         (_do("dead_letters_do"), _application("dead_letters_application"), _format("dead_letters_format"), _sure("dead_letters_sure")),
+        **_RUNTIME_COMMAND,
         subcommands=(
             Subcommand("list", "List dead letters, oldest first.", flags=(*_LETTER_FILTERS, _ARGUMENTS)),
             Subcommand("show", "Show one dead letter with its traceback.", "ID", (_ARGUMENTS,)),
@@ -199,6 +236,7 @@ ON_CALL = (
             _format("backlog_format"),
             _sure("backlog_sure"),
         ),
+        **_RUNTIME_COMMAND,
         subcommands=(
             Subcommand("count", "Count the waiting tasks by name."),
             Subcommand("list", "Count the tasks that were set aside."),
@@ -213,6 +251,7 @@ ON_CALL = (
         "operations.periodic",
         "List the periodic tasks, or send one now.",
         (_do("periodic_do"), _application("periodic_application"), _format("periodic_format")),
+        **_RUNTIME_COMMAND,
         subcommands=(
             Subcommand("list", "List the periodic tasks with their last and next runs."),
             Subcommand("run", "Send a periodic task now.", "NAME", changes=True),
@@ -226,20 +265,30 @@ ON_CALL = (
         (
             Option("command", "exec_command", "The command. Without one, a shell is opened.", Kind.WORDS, positional=True),
             _switch("tty", "exec_tty", "Connect the command to this terminal."),
+            _switch("exit-status", "exec_exit_status", "Make `celery-stack` exit with the command's own status, or 255 if it has none."),
             _application("exec_application", make=""),
         ),
+        direct="execute",
+        unreachable=Unreachable.REPLACED,
         lock=Lock.NONE,
     ),
     Operation(
         "restart",
         "operations.restart",
-        "Restart workers after their running tasks have finished, host by host.",
+        "Restart workers, beat or companions, host by host. Workers finish their running tasks first.",
         (
-            Option("workers", "restart_workers", "The names of the workers, instead of all.", Kind.LIST, positional=True),
+            Option("workers", "restart_workers", "Workers, companions or `beat`, instead of all workers.", Kind.LIST, positional=True),
             _application("restart_application", make=""),
         ),
+        unreachable=Unreachable.LEFT_BEHIND,
     ),
-    Operation("unlock", "operations.unlock", "Remove the deploy lock, which stops the run that holds it.", **_EMERGENCY),
+    Operation(
+        "unlock",
+        "operations.unlock",
+        "Remove the deploy lock, which stops the run that holds it.",
+        unreachable=Unreachable.SKIPPED,
+        **_EMERGENCY,
+    ),
 )
 MAINTAIN = (
     Operation(
@@ -247,10 +296,18 @@ MAINTAIN = (
         "operations.rollback",
         "Switch to the previous release.",
         (
-            Option("to", "rollback_to", "A release that `releases` lists, instead of the previous one.", make="TO", default=""),
+            Option(
+                "to",
+                "rollback_to",
+                "A release that `releases` lists, instead of the previous one.",
+                make="TO",
+                default="",
+                aliases=("RELEASE",),
+            ),
             _application("rollback_application"),
             _ABANDON,
         ),
+        unreachable=Unreachable.LEFT_BEHIND,
         long=True,
     ),
     Operation(
@@ -340,7 +397,13 @@ LAB = (
     Operation("lab-snapshot", "lab", "Take a snapshot of the lab hosts.", fixed=(("lab_state", "saved"),), long=True, **_LOCAL),
     Operation("lab-restore", "lab", "Reset the lab hosts to their snapshot.", fixed=(("lab_state", "restored"),), long=True, **_LOCAL),
     Operation(
-        "destroy", "lab", "Remove the lab hosts with their data.", fixed=(("lab_state", "absent"),), destructive=True, long=True, **_LOCAL
+        "destroy",
+        "lab",
+        "Remove the lab hosts with their data.",
+        fixed=(("lab_state", "absent"),),
+        destructive=True,
+        long=True,
+        **_LOCAL,
     ),
 )
 

@@ -41,3 +41,8 @@ def release_table(releases: Sequence[Release]) -> str:
     columns |= {title: cells for title, cells in optional.items() if any(cells)}
     rows = ([printable(cell, LONGEST_CELL) for cell in row] for row in zip(*columns.values(), strict=True))
     return table([list(columns), *rows], gap=" ")
+
+
+def release_states(releases: Sequence[Release]) -> list[list[Any]]:
+    """Return the parts of a host's listing that are equal on hosts with the same history. Times and Python versions are not."""
+    return sorted([release["id"], release["state"], release["steps_back"], release["outcome"]] for release in releases)

@@ -2,10 +2,19 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from typing import Any
 
 from .options import RefusedError
+
+
+def named(name: str, services: Collection[str]) -> str:
+    """Return the service that the operator means, such as `worker@batch` for `batch`. Raises RefusedError if there is none."""
+    for service in (f"worker@{name}", name, f"companion@{name}", f"timer@{name}"):
+        if service in services:
+            return service
+    known = ", ".join(sorted({service.rpartition("@")[2] for service in services}))
+    raise RefusedError(f"There is no worker {name}, and no other service of that name. Choose from: {known}.")
 
 
 def plan(options: Mapping[str, Any], *, hosts: Sequence[Sequence[Any]]) -> dict[str, Any]:
@@ -13,15 +22,15 @@ def plan(options: Mapping[str, Any], *, hosts: Sequence[Sequence[Any]]) -> dict[
 
     Args:
         options: the validated options.
-        hosts: the name, the application and the workers' names of each host.
+        hosts: the name, the application and the model's `service_names` of each host.
     """
-    chosen = [(host, name, workers) for host, name, workers in hosts if workers and options["application"] in (None, name)]
-    if not chosen:
+    chosen = [(host, name, services) for host, name, services in hosts if options["application"] in (None, name)]
+    # Restarting a scheduled companion would run it out of turn.
+    known = sorted({service for *_, services in chosen for service in services if not service.startswith("timer@")})
+    names = options["workers"] or [service.removeprefix("worker@") for service in known if service.startswith("worker@")]
+    if not names or not known:
         raise RefusedError("This run includes no worker host. Check the inventory and --limit. Nothing was changed.")
-    known = sorted({worker for *_, workers in chosen for worker in workers})
-    wanted = options["workers"] or known
-    if unknown := [name for name in wanted if name not in known]:
-        raise RefusedError(f"There is no worker {', '.join(unknown)}. The workers are: {', '.join(known)}. Nothing was changed.")
-    units = {host: [f"celery-{name}-worker@{one}.service" for one in workers if one in wanted] for host, name, workers in chosen}
+    wanted = [named(name, known) for name in names]
+    units = {host: [f"celery-{name}-{one}.service" for one in services if one in wanted] for host, name, services in chosen}
     applications = dict.fromkeys(name for host, name, _ in chosen if units[host])
-    return {"units": {host: own for host, own in units.items() if own}, "details": f"{', '.join(applications)}: {' '.join(wanted)}"}
+    return {"units": {host: own for host, own in units.items() if own}, "details": f"{', '.join(applications)}: {' '.join(names)}"}

@@ -22,7 +22,7 @@ from ..paths import PLAYBOOKS
 
 #: Playbooks that change no host. A run that ends in one of them leaves no record.
 CHECKS = {PLAYBOOKS / name for name in ("_groups.yml", "_identity.yml", "hosts.yml", "preflight.yml", "operations/deployed.yml")}
-#: The callback is loaded. It writes BEGUN, CHANGED and OUTCOME, and acts on REFUSED and LOST.
+#: The callback is loaded. It writes BEGUN, CHANGED, RELEASES and OUTCOME, and acts on REFUSED and LOST.
 WATCHED = "watched"
 #: A task that may change a host has started under the lock.
 BEGUN = "begun"
@@ -30,6 +30,8 @@ BEGUN = "begun"
 CHANGED = "changed"
 #: The result of the last playbook; empty while a playbook runs.
 OUTCOME = "outcome"
+#: The releases that the run has checked or started, separated by spaces.
+RELEASES = "releases"
 #: Another run holds the lock on a host.
 REFUSED = "refused"
 #: The run no longer holds the lock. The content is the error message.

@@ -10,6 +10,7 @@ from ...filters.containers import volume_options
 from ...filters.workers import release_search_path
 from ..inputs import unique
 from ..section import derived
+from ..topology import runs_companion
 from .client import Connections
 
 
@@ -21,6 +22,16 @@ class Files(Connections):
     def units(self) -> str:
         """The prefix of its units."""
         return f"celery-{self.name}"
+
+    @derived
+    def service_names(self) -> list[str]:
+        """This host's services without the prefix of their units: `worker@NAME`, `beat`, `companion@NAME` and `timer@NAME`."""
+        settings = self.settings
+        workers = settings.items("celery_worker_list") if settings.in_group("celery_worker") else []
+        places = [settings.host, *settings.items("group_names")]
+        companions = [one for one in settings.items("celery_app_companions") if runs_companion(one, places, next(iter(self.hosts), ""))]
+        names = [f"worker@{worker['name']}" for worker in workers] + ["beat"] * settings.in_group("celery_beat")
+        return names + [f"{'timer' if one.get('schedule') else 'companion'}@{one['name']}" for one in companions]
 
     @derived
     def unit_type(self) -> str:

@@ -1,0 +1,93 @@
+"""Runs a command on a host, and records it in the audit log."""
+
+from __future__ import annotations
+
+import base64
+import os
+import queue
+import select
+import subprocess
+import threading
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import contextmanager, suppress
+from datetime import UTC, datetime
+from typing import IO, Any
+
+from ..host.audit_log import Store
+
+CHUNK = 65536
+Result = dict[str, Any]
+Emit = Callable[[dict[str, Any]], None]
+
+
+@contextmanager
+def _recorded(audit: dict[str, Any] | None) -> Iterator[Result]:
+    """Yield the result to fill in. The host logs the outcome itself, so `history` has it even if the connection was lost."""
+    result: Result = {}
+
+    def log(**fields: str) -> None:
+        try:
+            if audit:
+                Store(audit["directory"]).append(audit["record"] | fields)
+        # A full disk must not block an emergency operation.
+        except OSError as error:
+            result["unrecorded"] = error.strerror
+
+    log(outcome="unknown")
+    try:
+        yield result
+    except OSError as error:
+        result |= {"rc": 127, "msg": str(error)}
+    outcome = "interrupted" if result.get("interrupted") else "failed" if result["rc"] else "succeeded"
+    log(outcome=outcome, ended=datetime.now(UTC).isoformat(timespec="milliseconds").replace("+00:00", "Z"))
+
+
+def run(argv: list[str], audit: dict[str, Any] | None = None) -> Result:
+    """Return a command's `rc`, `stdout` and `stderr`. `audit` has the log's `directory` and the `record`."""
+    with _recorded(audit) as result:
+        done = subprocess.run(argv, stdin=subprocess.DEVNULL, capture_output=True, check=False)  # noqa: S603
+        stdout, stderr = (data.decode(errors="replace").rstrip("\r\n") for data in (done.stdout, done.stderr))
+        result |= {"rc": done.returncode, "stdout": stdout, "stderr": stderr}
+    return result
+
+
+def pipe(argv: list[str], audit: dict[str, Any], application: str, emit: Emit, messages: Iterable[dict[str, Any]]) -> Result:
+    """Run `celery-exec` with streamed input and output, and return its `rc`. The command is stopped if the messages end.
+
+    A message has `input` in Base64, which is empty at its end, or `interrupt`. An event has a `stream` (1 or 2) with `data` in Base64,
+    or reports that a piece of input was `consumed`.
+    """
+    pending: queue.SimpleQueue[bytes] = queue.SimpleQueue()
+
+    def feed(stdin: IO[bytes]) -> None:
+        with suppress(BrokenPipeError), stdin:
+            while data := pending.get():
+                stdin.write(data)
+                stdin.flush()
+                emit({"consumed": True})
+
+    def listen() -> None:
+        for message in messages:
+            if "input" in message:
+                pending.put(base64.b64decode(message["input"]))
+                continue
+            result["interrupted"] = True
+            # celery-exec would turn the signal into SIGTERM, which skips a Python program's cleanup.
+            if run(["systemctl", "kill", "--signal=INT", f"celery-{application}-exec@{process.pid}.service"])["rc"]:
+                process.terminate()
+        result["interrupted"] = True
+        process.terminate()
+
+    with _recorded(audit) as result:
+        process = subprocess.Popen(argv, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE)  # noqa: S603
+        threading.Thread(target=feed, args=(process.stdin,), daemon=True).start()
+        threading.Thread(target=listen, daemon=True).start()
+        streams = {stream.fileno(): number for number, stream in enumerate((process.stdout, process.stderr), 1) if stream}
+        while streams:
+            for descriptor in select.select(streams, [], [])[0]:
+                if data := os.read(descriptor, CHUNK):
+                    emit({"stream": streams[descriptor], "data": base64.b64encode(data).decode()})
+                else:
+                    del streams[descriptor]
+        result["rc"] = process.wait()
+    return result

@@ -1,0 +1,19 @@
+"""The functions that an operation can call on a host. Their arguments and results are JSON."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any
+
+from ..host import deployment_record
+from ..host.audit_log import Store
+from . import commands, journal
+
+FUNCTIONS: dict[str, Callable[..., dict[str, Any]]] = {
+    "identity": deployment_record.answer,
+    "history": lambda directory, count: {"runs": Store(directory).history(count)},
+    "run": commands.run,
+    "pipe": commands.pipe,
+    "journal": journal.read,
+    "follow": journal.follow,
+}

@@ -1,0 +1,181 @@
+"""One SSH session with the agent on a host. module_utils/remote/agent.py describes the protocol."""
+
+from __future__ import annotations
+
+import base64
+import itertools
+import json
+import os
+import queue
+import selectors
+import signal
+import subprocess
+import threading
+import time
+import zlib
+from collections.abc import Callable, Iterator, Mapping
+from concurrent.futures import Future
+from contextlib import suppress
+from pathlib import Path
+from typing import Any
+
+from ...module_utils.remote import agent
+from ..operations.fleet import Call, Result, outage
+from . import sources
+from .route import LOGGED_IN, STARTED, Route
+
+#: Seconds without a heartbeat after which a host counts as lost.
+SILENCE_SECONDS = 30
+#: Seconds for a login, during which ssh may ask the operator about a host key or a passphrase.
+LOGIN_SECONDS = 120
+#: Bytes of one answer.
+MAX_ANSWER = 256 * 1024**2
+#: Bytes of standard error that are kept.
+MAX_ERROR = 4000
+
+Listener = Callable[[Mapping[str, Any]], None]
+
+
+class Running(Future[Result]):
+    """A call that was sent. It always ends with a result, which is `unreachable` if the connection was lost."""
+
+    def __init__(self, send: Listener, listener: Listener | None) -> None:
+        super().__init__()
+        #: Sends a message to a streaming call.
+        self.send = send
+        self.listener = listener
+
+
+class Connection:
+    """Connects in the background. Any thread may submit calls. It never reconnects, so it never repeats a call."""
+
+    def __init__(self, route: Route) -> None:
+        #: Why the connection has ended; '' until then.
+        self.error = ""
+        self._route = route
+        self._lock = threading.Lock()
+        self._ids = itertools.count()
+        self._running: dict[int, Running] = {}
+        self._sent: set[str] = set()
+        self._outgoing: queue.SimpleQueue[dict[str, Any] | None] = queue.SimpleQueue()
+        self._stderr = b""
+        self._logged_in = self._gave_password = False
+        # The child inherits the mask. Ctrl-C must not end ssh, which has to pass the interrupt on.
+        before = signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGINT})
+        try:
+            command = [*(route.ssh or ("/bin/sh", "-c")), route.script]
+            self._process: Any = subprocess.Popen(command, 0, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE)  # noqa: S603
+            threading.Thread(target=self._receive, daemon=True).start()
+        except OSError as error:
+            self.error = str(error)
+        finally:
+            signal.pthread_sigmask(signal.SIG_SETMASK, before)
+
+    def submit(self, call: Call, listener: Listener | None = None) -> Running:
+        """Start a call. A streaming call needs a `listener` for its events, which holds up the connection while it runs."""
+        request = {"name": call.name, "arguments": call.arguments, "is_module": call.is_module, "streams": bool(listener)}
+        needed = sources.needed_by(agent.module_of(request))
+        with self._lock:
+            id_ = next(self._ids)
+            running = Running(lambda message: self._outgoing.put({"id": id_, "message": message}), listener)
+            if self.error:
+                running.set_result(outage(self.error))
+                return running
+            packed = zlib.compress(json.dumps({name: needed[name] for name in needed.keys() - self._sent}).encode(), 1)
+            self._sent |= needed.keys()
+            self._running[id_] = running
+            self._outgoing.put({"id": id_, "call": request, "sources": base64.b64encode(packed).decode()})
+        return running
+
+    def close(self, reason: str = "The session was closed.") -> None:
+        """End the session. Streaming calls stop, and other calls finish on the host."""
+        with self._lock:
+            if self.error:
+                return
+            self.error, lost, self._running = reason, self._running, {}
+        self._outgoing.put(None)
+        # A local sudo cannot be signalled, and ends with its input.
+        with suppress(PermissionError):
+            self._process.terminate()
+        for running in lost.values():
+            running.set_result(outage(reason))
+
+    def _write(self, text: str) -> None:
+        # The reading thread reports why the pipe was closed.
+        with suppress(BrokenPipeError):
+            agent.write(self._process.stdin.fileno(), f"{text}\n".encode())
+
+    def _send(self) -> None:
+        try:
+            while request := self._outgoing.get():
+                self._write(json.dumps(request))
+        except (TypeError, ValueError) as error:
+            self.close(f"Cannot send the request: {error}")
+        self._process.stdin.close()
+
+    def _receive(self) -> None:
+        try:
+            lines = self._lines()
+            # A login script may print anything.
+            while not (line := next(lines)).endswith(STARTED.encode()):
+                self._logged_in |= line.endswith(LOGGED_IN.encode())
+            self._write(json.dumps(Path(agent.__file__).read_text()))
+            next(lines)
+            threading.Thread(target=self._send, daemon=True).start()
+            for line in filter(None, lines):
+                id_, _, message = line.partition(b" ")
+                self._dispatch(int(id_), json.loads(message))
+        # No error may leave a caller waiting.
+        except Exception as error:
+            self.close(str(error) or repr(error))
+        self._process.stdout.close()
+        self._process.stderr.close()
+        self._process.wait()
+
+    def _dispatch(self, id_: int, message: dict[str, Any]) -> None:
+        with self._lock:
+            running = self._running.get(id_) if "event" in message else self._running.pop(id_, None)
+        if running and "event" not in message:
+            running.set_result(message.get("result", {"failed": True, "msg": "The process was killed, so its outcome is unknown."}))
+        elif running and running.listener:
+            running.listener(message["event"])
+
+    def _lines(self) -> Iterator[bytearray]:
+        """Yield the lines of standard output. Raises ConnectionError when it ends or falls silent."""
+        lines, deadline = agent.Lines(), time.monotonic() + LOGIN_SECONDS
+        with selectors.DefaultSelector() as selector:
+            for stream in (self._process.stdout, self._process.stderr):
+                selector.register(stream, selectors.EVENT_READ)
+            while True:
+                ready = [key.fileobj for key, _ in selector.select(0.5)]
+                if self._process.stderr in ready:
+                    if not self._read_error():
+                        selector.unregister(self._process.stderr)
+                elif ready:
+                    if not (data := self._process.stdout.read(agent.CHUNK)):
+                        raise ConnectionError(self._stderr.decode(errors="replace").strip() or "The connection was closed.")
+                    yield from lines.feed(data)
+                    deadline = time.monotonic() + SILENCE_SECONDS
+                    if len(lines.rest) > MAX_ANSWER:
+                        raise ConnectionError("The answer is too large.")
+                elif time.monotonic() > deadline:
+                    raise ConnectionError("The host does not respond.")
+                # ssh applies no timeout to a shared connection whose host has since gone silent.
+                elif not self._logged_in and deadline > (sooner := time.monotonic() + self._route.timeout) and self._is_shared():
+                    deadline = sooner
+
+    def _read_error(self) -> bool:
+        data, prompt = self._process.stderr.read(agent.CHUNK), os.fsencode(self._route.prompt)
+        self._stderr = (self._stderr + data)[-MAX_ERROR:]
+        if prompt and prompt in self._stderr:
+            if self._gave_password:
+                raise ConnectionError("The sudo password is incorrect.")
+            self._stderr, self._gave_password = b"", True
+            self._write(self._route.password)
+        return bool(data)
+
+    def _is_shared(self) -> bool:
+        if not self._route.ssh:
+            return False
+        command = [self._route.ssh[0], "-O", "check", *self._route.ssh[1:]]
+        return subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, check=False).returncode == 0  # noqa: S603

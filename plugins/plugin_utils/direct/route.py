@@ -1,0 +1,130 @@
+"""The command lines that reach a host. Ansible's plugins build them, so they have the inventory's settings and share its connections."""
+
+from __future__ import annotations
+
+import os
+import shlex
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Any
+
+from ansible import constants, context
+from ansible.errors import AnsibleValueOmittedError
+from ansible.module_utils.parsing.convert_bool import boolean
+from ansible.playbook.play_context import PlayContext
+from ansible.plugins.loader import become_loader, connection_loader
+
+#: Seconds to wait for a host, unless the operator has set Ansible's `timeout`.
+CONNECT_SECONDS = 5
+LOGGED_IN, STARTED = "celery-stack-logged-in", "celery-stack-started"
+#: Runs the program in the first line of its input. It reads no further, because the controller waits for the first heartbeat.
+BOOTSTRAP = f'import json, sys; print("{STARTED}", flush=True); exec(json.loads(sys.stdin.readline()))'
+
+
+class UnsupportedError(Exception):
+    """Only a playbook can serve this request. Nothing was changed."""
+
+
+@dataclass(frozen=True)
+class Route:
+    """How to start the agent on a host."""
+
+    #: The SSH client with its options and the host; empty for the controller itself.
+    ssh: Sequence[str]
+    #: The shell command that starts Python as root.
+    script: str
+    timeout: float = CONNECT_SECONDS
+    #: The text with which sudo asks for the password.
+    prompt: str = ""
+    password: str = field(default="", repr=False)
+
+
+def _short(name: str) -> str:
+    return name.removeprefix("ansible.builtin.").removeprefix("ansible.legacy.")
+
+
+def _configure(plugin: Any, kind: str, templar: Any, keywords: Mapping[str, Any]) -> None:
+    values = {}
+    for name in constants.config.get_plugin_vars(kind, plugin._load_name):
+        try:
+            if name in templar.available_variables:
+                values[name] = templar.template(templar.available_variables[name])
+        except AnsibleValueOmittedError:
+            continue
+    plugin.set_options(task_keys={key: value for key, value in keywords.items() if value}, var_options=values)
+
+
+def plugin_for(templar: Any, become_password: str | None = None) -> Any:
+    """Return a host's connection plugin, configured as for a task with `become`. Raises UnsupportedError unless it is ssh or local."""
+    variables, options = templar.available_variables, context.CLIARGS
+    transport = _short(templar.template(variables.get("ansible_connection")) or options["connection"])
+    if transport not in ("ssh", "local"):
+        raise UnsupportedError(f"{variables['inventory_hostname']} uses the connection plugin {transport}")
+    plugin = connection_loader.get(transport, PlayContext())
+    _configure(plugin, "connection", templar, {"remote_user": options["remote_user"]})
+    if (becomes := templar.template(variables.get("ansible_become"))) is None or boolean(becomes):
+        method = _short(templar.template(variables.get("ansible_become_method")) or options["become_method"])
+        if not (become := become_loader.get(method)):
+            raise UnsupportedError(f"the become method {method} was not found")
+        _configure(become, "become", templar, {"become_user": options["become_user"], "become_pass": become_password})
+        plugin.set_become_plugin(become)
+    return plugin
+
+
+def _becomes(plugin: Any) -> bool:
+    user = plugin.get_option("remote_user") if plugin.transport == "ssh" else plugin.default_user
+    return bool(plugin.become) and user != (plugin.become.get_option("become_user") or "root")
+
+
+def route_of(plugin: Any, templar: Any) -> Route:
+    """Return the route to a host. Raises UnsupportedError if the OpenSSH client and sudo are not enough."""
+    variables = templar.available_variables
+    host = variables["inventory_hostname"]
+
+    def setting(name: str) -> Any:
+        return templar.template(constants.config.get_config_value(name, variables=variables))
+
+    python = templar.template(variables.get("ansible_python_interpreter")) or setting("INTERPRETER_PYTHON")
+    if python.startswith("auto"):
+        python = '"$(' + " || ".join(f"command -v {shlex.quote(name)}" for name in setting("INTERPRETER_PYTHON_FALLBACK")) + ')"'
+    script, prompt, password = f"exec {python} -I -B -c {shlex.quote(BOOTSTRAP)}", "", ""
+    if _becomes(plugin):
+        if plugin.become.name != "sudo":
+            raise UnsupportedError(f"{host} uses the become method {plugin.become.name}")
+        plugin._shell.executable = "/bin/sh"
+        script = plugin.become.build_become_command(script, plugin._shell)
+        prompt, password = plugin.become.prompt, str(plugin.become.get_option("become_pass") or "")
+    script = shlex.join(["/bin/sh", "-c", f"echo {LOGGED_IN}; {script}"])
+    if plugin.transport == "local":
+        return Route((), script, prompt=prompt, password=password)
+    if any(map(plugin.get_option, ("password", "pkcs11_provider", "private_key"))):
+        raise UnsupportedError(f"{host} needs an SSH password, or a key that Ansible loads")
+    if plugin.get_option_and_origin("timeout", hostvars=variables)[1] == "default":
+        plugin.set_option("timeout", CONNECT_SECONDS)
+    plugin.host = plugin.get_option("host")
+    words = plugin._build_command(plugin.get_option("ssh_executable"), "ssh", "-T", "--", plugin.host)
+    return Route([*map(os.fsdecode, words)], script, plugin.get_option("timeout"), prompt, password)
+
+
+def terminal_command(plugin: Any, command: Sequence[str] = ()) -> list[str]:
+    """Return the command line that runs a command as root in a terminal on a host, or else opens a login shell. It may ask for passwords.
+
+    Raises:
+        UnsupportedError: if the connection plugin or the become method offers no terminal.
+    """
+    if plugin.transport not in ("ssh", "local"):
+        raise UnsupportedError(f"An interactive session needs the connection plugin ssh, not {plugin.transport}.")
+    if command and _becomes(plugin):
+        if plugin.become.name not in ("sudo", "doas"):
+            raise UnsupportedError(f"An interactive session needs the become method sudo or doas, not {plugin.become.name}.")
+        command = [plugin.become.get_option("become_exe") or plugin.become.name, "--", *command]
+    if plugin.transport == "local":
+        return [*command] or [os.environ.get("SHELL", "sh")]
+    option = plugin.get_option
+    words = [option("ssh_executable"), *["-t"] * bool(command)]
+    for name in ("ssh_args", "ssh_common_args", "ssh_extra_args"):
+        words += shlex.split(option(name) or "")
+    for flag, name in {"-p": "port", "-l": "remote_user", "-i": "private_key_file"}.items():
+        words += [flag, str(option(name))] if option(name) else []
+    words += [] if option("host_key_checking") else ["-o", "StrictHostKeyChecking=no"]
+    return [*words, "--", str(option("host")), *[shlex.join(command)] * bool(command)]

@@ -1,0 +1,58 @@
+"""Carries out the plans of `on_call`: `pause`, `resume`, `backlog`, `periodic`, `limits` and `dead-letters`."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Mapping
+from typing import Any
+
+from ..model.section import as_data
+from ..run import run_record
+from . import on_call
+from .fleet import Call, Fleet, Host, Report, Result, error_of
+
+
+def in_application(host: Host, *words: str) -> list[str]:
+    """Return a command that runs in the environment of a host's application."""
+    return ["celery-exec", "--application", host.application, *words]
+
+
+def prepare(fleet: Fleet, options: Mapping[str, Any]) -> tuple[dict[str, Any], dict[str, str]]:
+    """Return the plan, and each application by the host that is to run its command. Raises RefusedError if there is no such host."""
+    name, first = fleet.operation.name, fleet.host()
+    group = "celery_beat" if name == "periodic" else "celery_worker"
+    plan = on_call.plan(
+        options,
+        operation=name,
+        applications=as_data(first.model.site.applications),
+        group=group,
+        hosts=fleet.members(group),
+        check=fleet.check,
+        user=run_record.user(first.variables),
+    )
+    candidates = [host for hosts in plan["candidates"].values() for host in hosts if host in fleet.hosts]
+    # This also fails on a new host that does not have the application yet.
+    probes = fleet.call(candidates, lambda host: Call("run", {"argv": in_application(host, "true")}))
+    return plan, on_call.choose_hosts(options, candidates=plan["candidates"], probes=probes)["applications"]
+
+
+def command(fleet: Fleet, host: Host, plan: Mapping[str, Any], *program: str) -> Call:
+    """Return the call of a program with the plan's arguments. It is recorded if it changes something."""
+    is_recorded = plan["changes"] and not plan["dry_run"]
+    audit = fleet.audit(host, plan["name"], f"{host.application}: {plan['subject']}") if is_recorded else None
+    return Call("run", {"argv": in_application(host, *program, *plan["arguments"]), "audit": audit})
+
+
+def unrecorded(results: Mapping[str, Result]) -> list[str]:
+    """Return a warning for each host that could not write its audit log."""
+    reasons = {host: error_of({"msg": result["unrecorded"]}) for host, result in results.items() if "unrecorded" in result}
+    return [f"This run was not recorded on {host}: {reason}." for host, reason in reasons.items()]
+
+
+def run(fleet: Fleet, options: Mapping[str, Any]) -> Report:
+    """Run the `celery-platform` command once for each application. Only the format `json` yields data."""
+    plan, applications = prepare(fleet, options)
+    results = fleet.call(applications, lambda host: command(fleet, host, plan, "celery-platform"))
+    report = on_call.report(options, results={applications[host]: result for host, result in results.items()}, plan=plan)
+    data = json.loads(report["output"] or "{}") if plan["json"] else None
+    return Report(data, report["output"], report["problems"], unrecorded(results), report["changed"])

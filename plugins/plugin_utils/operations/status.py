@@ -1,0 +1,188 @@
+"""The operation `status`: ask the hosts, and report. filters/status.py judges services and queues."""
+
+from __future__ import annotations
+
+import json
+import os
+import time
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Any
+
+from ..commands import command
+from ..filters.backups import backup_health
+from ..filters.status import queue_readers, site_status, status_table
+from ..filters.stored_data import unread_data, unread_surveys
+from ..filters.unmigrated_tasks import unmigrated_tasks
+from ..model.section import as_data
+from ..role_variables import with_role_variables
+from . import list_releases
+from .fleet import Answers, Call, Fleet, Host, Report, error_of, outage
+from .runtime_command import in_application
+
+APPLICATION_GROUPS = ("celery_worker", "celery_beat")
+UNITS = ("celery-*", "nftables-celery", "log-forwarder", "rabbitmq-server", "flower", "nginx", "prometheus*")
+#: The released filters read the hosts' answers under these names.
+VARIABLES = {
+    "services": "__status_services",
+    "brokers": "__status_brokers",
+    "releases": "__status_releases",
+    "certificate": "__pki_certificate",
+    "revisions": "__stored_deployed",
+}
+
+
+def run(fleet: Fleet, options: Mapping[str, Any]) -> Report:
+    """Return the status. `extra` has the `duties` of the application hosts, for an upgrade."""
+    first, groups = fleet.host(), fleet.groups
+    names = {host: {"celery_app_name": fleet.host(host).application} for host in fleet.members(*APPLICATION_GROUPS)}
+    readers = queue_readers(names, fleet.members("celery_worker"), fleet.hosts, fleet.reachable)
+    reading = [reader["host"] for reader in readers if reader["host"]]
+    answers = fleet.ask([*fleet.hosts, *reading], lambda host: dict(_first_calls(host, host.name in fleet.hosts, host.name in reading)))
+    duties = {host: _duties(fleet.host(host), answers) for host in fleet.reachable if host in names}
+    facts = names | {host: _facts(answers[host], duties.get(host)) for host in fleet.reachable}
+
+    # The deployed revisions decide where tasks may be stored, so the brokers are surveyed in a second round.
+    surveys = unread_surveys(facts, groups, fleet.reachable, [user["name"] for user in first.settings.items("redis_users")])
+    for host, results in fleet.ask(fleet.hosts, lambda host: dict(_second_calls(host, surveys, answers))).items():
+        answers[host] |= results
+    unread = unread_data(facts, groups, fleet.reachable, surveys, _all(answers, "stored tasks", "answers"))
+
+    queues = {host: answers[host]["queues"] if host in answers else outage(fleet.down[host]) for host in reading}
+    status = site_status(facts, fleet.hosts, fleet.reachable, [{**queues.get(reader["host"], {}), "item": reader} for reader in readers])
+    backups = _backups(fleet, answers)
+    blocking = [*status["problems"], *_failures(answers)]
+    if first.settings.flag("site_previous_secrets"):
+        blocking.append(f"A secret rotation was interrupted. Run `{command('rotate')}` to finish it.")
+    nonblocking = [*status["nonblocking_problems"], *backups["problems"], *(one["text"] for one in unread), *_unmigrated(fleet, answers)]
+    status |= {"problems": blocking + nonblocking, "nonblocking_problems": nonblocking}
+    status |= {"backups": backups["files"], "deployment": fleet.deployment["id"]}
+
+    if options["format"] == "json":
+        output = json.dumps(status, indent=4, sort_keys=True)
+    else:
+        warnings = "" if options["strict"] else "\n".join(f"Warning: {problem}" for problem in nonblocking)
+        id_ = status["deployment"] and f"Deployment ID: {status['deployment']}"
+        output = "\n\n".join(filter(None, (status_table(status, fleet.coloured), backups["summary"], id_, warnings)))
+    failing = status["problems"] if options["strict"] else blocking
+    summary = "\n- ".join([f"{len(failing)} problem{'s' * (len(failing) > 1)} found:", *failing])
+    return Report(status, output, [summary] if failing else [], extra={"duties": duties})
+
+
+def _module(name: str, /, **arguments: Any) -> Call:
+    return Call(name, as_data(arguments), is_module=True)
+
+
+def _brokers(host: Host) -> dict[str, Any]:
+    redis = {"redis": host.model.redis.server} if host.settings.in_group("redis") else {}
+    return redis | ({"rabbitmq": host.model.rabbitmq.node} if host.settings.in_group("rabbitmq") else {})
+
+
+def _first_calls(host: Host, is_selected: bool, reads_queues: bool) -> Iterator[tuple[str, Call]]:
+    model, settings, text = host.model, host.settings, host.settings.text
+    if reads_queues:
+        yield "queues", Call("run", {"argv": ["timeout", "60", *in_application(host, "celery-platform", "queues", "--json")]})
+    if not is_selected:
+        return
+    if brokers := _brokers(host):
+        yield "brokers", _module("broker_status", **brokers)
+    if not settings.in_group("celery_alias"):
+        yield "services", _module("service_status", units=[*UNITS, f"{model.redis.package}*", model.redis_sentinel.package])
+        yield "revisions", _module("celery_deployed")
+        if settings.in_group("pki"):
+            files = {name: text(f"pki_{name}_file") for name in ("certificate", "key", "ca")}
+            client = {name: text(f"pki_client_{name}_file") for name in ("certificate", "key")}
+            yield "certificate", _module("certificate_check", **files, client=client)
+    if any(map(settings.in_group, APPLICATION_GROUPS)):
+        yield "releases", list_releases.request(host)
+    if settings.in_group("redis"):
+        queues = [queue for application in model.site.applications for queue in application.queues]
+        yield "unprefixed tasks", _module("unprefixed_tasks", server=model.redis.server, queues=queues)
+        if settings.flag("redis_backup_recipients"):
+            path = with_role_variables(host.variables, ["redis"])["__redis_backup_record"]
+            yield "backup record", _module("redis_backup_record", path=path, deployed_files=model.redis.backup_record_files)
+        if settings.is_defined("migrate_broker_url"):
+            yield "addresses", Call("run", {"argv": ["hostname", "--all-ip-addresses"]})
+
+
+def _second_calls(host: Host, surveys: Sequence[Mapping[str, Any]], answers: Answers) -> Iterator[tuple[str, Call]]:
+    if own := [survey for survey in surveys if host.name in survey["hosts"]]:
+        yield "stored tasks", _module("stored_data", surveys=own, mark=host.model.rabbitmq.mark, **_brokers(host))
+    if host.settings.is_defined("migrate_broker_url") and host.model.migration.is_host:
+        yield "old broker", _old_broker(host, answers)
+    if _all(answers, "unprefixed tasks", "found") and _is_first_of_application(host):
+        yield "task names", _module("registered_tasks", application=host.application)
+
+
+def _old_broker(host: Host, answers: Answers) -> Call:
+    migration, value = host.model.migration, host.settings.value
+    # These identify the inventory's own Redis in the old broker's URL.
+    target = {
+        "redis_addresses": [word for results in answers.values() for word in results.get("addresses", {}).get("stdout", "").split()],
+        "redis_is_local": host.model.site.machine in host.settings.group("redis"),
+        "redis_port": value("redis_port"),
+    }
+    return _module(
+        "plain_celery_info",
+        stage="migrated",
+        broker=migration.broker,
+        results=migration.results,
+        queues=migration.application.queues,
+        old_queues=value("migrate_queues"),
+        ignore_queues=value("migrate_ignore_queues"),
+        other_workers=value("migrate_other_workers"),
+        target=target | {"application": host.application},
+    )
+
+
+def _is_first_of_application(host: Host) -> bool:
+    return any(map(host.settings.in_group, APPLICATION_GROUPS)) and host.name == host.model.celery_app.first_host
+
+
+def _all(answers: Answers, call: str, key: str) -> list[Any]:
+    return [item for results in answers.values() for item in results.get(call, {}).get(key, ())]
+
+
+def _duties(host: Host, answers: Answers) -> dict[str, Any]:
+    workers = host.settings.items("celery_worker_list") if host.settings.in_group("celery_worker") else []
+    return {
+        "application": host.application,
+        "queues": [queue for worker in workers for queue in worker["queues"]],
+        "beat": host.settings.in_group("celery_beat"),
+        "drained": answers.get(host.model.site.machine, {}).get("services", {}).get("drained", False),
+    }
+
+
+def _facts(results: Mapping[str, Any], duties: Mapping[str, Any] | None) -> dict[str, Any]:
+    facts = {variable: results.get(call, {}) for call, variable in VARIABLES.items()}
+    return facts | ({"__status_duties": duties, "celery_app_name": duties["application"]} if duties else {})
+
+
+def _failures(answers: Answers) -> Iterator[str]:
+    for host, results in answers.items():
+        for call, result in results.items():
+            if result.get("failed") and call != "queues":
+                yield f"the {call} on {host} cannot be read: {error_of(result)}"
+
+
+def _backups(fleet: Fleet, answers: Answers) -> dict[str, Any]:
+    """Return the `summary`, the `problems` and the names of the `files`."""
+    found = {host: results["backup record"] for host, results in answers.items() if "backup record" in results}
+    host = fleet.host(next(iter(found), ""))
+    health: dict[str, Any] = {"summary": "", "problems": [], "files": []}
+    if not host.settings.flag("redis_backup_recipients"):
+        return health
+    folder, records = host.model.redis.backup_folder, [result["record"] for result in found.values() if result.get("record")]
+    catalog = host.evaluate("lookup('celery_platform.stack._backups', folder, recorded=records)", folder=folder, records=records)
+    files = catalog["own"] if catalog["persistent"] else []
+    if found:
+        health |= backup_health(catalog["recorded"], folder, host.settings.number("redis_backup_max_age"), time.time(), files)
+    return health | {"files": [*map(os.path.basename, files)]}
+
+
+def _unmigrated(fleet: Fleet, answers: Answers) -> Iterator[str]:
+    unprefixed = _all(answers, "unprefixed tasks", "found")
+    for name, results in answers.items():
+        if "task names" in results or "old broker" in results:
+            host = fleet.host(name)
+            application = next(as_data(one) for one in host.model.site.applications if one.name == host.application)
+            yield from unmigrated_tasks(unprefixed, application, results.get("task names", {}).get("tasks"), results.get("old broker", {}))

@@ -1,0 +1,166 @@
+"""The direct path, on hosts that are directories. molecule/default/tests/test_direct.py covers SSH, sudo, systemd and the journal."""
+
+import json
+import os
+import signal
+import subprocess
+import sys
+
+import pytest
+import yaml
+
+from support import REPOSITORY
+from support.waiting import wait_for
+
+slow = pytest.mark.slow
+
+
+class Site:
+    def __init__(self, folder):
+        self.folder = folder
+        self.program("celery-exec", 'shift 2; exec "$@"')
+        self.program("celery-platform", 'echo "$@" >>calls; echo \'{"changed": true}\'')
+        for host in ("a", "b", "former"):
+            self.program(f"python-{host}", f'cd "{folder}"; echo $$ >agent-{host}; exec {sys.executable} "$@"')
+        self.program("systemctl", "exit 1")
+        common = {"ansible_connection": "local", "ansible_become": False, "celery_app_name": "shop"}
+        common["__lock_directory"] = f"{folder}/{{{{ inventory_hostname }}}}"
+        common["ansible_python_interpreter"] = f"{folder}/python-{{{{ inventory_hostname }}}}"
+        inventory = {"all": {"vars": common, "hosts": {"former": None}}, "celery_worker": {"hosts": {"a": None, "b": None}}}
+        (folder / "hosts.yml").write_text(yaml.safe_dump(inventory))
+        self.command = [sys.executable, REPOSITORY / "scripts/celery_stack.py", "-i", "hosts.yml"]
+        self.environment = {name: value for name, value in os.environ.items() if not name.startswith("ANSIBLE_")}
+        self.environment["PATH"] = f"{folder}:{os.environ['PATH']}"
+
+    def program(self, name, script):
+        (self.folder / name).write_text(f"#!/bin/sh\n{script}\n")
+        (self.folder / name).chmod(0o755)
+
+    def run(self, *words, input=b"", **environment):
+        options = {"input": input, "capture_output": True, "timeout": 300}
+        return subprocess.run([*self.command, *words], cwd=self.folder, env=self.environment | environment, **options)
+
+    def outcomes(self):
+        return [json.loads(line)["outcome"] for log in self.folder.glob("*/audit.log") for line in log.read_text().splitlines()]
+
+    def mark(self, host, id, **fields):
+        (self.folder / f"{host}.deployment").write_text(f"{id}\n{host}\n")
+        (self.folder / f"{host}.deployment.json").write_text(json.dumps({"id": id, "names": [host], "members": ["a", "b"], **fields}))
+
+
+@pytest.fixture
+def site(tmp_path):
+    return Site(tmp_path)
+
+
+@pytest.mark.parametrize(("options", "status"), [(["--exit-status"], 7), pytest.param([], 2, marks=slow)])
+def test_exec_passes_all_streams_unchanged(site, options, status):
+    data = os.urandom(5_000_000)
+
+    done = site.run("exec", *options, "sh", "-c", r"cat; printf 'warning\377\n' >&2; exit 7", input=data)
+
+    assert (done.returncode, done.stdout == data, done.stderr.splitlines()[0]) == (status, True, b"warning\377")
+    assert site.outcomes() == ["unknown", "failed"]
+
+
+@slow
+@pytest.mark.parametrize("end", [lambda run: run.send_signal(signal.SIGINT), subprocess.Popen.kill, lambda run: run.stdout.close()])
+def test_command_ends_with_exec(site, end):
+    pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE}
+    script = "while echo $$; do sleep 0.2; done"
+    with subprocess.Popen([*site.command, "exec", "sh", "-c", script], cwd=site.folder, env=site.environment, **pipes) as run:
+        pid = int(run.stdout.readline())
+        end(run)
+        assert run.wait(60)
+
+    wait_for("the audit record", lambda: site.outcomes() == ["unknown", "interrupted"], seconds=60)
+    assert not os.path.exists(f"/proc/{pid}")
+
+
+def test_change_is_not_repeated_after_a_lost_connection(site):
+    site.program("celery-platform", "echo $1 >>calls; kill -9 $(cat agent-a); echo {}")
+
+    done = site.run("pause", "default")
+
+    assert (done.returncode, b"may or may not have run" in done.stderr) == (2, True), done.stderr
+    wait_for("the audit record", lambda: site.outcomes() == ["unknown", "succeeded"], seconds=60)
+    assert (site.folder / "calls").read_text() == "pause\n"
+
+
+def test_host_of_another_deployment_stops_the_operation(site):
+    site.mark("a", "d00000000001")
+    site.mark("b", "d00000000002")
+
+    done = site.run("pause", "default")
+
+    assert (done.returncode, b"hosts of another deployment" in done.stderr) == (2, True), done.stderr
+    assert not (site.folder / "calls").exists()
+
+
+@slow
+def test_check_mode_changes_and_records_nothing(site):
+    assert site.run("exec", "--check", "celery-platform").stdout == b"Would run celery-platform on a.\n"
+    assert site.run("resume", "default", "--check").stdout == b"shop: would change\n"
+
+    assert ((site.folder / "calls").read_text(), site.outcomes()) == ("resume --json --dry-run -- default\n", [])
+
+
+@slow
+def test_unwritable_audit_log_does_not_block_a_change(site):
+    (site.folder / "a").touch()
+
+    done = site.run("pause", "default")
+
+    assert (done.returncode, b"not recorded on a" in done.stderr) == (0, True), done.stderr
+
+
+def test_playbook_refuses_input_before_any_host_is_contacted(site):
+    done = site.run("exec", "-e", "ansible_become=true ansible_become_method=su ansible_become_user=nobody", "cat", input=b"data")
+
+    assert (done.returncode, b"become method su), which cannot pass standard input" in done.stderr) == (2, True), done.stderr
+    assert not list(site.folder.glob("agent-*"))
+
+
+@slow
+def test_playbook_keeps_errors_out_of_the_output(site):
+    done = site.run("exec", "sh", "-c", "echo '[1]'; echo warning >&2", CELERY_STACK_DIRECT="no")
+
+    assert (done.returncode, done.stdout, done.stderr) == (0, b"[1]\n", b"warning\n")
+
+
+def test_both_paths_show_the_same_history_with_former_hosts(site):
+    for host in ("a", "b", "former"):
+        site.mark(host, "d00000000001", departed=["former"])
+        (site.folder / host).mkdir()
+        (site.folder / host / "audit.log").write_text('{"id": "1", "details": "{{ 1 + 1 }}"}\n')
+
+    direct, played = (json.loads(site.run("history", "--json", CELERY_STACK_DIRECT=value).stdout) for value in ("yes", "no"))
+
+    assert direct == played
+    assert [(run["details"], run["hosts"]) for run in direct] == [("{{ 1 + 1 }}", ["a", "b", "former"])]
+
+
+SESSION = """
+import json, os, pathlib, time
+from concurrent.futures import ThreadPoolExecutor
+from plugins.plugin_utils.cli import direct, project, runner
+
+session = direct.session(runner.Request(None, project.Site("hosts.yml", ())))
+def agent(_=None):
+    assert session.run("resume", queue="default", format="json").data == {"shop": {"changed": True}}
+    return int(pathlib.Path("agent-a").read_text())
+(first,) = set(ThreadPoolExecutor().map(agent, range(4)))
+os.kill(first, 9)
+while session.run("history").extra["down"]:
+    time.sleep(0.1)
+assert agent() != first
+"""
+
+
+@slow
+def test_session_serves_several_threads_and_reconnects(site):
+    environment = site.environment | {"PYTHONPATH": str(REPOSITORY)}
+
+    subprocess.run([sys.executable, "-c", SESSION], cwd=site.folder, env=environment, stdin=subprocess.DEVNULL, check=True, timeout=300)
+
+    assert site.outcomes().count("succeeded") == 5
