@@ -87,6 +87,13 @@ def test_change_is_not_repeated_after_a_lost_connection(site):
     assert (site.folder / "calls").read_text() == "pause\n"
 
 
+@slow
+def test_unconfirmed_write_is_recorded_as_unknown(site):
+    site.program("celery-platform", "exit 3")
+
+    assert (site.run("pause", "default").returncode, site.outcomes()) == (2, ["unknown", "unknown"])
+
+
 def test_host_of_another_deployment_stops_the_operation(site):
     site.mark("a", "d00000000001")
     site.mark("b", "d00000000002")

@@ -39,11 +39,13 @@ def _recorded(audit: dict[str, Any] | None) -> Iterator[Result]:
     except OSError as error:
         result |= {"rc": 127, "msg": str(error)}
     outcome = "interrupted" if result.get("interrupted") else "failed" if result["rc"] else "succeeded"
+    if audit and result["rc"] == audit.get("unknown_status"):
+        outcome = "unknown"
     log(outcome=outcome, ended=datetime.now(UTC).isoformat(timespec="milliseconds").replace("+00:00", "Z"))
 
 
 def run(argv: list[str], audit: dict[str, Any] | None = None) -> Result:
-    """Return a command's `rc`, `stdout` and `stderr`. `audit` has the log's `directory` and the `record`."""
+    """Return a command's `rc`, `stdout` and `stderr`. `audit` has the log's `directory`, the `record` and any `unknown_status`."""
     with _recorded(audit) as result:
         done = subprocess.run(argv, stdin=subprocess.DEVNULL, capture_output=True, check=False)  # noqa: S603
         stdout, stderr = (data.decode(errors="replace").rstrip("\r\n") for data in (done.stdout, done.stderr))

@@ -11,6 +11,9 @@ from ..run import run_record
 from . import on_call
 from .fleet import Call, Fleet, Host, Report, Result, error_of
 
+#: The exit status of `celery-platform` for a write that may still take effect.
+OUTCOME_UNKNOWN = 3
+
 
 def in_application(host: Host, *words: str) -> list[str]:
     """Return a command that runs in the environment of a host's application."""
@@ -40,6 +43,8 @@ def command(fleet: Fleet, host: Host, plan: Mapping[str, Any], *program: str) ->
     """Return the call of a program with the plan's arguments. It is recorded if it changes something."""
     is_recorded = plan["changes"] and not plan["dry_run"]
     audit = fleet.audit(host, plan["name"], f"{host.application}: {plan['subject']}") if is_recorded else None
+    if audit and program:
+        audit["unknown_status"] = OUTCOME_UNKNOWN
     return Call("run", {"argv": in_application(host, *program, *plan["arguments"]), "audit": audit})
 
 
