@@ -35,6 +35,7 @@ nav:
       - docs/environments.md
       - docs/ci.md
       - docs/on-call.md
+      - docs/direct.md
       - docs/limits.md
       - docs/upgrading.md
       - docs/troubleshooting.md
