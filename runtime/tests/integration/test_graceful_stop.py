@@ -54,6 +54,7 @@ def test_task_that_starts_during_the_stop_is_acknowledged(site, request, broker)
         assert connection.default_channel.basic_get("default") is None
 
 
+@pytest.mark.promise("The worker is killed during a graceful stop")
 @pytest.mark.parametrize("limited", ["redis", pytest.param("rabbitmq", marks=only_in_test_all)], indirect=True)
 @pytest.mark.parametrize("pool", ["threads", *(pytest.param(pool, marks=only_in_test_all) for pool in ("prefork", "gevent"))])
 def test_tasks_that_finish_during_the_stop_are_acknowledged(limited, pool, request):
