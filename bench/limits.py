@@ -14,6 +14,7 @@ import statistics
 import subprocess
 import sys
 import tempfile
+import time
 from bisect import bisect_left
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
@@ -28,6 +29,7 @@ from celery import Celery
 
 from support.brokers import lasting_redis, running_rabbitmq, virtual_host
 from support.limited_site import LimitedSite
+from support.released_runtime import released_runtime
 from support.sites import Site, free_port, wait_for
 
 #: Tasks per second, and the seconds over which starts are counted.
@@ -37,9 +39,9 @@ Node = tuple[str, Callable[..., str]]
 
 
 class Deployment(LimitedSite):
-    """An application with its own Redis, and with its own vhost if a RabbitMQ node is given."""
+    """An application with its own Redis, and with its own vhost if a RabbitMQ node is given. `runtime` is another release."""
 
-    def __init__(self, stack: ExitStack, node: Node | None) -> None:
+    def __init__(self, stack: ExitStack, node: Node | None, runtime: Path | None) -> None:
         site, port = Site(Path(stack.enter_context(tempfile.TemporaryDirectory()))), free_port()
         stack.enter_context(lasting_redis(port, site.folder))
         self.redis: Any = redis.Redis("127.0.0.1", port)
@@ -48,6 +50,8 @@ class Deployment(LimitedSite):
         self.broker = stack.enter_context(virtual_host(*node))[0] if node else self.results
         site.set(broker_url=self.broker, result_backend=self.results)
         super().__init__(site)
+        if runtime:
+            site.environment["PYTHONPATH"] = f"{runtime}:{site.folder}"
 
     def fill(self, tasks: int) -> None:
         """Queue limited tasks. On Redis they are copies of one message, which saves minutes."""
@@ -85,7 +89,7 @@ class Deployment(LimitedSite):
         finally:
             worker.send_signal(signal.SIGCONT)
         self.wait_for(ids)
-        times = [time for *_, time in self.events(ids)]
+        times = [at for *_, at in self.events(ids)]
         return max(times) - min(times)
 
 
@@ -166,25 +170,59 @@ def rate(deploy: Callable[[], Deployment], options: argparse.Namespace) -> Itera
         yield f"starts in {WINDOW} s against the rate limit, {pool}: {most / allowed:.2f} ({most} of {allowed})"
 
 
+def urgent_wait(shop: Deployment) -> float:
+    """Return the mean seconds for which a burst of urgent tasks waits. It is sent when a bulk task has just started."""
+    before = len(shop.started())
+    wait_for("a bulk task", lambda: len(shop.started()) > before, every=0.01)
+    sent = time.monotonic()
+    shop.wait_for(ids := shop.send(10, "free", queue="urgent"))
+    return statistics.mean(shop.start_times(ids)) - sent
+
+
+def mixed(deploy: Callable[[], Deployment], options: argparse.Namespace) -> Iterator[str]:
+    """Measure urgent tasks beside slow, limited tasks, and short, limited tasks ahead of slow tasks. Both saturate two processes."""
+    limited, control = deploy(), deploy()
+    limited.limit(rate="4/s")
+    with limited.worker("prefork"), control.worker("prefork"):
+        for shop in (limited, control):
+            # The first task is shorter, so that the processes become free in turn.
+            for tasks, seconds in ((1, 0.5), (30 * options.pairs, 1)):
+                shop.send(tasks, priority=9, kwargs={"seconds": seconds})
+        ratio = paired(partial(urgent_wait, limited), partial(urgent_wait, control), options.pairs)
+    yield f"wait of urgent tasks, with a limit on bulk tasks against none: {ratio}"
+    shop = deploy()
+    shop.limit(rate=f"{RATE}/s")
+    ids, later = shop.send(2 * RATE * WINDOW, ignore_result=True), shop.send(20, "free", kwargs={"seconds": 2})
+    with shop.worker("prefork"):
+        shop.wait_for(later[:1], "start")
+        time.sleep(WINDOW)
+    since = shop.start_times(later)[0]
+    started = sum(since <= start < since + WINDOW for start in shop.start_times(ids))
+    yield f"starts beside later slow tasks, against the rate limit: {started / (RATE * WINDOW):.2f}"
+
+
 def main() -> None:
     """Print each measurement for each broker."""
-    measurements = {function.__name__: function for function in (backlog, serial, rate)}
+    measurements = {function.__name__: function for function in (backlog, serial, rate, mixed)}
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--broker", choices=("redis", "rabbitmq"), action="append")
     parser.add_argument("--only", choices=measurements, action="append")
     parser.add_argument("--backlog", type=int, default=100_000, help="held tasks on Redis")
     parser.add_argument("--rabbitmq-backlog", type=int, default=10_000, help="held tasks on RabbitMQ, which confirms each to disk")
     parser.add_argument("--pairs", type=int, default=7)
+    parser.add_argument("--release", metavar="COMMIT", help="measure the runtime package of a commit instead of the checkout")
     options = parser.parse_args()
     for broker in options.broker or ("redis", "rabbitmq"):
         with ExitStack() as servers:
-            node = None
+            node = runtime = None
+            if options.release:
+                runtime = released_runtime(Path(servers.enter_context(tempfile.TemporaryDirectory())), options.release)
             if broker == "rabbitmq":
                 folder, address = Path(servers.enter_context(tempfile.TemporaryDirectory())), f"127.0.0.1:{free_port()}"
                 node = f"amqp://guest@{address}", servers.enter_context(running_rabbitmq(folder, f"listeners.tcp.1 = {address}\n"))
             for name in options.only or measurements:
                 with ExitStack() as stack:
-                    for line in measurements[name](partial(Deployment, stack, node), options):
+                    for line in measurements[name](partial(Deployment, stack, node, runtime), options):
                         print(f"{broker}: {line}", flush=True)
 
 

@@ -321,7 +321,7 @@ OVERVIEW = [
     ),
     lines(
         "Suspended limits",
-        "1 while a worker cannot reach Redis, and therefore enforces no rate limit or circuit breaker.",
+        "1 while a worker cannot reach Redis, and therefore shares no rate limit or circuit breaker with other workers.",
         {"{{worker}} {{application}}": or_none("max by (application, worker) (celery_limits_suspended)", "worker")},
         most=1,
     ),

@@ -118,6 +118,11 @@ class LimitedSite:
         waiting, scheduled = (sum(queue[name] or 0 for queue in status["queues"]) for name in ("waiting", "scheduled"))
         return waiting, scheduled, status["dead_letters"]
 
+    def queue_length(self) -> int:
+        """Return the length of the default queue as the application reads it."""
+        code = "from celery_platform.worker import app; print(app.connection().default_channel.queue_declare('default', passive=True)[1])"
+        return int(self.site.run("python", "-c", code).stdout)
+
     def command(self, line: str, **options: Any) -> str:
         """Run `celery-platform`, and return its output."""
         return cli(self.site, *line.split(), **options).stdout

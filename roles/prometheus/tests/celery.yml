@@ -512,8 +512,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: ticket}
             exp_annotations:
-              summary: Rate limits and circuit breakers are suspended
-              description: "Workers cannot reach Redis, so they run tasks without these limits. Affected workers: 2."
+              summary: Shared rate limits and circuit breakers are suspended
+              description: "Workers cannot reach Redis, so each applies these limits separately. Affected workers: 2."
               runbook_url: https://ops1/prometheus/user/runbooks/CeleryLimitsSuspended.html
       - {eval_time: 11m, alertname: CeleryLimitsSuspended, exp_alerts: []}
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 import json
 import random
 from collections import Counter
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack
 from dataclasses import replace
 from itertools import count
 from pathlib import Path
@@ -34,6 +34,7 @@ from celery_platform._brokers.redis.backlog import RedisBacklog
 from celery_platform._brokers.redis.held import RedisLanes
 from celery_platform._brokers.redis.set_aside import SetAsideStore
 from celery_platform._core.layout import list_key
+from celery_platform._core.outcomes import Outcome
 from celery_platform._resilience import admission
 from celery_platform._resilience.capacity import Capacity, Permit, Refusal
 from celery_platform._resilience.gates import Gate
@@ -77,7 +78,7 @@ class Worker:
         # The machine decides when leases expire.
         self.channel.leases.start = lambda: None
         self.gates = {name: gate for name in NAMES if any(gate := Gate.of(name, options))}
-        self.capacity, self.runs, self.lanes = Capacity(options, directory), Runs(options, directory, {}), RedisLanes(self.channel)
+        self.capacity, self.runs, self.lanes = Capacity(options, directory), Runs(options, directory), RedisLanes(self.channel)
         self.admission = admission.Admission(self.gates, self.capacity, self.lanes, "worker")
         self.running: list[tuple[Any, Permit | None, ExitStack]] = []
 
@@ -165,7 +166,7 @@ class Machine(RuleBasedStateMachine):
         """Release or receive one task, and return whether there was any."""
         served = [queue for queue in QUEUES if queue not in self.paused]
         worker.admission.refresh(served)
-        if released := worker.admission.release(list(worker.lanes.occupied)):
+        if released := next(filter(None, map(worker.admission.release, list(worker.lanes.occupied))), None):
             id = released.message.headers["id"]
             assert released.message.delivery_info["routing_key"] == self.sent[id][1]
             assert all(self.places[id] < self.places[other] for other in self.held(self.sent[id][1]) if self.sent[other] == self.sent[id])
@@ -221,8 +222,9 @@ class Machine(RuleBasedStateMachine):
         for (worker, run), succeeds in zip(runs[:: 1 if number % 2 else -1], outcomes, strict=False):
             worker.running.remove(run)
             message, permit, stack = run
-            with suppress(ZeroDivisionError), stack:
-                _ = 1 / succeeds
+            stack.close()
+            if permit:
+                worker.capacity.record(permit, Outcome.SUCCESS if succeeds else Outcome.FAILURE)
             message.ack()
             self.gone.append(message.headers["id"])
             if permit and permit.gate.breaker and (permit.is_trial or self.failures < FAILURES):
@@ -321,10 +323,9 @@ class Machine(RuleBasedStateMachine):
 
 @pytest.mark.slow
 def test_admission_keeps_its_invariants(redis_url: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    # Each reading is a second later, so that a worker never skips an attempt. Claims expire in real time, and have their own test.
+    # Each reading is a second later. Both workers have one name, so they leave each other no turns (test_limit_turns.py).
     clock, seen = SimpleNamespace(monotonic=count(1).__next__), Counter()
     monkeypatch.setattr(admission, "time", clock)
-    monkeypatch.setattr(admission, "PATIENCE", float("inf"))
     directory = SlotDirectory(tmp_path / "slots")
     directory.create()
     directory.register_keeper()

@@ -32,7 +32,11 @@ def test_long_benchmark_imports_and_parses_its_options(name, tmp_path):
         ("exporter", "--rate=50 --queues=2 --seconds=20", r"[1-9]\d* events/s of [1-9]\d* tasks/s"),
         ("gevent_pool", "--tasks=20 --concurrency=10 --pairs=1 --broker=redis", r"redis: median ratio \d"),
         ("leases", "--kills=1", r"1 kills, a lease of \d+ s: again after [1-9]"),
-        ("limits", "--broker=redis --backlog=1000 --pairs=1", r"(?s)[1-9]\d+ held against none: \d.*process: \d.*solo: \d"),
+        (
+            "limits",
+            "--broker=redis --backlog=1000 --pairs=1",
+            r"(?s)[1-9]\d+ held against none: \d.*process: \d.*solo: \d.*none: \d.*limit: \d",
+        ),
         ("redis_transport", "--only-kills --kills=1", r"atomic\W+1\W+[1-9]\d*\W+0\W"),
     ],
     ids=["exporter", "gevent_pool", "leases", "limits", "redis_transport"],

@@ -190,7 +190,6 @@ def test_limit_holds_across_workers_for_every_kind_of_task(shop: Site) -> None:
     assert [(event["id"], event["retries"]) for event in events(shop, "start") if event["retries"]] == [("retries", 1)]
     assert [event for event in events(shop, "start") if event["headers"]] == []
     assert "Holding tasks" in shop.log()
-    assert "The concurrency limit for one.sleeps applies to no task" in shop.log()
     wait_for("the keepers to delete their directories", lambda: not list(shop.folder.glob("celery-slots-*")))
 
 

@@ -4,21 +4,24 @@ from __future__ import annotations
 
 import os
 import signal
+import time
 from collections.abc import Iterator
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
 import redis
 
-from celery_platform._resilience import capacity, slot_keeper, slot_store
+from celery_platform._core.outcomes import Outcome
+from celery_platform._resilience import capacity, circuit_breaker, slot_keeper, slot_store
 from celery_platform._resilience.capacity import Capacity, Permit, Refusal
 from celery_platform._resilience.gates import Gate
 from celery_platform._resilience.slot_files import SlotDirectory
 from celery_platform._resilience.slot_keeper import Keeper
 from celery_platform._resilience.slot_store import Holder, SlotStore
 from celery_platform.exceptions import SlotsUnavailable
-from celery_platform.settings import Settings
+from celery_platform.settings import Breaker, Settings
 from support.sentinels import MASTER, Servers
 from support.sites import free_port, wait_for
 from support.targets import only_in_test_all
@@ -106,7 +109,7 @@ def test_renewal_restores_a_lost_slot_with_its_task_id(settings: Settings, serve
     assert not take(limits, "second")
     assert held_by(store) == ["released"]
     store.release("x", [first])
-    assert server.keys() == []
+    assert [key for key in server.scan_iter() if server.ttl(key) < 0] == []
 
 
 def test_slots_work_while_the_memory_of_redis_is_full(settings: Settings, server: redis.Redis, directory: SlotDirectory) -> None:
@@ -121,16 +124,40 @@ def test_slots_work_while_the_memory_of_redis_is_full(settings: Settings, server
     assert held_by(store) == []
 
 
-def test_claim_leaves_the_next_slot_to_another_queue(settings: Settings, server: redis.Redis, directory: SlotDirectory) -> None:
-    limits, gate, waiter = Capacity(settings, directory), Gate(concurrency="x"), Holder.new("", "x", "worker")
-    first = take(limits, "first")
-    wait_for("the claim", lambda: limits.take(gate, waiter, ["other"], "other") and server.persist("shop:concurrency:x:claim"))
-    SlotStore(settings).release("x", [first])
-    assert not take(limits, "newcomer")
-    permit = limits.take(gate, waiter, ["other"])
-    assert isinstance(permit, Permit)
-    limits.refund(permit)
-    assert take(limits, "newcomer")
+def test_turn_leaves_slots_to_another_queue_until_it_has_half(settings: Settings, directory: SlotDirectory) -> None:
+    limits, store = Capacity(settings_for(settings.broker_url, 2), directory), SlotStore(settings)
+
+    def other_queue_starts() -> bool:
+        return isinstance(limits.take(Gate(concurrency="x"), Holder.new("", "x", "other"), "other"), Permit)
+
+    def newcomer_starts(after: str) -> bool:
+        assert not other_queue_starts()
+        time.sleep(0.3)
+        store.release("x", [after])
+        return not limits.check(Gate(concurrency="x"))
+
+    first, second = take(limits, "first"), take(limits, "second")
+    assert not newcomer_starts(after=first)
+    assert other_queue_starts()
+    assert newcomer_starts(after=second)
+
+
+def test_outage_leaves_each_worker_its_own_rate_and_circuit(servers: Servers, monkeypatch: pytest.MonkeyPatch) -> None:
+    clock, port = SimpleNamespace(now=0, monotonic=lambda: clock.now), servers.redis()
+    for module in (capacity, circuit_breaker):
+        monkeypatch.setattr(module, "time", clock)
+    options = {"rate_limits": {"y": "1/m"}, "breakers": {"z": Breaker(failures=1, reset=100)}}
+    limits = Capacity(settings_for("memory://", result_backend=f"redis://127.0.0.1:{port}/0", **options), None)
+    starts: dict[Gate, list[int]] = {Gate(rate="y"): [], Gate(breaker="z"): []}
+    for now in range(0, 240, 20):
+        clock.now = now
+        for gate, times in starts.items():
+            if isinstance(permit := limits.take(gate, Holder.new("", "x", "worker")), Permit):
+                limits.record(permit, Outcome.FAILURE if clock.now < 200 else Outcome.SUCCESS)
+                times.append(clock.now)
+        if not clock.now:
+            servers.kill(port)
+    assert list(starts.values()) == [[0, 60, 120, 180], [0, 100, 200, 220]]
 
 
 def test_task_is_refused_without_a_keeper(settings: Settings, tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:

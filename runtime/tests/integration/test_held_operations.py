@@ -56,6 +56,13 @@ def test_commands_and_metrics_count_them_without_a_worker(limited, held, redis_u
     assert [sum(value for key, value in samples if key[0] == name) for name in ("celery_queue_length", "celery_scheduled")] == [10, 0]
 
 
+@pytest.mark.parametrize("limited", ["rabbitmq"], indirect=True)
+def test_queue_length_includes_them_for_a_producer(limited, held, rabbitmq_log):
+    limited.site.set(broker_url=limited.site.environment["CELERY_PLATFORM_BROKER_URL"].replace("shop@", f"{permissions.PRODUCER}@"))
+    assert limited.queue_length() == 10
+    assert ["held:index" in denial for denial in rabbitmq_log.denials()] == [True]
+
+
 def test_paused_queue_keeps_them_and_leaves_the_limit_to_other_queues(limited, held):
     limited.command("pause default --reason=test")
     with limited.worker():

@@ -29,10 +29,11 @@ def test_held_tasks_run_in_order_and_waiting_leaves_no_trace(limited):
         assert limited.events(held) == []
         assert [limited.app.backend.get_state(id) for id in held] == ["QUEUED"] + ["PENDING"] * 15
         assert limited.counts() == (16, 0, 0)
+        assert limited.queue_length() == 16
         limited.file("block-first").unlink()
         held += limited.send(5)
         limited.wait_for(held, "task_postrun")
-    # On RabbitMQ, task names take turns.
+    # On RabbitMQ, the order between task names is approximate.
     ordered = [id for id in held if limited.app.conf.broker_url.startswith("redis") or "other" not in id]
     assert limited.started(ordered) == ordered
     for id in held:
@@ -163,7 +164,7 @@ def test_full_redis_neither_lifts_a_limit_nor_stops_its_tasks(limited, redis_url
 
 
 @only_in_test_all
-def test_outage_of_redis_suspends_a_rate_limit_and_is_reported(site, restricted_rabbitmq, tmp_path):
+def test_outage_of_redis_keeps_a_rate_limit_and_is_reported(site, restricted_rabbitmq, tmp_path):
     site.set(result_backend=f"redis://127.0.0.1:{(port := free_port())}/0")
     limited = LimitedSite(site)
     limited.limit(rate="1/h")
@@ -172,8 +173,9 @@ def test_outage_of_redis_suspends_a_rate_limit_and_is_reported(site, restricted_
             limited.wait_for(limited.send(1, ignore_result=True))
             held = limited.send(5, ignore_result=True)
             metrics.wait_for(5, "celery_queue_held", "default")
-        limited.wait_for(held)
         metrics.wait_for(1, "celery_limits_suspended", "celery@0")
+        limited.wait_for(limited.send(1, "free", ignore_result=True))
+        assert limited.started(held) == []
         with lasting_redis(port, tmp_path):
             metrics.wait_for(0, "celery_limits_suspended", "celery@0")
             assert limited.started(limited.hold(3)) == []

@@ -250,12 +250,13 @@ def test_a_rate_limit_holds_across_workers(shop: Site, redis_url: str) -> None:
 @only_in_test_all
 @pytest.mark.parametrize("shop", ["rabbitmq"], indirect=True)
 def test_tasks_run_while_redis_is_away(shop: Site) -> None:
-    shop.set(rate_limits='{"*": "1/h"}', breakers='{"*": {}}', result_backend=f"redis://127.0.0.1:{free_port()}/0")
+    shop.set(rate_limits='{"*": "5/s"}', breakers='{"*": {}}', result_backend=f"redis://127.0.0.1:{free_port()}/0")
     with shop.worker(*QUIET):
         for _ in range(20):
             shop.producer().send_task("limited", ignore_result=True)
         wait_for("all tasks", lambda: len(runs(shop)) == 20, seconds=90)
     assert shop.log().count("while Redis is unavailable") == 1
+    assert runs(shop)[-1]["time"] - runs(shop)[0]["time"] >= 3
 
 
 @only_in_test_all

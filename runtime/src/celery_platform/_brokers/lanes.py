@@ -14,6 +14,19 @@ from celery_platform._core.messages import MALFORMED_ERRORS
 
 #: The task name of the lane in which a worker leaves prefetched tasks without limits to other workers.
 UNLIMITED = "celery_platform.unlimited"
+#: In Redis, the priority of a countdown that is due.
+DUE = -1
+
+
+class Position(NamedTuple):
+    """A task's place in its queue. The lowest comes first."""
+
+    #: The priority in Redis, which also applies between queues.
+    priority: int = 0
+    #: The negated priority in RabbitMQ, which does not.
+    rank: float = 0
+    #: The Unix time at which the task became due or reached a worker.
+    since: float = 0
 
 
 class Lane(NamedTuple):
@@ -43,7 +56,7 @@ class Lifetime(NamedTuple):
 class Lanes(Protocol):
     """A worker's access to the lanes. Methods raise the errors of kombu and its drivers."""
 
-    #: The lanes that had tasks when they were last seen, each with a Unix time. The lane with the earliest time is served first.
+    #: The lanes that had tasks when they were last seen, each with the `Position.since` of its first task, or an earlier time.
     occupied: dict[Lane, float]
 
     def key(self, task: str) -> str:
@@ -51,6 +64,14 @@ class Lanes(Protocol):
 
     def refresh(self, queues: Sequence[str]) -> None:
         """Update `occupied` with the changes of other clients."""
+
+    def position(self, message: Any, since: float) -> Position:
+        """Return the position of a message that arrived at the Unix time `since`."""
+        return Position(since=since)
+
+    def front(self, lane: Lane) -> Position:
+        """Return the position of the first task of an occupied lane."""
+        return Position(lane.priority, since=self.occupied[lane])
 
     def hold(self, message: Any, queue: str, task: str, since: float) -> None:
         """Put a delivered message into its lane, and acknowledge it. It has waited since the Unix time `since`."""

@@ -39,7 +39,7 @@ class LimitsCollector:
 
     def collect(self) -> Iterator[Metric]:
         """Yield the gauge."""
-        text = "Whether the worker has suspended its rate limits and circuit breakers because Redis is unreachable (1) or not (0)."
+        text = "Whether the worker applies rate limits and circuit breakers on its own because Redis is unreachable (1) or not (0)."
         gauge = GaugeMetricFamily("celery_limits_suspended", text, labels=["worker"])
         for name, (suspended, _) in self._recent().items():
             gauge.add_metric([name], suspended)

@@ -1,4 +1,4 @@
-"""Decides which limited tasks start, which are held in the broker, and which held task is next. It knows nothing of the pool."""
+"""Decides whether a limited task may start or is held, and remembers refusals. It knows nothing of the pool."""
 
 from __future__ import annotations
 
@@ -9,13 +9,12 @@ from typing import Any, NamedTuple
 
 from celery.worker import state
 
-from celery_platform._brokers.lanes import Lane, Lanes, Lifetime
+from celery_platform._brokers.lanes import Lane, Lanes, Lifetime, Position
 from celery_platform._resilience.capacity import Capacity, Permit, Refusal
 from celery_platform._resilience.gates import Gate
+from celery_platform._resilience.order import Candidate
 from celery_platform._resilience.slot_store import Holder
 
-#: Seconds of refusals after which a queue claims a limit's next token or slot. Handing a slot to another worker leaves it idle briefly.
-PATIENCE = 0.25
 BEHIND_OTHERS = Refusal("earlier tasks are held")
 
 
@@ -32,10 +31,10 @@ class Released(NamedTuple):
 
 
 class _Blocked(NamedTuple):
-    """A gate's latest refusal, and the times (time.monotonic) of the first in a row and of the next attempt."""
+    """A gate's latest refusal, and the times (time.monotonic) of that attempt and of the next."""
 
     refusal: Refusal
-    since: float
+    at: float
     until: float
 
 
@@ -46,8 +45,9 @@ class Admission:
         self.lanes, self._gates, self._capacity, self._worker = lanes, gates, capacity, worker
         self._names = {lanes.key(name): name for name in gates}
         self._blocked: dict[Gate, _Blocked] = {}
-        #: When a task of each queue was last released (time.monotonic).
-        self._served: dict[str, float] = {}
+        #: When each limit last admitted a task of each queue (time.monotonic), and the seconds of each limited name's last run.
+        self._served: dict[tuple[str, str], float] = {}
+        self._durations: dict[str, float] = {}
         #: The lanes whose first task has expired or is revoked.
         self._obsolete: set[Lane] = set()
 
@@ -71,59 +71,72 @@ class Admission:
 
     def check(self, task: str, queue: str) -> Refusal | None:
         """Return the reason to hold a task that has just arrived, if any. Nothing is taken."""
-        return self._behind_others(task, queue) or self._capacity.check(self._gates[task])
+        return self._behind_others(task, queue) or self._capacity.check(self._gates[task], queue, self._worker)
 
     def admit(self, task: str, queue: str, id: str, *, is_first: bool = False) -> Permit | Refusal:
         """Take the capacity for a task that can start now. With `is_first`, it precedes the held tasks of its queue."""
-        gate, holder = self._gates[task], Holder.new(id, task, self._worker)
-        if is_first:
-            return self._capacity.take(gate, holder, [queue], queue)
-        return self._behind_others(task, queue) or self._capacity.take(gate, holder)
+        return (not is_first and self._behind_others(task, queue)) or self._take(task, queue, id)
 
     def due_at(self, lane: Lane) -> float:
         """Return the time (time.monotonic) of the next attempt to release a task of a lane."""
         blocked = self._blocked.get(self._gate_of(lane))
         return blocked.until if blocked and lane not in self._obsolete else -math.inf
 
+    def wait(self, lane: Lane) -> float:
+        """Return a lane's `Candidate.wait`. A task is assumed to be ready until it is refused."""
+        if self.due_at(lane) <= (now := time.monotonic()):
+            return 0
+        refusal, at, until = self._blocked[self._gate_of(lane)]
+        return max(until, at + refusal.token_in) - now
+
+    def candidate(self, source: object, task: str, queue: str, position: Position, wait: float = 0) -> Candidate:
+        """Describe a task of any name for `choose`."""
+        limits = self._gates[task].shared() if task in self._gates else frozenset()
+        served = max((self._served.get((limit, queue), -math.inf) for limit in limits), default=-math.inf)
+        return Candidate(source, queue, position, wait, limits, served, self._durations.get(task, math.inf))
+
+    def front(self, lane: Lane) -> Candidate:
+        """Describe the first task of an occupied lane."""
+        return self.candidate(lane, self.task_of(lane), lane.queue, self.lanes.front(lane), self.wait(lane))
+
     def slots_filled(self, gate: Gate) -> None:
         """Skip the next attempt, which would fail because this worker's tasks occupy all slots."""
-        refusal, now = self._capacity.no_slot(gate), time.monotonic()
-        self._blocked[gate] = _Blocked(refusal, now, now + refusal.wait)
+        self._block(gate, self._capacity.no_slot(gate))
 
-    def task_ended(self) -> None:
+    def task_ended(self, task: str, seconds: float) -> None:
         """Try again at once, because a limited task may have freed a slot or closed a circuit."""
+        self._durations[task] = seconds
         for gate, blocked in self._blocked.items():
             if not blocked.refusal.is_timed:
                 self._blocked[gate] = blocked._replace(until=-math.inf)
 
-    def release(self, lanes: Sequence[Lane]) -> Released | None:
-        """Return the next task of these lanes that may start now. Queues take turns. Raises the errors of `Lanes.take`."""
-        queues = list({lane.queue for lane in lanes})
-        for lane in sorted(lanes, key=lambda lane: (self._served.get(lane.queue, 0), lane.priority, self.lanes.occupied[lane])):
-            if lane in self._obsolete and not is_obsolete(self.lanes.peek(lane)):
-                self._obsolete.remove(lane)
-            if self.due_at(lane) > time.monotonic():
-                continue
-            permit = self._take(lane, queues) if self.task_of(lane) and lane not in self._obsolete else None
-            if isinstance(permit, Refusal):
-                continue
-            message = None
-            try:
-                message = self.lanes.take(lane)
-            finally:
-                if permit and message is None:
-                    self._capacity.refund(permit)
-            if message is not None:
-                self._served[lane.queue] = time.monotonic()
-                return Released(message, permit)
-        return None
-
-    def _take(self, lane: Lane, queues: Sequence[str]) -> Permit | Refusal:
-        gate, now = self._gate_of(lane), time.monotonic()
-        since = self._blocked.pop(gate).since if gate in self._blocked else now
+    def release(self, lane: Lane) -> Released | None:
+        """Return the first task of a lane, if it may start now. Raises the errors of `Lanes.take`."""
+        if lane in self._obsolete and not is_obsolete(self.lanes.peek(lane)):
+            self._obsolete.remove(lane)
         # The ID is unknown until the message is fetched. The keeper adds it when the task runs.
-        holder = Holder.new("", self.task_of(lane), self._worker)
-        outcome = self._capacity.take(gate, holder, queues, lane.queue if now - since >= PATIENCE else None)
+        permit = self._take(task, lane.queue, "") if (task := self.task_of(lane)) and lane not in self._obsolete else None
+        if isinstance(permit, Refusal):
+            return None
+        message = None
+        try:
+            message = self.lanes.take(lane)
+        finally:
+            if permit and message is None:
+                self._capacity.refund(permit)
+        return None if message is None else Released(message, permit)
+
+    def _take(self, task: str, queue: str, id: str) -> Permit | Refusal:
+        gate = self._gates[task]
+        outcome = self._capacity.take(gate, Holder.new(id, task, self._worker), queue)
         if isinstance(outcome, Refusal):
-            self._blocked[gate] = _Blocked(outcome, since, time.monotonic() + outcome.wait)
+            self._block(gate, outcome)
+        else:
+            self._blocked.pop(gate, None)
+            self._served |= {(limit, queue): time.monotonic() for limit in gate.shared()}
         return outcome
+
+    def _block(self, gate: Gate, refusal: Refusal) -> None:
+        # The gates that wait for the same limit become ready together, so that the order decides between them, and not their timers.
+        now, others = time.monotonic(), [other for other, blocked in self._blocked.items() if blocked.refusal.reason == refusal.reason]
+        self._blocked |= dict.fromkeys([gate, *others], _Blocked(refusal, now, now + refusal.wait))

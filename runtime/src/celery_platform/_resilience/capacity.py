@@ -1,7 +1,7 @@
 """Takes tokens, slots and trials for tasks, in the worker's main process.
 
-The state is in Redis: the result backend, or else the broker. If it cannot be read, tasks are refused. Only an outage suspends rate limits
-and circuit breakers, and nothing suspends a concurrency limit.
+The state is in Redis: the result backend, or else the broker. If it cannot be read, tasks are refused. In an outage, each worker applies
+rate limits and circuit breakers on its own. A concurrency limit has no such fallback.
 """
 
 from __future__ import annotations
@@ -10,16 +10,17 @@ import json
 import logging
 import math
 import time
-from collections.abc import Sequence
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
 import redis
 
-from celery_platform._brokers.redis.lua import Script
-from celery_platform._resilience.circuit_breaker import HALF_OPEN, WorkerCircuit, circuit_keys, log_state
+from celery_platform._brokers.redis.lua import COUNT_FAILURE, FORGET_FAILURES, Script
+from celery_platform._core.outcomes import Outcome
+from celery_platform._resilience.circuit_breaker import CLOSED, HALF_OPEN, OPEN, WorkerCircuit, circuit_keys, log_state
 from celery_platform._resilience.gates import Gate
+from celery_platform._resilience.order import HORIZON
 from celery_platform._resilience.slot_files import SlotDirectory
 from celery_platform._resilience.slot_store import Holder, SlotStore
 from celery_platform.exceptions import SlotsUnavailable
@@ -33,7 +34,7 @@ ADMIT, REFUND = Script("admit"), Script("refund")
 SLACK = 0.05
 #: Seconds until the next attempt: for a slot, which another worker may free at any time, and at most.
 SLOT_INTERVAL, MAX_INTERVAL = 0.1, 0.5
-#: Seconds for which Redis must be unreachable until rate limits and circuit breakers are suspended. A failover is shorter.
+#: Seconds for which Redis must be unreachable until rate limits and circuit breakers apply per worker. A failover is shorter.
 OUTAGE_AFTER = 20
 #: After an error, Redis is skipped for this many times the attempt's duration, because the attempt has blocked the event loop.
 BACKOFF_FACTOR, MAX_BACKOFF = 3, 10
@@ -46,6 +47,8 @@ class Refusal(NamedTuple):
     wait: float = MAX_INTERVAL
     #: Whether the end of a task cannot shorten the wait.
     is_timed: bool = False
+    #: Seconds until the token, if it is due within HORIZON and nothing else is lacking.
+    token_in: float = math.inf
 
 
 @dataclass
@@ -66,26 +69,28 @@ def _is_outage(error: BaseException | None) -> bool:
 
 
 class Capacity:
-    """The limits of one worker. Create it before the pool forks. Its methods raise no errors of Redis, and are not thread-safe."""
+    """The limits of one worker. Its methods raise no errors of Redis, and are not thread-safe."""
 
     def __init__(self, settings: Settings, directory: SlotDirectory | None) -> None:
         self._settings, self._directory = settings, directory
         self._store = SlotStore(settings) if settings.redis_store else None
-        self.circuits = {} if self._store else {glob: WorkerCircuit(breaker) for glob, breaker in settings.breakers.items()}
-        #: Whether rate limits and circuit breakers are suspended.
+        #: The worker's own circuits, and the times (time.monotonic) of its own next tokens. They follow the replies of Redis.
+        self._circuits = {glob: WorkerCircuit(breaker) for glob, breaker in settings.breakers.items()}
+        self._tokens = dict.fromkeys(settings.rate_limits, -math.inf)
+        #: Whether these apply in place of the shared limits, because of an outage.
         self.suspended = False
         self._unreachable_since, self._skip_until = math.inf, -math.inf
         self._failing: set[Gate] = set()
 
-    def check(self, gate: Gate) -> Refusal | None:
+    def check(self, gate: Gate, queue: str = "", worker: str = "") -> Refusal | None:
         """Return the reason why a new task could not start now, if any. Nothing is taken."""
-        outcome = self._decide(Permit(gate), {"queues": []})
+        outcome = self._decide(Permit(gate), {"queue": queue, "worker": worker})
         return outcome if isinstance(outcome, Refusal) else None
 
-    def take(self, gate: Gate, holder: Holder, queues: Sequence[str] = (), claimant: str | None = None) -> Permit | Refusal:
-        """Take all capacity that a task needs, or none. For `queues` and `claimant`, see lua/admit.lua."""
+    def take(self, gate: Gate, holder: Holder, queue: str = "") -> Permit | Refusal:
+        """Take all capacity that a task needs, or none. After a refusal, its queue waits for a turn (lua/admit.lua)."""
         permit = Permit(gate, holder)
-        outcome = self._decide(permit, {"queues": list(queues)} | ({"claimant": claimant} if claimant else {}))
+        outcome = self._decide(permit, {"queue": queue, "worker": holder.worker})
         if isinstance(outcome, Refusal):
             permit.lock.close()
         return outcome
@@ -94,12 +99,37 @@ class Capacity:
         """Return the capacity of a task that did not start. After an error, the keeper releases its slot."""
         permit.lock.close()
         gate = permit.gate
-        if permit.is_trial and gate.breaker in self.circuits:
-            self.circuits[gate.breaker].cancel_trial()
-        elif self._store and permit.holder and not self.suspended:
-            holder = permit.holder.encode() if gate.concurrency else ""
-            with suppress(SlotsUnavailable):
-                self._store.run(REFUND, self._keys(gate), gate.interval(self._settings), holder, int(permit.is_trial))
+        if permit.is_trial:
+            self._circuits[str(gate.breaker)].cancel_trial()
+        if gate.rate:
+            self._tokens[gate.rate] -= gate.interval(self._settings)
+        holder = permit.holder.encode() if permit.holder and gate.concurrency else ""
+        self._write(gate, REFUND, self._keys(gate), gate.interval(self._settings), holder, int(permit.is_trial))
+
+    def record(self, permit: Permit, outcome: Outcome) -> None:
+        """Count a run for its circuit breaker. After a neutral trial, the next task is the trial."""
+        if not (glob := permit.gate.breaker):
+            return
+        if outcome is Outcome.NEUTRAL:
+            if permit.is_trial:
+                self.refund(Permit(Gate(breaker=glob), is_trial=True))
+            return
+        breaker, failed = self._settings.breakers[glob], outcome is Outcome.FAILURE
+        failures = self._circuits[glob].record(is_trial=permit.is_trial, failed=failed)
+        if self._store and not self.suspended:
+            script, keys = COUNT_FAILURE if failed else FORGET_FAILURES, [self._settings.key_prefix + key for key in circuit_keys(glob)]
+            failures = self._write(permit.gate, script, keys, breaker.failures, breaker.reset, int(permit.is_trial))
+        if permit.is_trial or (failed and failures == breaker.failures):
+            log_state(glob, OPEN if failed else CLOSED)
+
+    def _write(self, gate: Gate, script: Script, keys: list[str], *arguments: object) -> Any:
+        """Return the result of a script, or None if Redis is unavailable."""
+        if self._store and not self.suspended and (started := time.monotonic()) >= self._skip_until:
+            try:
+                return self._store.run(script, keys, *arguments)
+            except SlotsUnavailable as error:
+                self._record_error(gate, error, started)
+        return None
 
     def no_slot(self, gate: Gate) -> Refusal:
         """Return the refusal for a concurrency limit that is reached."""
@@ -112,14 +142,14 @@ class Capacity:
             self.check(Gate())
 
     def _keys(self, gate: Gate) -> list[str]:
-        rate = [f"rate-limit:{gate.rate}:{name}" for name in ("due", "claim")]
-        slots = [f"concurrency:{gate.concurrency}:{name}" for name in ("holders", "evictions", "ids", "claim")]
+        rate = [f"rate-limit:{gate.rate}:{name}" for name in ("due", "turns")]
+        slots = [f"concurrency:{gate.concurrency}:{name}" for name in ("holders", "evictions", "ids", "turns")]
         return [self._settings.key_prefix + key for key in (":absent", *rate, *slots, *circuit_keys(str(gate.breaker)))]
 
     def _decide(self, permit: Permit, ask: dict[str, Any]) -> Permit | Refusal:
         gate, started = permit.gate, time.monotonic()
         if not self._store:
-            return self._outcome(permit, self.circuits[str(gate.breaker)].admit(take=permit.holder is not None), 0)
+            return self._outcome(permit, *self._decide_alone(permit))
         if started >= self._skip_until:
             try:
                 verdict, wait = self._ask(self._store, permit, ask)
@@ -129,8 +159,21 @@ class Capacity:
                 self._record_reply()
                 if permit.holder:
                     self._failing.discard(gate)
+                if gate.breaker:
+                    self._circuits[gate.breaker].follow(verdict, wait)
+                if gate.rate and verdict == "rate":
+                    self._tokens[gate.rate] = started + wait + SLACK
                 return self._outcome(permit, verdict, wait)
-        return permit if self.suspended and not gate.concurrency else Refusal("the limits cannot be checked")
+        if self.suspended and not gate.concurrency:
+            return self._outcome(permit, *self._decide_alone(permit))
+        return Refusal("the limits cannot be checked")
+
+    def _decide_alone(self, permit: Permit) -> tuple[str, float]:
+        """Return the reply of lua/admit.lua for the worker's own limits."""
+        gate = permit.gate
+        wait = self._tokens[gate.rate] - SLACK - time.monotonic() if gate.rate else 0
+        verdict = self._circuits[gate.breaker].admit(take=bool(permit.holder) and wait <= 0) if gate.breaker else "admitted"
+        return "rate" if wait > 0 and verdict != "breaker" else verdict, wait
 
     def _ask(self, store: SlotStore, permit: Permit, ask: dict[str, Any]) -> tuple[str, float]:
         gate, settings, holder = permit.gate, self._settings, permit.holder
@@ -140,7 +183,7 @@ class Capacity:
             ask |= {"failures": settings.breakers[gate.breaker].failures, "reset": settings.breakers[gate.breaker].reset}
         claim = None
         if gate.concurrency:
-            ask |= {"slots": settings.concurrency_limits[gate.concurrency], "lease": settings.lease}
+            ask |= {"slots": settings.concurrency_limits[gate.concurrency], "lease": settings.lease, "horizon": HORIZON}
             if not (self._directory and self._directory.has_keeper()):
                 raise ProcessLookupError("this worker's slot keeper is not running")
             claim = permit.lock.enter_context(self._directory.claim(gate.concurrency, holder)) if holder else None
@@ -160,9 +203,15 @@ class Capacity:
         if verdict == "breaker":
             return Refusal(f"the circuit breaker for {gate.breaker} is open")
         if verdict == "rate":
-            return Refusal(f"the rate limit for {gate.rate} is {settings.rate_limits[str(gate.rate)]}", min(wait, MAX_INTERVAL), True)
+            reason = f"the rate limit for {gate.rate} is {settings.rate_limits[str(gate.rate)]}"
+            if wait > HORIZON:
+                return Refusal(reason, min(max(wait - HORIZON, SLACK), MAX_INTERVAL), True)
+            return Refusal(reason, min(wait, MAX_INTERVAL), True, wait)
         if verdict == "concurrency":
             return self.no_slot(gate)
+        if gate.rate and permit.holder:
+            now = time.monotonic()
+            self._tokens[gate.rate] = min(max(now, self._tokens[gate.rate]), now + SLACK) + gate.interval(settings)
         permit.is_trial = verdict == "trial"
         if permit.is_trial and permit.holder:
             log_state(str(gate.breaker), HALF_OPEN)
@@ -170,7 +219,7 @@ class Capacity:
 
     def _record_reply(self) -> None:
         if self.suspended:
-            logger.info("Circuit breakers and rate limits are active again")
+            logger.info("Circuit breakers and rate limits are shared again")
         self.suspended, self._unreachable_since = False, math.inf
 
     def _record_error(self, gate: Gate, error: Exception, started: float) -> None:
@@ -188,4 +237,4 @@ class Capacity:
         self._unreachable_since = min(self._unreachable_since, now)
         if not self.suspended and started - self._unreachable_since >= OUTAGE_AFTER:
             self.suspended = True
-            logger.warning("Circuit breakers and rate limits are suspended while Redis is unavailable: %s", error)
+            logger.warning("Circuit breakers and rate limits apply per worker while Redis is unavailable: %s", error)

@@ -3,9 +3,7 @@
 from __future__ import annotations
 
 import logging
-import mmap
 import time
-from typing import Any
 
 from celery.exceptions import Ignore, Reject, Retry
 
@@ -14,7 +12,6 @@ from celery_platform.settings import Breaker
 logger = logging.getLogger("celery_platform.circuits")
 
 CLOSED, OPEN, HALF_OPEN = "closed", "open", "half-open"
-_FAILURES, _OPEN_UNTIL = 0, 1
 
 
 def circuit_keys(glob: str) -> list[str]:
@@ -33,20 +30,26 @@ def log_state(glob: str, state: str) -> None:
 
 
 class WorkerCircuit:
-    """A circuit in memory that forked processes share. A killed process could keep a lock, so simultaneous failures may count as one."""
+    """A circuit in the memory of a worker's main process."""
 
     def __init__(self, breaker: Breaker) -> None:
-        self._breaker = breaker
-        self._state: Any = memoryview(mmap.mmap(-1, 16)).cast("d")
+        self._breaker, self._failures, self._open_until = breaker, 0, 0.0
 
     def _open(self) -> None:
-        self._state[_OPEN_UNTIL] = time.monotonic() + self._breaker.reset
+        self._open_until = time.monotonic() + self._breaker.reset
+
+    def follow(self, verdict: str, wait: float) -> None:
+        """Adopt the state of the shared circuit from a reply of lua/admit.lua, so that an outage of Redis does not close it."""
+        if verdict == "admitted":
+            self._failures = 0
+        elif verdict in ("breaker", "trial"):
+            self._failures, self._open_until = self._breaker.failures, time.monotonic() + wait
 
     def admit(self, *, take: bool) -> str:
         """Return a verdict of lua/admit.lua. Only with `take` is the trial used up."""
-        if self._state[_FAILURES] < self._breaker.failures:
+        if self._failures < self._breaker.failures:
             return "admitted"
-        if time.monotonic() < self._state[_OPEN_UNTIL]:
+        if time.monotonic() < self._open_until:
             return "breaker"
         if take:
             self._open()
@@ -54,11 +57,11 @@ class WorkerCircuit:
 
     def cancel_trial(self) -> None:
         """Allow another trial at once."""
-        self._state[_OPEN_UNTIL] = 0
+        self._open_until = 0
 
     def record(self, *, is_trial: bool, failed: bool) -> int:
         """Record a run's outcome, and return the consecutive failures. Only a trial closes an open circuit."""
-        if is_trial or self._state[_FAILURES] < self._breaker.failures:
+        if is_trial or self._failures < self._breaker.failures:
             self._open()
-            self._state[_FAILURES] = self._state[_FAILURES] + 1 if failed else 0
-        return int(self._state[_FAILURES])
+            self._failures = self._failures + 1 if failed else 0
+        return self._failures

@@ -1,7 +1,7 @@
 """Stands between the consumer and the pool of a worker with limits, and starts a task only when a pool process is free.
 
 A limited task is checked twice. On arrival it may be held before Celery creates a request, so it causes no signal, event or state.
-Capacity is taken only when it can start. A free process alternates between the tasks that the worker has received and the held tasks.
+Capacity is taken only when it can start. order.py chooses among the received tasks, the held tasks and those still in their queues.
 Everything except `on_task_end` runs in the event loop.
 """
 
@@ -11,26 +11,30 @@ import logging
 import math
 import time
 from collections import deque
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
 from datetime import datetime
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from celery.concurrency import solo
 from celery.worker import state
 from celery.worker.request import Request
 
 from celery_platform._brokers.broadcast import is_broadcast
-from celery_platform._brokers.lanes import Lane, Lanes, Lifetime
+from celery_platform._brokers.lanes import UNLIMITED, Lane, Lifetime
 from celery_platform._brokers.rabbitmq.alarms import alarm
 from celery_platform._core.constants import HELD_LANE_EVENT, LIMITS_STATE_EVENT
 from celery_platform._core.messages import MALFORMED_ERRORS
-from celery_platform._execution.pausing import paused_queues, queue_of
-from celery_platform._resilience.admission import Admission, is_obsolete
+from celery_platform._core.outcomes import outcome_of
+from celery_platform._dead_letters.model import RUNS_HEADER
+from celery_platform._execution.pausing import queue_of
+from celery_platform._resilience.admission import BEHIND_OTHERS, Admission, is_obsolete
 from celery_platform._resilience.capacity import SLACK, Capacity, Permit, Refusal
 from celery_platform._resilience.gates import Gate
 from celery_platform._resilience.hold_writer import HoldWriter
+from celery_platform._resilience.intake import Head, Intake, Load
+from celery_platform._resilience.order import HORIZON, Candidate, choose, may_keep
 from celery_platform._resilience.runs import TICKET, ticket_for
 from celery_platform.settings import Settings
 
@@ -44,6 +48,13 @@ logger = logging.getLogger("celery_platform.resilience")
 TICK, REFRESH_INTERVAL, REPORT_INTERVAL = 0.1, 1, 5
 #: Seconds for which tasks are started without a break, and seconds of a break, in which the event loop acknowledges and fetches tasks.
 SLICE, BREAK = 0.02, 0.0003
+NO_PROCESS = Refusal("earlier tasks occupy this worker")
+
+
+class _Run(NamedTuple):
+    permit: Permit | None
+    #: By time.monotonic.
+    started: float
 
 
 def _is_pending(request: Request) -> bool:
@@ -77,6 +88,7 @@ class Dispatcher:
     """The dispatcher of one worker."""
 
     _admission: Admission
+    _intake: Intake
     _writer: HoldWriter
 
     def __init__(self, consumer: Consumer, settings: Settings, gates: Mapping[str, Gate], capacity: Capacity) -> None:
@@ -85,21 +97,25 @@ class Dispatcher:
         self._waiting: deque[Request] = deque()
         #: Refused tasks that no lane can hold, such as broadcasts.
         self._parked: deque[Request] = deque()
-        self._running: dict[Request, Permit | None] = {}
+        self._running: dict[Request, _Run] = {}
         #: While a released message is being delivered, the requests that Celery has submitted.
         self._delivered: list[Request] | None = None
         #: The tasks that have a token and may not have started, each with the time (time.monotonic) at which it took the token.
         self._starting: deque[tuple[Request, float]] = deque()
-        #: Whether a task has ended since the consumer last had a chance to fetch. A released task would use up the prefetch limit again.
-        self._owes_fetch = False
-        self._prefers_held = self._is_dispatching = False
+        #: The number of urgent tasks that the consumer may fetch ahead of the held tasks, and the first of them.
+        self._expected, self._urgent = 0, list[Head]()
+        #: When a held task may next be ready (time.monotonic), and whether any waits for a token that is due soon.
+        self._ready_at, self._awaits_token = math.inf, False
+        #: Whether the event loop must complete a turn before the next start, as after each task of the solo pool.
+        self._owes_poll = self._is_dispatching = False
         self._ticks: Entry | None = None
         self._wake_up: Entry | None = None
         self._wake_at = math.inf
-        self._refresh_at = self._report_at = self._release_at = -math.inf
+        self._refresh_at = self._report_at = self._release_at = self._chosen_at = -math.inf
 
-    def start(self, lanes: Lanes) -> None:
+    def start(self, intake: Intake) -> None:
         """Start on a new broker connection."""
+        self._intake, lanes = intake, intake.lanes
         self._admission = Admission(self._gates, self._capacity, lanes, self._consumer.hostname)
         self._writer = HoldWriter(self._consumer, self._settings, lanes)
         self._ticks = self._consumer.timer.call_repeatedly(TICK, self._in_loop(self._tick))
@@ -107,6 +123,7 @@ class Dispatcher:
             self._consumer.hub.on_tick.add(self._before_poll)
         # Before the first message arrives, which must not overtake the held tasks.
         self._refresh()
+        self._expected, self._ready_at = 0, -math.inf if lanes.occupied else math.inf
 
     def stop(self) -> None:
         """Stop, because the worker is stopping or has lost its connection. _execution/interruptions.py returns the waiting tasks."""
@@ -114,6 +131,9 @@ class Dispatcher:
             for timer in filter(None, (self._ticks, self._wake_up)):
                 timer.cancel()
             self._ticks, self._wake_at = None, math.inf
+            # RabbitMQ has requeued the messages of a lost connection, so copies would be duplicates.
+            if self._writer.is_behind and state.should_stop is not None:
+                self._writer.write(math.inf)
             self._admission.lanes.close()
 
     def _in_loop(self, function: Callable[[], None]) -> Callable[[], None]:
@@ -124,20 +144,34 @@ class Dispatcher:
 
     def receive(self, task: str, strategy: Callable[..., Any], message: Any, body: Any, *arguments: Any, **options: Any) -> Any:
         """Hold a limited task's message, or pass it to Celery's strategy. `body` is None except in message protocol 1."""
-        message.arrived, message.was_held = time.time(), self._delivered is not None
+        self._note_arrival(message)
         skips = message.was_held or not self._can_hold(message) or self._is_recounted(message) or _is_early(body or message.headers)
-        if not (skips or is_obsolete(Lifetime.of(message.headers))) and (refusal := self._admission.check(task, queue_of(message))):
-            return self._hold(message, task, refusal)
+        if not (skips or is_obsolete(Lifetime.of(message.headers))):
+            queue = queue_of(message)
+            if refusal := BEHIND_OTHERS if self._writer.is_holding(task) else self._admission.check(task, queue):
+                # A RabbitMQ lane keeps the order in which it is written.
+                for earlier in [request for request in self._waiting if request.task.name == task and queue_of(request.message) == queue]:
+                    self._hold_waiting(earlier, refusal)
+                self._writer.hold(message, task, refusal.reason)
+                return self._plan()
         return strategy(message, body, *arguments, **options)
+
+    def _note_arrival(self, message: Any) -> None:
+        message.arrived, message.was_held = time.time(), self._delivered is not None
+        # Read by _brokers/redis/held.py.
+        message.was_started = bool(message.headers.get(RUNS_HEADER) or message.delivery_info.get("redelivered"))
+        self._expected = max(0, self._expected - 1)
 
     def submit(self, request: Request) -> None:
         """Accept a request in place of the pool."""
+        if not hasattr(request.message, "arrived"):
+            self._note_arrival(request.message)
         if self._delivered is not None:
             self._delivered.append(request)
             return
         self._waiting.append(request)
         if self._consumer.hub:
-            self._dispatch(may_release=False)
+            self._dispatch(may_fetch=False)
         else:
             self._consumer.call_soon(self._dispatch)
 
@@ -145,31 +179,36 @@ class Dispatcher:
         """Use the process that a task has freed. Any thread may call this."""
         self._consumer.call_soon(self._after_task, request)
 
+    def room(self) -> float:
+        """Return the number of tasks that the consumer may fetch without taking a process from a held task."""
+        is_ready = time.monotonic() >= self._ready_at
+        if not (is_ready or self._awaits_token):
+            return math.inf
+        size = _pool_size(self._consumer)
+        unused = size - len(self._running) - len(self._waiting)
+        return min(self._expected, unused) if is_ready or self._expected else unused - (size > 1)
+
     # --- Timers ---
 
     def _before_poll(self) -> None:
-        self._owes_fetch = False
+        self._owes_poll = False
 
     def _after_task(self, request: Request) -> None:
-        # A stopping worker calls this after its pool has gone. An exception would make kombu skip the pending acknowledgements.
-        if state.should_stop is not None or state.should_terminate is not None:
-            if not _is_pending(request):
-                self._forget(request)
-            return
-        # Otherwise, the consumer was free to fetch while the task ran.
-        if request not in self._running or len(self._running) >= min(_pool_size(self._consumer), self._consumer.qos.value):
-            self._owes_fetch = bool(self._consumer.hub)
         if not _is_pending(request):
             self._forget(request)
-        if self._waiting:
-            self._wake(0)
-        elif self._ticks:
-            self._wake(max(0, self._next_release() - time.monotonic()))
+        # A stopping worker calls this after its pool has gone. An exception would make kombu skip the pending acknowledgements.
+        if self._is_active():
+            self._plan()
+            if self._waiting or self._awaits_token or self._intake.unsubscribed:
+                self._wake(0)
 
     def _forget(self, request: Request) -> None:
-        if permit := self._running.pop(request, None):
-            permit.lock.close()
-            self._admission.task_ended()
+        if run := self._running.pop(request, None):
+            self._intake.task_ended(queue_of(request.message))
+            if run.permit:
+                run.permit.lock.close()
+                self._capacity.record(run.permit, outcome_of(request))
+                self._admission.task_ended(request.task.name, time.monotonic() - run.started)
 
     def _is_active(self) -> bool:
         return self._ticks is not None and state.should_stop is state.should_terminate is None
@@ -180,11 +219,14 @@ class Dispatcher:
         # A task that is terminated or times out does not report its end.
         for request in [request for request in self._running if not _is_pending(request)]:
             self._forget(request)
+        # Other workers may have taken the urgent tasks.
+        self._expected = 0
         self._waiting.extendleft(reversed(self._parked))
         self._parked.clear()
         if time.monotonic() >= self._refresh_at:
             self._refresh()
-            self._writer.retry()
+            self._shed()
+            self._writer.write()
             self._capacity.probe()
         if time.monotonic() >= self._report_at:
             self._report()
@@ -198,6 +240,8 @@ class Dispatcher:
 
     def _on_wake_up(self) -> None:
         self._wake_at, self._wake_up = math.inf, None
+        if self._writer.is_behind and self._is_active():
+            self._writer.write()
         self._dispatch()
 
     def _refresh(self) -> None:
@@ -208,6 +252,16 @@ class Dispatcher:
             self._writer.warn("Cannot look for held tasks", error)
             backoff = 3 * (time.monotonic() - started)
         self._refresh_at = time.monotonic() + max(REFRESH_INTERVAL, backoff)
+
+    def _shed(self) -> None:
+        """Leave the tasks beyond the prefetch limit to other workers. In a lane, they keep their places."""
+        try:
+            messages = set(() if alarm.is_active() else self._intake.shed(self._load()))
+        except Exception as error:
+            self._writer.warn("Cannot leave prefetched tasks to other workers", error)
+            return
+        for request in [request for request in self._waiting if request.message in messages]:
+            self._hold_waiting(request, NO_PROCESS)
 
     def _report(self) -> None:
         self._report_at = time.monotonic() + REPORT_INTERVAL
@@ -233,45 +287,104 @@ class Dispatcher:
         consumer, admission = self._consumer, self._admission
         return [
             lane
-            for lane in admission.lanes.occupied
-            if consumer.task_consumer.consuming_from(lane.queue)
-            and lane.queue not in paused_queues(consumer)
-            and not getattr(consumer.task_buckets.get(admission.task_of(lane)), "contents", None)
+            for lane in (admission.lanes.occupied if time.monotonic() >= self._release_at else ())
+            if self._intake.serves(lane.queue) and not getattr(consumer.task_buckets.get(admission.task_of(lane)), "contents", None)
         ]
 
-    def _next_release(self) -> float:
-        return max(self._release_at, min(map(self._admission.due_at, self._lanes()), default=math.inf))
+    def _load(self) -> Load:
+        size, waiting = _pool_size(self._consumer), [request.message for request in self._waiting if request in state.reserved_requests]
+        keeps = self._awaits_token and may_keep(size - len(self._running), size)
+        return Load([request.message for request in self._running], waiting, keeps)
 
-    def _dispatch(self, may_release: bool = True) -> None:
+    def _plan(self) -> None:
+        """Update the inputs of `room`, and schedule the next attempt."""
+        lanes = self._lanes()
+        self._ready_at = min(map(self._admission.due_at, lanes), default=math.inf)
+        self._awaits_token = any(0 < self._admission.wait(lane) <= HORIZON for lane in lanes)
+        if self._writer.is_behind:
+            self._wake(BREAK)
+        if not self._is_dispatching:
+            self._wake(max(0, self._ready_at - time.monotonic()))
+        elif later := [at for at in map(self._admission.due_at, lanes) if at > self._chosen_at]:
+            self._wake(max(0, min(later) - time.monotonic()))
+
+    def _dispatch(self, may_fetch: bool = True) -> None:
         """Start tasks while processes are free. Within a delivery, no further message may be delivered."""
         # py-amqp delivers messages while it waits for a reply.
-        if self._is_dispatching:
+        if self._is_dispatching or not self._is_active():
             return
-        self._is_dispatching, deadline = True, time.monotonic() + SLICE
-        blocks = isinstance(self._consumer.pool, solo.TaskPool)
+        self._is_dispatching, self._chosen_at = True, time.monotonic()
+        deadline, blocks = self._chosen_at + SLICE, isinstance(self._consumer.pool, solo.TaskPool)
         try:
             while self._is_active() and self._has_free_process():
-                wait = self._next_release() - time.monotonic()
-                if not self._waiting and (wait > 0 or self._owes_fetch):
-                    self._wake(max(wait, BREAK))
-                    return
+                self._chosen_at = time.monotonic()
                 # Nothing would renew the leases of a pending claim's messages while the solo pool runs a task.
-                if time.monotonic() > deadline or (blocks and getattr(self._consumer.task_consumer.channel, "is_claiming", False)):
+                if self._chosen_at > deadline or self._owes_poll or (blocks and self._intake.is_fetching()):
                     self._wake(BREAK)
-                    return
-                if self._waiting and not (wait <= 0 and self._prefers_held):
-                    self._start_received(self._waiting.popleft())
-                elif may_release:
-                    self._start_held()
-                else:
-                    self._wake(0)
-                    return
-                if blocks:
-                    self._owes_fetch = bool(self._consumer.hub)
-                    self._wake(BREAK)
-                    return
+                    break
+                if not self._advance(may_fetch):
+                    break
+            self._plan()
+            self._intake.flush()
         finally:
             self._is_dispatching = False
+
+    def _advance(self, may_fetch: bool) -> bool:
+        """Try to give a task to a free process. Return False if there is nothing more to try."""
+        admission, intake, size = self._admission, self._intake, _pool_size(self._consumer)
+        free = size - len(self._running)
+        held = [admission.front(lane) for lane in self._lanes() if admission.wait(lane) <= HORIZON * may_keep(free, size)]
+        if not (held or intake.unsubscribed):
+            # The broker has delivered these in order.
+            if has_task := bool(self._waiting):
+                self._start_received(self._waiting.popleft())
+            return has_task
+        if not self._expected and (intake.is_fetching() or not may_fetch):
+            self._wake(BREAK * may_fetch)
+            return False
+        heads = self._urgent if self._expected else self._from_broker(intake.heads, len(self._waiting)) or []
+        tasks = [*held, *self._received(), *(Candidate(head, head.queue, head.position) for head in heads)]
+        if not (task := choose(tasks, order := intake.order(self._load), free, size)):
+            return False
+        if isinstance(task.source, Request):
+            self._waiting.remove(task.source)
+            intake.took_turn(task.queue)
+            self._start_received(task.source)
+        elif self._expected:
+            return False
+        elif isinstance(task.source, Lane):
+            self._start_held(task.source)
+        elif isinstance(head := task.source, Head):
+            if head.length > 1 and not self._waiting and all(order.precedes(task, other) for other in held):
+                # The consumer is faster, because it fetches in batches and does not block. Other workers may take the other half.
+                self._expected, self._urgent = head.length // 2, [head]
+                return False
+            return self._start_queued(head.queue, is_saturated=may_keep(free, size))
+        return True
+
+    def _received(self) -> Iterator[Candidate]:
+        """Yield the first waiting task of each queue and priority."""
+        seen = set()
+        for request in self._waiting:
+            message = request.message
+            if not hasattr(message, "place"):
+                message.place = queue_of(message), self._intake.lanes.position(message, message.arrived)
+            queue, position = message.place
+            if (kind := (queue, position.priority, position.rank)) not in seen:
+                seen.add(kind)
+                yield self._admission.candidate(request, request.task.name, queue, position)
+
+    def _from_broker(self, call: Callable[..., Any], *arguments: Any, **options: Any) -> Any:
+        """Return the result of a call. After an error, return None and leave the lanes alone for a while."""
+        try:
+            return call(*arguments, **options)
+        except Exception as error:
+            # On RabbitMQ, the error is of the consumer's own connection.
+            if self._settings.uses_rabbitmq:
+                raise
+            self._release_at = time.monotonic() + REFRESH_INTERVAL
+            self._writer.warn("Cannot fetch held tasks", error)
+            return None
 
     def _can_hold(self, message: Any) -> bool:
         return (self._settings.uses_redis_broker or self._settings.uses_rabbitmq) and not is_broadcast(message)
@@ -281,16 +394,35 @@ class Dispatcher:
         redelivered = message.delivery_info.get("redelivered")
         return bool(redelivered and self._settings.dead_letters and self._can_hold(message) and not alarm.is_active())
 
-    def _hold(self, message: Any, task: str, refusal: Refusal) -> None:
-        self._writer.hold(message, task, refusal.reason)
-        self._wake(max(0, self._next_release() - time.monotonic()))
+    def _hold(self, request: Request, refusal: Refusal) -> None:
+        state.task_ready(request)
+        self._writer.hold(request.message, request.task.name if request.task.name in self._gates else UNLIMITED, refusal.reason)
+
+    def _hold_waiting(self, request: Request, refusal: Refusal) -> None:
+        if request in state.reserved_requests and self._can_hold(request.message) and not self._is_recounted(request.message):
+            self._waiting.remove(request)
+            self._hold(request, refusal)
+
+    def _start_queued(self, queue: str, *, is_saturated: bool) -> bool:
+        """Fetch and start a queue's first task. Return False if it needs the event loop first."""
+        if message := self._from_broker(self._intake.fetch, queue, is_saturated=is_saturated):
+            before = len(self._waiting)
+            self._consumer.task_consumer._receive_callback(message)
+            if len(self._waiting) > before:
+                self._start_received(self._waiting.pop())
+            elif isinstance(message.headers, dict) and message.headers.get("eta"):
+                # Celery passes a task through a timer even if it is due.
+                self._owes_poll = bool(self._consumer.hub)
+                self._wake(BREAK)
+                return False
+        self._intake.took_turn(queue)
+        return True
 
     def _start_received(self, request: Request) -> None:
         message, task = request.message, request.task.name
         # A pause or a lost connection has withdrawn it.
         if request not in state.reserved_requests:
             return
-        self._prefers_held = True
         if task not in self._gates or self._is_recounted(message):
             self._run(request, None)
             return
@@ -300,24 +432,14 @@ class Dispatcher:
         elif request.revoked():
             return
         elif self._can_hold(message):
-            state.task_ready(request)
-            self._hold(message, task, outcome)
+            self._hold(request, outcome)
         else:
             self._parked.append(request)
 
-    def _start_held(self) -> None:
-        self._prefers_held = False
-        try:
-            released = self._admission.release(self._lanes())
-        except Exception as error:
-            # On RabbitMQ, the error is of the consumer's own connection.
-            if self._settings.uses_rabbitmq:
-                raise
-            self._release_at = time.monotonic() + REFRESH_INTERVAL
-            self._writer.warn("Cannot fetch held tasks", error)
+    def _start_held(self, lane: Lane) -> None:
+        if not (released := self._from_broker(self._admission.release, lane)):
             return
-        if not released:
-            return
+        self._intake.took_turn(lane.queue)
         requests: list[Request] = []
         self._delivered, permit = requests, released.permit
         try:
@@ -336,11 +458,12 @@ class Dispatcher:
         self._waiting.extend(requests)
 
     def _has_all_slots(self, limit: str) -> bool:
-        used = sum(permit.gate.concurrency == limit for permit in self._running.values() if permit)
+        used = sum(permit.gate.concurrency == limit for permit, _ in self._running.values() if permit)
         return used >= self._settings.concurrency_limits[limit]
 
     def _run(self, request: Request, permit: Permit | None) -> None:
-        self._running[request] = permit
+        self._running[request] = _Run(permit, time.monotonic())
+        self._owes_poll = bool(self._consumer.hub) and isinstance(self._consumer.pool, solo.TaskPool)
         if permit:
             request.request_dict[TICKET] = ticket_for(permit)
             if (limit := permit.gate.concurrency) and self._has_all_slots(limit):
@@ -354,5 +477,6 @@ class Dispatcher:
             raise
         if not _is_pending(request):
             if permit and not request.time_start:
+                del self._running[request]
                 self._capacity.refund(permit)
             self._forget(request)

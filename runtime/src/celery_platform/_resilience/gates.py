@@ -36,11 +36,13 @@ class Gate(NamedTuple):
         rates = settings.rate_limits if settings.redis_store else {}
         return cls(first_match(name, settings.breakers), first_match(name, rates), first_match(name, settings.concurrency_limits))
 
+    def shared(self) -> frozenset[str]:
+        """Return a name for each limit whose capacity the tasks use up."""
+        return frozenset(f"{kind}:{glob}" for kind, glob in (("rate", self.rate), ("concurrency", self.concurrency)) if glob)
+
     def competes_with(self, other: Gate) -> bool:
         """Return whether the tasks of both gates need the same capacity."""
-        return (
-            self == other or bool(self.rate and self.rate == other.rate) or bool(self.concurrency and self.concurrency == other.concurrency)
-        )
+        return self == other or bool(self.shared() & other.shared())
 
     def interval(self, settings: Settings) -> float:
         """Return the seconds between two tokens, or 0 without a rate limit."""

@@ -10,9 +10,9 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from celery_platform._brokers.errors import is_permanent
-from celery_platform._brokers.lanes import Lanes
+from celery_platform._brokers.lanes import Lane, Lanes
 from celery_platform._brokers.rabbitmq.alarms import Blocked, no_wait
-from celery_platform._dead_letters.model import REJECTED, RUNS_HEADER, Original
+from celery_platform._dead_letters.model import REJECTED, Original
 from celery_platform._dead_letters.rabbitmq_store import RabbitStore
 from celery_platform._execution.pausing import queue_of
 from celery_platform.settings import Settings
@@ -26,6 +26,8 @@ logger = logging.getLogger("celery_platform.resilience")
 LOG_INTERVAL = 60
 #: Seconds by which a task is delayed if RabbitMQ refuses its lane.
 FALLBACK_DELAY = 10
+#: Seconds for which messages are written without a break.
+SLICE = 0.01
 NO_LANE = "RabbitMQ refuses to hold tasks, so they are delayed instead. The user needs all permissions on held:.*"
 
 
@@ -35,6 +37,8 @@ class HoldWriter:
     def __init__(self, consumer: Consumer, settings: Settings, lanes: Lanes) -> None:
         self._consumer, self._settings, self._lanes = consumer, settings, lanes
         self._pending: deque[tuple[Any, str]] = deque()
+        #: Whether `write` has more to do at once. After an error, it is False.
+        self.is_behind = False
         self._logged_at: dict[object, float] = {}
 
     def _may_log(self, subject: object) -> bool:
@@ -48,24 +52,36 @@ class HoldWriter:
             logger.warning("%s: %s: %s", problem, type(error).__name__, error)
 
     def hold(self, message: Any, task: str, reason: str) -> None:
-        """Hold a message, after any that are still pending."""
+        """Hold a message, after any that are still pending.
+
+        On RabbitMQ, only a lane's first message is written now. Each write waits for the disk, and deliveries arrive in bursts.
+        """
         if self._may_log((task, queue_of(message))):
             logger.info("Holding tasks %s of queue %s: %s", task, queue_of(message), reason)
-        # Read by _brokers/redis/qos.py and _brokers/redis/held.py.
-        message.started, message.was_started = False, bool(message.headers.get(RUNS_HEADER))
+        # Read by _brokers/redis/qos.py.
+        message.started = False
         self._pending.append((message, task))
         if len(self._pending) == 1:
-            self.retry()
+            lane = Lane(queue_of(message), self._lanes.key(task))
+            self.is_behind = self._settings.uses_rabbitmq and bool(self._consumer.hub) and lane in self._lanes.occupied
+            if not self.is_behind:
+                self.write()
 
-    def retry(self) -> None:
-        """Hold the pending messages, until one fails."""
-        while self._pending:
+    def is_holding(self, task: str) -> bool:
+        """Return whether a task of a name is about to be written."""
+        return self.is_behind and any(name == task for _, name in self._pending)
+
+    def write(self, seconds: float = SLICE) -> None:
+        """Hold the pending messages, until one fails or the time is up."""
+        self.is_behind, deadline = False, time.monotonic() + seconds
+        while self._pending and not self.is_behind:
             try:
                 self._write(*self._pending[0])
             except Exception as error:
                 self.warn("Cannot hold tasks in the broker yet", error)
                 return
             self._pending.popleft()
+            self.is_behind = bool(self._pending) and time.monotonic() > deadline
 
     def _write(self, message: Any, task: str) -> None:
         try:

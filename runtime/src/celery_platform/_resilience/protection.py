@@ -37,7 +37,7 @@ def protect_tasks(app: Celery, settings: Settings, directory: SlotDirectory | No
     tasks = [task for task in app.tasks.values() if not task.name.startswith(BUILT_IN_PREFIXES)]
     gates = {task.name: gate for task in tasks if any(gate := Gate.of(task.name, settings))}
     capacity = Capacity(settings, directory)
-    runs = Runs(settings, directory, capacity.circuits)
+    runs = Runs(settings, directory)
 
     def layer(task: Task, run: tracer.Body) -> tracer.Body:
         body = partial(runs.call, task, gates[task.name], run) if task.name in gates else run
@@ -48,8 +48,6 @@ def protect_tasks(app: Celery, settings: Settings, directory: SlotDirectory | No
             tracer.wrap(task, layer)
         if settings.redis_store is None and (glob := first_match(task.name, settings.rate_limits)):
             task.rate_limit = settings.rate_limits[glob]
-    for glob in sorted(settings.concurrency_limits.keys() - {gate.concurrency for gate in gates.values()}):
-        logger.warning("The concurrency limit for %s applies to no task: no name matches it, or an earlier pattern matches first", glob)
     if gates:
         app.steps["consumer"].discard(RequeueHeld)
         worker_hooks.install(app, settings, gates, capacity)

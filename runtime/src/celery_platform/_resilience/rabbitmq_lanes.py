@@ -8,10 +8,12 @@ position, so the rate of these returns does not grow with the backlog.
 from __future__ import annotations
 
 import logging
+import re
 import time
 from collections import Counter, deque
 from collections.abc import Container, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
+from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
@@ -19,9 +21,10 @@ from amqp.exceptions import ChannelError, PreconditionFailed, RecoverableConnect
 from celery import Celery, bootsteps
 from kombu.transport import pyamqp
 
-from celery_platform._brokers.lanes import Lane, Lanes, Lifetime
+from celery_platform._brokers.lanes import Lane, Lanes, Lifetime, Position
 from celery_platform._brokers.rabbitmq import held
 from celery_platform._brokers.rabbitmq.alarms import no_wait
+from celery_platform._core.messages import is_number
 from celery_platform._dead_letters.model import Original
 from celery_platform._dead_letters.rabbitmq_store import DELIVERY_LIMIT, RabbitStore
 
@@ -31,6 +34,8 @@ if TYPE_CHECKING:
 
 logger = logging.getLogger("celery_platform.resilience")
 
+#: The header with the Unix time, in microseconds, at which a held message first reached a worker.
+HELD_HEADER = "celery_platform_held"
 #: Seconds of a held message's TTL: the minimum, the least addition for each message ahead of it, and the maximum.
 MIN_TTL, TTL_STEP, MAX_TTL = 3600, 0.1, 30 * 86400
 #: The most lanes whose length one refresh reads, because it blocks the event loop.
@@ -49,8 +54,14 @@ def _connect(app: Celery) -> Any:
     return connection.ensure_connection(max_retries=max(1, len(connection.alt)), interval_start=0, interval_step=0)
 
 
+def rank_of(priority: int | None, version: str) -> int:
+    """Return `Position.rank` in the quorum queues of a RabbitMQ version. 3 ignores priorities, 4.0 has two levels, and 4.3 has all."""
+    release, above_default = tuple(map(int, re.findall(r"\d+", version)[:2])), 0 if priority is None else priority - 4
+    return -above_default if release >= (4, 3) else -(release >= (4, 0) and above_default > 0)
+
+
 class RabbitLanes(Lanes):
-    """See Lanes. The lanes of a queue are served in turn, because RabbitMQ cannot show a message without delivering it.
+    """See Lanes. RabbitMQ cannot show a message without delivering it, so a lane has the position of the task that left it last.
 
     Args:
         app: The application.
@@ -62,6 +73,7 @@ class RabbitLanes(Lanes):
 
     def __init__(self, app: Celery, channel: Any, intervals: Mapping[str, float]) -> None:
         self._app, self._deliveries, self._intervals, self._store = app, channel, intervals, RabbitStore(app)
+        self._version = str(channel and channel.connection.server_properties.get("version"))
         self._connection: Any = None
         self._index = held.Index()
         self._has_index = False
@@ -69,7 +81,10 @@ class RabbitLanes(Lanes):
         self._refusal: tuple[float, Exception] | None = None
         self._unread: deque[Lane] = deque()
         self._lengths: Counter[Lane] = Counter()
+        self._ranks: dict[Lane, float] = {}
         self.occupied: dict[Lane, float] = {}
+        #: The queues that have had held tasks.
+        self.used: set[str] = set()
 
     @contextmanager
     def _channel(self) -> Iterator[Any]:
@@ -94,10 +109,11 @@ class RabbitLanes(Lanes):
                 connection.collect()
             raise
 
-    def _record(self, lane: Lane, length: int) -> None:
+    def _record(self, lane: Lane, length: int, since: float = 0) -> None:
         self._lengths[lane] = length
         if length:
-            self.occupied.setdefault(lane, time.time())
+            self.occupied.setdefault(lane, since)
+            self.used.add(lane.queue)
         else:
             self.occupied.pop(lane, None)
 
@@ -109,6 +125,22 @@ class RabbitLanes(Lanes):
             for _ in range(min(LANES_PER_REFRESH, len(self._unread))):
                 lane = self._unread.popleft()
                 self._record(lane, held.length(channel, lane))
+
+    def consumers(self, queue: str) -> int:
+        """Return the number of a queue's consumers."""
+        with self._channel() as channel:
+            return int(held.declare_passively(channel, queue).consumer_count)
+
+    def _rank(self, message: Any) -> int:
+        return rank_of(message.properties.get("priority"), self._version)
+
+    def position(self, message: Any, since: float) -> Position:
+        """See Lanes. RabbitMQ redelivers a message ahead of its queue."""
+        return Position(rank=self._rank(message), since=0 if message.delivery_info.get("redelivered") else since)
+
+    def front(self, lane: Lane) -> Position:
+        """See Lanes."""
+        return Position(rank=self._ranks.get(lane, 0), since=self.occupied[lane])
 
     def _declare(self, lane: Lane) -> None:
         name, origin = held.name_of(lane), self._app.amqp.queues[lane.queue]
@@ -133,7 +165,7 @@ class RabbitLanes(Lanes):
 
     def hold(self, message: Any, queue: str, task: str, since: float) -> None:
         """See Lanes."""
-        lane = Lane(queue, self.key(task))
+        lane, original, rank = Lane(queue, self.key(task)), Original.of(message, queue), self._rank(message)
         ttl = min(MAX_TTL, MIN_TTL + (self._lengths[lane] + 1) * max(TTL_STEP, 2 * self._intervals.get(task, 0)))
         # A worker reports the expiry when the task returns to its queue.
         ttl = min(ttl, max(0, Lifetime.of(message.headers).expires - time.time()) + 1)
@@ -142,24 +174,32 @@ class RabbitLanes(Lanes):
             with no_wait():
                 if lane not in self._declared:
                     self._declare(lane)
-                Original.of(message, queue).publish(publish)
+                replace(original, headers=original.headers | {HELD_HEADER: round(since * 1e6)}).publish(publish)
         except ChannelError:
             # An operator may have deleted the lane.
             self._declared.discard(lane)
             raise
-        self._record(lane, self._lengths[lane] + 1)
+        self._ranks[lane] = min(rank, self.front(lane).rank) if lane in self.occupied else rank
+        self._record(lane, self._lengths[lane] + 1, since)
         message.ack()
 
-    def take(self, lane: Lane) -> Any:
-        """See Lanes."""
-        self.occupied.pop(lane, None)
+    def get(self, name: str) -> Any:
+        """Return the first message of any queue as a delivery to the task consumer's channel, or None."""
         try:
-            raw = self._deliveries.basic_get(held.name_of(lane))
+            return self._deliveries.basic_get(name)
         except ChannelError as error:
             # RabbitMQ has cancelled the channel's consumers, so the worker must reconnect.
             raise RecoverableConnectionError(f"Cannot fetch a held task: {error}") from error
-        self._record(lane, raw.delivery_info.pop("message_count") if raw else 0)
+
+    def take(self, lane: Lane) -> Any:
+        """See Lanes."""
+        # The lane stays occupied meanwhile, because py-amqp delivers later tasks while it waits for the reply.
+        raw = self.get(held.name_of(lane))
+        self._record(lane, 0)
         if raw:
+            stamp = (raw.headers or {}).pop(HELD_HEADER, None)
+            self._ranks[lane] = self._rank(raw)
+            self._record(lane, raw.delivery_info.pop("message_count"), min(stamp / 1e6, time.time()) if is_number(stamp, 0, 2**62) else 0)
             # Retries, events and dead letters derive the task's queue from these.
             raw.delivery_info.update(exchange=lane.queue, routing_key=lane.queue, held=True)
             raw.properties.pop("expiration", None)
@@ -182,7 +222,7 @@ def requeue(app: Celery, channel: Any, lanes: Sequence[Lane], queues: Container[
                 break
             message = channel.message_to_python(raw)
             with no_wait():
-                store.send(Original.of(message, lane.queue))
+                store.send(Original.of(message, lane.queue).without(HELD_HEADER))
             message.ack()
             yield lane
 

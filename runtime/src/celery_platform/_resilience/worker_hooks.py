@@ -8,13 +8,13 @@ from typing import TYPE_CHECKING, Any
 
 from celery import Celery, bootsteps
 
-from celery_platform._brokers.lanes import Lanes, NoLanes
-from celery_platform._brokers.redis.held import RedisLanes
+from celery_platform._brokers.lanes import NoLanes
 from celery_platform._compat import extensions
 from celery_platform._resilience.capacity import Capacity
 from celery_platform._resilience.dispatcher import Dispatcher
 from celery_platform._resilience.gates import Gate
-from celery_platform._resilience.rabbitmq_lanes import RabbitLanes
+from celery_platform._resilience.intake import Intake, RabbitIntake, RedisIntake
+from celery_platform._resilience.rabbitmq_lanes import HELD_HEADER, RabbitLanes
 from celery_platform._resilience.retries import TURN_HEADER
 from celery_platform._resilience.runs import TICKET
 from celery_platform.settings import Settings
@@ -22,8 +22,8 @@ from celery_platform.settings import Settings
 if TYPE_CHECKING:
     from celery.worker.consumer import Consumer
 
-#: Headers that a message must not pass on to its task: those of version 0.3.0's deferrals, and a sender's own ticket.
-DROPPED_HEADERS = (TURN_HEADER, "celery_platform_delay", TICKET)
+#: Headers that a message must not pass on to its task: those of version 0.3.0's deferrals and of lanes, and a sender's own ticket.
+DROPPED_HEADERS = (TURN_HEADER, "celery_platform_delay", HELD_HEADER, TICKET)
 _DISPATCHER = "_celery_platform_dispatcher"
 
 
@@ -45,14 +45,14 @@ class _Step(bootsteps.StartStopStep):
         self.dispatcher = vars(consumer.app)[_DISPATCHER] = Dispatcher(consumer, self.settings, self.gates, self.capacity)
         consumer.on_task_request = self.dispatcher.submit
 
-    def _lanes(self, consumer: Consumer) -> Lanes:
-        channel = consumer.task_consumer.channel
+    def _intake(self, consumer: Consumer) -> Intake:
         if self.settings.uses_rabbitmq:
-            return RabbitLanes(consumer.app, channel, {name: gate.interval(self.settings) for name, gate in self.gates.items()})
-        return RedisLanes(channel) if self.settings.uses_redis_broker else NoLanes()
+            intervals = {name: gate.interval(self.settings) for name, gate in self.gates.items()}
+            return RabbitIntake(consumer, RabbitLanes(consumer.app, consumer.task_consumer.channel, intervals))
+        return RedisIntake(consumer, self.dispatcher.room) if self.settings.uses_redis_broker else Intake(consumer, NoLanes())
 
     def start(self, consumer: Consumer) -> None:
-        self.dispatcher.start(self._lanes(consumer))
+        self.dispatcher.start(self._intake(consumer))
 
     def stop(self, consumer: Consumer) -> None:
         self.dispatcher.stop()

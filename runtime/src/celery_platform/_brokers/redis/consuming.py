@@ -234,6 +234,10 @@ class ConsumingChannel(extensions.Wrapper):
             self._flush_brpop_reauth()
         if waited:
             self._unwoken = reply is None and waited[-1] in (IDLE_WAIT, POLL_INTERVAL)
+            # A held task may have taken the free slot during the wait. Pass the wake-up on to an idle worker.
+            if self.skips_held and isinstance(reply, list) and not self.qos.can_consume():
+                with suppress(exceptions.ResponseError), self.conn_or_acquire() as client:
+                    client.zadd(bytes_to_str(reply[0]).removeprefix(self.global_keyprefix), {"": 0})
         if waited or reply is False:
             return deque()
         self.leases.forget(self._acknowledging)

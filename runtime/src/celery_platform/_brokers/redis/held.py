@@ -17,7 +17,7 @@ from uuid import uuid4
 
 from kombu.utils.json import dumps
 
-from celery_platform._brokers.lanes import Lane, Lanes, Lifetime
+from celery_platform._brokers.lanes import DUE, Lane, Lanes, Lifetime, Position
 from celery_platform._brokers.redis.consuming import ConsumingChannel
 from celery_platform._brokers.redis.lua import Script, pieces
 from celery_platform._brokers.redis.message import Message, parse_payload, summarize
@@ -30,13 +30,17 @@ HOLD, TAKE_HELD, LIST_LANES = Script("hold"), Script("take_held"), Script("list_
 TAG = re.compile(rb"\d(\d{17}):")
 #: The field of a payload with the same time, in seconds. kombu ignores it.
 HELD_AT = "held-at"
+#: Subtracted from the score of due tasks in place of a priority. Version 0.4.0 moves these tasks into its own lanes.
+DUE_OFFSET = 0.5
 
 
 def _score(lane: Lane) -> float:
-    return float(lane.key) - lane.priority
+    return float(lane.key) - (DUE_OFFSET if lane.priority == DUE else lane.priority)
 
 
 def _lane(queue: str, score: float) -> Lane:
+    if -score % len(PRIORITIES) == DUE_OFFSET:
+        return Lane(queue, repr(score + DUE_OFFSET), DUE)
     # A producer can write any score.
     priority = int(-score % len(PRIORITIES)) if math.isfinite(score) else 0
     return Lane(queue, repr(score + priority), priority)
@@ -78,17 +82,26 @@ class RedisLanes(Lanes):
         with channel.conn_or_acquire() as client:
             return script.run(client, [channel.global_keyprefix + key for key in keys], *arguments)
 
-    def hold(self, message: Any, queue: str, task: str, since: float) -> None:
-        """See Lanes. This is atomic and idempotent. A task that a worker has lost or returned keeps its earlier place."""
+    def position(self, message: Any, since: float) -> Position:
+        """See Lanes. A task that a worker has lost or returned keeps its earlier place."""
         channel, priority, payload = self._channel, 0, message._raw
         with suppress(OverflowError):
             priority = channel.priority(channel._get_message_priority(payload, reverse=False))
-        if is_number(payload.get(HELD_AT), 0, math.ceil(since)):
-            since = payload[HELD_AT]
-        elif getattr(message, "was_started", False):
-            since -= min(since, max(0, summarize(dumps(payload).encode()).age(since) or 0))
+        earlier, was_started = since, getattr(message, "was_started", False)
+        if was_started or message.headers.get("eta"):
+            summary = summarize(dumps(payload).encode())
+            # A producer does not schedule a task whose ETA has passed.
+            if summary.due is not None and summary.due > (summary.sent or 0):
+                priority = DUE
+            if was_started or priority == DUE:
+                earlier -= min(since, max(0, summary.age(since) or 0))
+        return Position(priority, since=payload[HELD_AT] if is_number(payload.get(HELD_AT), 0, math.ceil(since)) else earlier)
+
+    def hold(self, message: Any, queue: str, task: str, since: float) -> None:
+        """See Lanes. This is atomic and idempotent."""
+        channel, payload, (priority, _, since) = self._channel, message._raw, self.position(message, since)
         lane = Lane(queue, self.key(task), priority)
-        tag = f"{default_step_index(priority)}{round(since * 1e6):017d}:{uuid4().hex[:16]}"
+        tag = f"{default_step_index(max(0, priority))}{round(since * 1e6):017d}:{uuid4().hex[:16]}"
         recorded = message.delivery_tag if channel.ack_emulation else ""
         self._run(HOLD, queue, recorded, _score(lane), tag, *pieces(dumps({HELD_AT: since} | payload)))
         self.occupied[lane] = min(since, self.occupied.get(lane, since))

@@ -1,23 +1,29 @@
--- Takes a token, a slot and a breaker's trial for one task: all that it needs, or none. Version 0.3.0 uses the same keys.
+-- Takes a token, a slot and a breaker's trial for one task: all that it needs, or none. Earlier versions share all keys but the turns.
 --
--- KEYS: a key that never exists; the time at which the next token is due; the claim on that token; the slots' holders, scored by the
--- end of their leases; the eviction time of each expired holder; the holders' task IDs; the claim on the next slot; the circuit's
+-- KEYS: a key that never exists; the time at which the next token is due; the turns at the tokens; the slots' holders, scored by the
+-- end of their leases; the eviction time of each expired holder; the holders' task IDs; the turns at the slots; the circuit's
 -- consecutive failures; the time until which it is open.
 -- ARGV[1], a JSON object. The fields of a limit that does not apply are absent.
 --   interval, slack   seconds between tokens, and seconds by which a token may be taken early
 --   slots, lease      the number of slots, and the seconds of their leases
 --   failures, reset   the failures that open the circuit, and the seconds for which it stays open
---   queues, claimant  the queues whose held tasks the caller serves, and the queue for which it claims the next token or slot
+--   queue, worker     the task's queue, and the caller
+--   horizon           the seconds until a token within which a lack of slots is reported instead
 -- ARGV[2]: the holder. Without it, nothing is taken.
--- Returns 'admitted', 'trial', or the limit that refuses ('breaker', 'rate', 'concurrency'); the seconds until the next token; and the
--- evicted holders.
-local absent, due_key, token_claim, holders, evictions, ids, slot_claim, failures_key, open_key = unpack(KEYS)
+-- Returns 'admitted', 'trial', or the limit that refuses ('breaker', 'rate', 'concurrency'); the seconds until the next token or trial;
+-- and the evicted holders.
+--
+-- The turns are a JSON array of the queues that were refused, in that order. Between `from` and `to`, later queues leave each a token or
+-- a slot. Its worker may be busy, so this lasts `keep` seconds, which double when it misses its turn. `idle` is the time since which the
+-- whole limit has been unused for its sake. The other queues then have the limit for as long, which leaves them half of the time.
+local absent, due_key, token_turns, holders, evictions, ids, slot_turns, failures_key, open_key = unpack(KEYS)
 local ask, holder = cjson.decode(ARGV[1]), ARGV[2]
--- A claim outlasts the interval between its worker's attempts. Version 0.3.0 takes tokens up to MAX_SLACK seconds early.
-local CLAIM_MILLISECONDS, MAX_SLACK = 750, 1
+-- Version 0.3.0 takes tokens up to MAX_SLACK seconds early. A slot is idle briefly when it changes workers, so a turn at the slots
+-- begins after SLOT_PATIENCE seconds.
+local MAX_SLACK, SLOT_PATIENCE, MIN_KEEP, MAX_KEEP, FORGET_AFTER = 1, 0.25, 5, 60, 3600
 local time = redis.call('TIME')
 local now = time[1] + time[2] / 1000000
-local reply, refusals, own_claims, has_written = { 'admitted', '0' }, {}, {}, false
+local reply, lines, refusing, has_written = { 'admitted', '0' }, {}, nil, false
 
 local function write(...)
   -- When its memory is full, Redis lets a script write only if it began with a deletion.
@@ -33,16 +39,45 @@ local function open_circuit()
   write('SET', open_key, time[1] + ask.reset, 'EX', ask.reset)
 end
 
--- Returns the number of units to leave to another queue. Otherwise, the worker that frees a slot would always take it again.
-local function claimed(key)
-  local queue = redis.call('GET', key)
-  for _, own in ipairs(ask.queues) do
-    if own == queue then
-      own_claims[#own_claims + 1] = key
-      return 0
+-- Returns a limit's turns, the caller's index among them, and the current turns ahead of it. A worker orders its own queues.
+local function read_line(limit, key, ready, patience)
+  local line = { limit = limit, key = key, ready = ready, patience = patience, turns = {}, ahead = {} }
+  for _, turn in ipairs(cjson.decode(redis.call('GET', key) or '[]')) do
+    local is_own = turn.queue == ask.queue or turn.worker == ask.worker
+    if now < turn.to + FORGET_AFTER and not (is_own and line.own) then
+      line.turns[#line.turns + 1] = turn
+      if is_own then line.own = #line.turns end
+      if not line.own and turn.from <= now and now < turn.to then line.ahead[#line.ahead + 1] = turn end
     end
   end
-  return queue and 1 or 0
+  lines[#lines + 1] = line
+  return line
+end
+
+local function update_line(line)
+  local turn = line.turns[line.own]
+  if turn and turn.waits and now > turn.to then turn.keep = math.min(2 * turn.keep, MAX_KEEP) end
+  if turn and turn.idle then turn.from, turn.idle = 2 * math.min(now, turn.to) - turn.idle, nil end
+  if line == refusing then
+    turn = turn or { from = now + line.patience, keep = MIN_KEEP }
+    turn.queue, turn.worker, turn.waits, turn.to = ask.queue, ask.worker, true, math.max(line.ready, turn.from) + turn.keep
+    line.turns[line.own or #line.turns + 1] = turn
+    for _, earlier in ipairs(line.is_unused and line.ahead or {}) do
+      earlier.idle = earlier.idle or now
+    end
+  elseif turn then
+    -- A queue that waits for another limit keeps its place, but could not use its turn.
+    turn.waits, turn.to = nil, now
+    if not refusing then
+      table.remove(line.turns, line.own)
+      if turn.from > now + line.patience then line.turns[#line.turns + 1] = turn end
+    end
+  end
+  if #line.turns > 0 then
+    write('SET', line.key, cjson.encode(line.turns), 'EX', 2 * FORGET_AFTER)
+  elseif turn then
+    write('DEL', line.key)
+  end
 end
 
 if ask.failures and tonumber(redis.call('GET', failures_key) or 0) >= ask.failures then
@@ -50,7 +85,7 @@ if ask.failures and tonumber(redis.call('GET', failures_key) or 0) >= ask.failur
   if open_until then
     -- A deploy has shortened `reset`.
     if open_until - now > ask.reset then open_circuit() end
-    return { 'breaker', '0' }
+    return { 'breaker', tostring(open_until - now) }
   end
   reply[1] = 'trial'
 end
@@ -63,9 +98,9 @@ if ask.interval then
     due = now + ask.interval
     set_due(due)
   end
-  local left = claimed(token_claim)
-  local wait = due + left * ask.interval - ask.slack - now
-  if wait > 0 then refusals[1], reply[2] = { 'rate', token_claim, left }, tostring(wait) end
+  local line = read_line('rate', token_turns, due, 0)
+  local wait = due + #line.ahead * ask.interval - ask.slack - now
+  if wait > 0 then refusing, reply[2], line.is_unused = line, tostring(wait), due == now end
 end
 
 if ask.slots then
@@ -79,17 +114,26 @@ if ask.slots then
       reply[#reply + 1] = expired
     end
   end
-  local left = claimed(slot_claim)
-  if redis.call('ZCARD', holders) + left >= ask.slots then refusals[#refusals + 1] = { 'concurrency', slot_claim, left } end
+  local line, used = read_line('concurrency', slot_turns, now, SLOT_PATIENCE), redis.call('ZCARD', holders)
+  local left = #line.ahead
+  -- A worker with half of the slots has its share. A busy worker would otherwise have to wait for a turn after each task.
+  local members = left > 0 and used < ask.slots and redis.call('ZRANGE', holders, 0, -1) or {}
+  for _, turn in ipairs(line.ahead) do
+    local name, count = cjson.encode(turn.worker), 0
+    for _, member in ipairs(members) do
+      if string.find(member, name, 1, true) then count = count + 1 end
+    end
+    if 2 * count >= ask.slots then left = left - 1 end
+  end
+  if used + left >= ask.slots and tonumber(reply[2]) <= ask.horizon then refusing, line.is_unused = line, used == 0 end
 end
 
-if #refusals > 0 then
-  local limit, claim, left = unpack(refusals[1])
-  -- A task that also waits for another limit could not use its claim.
-  if ask.claimant and #refusals == 1 and left == 0 then write('SET', claim, ask.claimant, 'PX', CLAIM_MILLISECONDS) end
-  reply[1] = limit
+for _, line in ipairs(holder and lines or {}) do
+  update_line(line)
+end
+if refusing then
+  reply[1] = refusing.limit
 elseif holder then
-  if #own_claims > 0 then write('DEL', unpack(own_claims)) end
   if due then set_due(due + ask.interval) end
   if ask.slots then write('ZADD', holders, now + ask.lease, holder) end
   -- The circuit stays open for the other tasks, so another trial follows if this one never ends.
