@@ -20,6 +20,7 @@ from celery_platform._brokers import writes
 from celery_platform._brokers.rabbitmq.alarms import BLOCKED
 from celery_platform._brokers.rabbitmq.channel import Channel, EventChannel, ReplyTimeout, installed
 from celery_platform._brokers.rabbitmq.decoding import decode_any_properties
+from celery_platform._brokers.rabbitmq.silence import SilenceDetection
 from celery_platform._core import patches, patching
 from celery_platform.settings import Settings
 
@@ -47,7 +48,7 @@ OVERRIDDEN = (
 )
 
 
-class Connection(ReplyTimeout, pyamqp.Connection):
+class Connection(SilenceDetection, ReplyTimeout, pyamqp.Connection):
     """A connection whose timeouts apply to the whole wait, and not to each frame."""
 
     Channel = Channel
@@ -113,13 +114,6 @@ class Connection(ReplyTimeout, pyamqp.Connection):
                     self.drain_events(0)
             self._notified = False
         return self.blocked
-
-    def collect(self) -> None:
-        """Close the socket. With TLS, py-amqp waits for the server's acknowledgement, which a blocked or frozen server does not send."""
-        if (self.blocked or writes.current()) and (sock := getattr(self._transport, "sock", None)):
-            with suppress(OSError):
-                sock.settimeout(0)
-        super().collect()
 
     def drain_events(self, timeout: float | None = None) -> None:
         """Wait at most `timeout` seconds for a method from the broker, and not beyond the deadline of the current write.
