@@ -44,8 +44,8 @@ demo: $(VENV)/controller ## Send tasks through all queues and show their results
 compose: $(VENV)/controller ## Run an application and its broker in containers
 	@$(STACK) $@ $(ARGS)
 
-ssh: $(VENV)/controller ## Open a shell on a lab host (HOST=)
-	@$(STACK) $@
+ssh: $(VENV)/controller ## Open a shell on a host (HOST=)
+	@$(STACK) $@ $(ARGS)
 
 vendor: $(VENV)/controller ## Download packages for hosts without internet access
 	@$(STACK) $@ $(ARGS)

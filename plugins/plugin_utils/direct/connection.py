@@ -22,7 +22,7 @@ from typing import Any
 from ...module_utils.remote import agent
 from ..operations.fleet import Call, Result, outage
 from . import sources
-from .route import LOGGED_IN, STARTED, Route
+from .route import STARTED, Route
 
 #: Seconds without a heartbeat after which a host counts as lost.
 SILENCE_SECONDS = 30
@@ -59,7 +59,7 @@ class Connection:
         self._sent: set[str] = set()
         self._outgoing: queue.SimpleQueue[dict[str, Any] | None] = queue.SimpleQueue()
         self._stderr = b""
-        self._logged_in = self._gave_password = False
+        self._gave_password = False
         # The child inherits the mask. Ctrl-C must not end ssh, which has to pass the interrupt on.
         before = signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGINT})
         try:
@@ -117,8 +117,8 @@ class Connection:
         try:
             lines = self._lines()
             # A login script may print anything.
-            while not (line := next(lines)).endswith(STARTED.encode()):
-                self._logged_in |= line.endswith(LOGGED_IN.encode())
+            while not next(lines).endswith(STARTED.encode()):
+                pass
             self._write(json.dumps(Path(agent.__file__).read_text()))
             next(lines)
             threading.Thread(target=self._send, daemon=True).start()
@@ -142,7 +142,9 @@ class Connection:
 
     def _lines(self) -> Iterator[bytearray]:
         """Yield the lines of standard output. Raises ConnectionError when it ends or falls silent."""
-        lines, deadline = agent.Lines(), time.monotonic() + LOGIN_SECONDS
+        # ssh applies no timeout to a shared connection whose host has since gone silent.
+        seconds = self._route.timeout if self._is_shared() else LOGIN_SECONDS
+        lines, deadline = agent.Lines(), time.monotonic() + seconds
         with selectors.DefaultSelector() as selector:
             for stream in (self._process.stdout, self._process.stderr):
                 selector.register(stream, selectors.EVENT_READ)
@@ -155,14 +157,12 @@ class Connection:
                     if not (data := self._process.stdout.read(agent.CHUNK)):
                         raise ConnectionError(self._stderr.decode(errors="replace").strip() or "The connection was closed.")
                     yield from lines.feed(data)
-                    deadline = time.monotonic() + SILENCE_SECONDS
+                    seconds = max(SILENCE_SECONDS, self._route.timeout)
+                    deadline = time.monotonic() + seconds
                     if len(lines.rest) > MAX_ANSWER:
                         raise ConnectionError("The answer is too large.")
                 elif time.monotonic() > deadline:
-                    raise ConnectionError("The host does not respond.")
-                # ssh applies no timeout to a shared connection whose host has since gone silent.
-                elif not self._logged_in and deadline > (sooner := time.monotonic() + self._route.timeout) and self._is_shared():
-                    deadline = sooner
+                    raise ConnectionError(f"No response for {seconds} seconds. Use --timeout to wait longer.")
 
     def _read_error(self) -> bool:
         data, prompt = self._process.stderr.read(agent.CHUNK), os.fsencode(self._route.prompt)

@@ -16,7 +16,7 @@ from ansible.plugins.loader import become_loader, connection_loader
 
 #: Seconds to wait for a host, unless the operator has set Ansible's `timeout`.
 CONNECT_SECONDS = 5
-LOGGED_IN, STARTED = "celery-stack-logged-in", "celery-stack-started"
+STARTED = "celery-stack-started"
 #: Runs the program in the first line of its input. It reads no further, because the controller waits for the first heartbeat.
 BOOTSTRAP = f'import json, sys; print("{STARTED}", flush=True); exec(json.loads(sys.stdin.readline()))'
 
@@ -94,7 +94,8 @@ def route_of(plugin: Any, templar: Any) -> Route:
         plugin._shell.executable = "/bin/sh"
         script = plugin.become.build_become_command(script, plugin._shell)
         prompt, password = plugin.become.prompt, str(plugin.become.get_option("become_pass") or "")
-    script = shlex.join(["/bin/sh", "-c", f"echo {LOGGED_IN}; {script}"])
+    # The first output ends the short timeout, which sudo may exceed.
+    script = shlex.join(["/bin/sh", "-c", f"echo; {script}"])
     if plugin.transport == "local":
         return Route((), script, prompt=prompt, password=password)
     if any(map(plugin.get_option, ("password", "pkcs11_provider", "private_key"))):
