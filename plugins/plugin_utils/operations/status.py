@@ -14,6 +14,7 @@ from ..filters.status import queue_readers, site_status, status_table
 from ..filters.stored_data import unread_data, unread_surveys
 from ..filters.unmigrated_tasks import unmigrated_tasks
 from ..model.section import as_data
+from ..queues import queue_list
 from ..role_variables import with_role_variables
 from . import list_releases
 from .fleet import Answers, Call, Fleet, Host, Report, error_of, outage
@@ -146,7 +147,7 @@ def _duties(host: Host, answers: Answers) -> dict[str, Any]:
     workers = host.settings.items("celery_worker_list") if host.settings.in_group("celery_worker") else []
     return {
         "application": host.application,
-        "queues": [queue for worker in workers for queue in worker["queues"]],
+        "queues": [queue for worker in workers for queue in queue_list(worker["queues"])],
         "beat": host.settings.in_group("celery_beat"),
         "drained": answers.get(host.model.site.machine, {}).get("services", {}).get("drained", False),
     }
