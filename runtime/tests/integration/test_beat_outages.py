@@ -16,9 +16,12 @@ from kombu import Connection
 
 from support.brokers import lasting_redis
 from support.managers import Manager
+from support.outages import alarm, without_majority
 from support.released_runtime import released_runtime
 from support.sites import free_port, wait_for
 from support.targets import slow_cases
+
+__all__ = ["alarm"]
 
 ACTIVE, STANDBY, WAITING = "STATUS=Next task", "STATUS=Standing by", "STATUS=Waiting for the broker"
 LOCK, LOCK_TIMEOUT = "shop:redbeat::lock", 6
@@ -139,29 +142,13 @@ def on_rabbitmq(shop, restricted_rabbitmq, rabbitmq, redis_url):
         yield
 
 
-@pytest.fixture
-def alarm(on_rabbitmq, rabbitmq_node):
-    control = rabbitmq_node[1]
-
-    @contextlib.contextmanager
-    def raised():
-        control("eval", f"rabbit_disk_monitor:set_disk_free_limit({10**18}).")
-        try:
-            wait_for("the alarm", lambda: "disk" in control("eval", "rabbit_alarm:get_alarms()."))
-            yield
-        finally:
-            control("eval", "rabbit_disk_monitor:set_disk_free_limit(50000000).")
-
-    return raised
-
-
 @pytest.mark.parametrize(("scheduler", "tasks"), [("redbeat", 1), *slow_cases(("file", 1), ("django", 1), ("tenants", 2))])
 @pytest.mark.promise("A periodic task falls due")
-def test_two_beats_send_once_after_an_alarm_and_a_kill(shop, alarm, scheduler, tasks):
+def test_two_beats_send_once_after_an_alarm_and_a_kill(shop, on_rabbitmq, alarm, scheduler, tasks):
     shop.use(scheduler)
     first, second = shop.beat(), shop.beat(STANDBY)
     holder = shop.redis.get(LOCK)
-    with alarm():
+    with alarm("disk"):
         shop.fall_due()
         time.sleep(LOCK_TIMEOUT + 2)
         assert shop.redis.get(LOCK) == holder
@@ -225,6 +212,16 @@ def test_run_stays_due_while_redis_is_full(shop, scheduler):
     finally:
         shop.redis.config_set("maxmemory", 0)
     assert len(shop.settled()) == 1
+
+
+@pytest.mark.slow
+def test_run_stays_due_while_its_queue_has_no_majority(shop, on_rabbitmq, rabbitmq_node):
+    shop.use("file")
+    shop.fall_due()
+    with without_majority(rabbitmq_node[1], "default", shop.rabbitmq):
+        shop.beat()
+        shop.wait("several attempts", lambda: shop.log().count("daily stays due") >= 2)
+    assert len(set(shop.settled())) == 1
 
 
 AFTER_PUBLISH = """
@@ -349,7 +346,7 @@ def test_django_crontab_survives_a_long_outage_before_its_first_run(shop):
 
 @pytest.mark.slow
 @each_scheduler
-def test_upgrade_and_rollback_beside_the_previous_release(shop, alarm, tmp_path, scheduler):
+def test_upgrade_and_rollback_beside_the_previous_release(shop, on_rabbitmq, alarm, tmp_path, scheduler):
     shop.use(scheduler)
     previous = f"{shop.site.folder}:{released_runtime(tmp_path, '0952e461')}"
     old, new = shop.beat(PYTHONPATH=previous), shop.beat(STANDBY)
@@ -358,7 +355,7 @@ def test_upgrade_and_rollback_beside_the_previous_release(shop, alarm, tmp_path,
     old.terminate()
     shop.wait("the upgrade", lambda: new.manager.last(ACTIVE))
     old = shop.beat(STANDBY, PYTHONPATH=previous)
-    with alarm():
+    with alarm("disk"):
         shop.fall_due()
         time.sleep(LOCK_TIMEOUT + 2)
     assert len(shop.settled()) == 1

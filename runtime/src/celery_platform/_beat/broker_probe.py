@@ -1,8 +1,4 @@
-"""Checks whether the broker accepts messages, before beat entrusts a task to it.
-
-RabbitMQ reveals an alarm only to a connection that has published, and delivers that message when the alarm ends. Without a probe, each
-attempt during an alarm would leave another copy of the task.
-"""
+"""Checks whether the broker accepts messages, so that no scheduler starts a run during an outage or an alarm."""
 
 from __future__ import annotations
 
@@ -11,18 +7,18 @@ import logging
 import time
 from typing import Any
 
-from kombu.messaging import Producer
+from redis.exceptions import NoPermissionError
 
-from celery_platform._brokers.errors import is_permanent
 from celery_platform._brokers.rabbitmq import alarms
-from celery_platform._observability.periodic_channel import periodic_exchange
+from celery_platform._brokers.rabbitmq.channel import MAX_BLOCKED
+from celery_platform._brokers.rabbitmq.probe import probe
+from celery_platform._brokers.rabbitmq.transport import Transport
+from celery_platform._core import layout
 
 logger = logging.getLogger("celery_platform.beat")
 
-#: Seconds to wait for RabbitMQ's confirmation.
+#: Seconds to wait for RabbitMQ's reply.
 TIMEOUT = 5
-#: Seconds after which a blocked connection is replaced, in case its node has frozen. RabbitMQ keeps the old one until the alarm ends.
-BLOCKED_LIFETIME = 300
 
 
 def disconnect(connection: Any) -> None:
@@ -39,12 +35,11 @@ class BrokerProbe:
         self.is_failing = False
         #: The Unix time of the latest failed check, or 0.
         self.failed_at = 0.0
-        self.blocked_since: float | None = None
 
     def check(self, connection: Any) -> bool:
         """Return whether the broker accepts messages on a kombu connection, which is opened or reopened if necessary."""
         # The first error may only mean that an idle connection was closed.
-        error = self._probe(connection) and self._probe(connection)
+        error = _probe(connection) and _probe(connection)
         if error:
             self.failed_at = time.time()
             if not self.is_failing:
@@ -54,33 +49,22 @@ class BrokerProbe:
         self.is_failing = error is not None
         return not self.is_failing
 
-    def _probe(self, connection: Any) -> Exception | None:
-        try:
-            connection.ensure_connection(max_retries=0)
-            _round_trip(connection)
-        except Exception as error:
-            if isinstance(error, alarms.Blocked):
-                self.blocked_since = self.blocked_since or time.monotonic()
-                if time.monotonic() - self.blocked_since < BLOCKED_LIFETIME:
-                    return error
-            self.blocked_since = None
-            disconnect(connection)
-            return error
-        self.blocked_since = None
-        return None
 
-
-def _round_trip(connection: Any) -> None:
-    channel = connection.default_channel
+def _probe(connection: Any) -> Exception | None:
     try:
+        connection.ensure_connection(max_retries=0)
         if connection.transport.driver_type == "redis":
-            channel.client.ping()
-        elif connection.transport.driver_type == "amqp":
-            exchange = periodic_exchange(connection)
-            with alarms.no_wait():
-                # An empty batch of events.
-                Producer(channel, exchange, auto_declare=False).publish([], "probe", declare=[exchange], timeout=TIMEOUT)
+            with contextlib.suppress(NoPermissionError):
+                connection.default_channel.client.ping()
+        elif isinstance(connection.transport, Transport):
+            amqp = connection.connection
+            if not amqp.is_blocked():
+                probe(amqp, layout.PERIODIC_EVENTS, "", TIMEOUT)
+            if amqp.blocked:
+                if time.monotonic() > amqp.blocked_at + MAX_BLOCKED:
+                    disconnect(connection)
+                return alarms.Blocked(alarms.BLOCKED)
     except Exception as error:
-        # A user without permission for the probe may still be able to send tasks.
-        if not is_permanent(error):
-            raise
+        disconnect(connection)
+        return error
+    return None
