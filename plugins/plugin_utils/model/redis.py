@@ -219,7 +219,11 @@ class Redis(Section):
 
     def _with_grants(self, users: list[Login], in_cache: bool) -> list[Login]:
         queues = {application.name: application.queues for application in self.model.site.applications}
-        return [user | {"grants": redis_acl.grants(user, self.users, queues, in_cache)} for user in users]
+        return [user | {"grants": redis_acl.grants(user, self.users, queues, in_cache, self._manages_redbeat(user))} for user in users]
+
+    def _manages_redbeat(self, user: Login) -> bool:
+        value = user.get("application") and self.model.site.application_setting(user["application"], "celery_app_producer_redbeat")
+        return str(value).lower() in ("true", "yes", "on", "1")
 
     @derived
     def replication_users(self) -> list[Login]:

@@ -92,6 +92,11 @@ RULES = {
         "+memory|doctor +client|list +client|kill +script|kill +acl|log +acl|whoami +object"
     ),
 }
+#: For producers with `celery_app_producer_redbeat`: RedBeat's entries and their index, but not beat's lock, `redbeat::lock`.
+REDBEAT_ENTRIES = (
+    f"({_keys('redbeat:[^:]*')} +hget +hset +hsetnx +exists +del) "
+    f"({_keys('redbeat::schedule')} +zadd +zrem +zrank +zrange +zrangebyscore +zcard)"
+)
 #: A user who can fill the cache instance can evict all other keys, so it may as well flush it, as Django's `cache.clear()` does.
 CACHE_RULES = RULES | {"cache": f"{RULES['cache']} +flushdb"}
 #: With `prefix: ""`, a cache user has all keys of that instance, so it may list them too.
@@ -141,14 +146,21 @@ def scopes(user: Mapping[str, Any], users: Sequence[Mapping[str, Any]], queues: 
     ]
 
 
-def grants(user: Mapping[str, Any], users: Sequence[Mapping[str, Any]], queues: Mapping[str, Iterable[str]], in_cache: bool) -> list[Grant]:
-    """Return a user's rules for the main instance, or for the cache instance. The other arguments are those of `scopes`."""
+def grants(
+    user: Mapping[str, Any], users: Sequence[Mapping[str, Any]], queues: Mapping[str, Iterable[str]], in_cache: bool, redbeat: bool = False
+) -> list[Grant]:
+    """Return a user's rules for the main instance, or for the cache instance.
+
+    `redbeat` lets a producer manage RedBeat's entries. The other arguments are those of `scopes`.
+    """
     purpose = user.get("purpose") or "application"
     if purpose == "application":
         return [Grant(user.get("prefix") or f"{user['name']}:", 0, [], _application_rule(user))]
     rule, found = (CACHE_RULES if in_cache else RULES)[purpose], []
     if in_cache and purpose == "cache" and user.get("prefix") == "":
         rule += f" {WHOLE_CACHE}"
+    if redbeat and purpose == "producer":
+        rule += f" {REDBEAT_ENTRIES}"
     for scope in scopes(user, users, queues):
         found.append(Grant(scope.prefix, scope.database, [*scope.queues, DIRECT_QUEUES], rule))
         # A second reset would revoke the first application's keys and channels.

@@ -18,6 +18,7 @@ from celery.loaders.app import AppLoader
 from celery.utils.dispatch import Signal
 from kombu import pools
 
+from celery_platform._beat import producer_access
 from celery_platform._bootstrap import discovery, startup
 from celery_platform._bootstrap.configuration import apply, with_application_values
 from celery_platform._brokers import other_brokers
@@ -138,6 +139,7 @@ def install(app: Celery, settings: Settings) -> None:
     compression.limit_result_size()
     startup.install_client(app, settings)
     producer_control.install(app, settings)
+    producer_access.install(app, settings)
 
 
 def with_producer_defaults(settings: Settings) -> Settings:
