@@ -20,6 +20,7 @@ from celery.worker import state
 
 from celery_platform._brokers.options import CONFIRM_TIMEOUT
 from celery_platform._brokers.rabbitmq.alarms import VALIDITY, alarm
+from celery_platform._brokers.rabbitmq.silence import replies
 from celery_platform._core import monkey, patches
 from celery_platform._core.sd_notify import notify, watchdog_interval
 from celery_platform._execution import gevent_pool, pausing
@@ -135,6 +136,8 @@ class Watchdog(bootsteps.StartStopStep):
     def _ping_outside_loop(self) -> None:
         # During a RabbitMQ alarm, the loop waits for a confirmation if it sends a task, such as the errback of a killed task.
         may_block = gevent_pool.has_task_in_time() or alarm.is_active(within=CONFIRM_TIMEOUT + VALIDITY)
+        # If a node freezes, each of the loop's connections times out in turn.
+        may_block = may_block or replies.are_late()
         if not self.consuming or (self.solo and state.active_requests) or (may_block and not self.stuck):
             notify("WATCHDOG=1")
 
