@@ -353,12 +353,6 @@ class Redis(Section):
         return [self.config, self.drop_in_file]
 
     @derived
-    def backup_status(self) -> dict[str, Any]:
-        """`summary` and `problems`, as tasks/backup_status.yml found them."""
-        found = (self.settings.mapping("__redis_backup_health", host=host, default={}) for host in self.settings.play_hosts)
-        return next(filter(None, found), {"summary": "", "problems": []})
-
-    @derived
     def restore_file(self) -> Any:
         return self.backup_catalog["restore_file"]
 
