@@ -6,7 +6,7 @@ import time
 import pytest
 
 from support.cluster import REDIS, SENTINEL
-from support.drills import KINDS, QUEUE, Stream, frozen, killed, record
+from support.drills import KINDS, QUEUE, WORKER, Stream, frozen, killed, record
 from support.nodes import wait_for
 from support.rabbit import SERVICE, RabbitCluster
 
@@ -20,12 +20,14 @@ def cluster(node, tmp_path_factory):
 
 def fail_under_load(cluster, fault, name, unit):
     """Keep a service killed or frozen until every accepted task has run and has a result."""
+    processes = [node.show(WORKER, "MainPID") for node in cluster.workers]
     with Stream(cluster.application, cluster.workers, rate=10, results=True, mixed=True) as stream, fault(cluster.nodes[name], unit):
         begun = time.time()
         stream.goes_on()
         wait_for("a periodic task", lambda: stream.periodic(since=begun), seconds=120, every=1)
         report = stream.report()
     record(f"{unit} {fault.__name__}", report)
+    assert [node.show(WORKER, "MainPID") for node in cluster.workers] == processes
     assert tuple(report.kinds) == KINDS
     assert (report.lost, report.without_result, report.failed) == ([], [], [])
     return report
