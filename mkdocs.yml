@@ -26,6 +26,7 @@ nav:
   - How-to guides:
       - docs/installation.md
       - docs/application.md
+      - docs/init.md
       - docs/packaged-applications.md
       - docs/local-testing.md
       - docs/migration.md

@@ -9,6 +9,7 @@ from __future__ import annotations
 import configparser
 import importlib
 import os
+import runpy
 import sys
 from contextlib import suppress
 from pathlib import Path
@@ -18,13 +19,19 @@ COLLECTION = "ansible_collections/celery_platform/stack"
 HERE = Path(__file__).resolve().parent
 
 
+def project_config() -> str:
+    """Return the ansible.cfg that the command will give Ansible, if it is outside the current directory; otherwise an empty string."""
+    project = runpy.run_path(str(HERE / COLLECTION / "plugins/plugin_utils/cli/project.py"))["nearest"]()
+    return "" if project == Path.cwd() else str(project / "ansible.cfg")
+
+
 def collections_path() -> list[Path]:
     """Return the directories that Ansible searches before Python's own path."""
     if listed := os.environ.get("ANSIBLE_COLLECTIONS_PATH"):
         return [Path(name).expanduser() for name in listed.split(":")]
     home = os.environ.get("ANSIBLE_HOME", "~/.ansible")
     listed = f"{home}/collections:/usr/share/ansible/collections"
-    candidates = (os.environ.get("ANSIBLE_CONFIG", ""), "ansible.cfg", "~/.ansible.cfg", "/etc/ansible/ansible.cfg")
+    candidates = (os.environ.get("ANSIBLE_CONFIG", ""), project_config(), "ansible.cfg", "~/.ansible.cfg", "/etc/ansible/ansible.cfg")
     # Like Ansible, ignore the configuration in a directory that anyone can write to.
     ignored = "ansible.cfg" if Path.cwd().stat().st_mode & 0o002 else None
     config = next((path for name in candidates if name != ignored and (path := Path(name).expanduser()).is_file()), None)

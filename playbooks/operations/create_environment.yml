@@ -33,6 +33,9 @@
     - name: Show the next steps
       ansible.builtin.debug:
         msg: |-
+          {% for line in __inspected.summary | default([]) %}
+          {{ line }}
+          {% endfor %}
           Created inventories/{{ __name }}. Fill in these settings:
           {% for place in __created.fill_in %}
             {{ place }}

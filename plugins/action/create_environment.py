@@ -105,6 +105,8 @@ class ActionModule(ActionBase):
             (partial / path).parent.mkdir(parents=True, exist_ok=True)
             (partial / path).write_text(text)
         proposal = Proposal(**json.loads(self._task.args.get("proposal") or "{}"))
+        if source == "compose" and proposal.settings.pop("celery_app_build_commands", None):
+            proposal.undecided.append("Static files and translations: generate them before you build the image.")
         if proposal.settings:
             inventory.write(proposal, partial)
         partial.rename(new)

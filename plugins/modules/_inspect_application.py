@@ -10,9 +10,16 @@ description:
   - With I(proposal), it writes the result into a new inventory. The steps are separate so that a failed inspection creates nothing.
 options:
   source: {description: "A directory, a Git repository, or requirements such as C(pretalx==2026.2.1).", type: str}
+  repository: {description: The directory to inspect without I(source)., type: path}
+  project: {description: The directory that the inventory's paths are relative to., type: path}
+  application: {description: The argument of C(celery -A)., type: str}
+  settings: {description: Django's settings module., type: str}
+  requirements: {description: The lock file or requirements file in the source., type: str}
+  env_file: {description: A .env file to import., type: path}
+  questions: {description: "A file that receives failed guesses. Without it, they are returned in I(undecided).", type: path}
   single_host: {description: Whether all services run on one host., type: bool, default: true}
   proposal: {description: The result of an inspection., type: str}
-  inventory: {description: The directory of an inventory that was copied from an example., type: path}
+  inventory: {description: The inventory to write to or to compare with., type: path}
 author: Celery Platform
 """
 
@@ -30,5 +37,8 @@ EXAMPLES = r"""
 
 RETURN = r"""
 proposal: {description: The proposed settings and pins., returned: with source, type: str}
+asks: {description: Whether I(questions) was written., returned: instead of a proposal, type: bool}
+summary: {description: The main results with their sources., returned: with source, type: list, elements: str}
+differences: {description: The proposed values that I(inventory) lacks., returned: with source, type: list, elements: str}
 undecided: {description: The questions that the operator must answer., returned: with source, type: list, elements: str}
 """

@@ -10,7 +10,8 @@ from pathlib import Path
 
 import pytest
 import yaml
-from ansible_collections.celery_platform.stack.plugins.plugin_utils.inspection import installation, inventory, native, proposal
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.inspection import evidence, installation, inventory, native, proposal
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.inspection.questions import Answers
 
 from support import REPOSITORY, preflight
 from support.build_site import write
@@ -23,7 +24,7 @@ DJANGO = {
 from celery import Celery
 app = Celery("talks")
 app.config_from_object("django.conf:settings", namespace="CELERY")
-@app.task(queue="reports")
+@app.task(queue="reports", serializer="pickle")
 def report(result):
     app.send_task("export", queue="exports")
     result.revoke()
@@ -46,10 +47,26 @@ if os.getenv("TALKS_REDIS"):
 }
 
 
-def inspect(work, files, single_host=True):
+INSTANCE = "from celery import Celery\ncelery = Celery()\n"
+TASK = "@celery.task\ndef mail(): pass\n"
+FACTORY = {
+    "shop/extensions.py": INSTANCE,
+    "shop/tasks.py": f"from .extensions import celery\n{TASK}",
+    "shop/__init__.py": "def create_app():\n    from . import tasks\n    tasks.celery.conf.task_routes = {'*': {'queue': 'mail'}}\n",
+    "celery_worker.py": "from shop import create_app\nfrom shop.extensions import celery\ncreate_app()\n",
+}
+DEVELOPMENT = {
+    "shop/__init__.py": "",
+    "shop/celery.py": f"import os\nos.environ.setdefault('DJANGO_SETTINGS_MODULE', 'shop.settings.dev')\n{INSTANCE}{TASK}",
+    "shop/settings/dev.py": "DEBUG = True\n",
+}
+
+
+def inspect(work, files, single_host=True, **answers):
     found = installation.Installation(work, "Talks", str(REPOSITORY / "examples/orders"), False, "requirements.txt")
     write(found.directory, files)
     found.files = list(found.directory.rglob("*.py"))
+    found.answers, found.evidence = Answers(**answers), evidence.read(found.directory.rglob("*"), found.directory)
     (work / "venv").symlink_to(sys.prefix)
     return proposal.propose(found, single_host=single_host)
 
@@ -70,7 +87,8 @@ def test_django_project_is_described(django):
     assert settings["celery_app_state_folders"] == ["uploads"]
     assert settings["celery_app_environment"]["TALKS_STATIC_ROOT"] == "/var/lib/celery/talks/static"
     assert list(settings["celery_app_secret_environment"]) == ["TALKS_SECRET_KEY", "TALKS_REDIS"]
-    assert not django.needs_beat
+    assert django.questions == []
+    assert "the deploy refuses talks.celery.report" in undecided
     assert "does not start without PAYMENT_ACCOUNT." in undecided
     assert settings["celery_app_producer_control"]
 
@@ -86,7 +104,7 @@ def test_written_inventory_keeps_the_other_settings(django, tmp_path, example):
     kept = {name: value for name, value in before.items() if name not in inventory.OF_EXAMPLE}
     assert yaml.safe_load(text) == kept | django.settings
     assert "# - Environment: the application does not start" in text
-    assert "celery_beat" not in yaml.safe_load((folder / "hosts.yml").read_text())["all"]["children"]
+    assert "celery_beat" in yaml.safe_load((folder / "hosts.yml").read_text())["all"]["children"]
     assert set(django.secrets) < set(yaml.safe_load((folder / "group_vars/all/vault.yml.example").read_text()))
 
 
@@ -114,7 +132,7 @@ CACHES = {"default": {"BACKEND": "django.core.cache.backends.redis.RedisCache", 
     backend = "{{ celery_app_result_backend }}"
     assert found.settings["celery_app_environment"] == {"DJANGO_SETTINGS_MODULE": "talks.production", "CELERY_RESULT_BACKEND": backend}
     assert found.settings["celery_app_secret_environment"]["REDIS_URL"].endswith("@127.0.0.1:6380/0")
-    assert "also names talks.local" in str(found.undecided)
+    assert "talks.production (the default in talks/wsgi.py)" in found.summary[1]
     assert "does not start without" not in str(found.undecided)
     assert preflight_problems(found, tmp_path / "site") == []
 
@@ -125,14 +143,15 @@ def test_factory_in_a_src_directory_with_a_schedule(tmp_path):
     found = inspect(tmp_path, {"src/shop/__init__.py": factory, "alembic.ini": ""})
 
     assert (found.settings["celery_app_application"], found.settings["celery_app_python_path"]) == ("shop:make", ["src"])
-    assert (found.settings["celery_app_deploy_commands"], found.needs_beat) == (["alembic upgrade head"], True)
+    assert found.settings["celery_app_deploy_commands"] == ["alembic upgrade head"]
+    assert "1 in beat_schedule" in found.summary[-1]
 
 
 @only_in_test_all
 def test_application_that_does_not_load_is_still_described(tmp_path):
     found = inspect(tmp_path, {"shop.py": "import missing_library\nfrom celery import Celery\napp = Celery()\n"})
 
-    assert (found.settings["celery_app_application"], found.needs_beat) == ("shop:app", True)
+    assert found.settings["celery_app_application"] == "shop:app"
     assert "could not be loaded" in found.undecided[-1]
     assert "missing_library" in found.undecided[-1]
 
@@ -152,6 +171,60 @@ def test_database_drivers_get_their_debian_packages(pins, inspected, is_compiled
 
     assert ("libpq-dev" in settings.get("celery_app_build_packages", ()), settings.get("celery_app_packages")) == (is_compiled, libraries)
     assert native.with_binary_drivers(pins) == (inspected or pins)
+
+
+def test_configured_instance_is_preferred(tmp_path):
+    found = inspect(tmp_path, FACTORY)
+
+    assert (found.settings["celery_app_application"], found.settings["celery_app_queues"]) == ("celery_worker:celery", ["celery", "mail"])
+    assert found.questions == []
+
+
+def test_production_settings_and_static_files_are_found(tmp_path):
+    production = "INSTALLED_APPS = ['django.contrib.staticfiles']\nSTATIC_URL, STATIC_ROOT = '/static/', 'collected'\n"
+    found = inspect(tmp_path, DEVELOPMENT | {"shop/settings/production.py": production, "locale/de/LC_MESSAGES/django.po": ""})
+
+    assert found.settings["celery_app_environment"] == {"DJANGO_SETTINGS_MODULE": "shop.settings.production"}
+    assert found.settings["celery_app_build_commands"] == ["python -m django collectstatic --noinput", "python -m django compilemessages"]
+
+
+@pytest.mark.parametrize(
+    ("files", "option", "problem"),
+    [
+        (DEVELOPMENT, "settings", "DEBUG is on"),
+        ({"shop.py": INSTANCE}, "application", "has no tasks"),
+        ({"shop.py": INSTANCE + TASK, "billing.py": INSTANCE + TASK}, "application", "several Celery applications"),
+        ({"shop/jobs.py": INSTANCE + TASK, "web.py": "app.send_task('shop.jobs.mail')"}, "application", "would name that task jobs.mail"),
+    ],
+)
+def test_failed_guess_becomes_a_question(tmp_path, files, option, problem):
+    (question,) = inspect(tmp_path, files).questions
+
+    assert (question.option, problem in question.problem) == (option, True)
+
+
+@only_in_test_all
+def test_tasks_are_named_as_their_producers_import_them(tmp_path):
+    found = inspect(tmp_path, {"shop/jobs.py": INSTANCE + TASK, "web.py": "from shop.jobs import mail"})
+
+    assert (found.settings["celery_app_application"], found.questions) == ("shop.jobs:celery", [])
+
+
+@only_in_test_all
+def test_site_keeps_its_settings_if_the_workers_have_their_own(tmp_path):
+    default = "import os\nos.environ.setdefault('DJANGO_SETTINGS_MODULE', '{}.settings')\n".format
+    found = inspect(tmp_path, {"manage.py": default("shop"), "jobs/celery.py": default("jobs") + INSTANCE + TASK, "jobs/settings.py": ""})
+
+    assert ("jobs.settings" in found.summary[1], found.settings.get("celery_app_environment")) == (True, None)
+
+
+@only_in_test_all
+def test_sample_values_load_the_application_but_are_not_deployed(tmp_path):
+    files = {"shop.py": f"import os\nint(os.environ.get('LIMIT'))\n{INSTANCE}{TASK}", ".env.example": "LIMIT=3\n"}
+    found = inspect(tmp_path, files)
+
+    assert "does not start without LIMIT" in str(found.undecided)
+    assert "celery_app_environment" not in found.settings
 
 
 def test_unusable_sources_are_refused(tmp_path):

@@ -101,7 +101,9 @@ def _exported(tool: Tool, arguments: tuple[str, ...], path: Path) -> str:
 
 def _told(completed: subprocess.CompletedProcess[str]) -> str:
     """Return the end of what a tool says, on one line, without logins."""
-    return " ".join(without_logins(completed.stderr or completed.stdout).split("\n")[-5:]).strip()
+    lines = without_logins(completed.stderr or completed.stdout).split("\n")
+    # Poetry prints its warnings after its errors.
+    return " ".join([line for line in lines if line.startswith("Error: ")][:5] or lines[-5:]).strip()
 
 
 def _run(tool: Tool, arguments: tuple[str, ...], path: Path) -> subprocess.CompletedProcess[str]:

@@ -16,7 +16,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from ..operations.registry import OPERATIONS
-from . import direct, project, runner
+from . import direct, init, project, runner
 from .passwords import asked_once
 from .project import Site, UsageError
 from .runner import LOCALHOST, Request, play, playbook, variables
@@ -233,7 +233,7 @@ def ssh(site: Site, host: str, arguments: Sequence[str] = (), *, from_make: bool
 
 
 _WORKFLOWS: dict[str, Callable[[Request], int]] = {
-    "init": _on_localhost,
+    "init": init.run,
     "environment": _environment,
     "secrets": _secrets,
     "compose": _compose,

@@ -8,15 +8,19 @@ import shutil
 import subprocess
 import sys
 from collections.abc import Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
+from functools import cached_property
 from importlib import metadata
+from itertools import product
 from pathlib import Path
 
 from ansible_collections.celery_platform.stack.plugins.module_utils.builds import host_configuration, lock_file, pins, wheels
 from ansible_collections.celery_platform.stack.plugins.module_utils.builds.build_system import builders, pyproject
+from ansible_collections.celery_platform.stack.plugins.module_utils.builds.required_python import required_python
 from ansible_collections.celery_platform.stack.plugins.module_utils.builds.requirements_file import (
     SOURCE,
     BadRequirements,
+    conflicts,
     needs_of,
     parse,
     project_name,
@@ -25,23 +29,24 @@ from ansible_collections.celery_platform.stack.plugins.module_utils.builds.requi
 )
 from ansible_collections.celery_platform.stack.plugins.modules import celery_release
 from ansible_collections.celery_platform.stack.plugins.plugin_utils import paths
-from ansible_collections.celery_platform.stack.plugins.plugin_utils.filters.sources import application_source, requirements_in
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.filters.sources import FRAGMENT, application_source, requirements_in
 from packaging.requirements import Requirement
 from packaging.specifiers import SpecifierSet
 from packaging.version import Version
 
-from . import native
+from . import entry_points, manifests, native
+from .evidence import Evidence
+from .evidence import read as read_evidence
+from .questions import Answers, InspectionError, Question
+from .search import SEARCHED, Candidate, Findings, search
 
 RUNTIME = paths.ROOT / "runtime"
 #: The Python of each supported Debian release, oldest first.
 DEBIAN_PYTHONS = {"3.11": "Debian 12", pins.DEFAULT_PYTHON: "Debian 13"}
-#: In order of preference.
-REQUIREMENTS_FILES = (*lock_file.TOOLS, "requirements.txt", "requirements/production.txt", "requirements/prod.txt", "requirements/base.txt")
+DEBIAN_PATCH_LEVELS = {"3.11": 2, pins.DEFAULT_PYTHON: 5}
+#: The versions that `celery_app_python` can install, in order of preference.
+OTHER_PYTHONS = ("3.12", "3.14", "3.15")
 SSH_USER = re.compile(r"(git\+)?ssh://[\w.-]+@")
-
-
-class InspectionError(Exception):
-    """The source cannot be inspected. The message is for the operator."""
 
 
 @dataclass
@@ -58,6 +63,10 @@ class Installation:
     requirements_file: str = ""
     #: The pins that were resolved for it otherwise.
     pins: str = ""
+    pins_origin: str = "the package's metadata"
+    #: The inventory's settings that select a part of the lock file.
+    lock_settings: dict[str, object] = field(default_factory=dict)
+    #: PEP 440 specifiers, with `|` between alternatives.
     requires_python: str = ""
     #: The application's own Python files, and its console scripts with their modules.
     files: list[Path] = field(default_factory=list)
@@ -69,6 +78,26 @@ class Installation:
     #: Why the application cannot be loaded, if that is already known.
     obstacle: str = ""
     undecided: list[str] = field(default_factory=list)
+    answers: Answers = field(default_factory=Answers)
+    evidence: Evidence = field(default_factory=Evidence)
+    #: Candidates in other projects of the repository, which are not installed.
+    elsewhere: list[Candidate] = field(default_factory=list)
+
+    @cached_property
+    def findings(self) -> Findings:
+        """The result of searching the files."""
+        return search(self.files, self.work if self.is_package else self.directory)
+
+    @cached_property
+    def candidates(self) -> list[Candidate]:
+        """The possible entry points, the most likely first."""
+        return entry_points.candidates(self.files, self.directory, self.findings, self.evidence, self.answers)
+
+    def import_path(self, candidate: Candidate) -> list[Path]:
+        """Return the directories that must be added to the import path for a candidate."""
+        name = candidate.module.partition(".")[0]
+        paths = (path for end in ("", ".py") for path in self.work.glob(f"venv/lib/*/site-packages/{name}{end}"))
+        return [] if candidate.root == self.directory or (self.is_installed_as_package and any(paths)) else [candidate.root]
 
     @property
     def directory(self) -> Path:
@@ -80,10 +109,24 @@ class Installation:
         """Whether a deploy installs the application into its virtual environment."""
         return self.is_package or builders(self.directory) is not None
 
+    def allows(self, version: str) -> bool:
+        """Return whether the application supports a Python such as 3.12.8, or later releases of one such as 3.12."""
+        full = version if version.count(".") == 2 else f"{version}.99"
+        return any(SpecifierSet(one).contains(full) for one in self.requires_python.split("|"))
+
     def debian_pythons(self) -> list[str]:
         """Return the Debian Pythons that the application supports."""
-        allowed = SpecifierSet(self.requires_python)
-        return [version for version in DEBIAN_PYTHONS if any(allowed.contains(f"{version}.{patch}") for patch in range(30))]
+        return [version for version in DEBIAN_PYTHONS if self.allows(f"{version}.{DEBIAN_PATCH_LEVELS[version]}")]
+
+    def standalone_python(self) -> str:
+        """Return the version to install if no Debian has a suitable one; otherwise, or if there is none, an empty string."""
+        minors = [*DEBIAN_PYTHONS, *OTHER_PYTHONS]
+        exact = [version for version in re.findall(r"3\.\d+\.\d+", self.requires_python) if version.rpartition(".")[0] in minors]
+        return "" if self.debian_pythons() else next(filter(self.allows, [*minors, *exact]), "")
+
+    def pythons(self) -> list[str]:
+        """Return the versions that the hosts may run, oldest first."""
+        return self.debian_pythons() or [self.standalone_python() or pins.DEFAULT_PYTHON]
 
     def uv(self, *arguments: str) -> str:
         """Run uv with pip's indexes. Return its error, or '' if it succeeds."""
@@ -104,9 +147,11 @@ class Installation:
         return " ".join(without_logins(done.stderr).split())[-600:] or "uv failed" if done.returncode else ""
 
     def create_environment(self) -> None:
-        """Create the virtual environment, preferably with a Python that hosts have. uv may download one if none is installed."""
-        installed = [("--no-python-downloads", f"--python={version}") for version in reversed(self.debian_pythons())]
-        wanted = ",".join(filter(None, (f">={min(DEBIAN_PYTHONS)}", self.requires_python)))
+        """Create the virtual environment, preferably with the team's Python or the hosts'. uv may download one."""
+        own = [version for version in (self.evidence.python or ())[:1] if version in (*DEBIAN_PYTHONS, *OTHER_PYTHONS)]
+        versions = [*filter(self.allows, own), *reversed(self.pythons())]
+        installed = [("--no-python-downloads", f"--python={version}") for version in versions]
+        wanted = ",".join(filter(None, (f">={min(DEBIAN_PYTHONS)}", self.requires_python.rpartition("|")[2])))
         if all(self.uv("venv", "--no-project", *options, "venv") for options in (*installed, (f"--python={wanted}",))):
             self.obstacle = f"it requires Python {self.requires_python}, which this machine does not have"
             self.uv("venv", "--no-project", f"--python={sys.executable}", "venv")
@@ -119,12 +164,13 @@ class Installation:
             self.obstacle = self.obstacle or f"it cannot be installed on this machine: {error}"
 
 
-def install(source: str, work: Path) -> Installation:
+def install(source: str, work: Path, answers: Answers | None = None) -> Installation:
     """Install a directory, a Git repository or requirements. Relative paths start at the current directory.
 
     Raises:
         InspectionError: if the source is none of these, or its requirements cannot be resolved.
     """
+    answers = answers or Answers()
     path, parts = Path(source).expanduser(), application_source(source)
     try:
         if parts["repository"]:
@@ -132,15 +178,18 @@ def install(source: str, work: Path) -> Installation:
             name = parts["subdirectory"] or parts["repository"].removesuffix(".git")
             # Any other login may be a token, which does not belong in main.yml.
             shown = source if SSH_USER.match(source) else parts["shown"]
-            found = _from_directory(celery_release.subdirectory_of(work / "clone", parts["subdirectory"]), shown, name, work)
+            found = _from_directory(celery_release.subdirectory_of(work / "clone", parts["subdirectory"]), name, work, answers)
+            inside = Path(found.source).relative_to(work / "clone")
+            found.source = FRAGMENT.split(shown)[0] + (f"#subdirectory={inside}" if inside.parts else "")
             if shown != source:
                 found.undecided.append("Source: the URL's login was left out. Add it to celery_app_source from the vault.")
             return found
         if path.is_dir():
-            shown = source if source.startswith(("/", "~")) else os.path.relpath(path)
-            return _from_directory(path.resolve(), shown, path.resolve().name, work)
+            found = _from_directory(path.resolve(), path.resolve().name, work, answers)
+            found.source = os.path.normpath(os.path.join(source, os.path.relpath(found.source, path.resolve())))
+            return found
         if not path.exists() and (requirements := requirements_in(source)):
-            return _from_index(requirements, work)
+            return replace(_from_index(requirements, work), answers=answers)
     except (BadRequirements, OSError, ValueError) as error:
         raise InspectionError(f"Cannot inspect {parts['shown']}: {error}") from error
     raise InspectionError(
@@ -187,43 +236,95 @@ def _from_index(requirements: list[str], work: Path) -> Installation:
 def _dependencies(found: Installation) -> list[str]:
     """Return the dependencies that a project declares. Unless pyproject.toml lists them, the project is built to learn them."""
     project = pyproject(found.directory).get("project", {})
-    if "dependencies" in project or not found.is_installed_as_package:
-        return list(project.get("dependencies", []))
+    if "dependencies" in project:
+        return list(project["dependencies"])
+    if not found.is_installed_as_package:
+        raise InspectionError(
+            f"The dependencies in {found.source} cannot be read without a lock file. Run `poetry lock` or `uv lock` there."
+        )
     if error := found.uv("pip", "install", "--no-deps", "--target=built", SOURCE):
         raise InspectionError(f"Cannot build {found.source} to read its dependencies: {error}")
     declared = [line for package in metadata.distributions(path=[str(found.work / "built")]) for line in package.requires or ()]
     return [line for line in declared if not re.search(r";.*\bextra\b", line)]
 
 
-def _from_directory(source: Path, shown: str, name: str, work: Path) -> Installation:
-    project = pyproject(source).get("project", {})
-    found = Installation(work, project.get("name") or re.split("[/:]", name)[-1], shown, is_package=False)
-    found.requires_python = project.get("requires-python", "")
+def _copy(source: Path, name: str, work: Path, answers: Answers) -> tuple[Installation, manifests.Manifest]:
+    """Find the project in a repository that holds the workers, and copy it."""
+    files = celery_release.chosen_files(source)
+    modules = [file for file in files if file.suffix == ".py" and file.is_file()]
+    evidence, findings = read_evidence(files, source), search(modules, source)
+    candidates = entry_points.candidates(modules, source, findings, evidence, answers)
+    if not candidates:
+        raise Question("application", f"No Celery application was found in {name}.")
+    # A project without tasks only sends them.
+    candidates = [
+        one for one in candidates if one.origin != SEARCHED or any(file.is_relative_to(one.root) for file in findings.task_files)
+    ] or candidates
+    launchers = [source / worker.near for worker in evidence.workers]
+    manifest = manifests.governing(candidates[0].file.parent, source, files, launchers, answers.requirements)
+    if not (root := candidates[0].root).is_relative_to(manifest.directory):
+        if not manifest.file.endswith(".txt"):
+            raise Question("requirements", f"{candidates[0]} is imported from above its {manifest.file}. Export a requirements file.")
+        manifest = manifests.Manifest(root, str((manifest.directory / manifest.file).relative_to(root)), root)
+    top, project = manifest.directory, pyproject(manifest.project).get("project", {})
+    found = Installation(work, project.get("name") or re.split("[/:]", name)[-1], str(top), False, answers=answers, evidence=evidence)
     found.scripts = {script: target.partition(":")[0] for script, target in project.get("scripts", {}).items()}
-    found.directory.mkdir()
-    for file in celery_release.chosen_files(source):
-        copy = found.directory / file.relative_to(source)
-        copy.parent.mkdir(parents=True, exist_ok=True)
-        shutil.copy(file, copy, follow_symlinks=False)
-        found.files += [copy] if copy.suffix == ".py" and copy.is_file() else []
-    found.create_environment()
-    own = next((file for file in REQUIREMENTS_FILES if (source / file).is_file()), "")
-    lines = celery_release.required(source / own, source, warn=found.undecided.append) if own else []
-    text = "".join(f"{line.text}\n" for line in lines if not line.is_constraint)
-    (work / "constraints.txt").write_text("".join(f"{line.text}\n" for line in lines if line.is_constraint))
-    if own and not unpinned(lines):
-        found.requirements_file = own
-    elif any(not line.requirement or line.is_constraint or line.requirement.url for line in lines):
-        found.requirements_file = own
-        found.undecided.append(f"Pins: {own} does not pin {unpinned(lines)[0]}. Pin every requirement, for example with uv pip compile.")
+
+    def copied(path: Path) -> Path:
+        return found.directory / path.relative_to(top)
+
+    for file in files if top == source else celery_release.chosen_files(top):
+        copied(file).parent.mkdir(parents=True, exist_ok=True)
+        shutil.copy(file, copied(file), follow_symlinks=False)
+        found.files += [copied(file)] if file.suffix == ".py" and copied(file).is_file() else []
+    found.elsewhere = [one for one in candidates if not one.root.is_relative_to(top)]
+    found.candidates = [replace(one, root=copied(one.root), file=copied(one.file)) for one in candidates if one not in found.elsewhere]
+    # Producers may be in another project of the repository.
+    found.findings.sent |= findings.sent
+    found.findings.queues |= findings.queues
+    return found, manifest
+
+
+def _pin(found: Installation, manifest: manifests.Manifest) -> str:
+    """Choose or resolve the pins, and return the requirements to install."""
+    own, parts = manifest.file, manifest.settings()
+    is_declaration = own in ("pyproject.toml", "setup.py")
+    if is_declaration:
+        lines = parse("\n".join(_dependencies(found)), own, found.directory)
     else:
-        wanted = [str(line.requirement) for line in lines] if own else _dependencies(found)
-        python, resolved = _resolve(wanted, found.debian_pythons() or [pins.DEFAULT_PYTHON])
-        text = pins.RECORD.sub("", resolved)
-        origin = own or ("setup.py" if "project" not in pyproject(source) and (source / "setup.py").exists() else "pyproject.toml")
-        found.pins = f"# Resolved from {origin} for Python {python} or later.\n{text}"
-        found.undecided.append(f"Pins: the source has none, so they were resolved from {origin}. Update them when that file changes.")
-    found.install(text, "--constraint=constraints.txt", *(["--no-deps"] if own in lock_file.TOOLS else []))
+        selection = (parts["extras"], parts["groups"], found.undecided.append, manifest.member)
+        lines = celery_release.required(manifest.directory / own, manifest.directory, *selection)
+    found.lock_settings = {f"celery_app_lock_{name}": value for name, value in {**parts, "member": manifest.member}.items() if value}
+    if own not in lock_file.TOOLS:
+        manifests.check_sources(manifest, {line.name for line in lines if line.requirement and not line.requirement.url})
+    if unsupported := conflicts(lines, needs_of(RUNTIME, ())):
+        found.undecided.append(f"Pins: the deploy refuses these versions. Upgrade them first: {'; '.join(unsupported)}.")
+    (found.work / "constraints.txt").write_text("".join(f"{line.text}\n" for line in lines if line.is_constraint))
+    found.pins_origin = own
+    if is_declaration and any(not line.requirement or without_logins(line.text) != line.text for line in lines):
+        raise InspectionError(
+            f"{own} has a path or a private URL among its dependencies. Run `uv lock` or `poetry lock` in {found.source}."
+        )
+    is_plain = all(line.requirement and not line.is_constraint and not line.requirement.url for line in lines)
+    if is_declaration or (unpinned(lines) and is_plain):
+        python, resolved = _resolve([str(line.requirement) for line in lines], found.pythons())
+        found.pins = f"# Resolved from {own} for Python {python} or later.\n{pins.RECORD.sub('', resolved)}"
+        found.undecided.append(f"Pins: the source has none, so they were resolved from {own}. Update them when that file changes.")
+        return found.pins
+    found.requirements_file = own
+    if loose := unpinned(lines):
+        found.undecided.append(f"Pins: {own} does not pin {loose[0]}. Pin every requirement, for example with uv pip compile.")
+    return "".join(f"{line.text}\n" for line in lines if not line.is_constraint)
+
+
+def _from_directory(source: Path, name: str, work: Path, answers: Answers) -> Installation:
+    found, manifest = _copy(source, name, work, answers)
+    constraints = required_python(manifest.project, manifest.directory / manifest.file, [], installed=False)["constraints"]
+    alternatives = product(*(constraint["specifiers"] for constraint in constraints))
+    found.requires_python = "|".join(str(SpecifierSet(",".join(specifiers))) for specifiers in alternatives)
+    found.create_environment()
+    text = _pin(found, manifest)
+    found.install(text, "--constraint=constraints.txt", *(["--no-deps"] if manifest.file in lock_file.TOOLS else []))
     installed = metadata.distributions(path=[str(path) for path in work.glob("venv/lib/*/site-packages")])
     present = {project_name(package.name) for package in installed}
     if missing := [need for need in needs_of(RUNTIME, ()) if project_name(Requirement(need).name) not in present]:

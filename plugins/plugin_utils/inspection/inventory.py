@@ -1,17 +1,23 @@
-"""Writes a proposal into an inventory that was just copied from an example."""
+"""Writes a proposal into an inventory that was just copied from an example, or compares it with an existing one."""
 
 from __future__ import annotations
 
+import json
 import re
 import textwrap
+from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
 import yaml
+from ansible_collections.celery_platform.stack.plugins.module_utils.builds.requirements_file import without_logins
 
+from . import env_file
 from .proposal import Proposal
+from .questions import printable
 
 WIDTH = 140
+MAIN = "group_vars/all/main.yml"
 #: The example's settings that do not apply to another application.
 OF_EXAMPLE = ("celery_app_requirements", "celery_app_default_queue", "celery_app_routes")
 
@@ -29,18 +35,14 @@ class _Dumper(yaml.SafeDumper):
 
 def _dump(name: str, value: Any) -> str:
     # Mappings get a line for each key, so that the operator can add more.
-    style = None if isinstance(value, list) and name != "celery_app_deploy_commands" else False
+    style = None if isinstance(value, list) and not name.endswith("_commands") else False
     return str(yaml.dump({name: value}, Dumper=_Dumper, default_flow_style=style, sort_keys=False, width=10 * WIDTH))
 
 
 def write(proposal: Proposal, inventory: Path) -> None:
     """Replace the example application in an inventory. Raises OSError."""
-    settings = dict(proposal.settings)
-    source = Path(settings["celery_app_source"]).expanduser().resolve()
-    if inventory.resolve().is_relative_to(source):
-        # Otherwise, the vault would be deployed with the code.
-        settings["celery_app_exclude"] = list(inventory.resolve().relative_to(source).parts[:1])
-    main = inventory / "group_vars/all/main.yml"
+    settings = proposal.settings
+    main = inventory / MAIN
     rest = main.read_text().removeprefix("---\n")
     for name in (*settings, *OF_EXAMPLE):
         rest = _without(rest, name)
@@ -52,8 +54,37 @@ def write(proposal: Proposal, inventory: Path) -> None:
         vault.writelines(f"{name}:\n" for name in proposal.secrets)
     if proposal.pins:
         (inventory / f"{settings['celery_app_name']}-pins.txt").write_text(proposal.pins)
-    if not proposal.needs_beat:
-        hosts = inventory / "hosts.yml"
-        # Only if the group lists nothing but names, so that no host's variables are lost.
-        group = r"(?m)(?:^    #.*\n)*^    celery_beat:\n      hosts:\n(?:        [\w.-]+:\n)+(?!      )"
-        hosts.write_text(re.sub(group, "", hosts.read_text()))
+
+
+def vault_text(proposal: Proposal, variables: Mapping[str, str]) -> str:
+    """Return a vault with the imported secrets. They are not added to vault.yml.example, because random values could not replace them."""
+    lines = ["---\n"]
+    for name, key in proposal.imported.items():
+        tag = "!unsafe " if re.search(r"\{[{%#]", variables[name]) else ""
+        lines.append(f"{key}: {tag}" + yaml.safe_dump(variables[name], default_style='"', width=2**30))
+    return "".join(lines)
+
+
+def differences(proposal: Proposal, current: Mapping[str, Any]) -> Iterator[str]:
+    """Yield a line for each proposed value that an inventory's settings lack. The operator's additions are no differences."""
+    environments = ("celery_app_environment", "celery_app_secret_environment")
+    for name, found in proposal.settings.items():
+        present = current.get(name)
+        if name in environments:
+            plain, secret = (value if isinstance(value := current.get(variable), dict) else {} for variable in environments)
+            for key, value in found.items():
+                if key not in plain | secret or (key in plain and plain[key] != value):
+                    is_hidden = key in plain and env_file.is_secret(key, str(plain[key]))
+                    yield _difference(f"{name}.{key}", value, "****" if is_hidden else plain.get(key))
+        elif isinstance(found, list) and isinstance(present, list):
+            if missing := [item for item in found if item not in present]:
+                yield printable(f"{name}: the inventory lacks {json.dumps(missing)}")
+        elif isinstance(found, dict) and isinstance(present, dict):
+            yield from (_difference(f"{name}.{key}", value, present.get(key)) for key, value in found.items() if present.get(key) != value)
+        elif found != present:
+            yield _difference(name, found, present)
+
+
+def _difference(name: str, found: object, present: object) -> str:
+    shown = "no value" if present is None else without_logins(json.dumps(present, default=str))
+    return printable(f"{name}: found {json.dumps(found)}, but the inventory has {shown}")

@@ -7,11 +7,15 @@ The roots are the directories and files of the application's own code.
 
 from __future__ import annotations
 
+import gc
 import inspect
 import json
 import os
 import sys
+import traceback
 from collections.abc import Iterator, Mapping
+from contextlib import suppress
+from importlib import import_module
 from pathlib import Path
 from typing import Any
 
@@ -60,7 +64,10 @@ def describe_celery(app: Any) -> dict[str, Any]:
     return {
         "queues": list(dict.fromkeys(map(str, queues))),
         "has_router": any(isinstance(router, str) or callable(router) or hasattr(router, "route_for_task") for router in routers),
-        "has_schedule": bool(conf.beat_schedule) or conf.beat_scheduler != "celery.beat:PersistentScheduler",
+        "tasks": {task.name: task.__module__ for task in tasks},
+        "pickled": [task.name for task in tasks if task.serializer == "pickle" != conf.task_serializer],
+        "schedule": [str(entry.get("task", "")) for entry in (conf.beat_schedule or {}).values()],
+        "scheduler": "" if conf.beat_scheduler == "celery.beat:PersistentScheduler" else str(conf.beat_scheduler),
         "has_time_limit": bool(conf.task_time_limit or conf.task_soft_time_limit),
         "is_eager": bool(conf.task_always_eager),
         "broker_url": str(conf.broker_url),
@@ -77,8 +84,13 @@ def describe_django(roots: tuple[str, ...]) -> dict[str, Any]:
     database = settings.DATABASES.get("default", {})
     named = values | {"the database": database.get("NAME")}
     commands = sys.modules["django.core.management"].get_commands() if "django.core.management" in sys.modules else {}
+    storage = values.get("STATICFILES_STORAGE") or values.get("STORAGES", {}).get("staticfiles", {}).get("BACKEND", "")
+    named["STATIC_ROOT"] = settings.STATIC_ROOT and os.path.abspath(settings.STATIC_ROOT)
     return {
         "is_django": True,
+        "is_debug": bool(settings.DEBUG),
+        "static_storage": storage if "collectstatic" in commands else "",
+        "compresses_offline": "compress" in commands and bool(values.get("COMPRESS_OFFLINE")),
         "paths": {name: str(value) for name, value in named.items() if isinstance(value, str | Path) and str(value).startswith("/")},
         "database": database.get("ENGINE", "").rpartition(".")[2],
         "caches": [f"{cache.get('BACKEND')} {cache.get('LOCATION')}" for cache in settings.CACHES.values()],
@@ -87,6 +99,33 @@ def describe_django(roots: tuple[str, ...]) -> dict[str, Any]:
         "has_beat_app": "django_celery_beat" in settings.INSTALLED_APPS,
         "commands": sorted(name for name, app in commands.items() if (sys.modules[app].__file__ or "").startswith(roots)),
     }
+
+
+def describe_flask() -> dict[str, Any]:
+    """Return whether a Flask application is in debug mode. Celery may have no reference to it."""
+    flask = sys.modules.get("flask")
+    return {"is_debug": any(one.debug for one in gc.get_objects() if issubclass(type(one), flask.Flask))} if flask else {}
+
+
+def describe_error(error: Any, roots: tuple[str, ...], unset: list[str]) -> str:
+    """Return an error with its last line in the application. The fields that pydantic-settings misses are added to `unset`."""
+    frames = list(traceback.walk_tb(error.__traceback__))
+    places = [
+        f" ({os.path.relpath(frame.f_code.co_filename)}:{line})" for frame, line in frames if frame.f_code.co_filename.startswith(roots)
+    ]
+    text = str(error)
+    if type(error).__module__.startswith("pydantic") and hasattr(error, "errors"):
+        model = type(frames[-1][0].f_locals.get("self"))
+        prefix, fields = getattr(model, "model_config", {}).get("env_prefix", ""), getattr(model, "model_fields", {})
+        problems = []
+        for problem in error.errors():
+            name = "__".join(map(str, problem["loc"]))
+            name = (prefix + name if name in fields else name).upper()
+            unset += [name] if problem["type"].endswith("missing") else []
+            # pydantic's own text quotes parts of the values.
+            problems.append(f"{name}: {problem['msg']}")
+        text = "; ".join(problems)
+    return f"{type(error).__name__}{''.join(places[-1:])}: {text}"
 
 
 def main(report: str, application: str, setup: str, *roots: str) -> None:
@@ -101,10 +140,16 @@ def main(report: str, application: str, setup: str, *roots: str) -> None:
         # Django's system checks may need the database.
         os.environ["CELERY_SKIP_CHECKS"] = "1"
         app.loader.import_default_modules()
+        if getattr(getattr(sys.modules.get("django.conf"), "settings", None), "configured", False):
+            # These two need none. They import the views and template tags, and with them further tasks.
+            for tag in ("urls", "templates"):
+                with suppress(Exception):
+                    import_module("django.core.checks").run_checks(tags=[tag])
         app.finalize()
-        found = describe_celery(app) | describe_django(roots)
+        found = describe_celery(app) | describe_flask() | describe_django(roots)
+        found["modules"] = list(sys.modules)
     except (Exception, SystemExit) as error:
-        found["error"] = f"{type(error).__name__}: {error}"
+        found["error"] = describe_error(error, roots, unset)
     Path(report).write_text(json.dumps(found | {"unset": list(dict.fromkeys(reversed(unset)))}))
 
 

@@ -12,11 +12,15 @@ from pathlib import Path
 #: Directories whose code is not part of the running application.
 IGNORED = {"tests", "test", "testing", "docs", "examples", "example_dags", "migrations"}
 #: Only files that contain one of these are parsed.
-RELEVANT = re.compile(r"(?i)celery|queue\s*=|def setup\(|execute_from_command_line|DJANGO_SETTINGS_MODULE")
+RELEVANT = re.compile(r"(?i)celery|queue\s*=|send_task|def setup\(|execute_from_command_line|DJANGO_SETTINGS_MODULE")
+IMPORT = re.compile(r"(?m)^\s*(?:from|import) +(\w[\w.]*)")
+TASK = re.compile(r"(?m)^@(\w+\.task|shared_task)\b")
 REMOTE_CONTROL = re.compile(r"\bcontrol\.(inspect|revoke|terminate)\b|\bAsyncResult\([^\n]*\)\.revoke\(|\b\w*(task|result)\.revoke\(")
-SETTINGS_MODULE = re.compile(r"""setdefault\(\s*["']DJANGO_SETTINGS_MODULE["'],\s*["']([\w.]+)""")
-#: Matches the names of settings modules and extras that are not meant for production.
-DEVELOPMENT = re.compile(r"(?i)(^|[._-])(dev|develop|development|devdocs|local|tests?|testing|docs?|lint|ci)($|[._-])")
+SETTINGS_MODULE = re.compile(r"""setdefault\(\s*["']DJANGO_SETTINGS_MODULE["'],\s*f?["']([\w.]+)""")
+#: These match the names of files, settings modules and extras.
+DEVELOPMENT = re.compile(r"(?i)(^|[/._-])(dev|develop|development|devdocs|local|tests?|testing|docs?|lint|ci)($|[/._-])")
+PRODUCTION = re.compile(r"(?i)(^|[/._-])prod(uction)?(config|settings)?($|[/._-])")
+SEARCHED = "a search of the source"
 SENDING_METHODS = {"apply_async", "send_task", "set", "signature", "subtask"}
 
 
@@ -28,11 +32,15 @@ class Candidate:
     attribute: str
     #: The directory from which the module can be imported.
     root: Path
+    file: Path
     is_factory: bool = False
+    #: Whether the module only exposes an instance, which it may configure.
+    is_entry: bool = False
+    origin: str = SEARCHED
 
     def __str__(self) -> str:
         """Return it in the form that `celery -A` accepts."""
-        return f"{self.module}:{self.attribute}"
+        return f"{self.module}:{self.attribute}".removesuffix(":")
 
 
 @dataclass
@@ -45,50 +53,95 @@ class Findings:
     setup: str = ""
     #: The modules that run Django's management commands.
     management_modules: list[str] = field(default_factory=list)
-    #: The defaults that the source gives DJANGO_SETTINGS_MODULE, the most likely one for production first.
-    settings_modules: list[str] = field(default_factory=list)
+    #: The defaults that each file gives DJANGO_SETTINGS_MODULE. Of an f-string, only the constant beginning.
+    settings_modules: dict[Path, list[str]] = field(default_factory=dict)
     queues: set[str] = field(default_factory=set)
+    #: The names in calls of `send_task`, and those of absolute imports.
+    sent: set[str] = field(default_factory=set)
+    imports: set[str] = field(default_factory=set)
+    #: The files that define tasks.
+    task_files: list[Path] = field(default_factory=list)
     #: The modules that inspect workers or revoke tasks.
     remote_control: list[str] = field(default_factory=list)
-
-    @property
-    def settings_module(self) -> str:
-        """Django's settings module, or '' if the source names none."""
-        return next(iter(self.settings_modules), "")
 
 
 def search(files: Iterable[Path], top: Path) -> Findings:
     """Search Python files, which are below `top`."""
     found = Findings()
-    for file in sorted(files):
-        if IGNORED & set(file.relative_to(top).parts) or file.name.startswith(("test_", "tests.", "conftest")):
+    texts = {
+        file: file.read_text("utf-8-sig", "replace")
+        for file in sorted(files)
+        if not IGNORED & set(file.relative_to(top).parts) and not file.name.startswith(("test_", "tests.", "conftest"))
+    }
+    found.imports = {name for text in texts.values() for name in IMPORT.findall(text)}
+    used = found.imports | {name for text in texts.values() for name in SETTINGS_MODULE.findall(text)}
+    for file, text in texts.items():
+        found.task_files += [file] if TASK.search(text) else []
+        if not RELEVANT.search(text) and not REMOTE_CONTROL.search(text):
             continue
-        text = file.read_text(errors="replace")
-        root, module = _module_of(file)
+        root, module = _module_of(file, top, used)
         if not all(part.isidentifier() for part in module.split(".")):
             continue
         if REMOTE_CONTROL.search(text):
             found.remote_control.append(module)
-        if not RELEVANT.search(text):
-            continue
         if "execute_from_command_line(" in text:
             found.management_modules.append(module)
-        for name in SETTINGS_MODULE.findall(text):
-            found.settings_modules.insert(0 if module == "manage" else len(found.settings_modules), name)
+        if defaults := SETTINGS_MODULE.findall(text):
+            found.settings_modules[file] = defaults
         body = _statements(text)
-        found.candidates += [Candidate(module, name, root, is_factory) for name, is_factory in _applications(body)]
+        own = [Candidate(module, name, root, file, is_factory) for name, is_factory in _applications(list(_unnested(body)))]
+        found.candidates += dict.fromkeys(own)
+        if not own and root.name != "site-packages" and re.search("celery|worker|^[aw]sgi$|^main$|^app$|^run$", file.stem):
+            found.candidates += [Candidate(module, name, root, file, is_entry=True) for name in _exposed(body)][:1]
         found.queues |= {queue for statement in body for queue in _queues(statement)}
+        found.sent |= {name for statement in body for name in _sent(statement)}
         if "." not in module and any(node.name == "setup" and "django.setup()" in ast.unparse(node) for node in _functions(body)):
             found.setup = f"{module}:setup"
-    found.settings_modules = sorted(dict.fromkeys(found.settings_modules), key=lambda name: bool(DEVELOPMENT.search(name)))
-    found.candidates.sort(key=lambda one: (one.is_factory, "celery" not in one.module, one.module.count(".")))
+    # Calling a factory is the last resort.
+    found.candidates = sorted([one for one in found.candidates if not one.is_factory] or found.candidates, key=_likelihood)
     return found
 
 
-def _module_of(file: Path) -> tuple[Path, str]:
-    packages = next((parent for parent in file.parents if parent.name == "site-packages"), None)
-    root = packages or next(parent for parent in file.parents if not (parent / "__init__.py").exists())
+def _likelihood(candidate: Candidate) -> tuple[int, bool, int]:
+    """Rank a module for workers first, because it may add an application context, and a module for web servers last."""
+    for_workers = re.search("celery|worker", candidate.file.stem)
+    return (0 if for_workers else 2) if candidate.is_entry else 1, "celery" not in candidate.module, candidate.module.count(".")
+
+
+def _module_of(file: Path, top: Path, used: set[str]) -> tuple[Path, str]:
+    """Return a file's import root and module. Task names depend on it, so the source's own imports count more than __init__.py."""
+
+    def uses(package: Path) -> int:
+        names = (name.split(".")[1] for name in used if name.startswith(f"{package.name}.") and not name.endswith("."))
+        return sum((package / name).is_dir() or (package / f"{name}.py").exists() for name in names)
+
+    root = next((parent for parent in file.parents if parent.name == "site-packages"), None)
+    if not root:
+        package = max(file.parents[: file.parents.index(top)], key=uses, default=None)
+        plain = next(parent for parent in file.parents if parent == top or not (parent / "__init__.py").exists())
+        root = package.parent if package and uses(package) else plain
     return root, ".".join(file.relative_to(root).with_suffix("").parts).removesuffix(".__init__")
+
+
+def _unnested(body: Iterable[ast.stmt]) -> Iterator[ast.stmt]:
+    for node in body:
+        yield from _unnested([*node.body, *node.orelse]) if isinstance(node, ast.If | ast.Try) else [node]
+
+
+def _exposed(body: list[ast.stmt]) -> Iterator[str]:
+    """Yield the names like `celery` that a module assigns or imports from the application."""
+    for node in reversed(body):
+        names = [ast.unparse(target) for target in node.targets] if isinstance(node, ast.Assign) else []
+        if isinstance(node, ast.ImportFrom):
+            names = [alias.asname or alias.name for alias in node.names]
+        yield from (name for name in names if name in ("celery", "celery_app"))
+
+
+def _sent(statement: ast.stmt) -> Iterator[str]:
+    for node in ast.walk(statement):
+        if isinstance(node, ast.Call) and isinstance(node.func, ast.Attribute) and node.func.attr == "send_task":
+            names = [*node.args[:1], *(keyword.value for keyword in node.keywords if keyword.arg == "name")]
+            yield from (name.value for name in names if isinstance(name, ast.Constant) and isinstance(name.value, str))
 
 
 def _statements(text: str) -> list[ast.stmt]:

@@ -1,0 +1,61 @@
+"""`celery-stack init`: chooses the project's directory, and asks the questions that the inspection cannot answer."""
+
+from __future__ import annotations
+
+import json
+import re
+import sys
+import tempfile
+from pathlib import Path
+
+import click
+
+from . import project
+from .runner import LOCALHOST, Request, play, playbook, variables
+
+MANIFESTS = ("pyproject.toml", "setup.py", "setup.cfg", "Pipfile", "*.lock", "requirements*.*", "requirements/*.*", "environment.yml")
+
+
+def is_application(folder: Path) -> bool:
+    """Return whether a directory, or a project in its repository, depends on Celery."""
+    depths = range(3 if (folder / ".git").exists() else 1)
+    files = (file for depth in depths for name in MANIFESTS for file in folder.glob("[!.]*/" * depth + name) if file.is_file())
+    # A clone of this collection may be a submodule.
+    own = (file for file in files if not any((parent / "galaxy.yml").exists() for parent in file.parents))
+    return any(re.search(rb"(?i)celery(?![-_ ](platform|stack))", file.read_bytes().replace(b"\0", b"")) for file in own)
+
+
+def places(source: str) -> dict[str, str]:
+    """Return the playbook's variables for the project's directory, and for the application that is inspected without --source."""
+    here, nearest = Path.cwd(), project.nearest()
+    if nearest.name == project.NESTED and (nearest / "ansible.cfg").exists() and is_application(nearest.parent):
+        return {"__init_project": str(nearest), "__init_repository": str(nearest.parent)}
+    if is_application(here) or (source and Path(source).expanduser().resolve() == here):
+        return {"__init_project": str(here if project.is_project(here) else here / project.NESTED), "__init_repository": str(here)}
+    return {}
+
+
+def run(request: Request) -> int:
+    """Run the playbook until it has no question left, and return its exit status.
+
+    Raises:
+        UsageError: if there is a question but no terminal.
+    """
+    values = {**request.values, **places(request.values.get("init_source", ""))}
+    with tempfile.TemporaryDirectory(prefix="celery-platform-") as folder:
+        file = Path(folder, "questions.json")
+        while True:
+            status = play(request, *LOCALHOST, playbook("init"), *variables({**values, "__init_questions": str(file)}))
+            if not file.exists():
+                return status
+            asked = json.loads(file.read_text())
+            file.unlink()
+            click.echo("".join(f"{line}\n" for line in asked["summary"]), err=True)
+            if not sys.stdin.isatty():
+                raise project.UsageError("\n".join([*(question["text"] for question in asked["questions"]), "Nothing was created."]))
+            # The answer may settle the other questions too.
+            question = asked["questions"][0]
+            choices = {str(number): choice for number, choice in enumerate(question["choices"], 1)}
+            click.echo("\n".join([question["problem"], *(f"  {number}. {choice}" for number, choice in choices.items())]), err=True)
+            answer = click.prompt(f"Enter {'a number, or ' if choices else ''}a value for --{question['option']}", err=True).strip()
+            values[f"init_{question['option']}"] = choices.get(answer, answer)

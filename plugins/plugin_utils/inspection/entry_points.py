@@ -1,0 +1,90 @@
+"""Lists the possible arguments of `celery -A`, and Django's possible settings modules."""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+
+from .evidence import Evidence
+from .questions import Answers
+from .search import DEVELOPMENT, PRODUCTION, Candidate, Findings
+
+SETTINGS = "DJANGO_SETTINGS_MODULE"
+APPLICATION = re.compile(r"\w+(\.\w+)*(:\w+)?")
+
+
+def named(name: str, origin: str, files: Sequence[Path], findings: Findings, near: Path) -> Candidate | None:
+    """Return the candidate for an argument of `celery -A`, if one of the files is its module. `near` decides between namesakes."""
+    if not APPLICATION.fullmatch(name):
+        return None
+    module, _, attribute = name.partition(":")
+    forms = [(module, attribute)] if attribute else [(f"{module}.celery", ""), (module, ""), module.rpartition(".")[::2]]
+    instances = {candidate.file for candidate in findings.candidates}
+    for dotted, _ in forms:
+        endings = [f"/{dotted.replace('.', '/')}{end}" for end in (".py", "/__init__.py")]
+        if found := [(file, Path(str(file).removesuffix(end))) for file in files for end in endings if str(file).endswith(end)]:
+            file, root = max(
+                found,
+                key=lambda one: (
+                    not (one[1] / "__init__.py").exists(),
+                    len(Path(os.path.commonpath([one[1], near])).parts),
+                    one[0] in instances,
+                    -len(one[1].parts),
+                ),
+            )
+            return Candidate(module, attribute, root, file, origin=origin)
+    return None
+
+
+def candidates(files: Sequence[Path], source: Path, findings: Findings, evidence: Evidence, answers: Answers) -> list[Candidate]:
+    """Return the answered entry point, or else those of the team's workers, or else the results of the search."""
+    if name := answers.application:
+        near = next((source / worker.near for worker in evidence.workers if worker.application == name), source)
+        # The module may belong to a dependency.
+        module, _, attribute = name.partition(":")
+        elsewhere = Candidate(module, attribute, source, source / "__init__.py", origin="--application")
+        return [named(name, elsewhere.origin, files, findings, near) or elsewhere]
+    found: dict[Path, Candidate] = {}
+    for worker in evidence.workers:
+        if candidate := named(worker.application, worker.file, files, findings, source / worker.near):
+            found.setdefault(candidate.file, candidate)
+    return list(found.values()) or findings.candidates
+
+
+def settings_modules(candidate: Candidate, findings: Findings, evidence: Evidence, answers: Answers) -> dict[str, str]:
+    """Return Django's most likely settings modules, each with its origin. Several mean that the source does not decide."""
+    if given := answers.settings or answers.variables.get(SETTINGS):
+        return {given: "--settings" if answers.settings else "--env-file"}
+    if findings.setup:
+        return {}
+    # The worker's own default applies even if manage.py has another.
+    files = sorted(findings.settings_modules, key=lambda file: (file != candidate.file, file.name != "manage.py"))
+    defaults = [(name, file) for file in files if file.is_relative_to(candidate.root) for name in findings.settings_modules[file]]
+    complete = [(name, f"the default in {file.relative_to(candidate.root)}") for name, file in defaults if not name.endswith((".", "_"))]
+    launched = [item for item in evidence.variables.get(SETTINGS, {}).items() if not DEVELOPMENT.search(item[0])]
+    tiers = (
+        [item for item in launched if PRODUCTION.search(item[0]) or PRODUCTION.search(item[1])],
+        [item for item in complete if PRODUCTION.search(item[0])],
+        [(sibling, f"found beside {name.rstrip('.')}") for name, _ in defaults[:1] for sibling in _siblings(name, candidate.root)],
+        launched,
+        [item for item in complete if not DEVELOPMENT.search(item[0])][:1],
+        complete[:1],
+    )
+    # Reversed, so that a module keeps its first origin.
+    return dict(reversed(next(filter(None, tiers), [])))
+
+
+def has_own_settings(candidate: Candidate, findings: Findings, module: str) -> bool:
+    """Return whether the workers default to a module, and manage.py to another package's. One variable for both would break the site."""
+    site = findings.settings_modules.get(candidate.root / "manage.py", [module])[-1]
+    is_separate = site.partition(".")[0] != module.partition(".")[0] and not DEVELOPMENT.search(site)
+    return is_separate and findings.settings_modules.get(candidate.file) == [module]
+
+
+def _siblings(module: str, root: Path) -> Iterator[str]:
+    for package in dict.fromkeys((module.rstrip("."), module.rpartition(".")[0])):
+        for file in sorted(root.joinpath(*package.split(".")).glob("*.py")):
+            if re.fullmatch(r"(settings_)?(prod|production)(_settings)?", file.stem):
+                yield f"{package}.{file.stem}".lstrip(".")

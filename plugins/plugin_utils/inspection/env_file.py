@@ -1,0 +1,66 @@
+"""Reads .env files, and tells secrets from plain settings."""
+
+from __future__ import annotations
+
+import io
+import re
+from pathlib import Path
+
+from ansible_collections.celery_platform.stack.plugins.module_utils.builds.requirements_file import decoded
+from ansible_collections.celery_platform.stack.plugins.module_utils.host.private_environment import SECRET
+
+from .questions import InspectionError
+
+NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
+#: Variables that the deployment sets itself.
+RESERVED = re.compile(
+    r"CELERY_(PLATFORM_\w+|BROKER(_READ|_WRITE)?_URL|RESULT_BACKEND|CONFIG_MODULE|CUSTOM_WORKER_POOL|LOADER)"
+    r"|PATH|HOME|TMPDIR|PYTHONPATH|VIRTUAL_ENV"
+)
+SECRET_NAME = re.compile(rf"{SECRET.pattern}|dsn|salt|pepper|hook|private|signing|licen[sc]e|(^|_)pin(_|$)", re.IGNORECASE)
+#: A login in a URL, a named password, a PEM block, or something random.
+SECRET_VALUE = re.compile(r"://\S*@|(?i:pass|pwd|token|secret|key|sig)\w*[\"']?\s*[=:]|-----BEGIN|[A-Za-z0-9+=]{20}|[0-9a-f-]{32}")
+#: Secrets are masked in logs, which would make these values unreadable everywhere.
+ORDINARY_VALUE = re.compile(r"(?i)|true|false|yes|no|on|off|none|null|[0-9]{1,3}")
+
+
+def is_secret(name: str, value: str) -> bool:
+    """Guess from its name and value whether a variable belongs in the vault."""
+    return not ORDINARY_VALUE.fullmatch(value) and bool(SECRET_NAME.search(name) or SECRET_VALUE.search(value))
+
+
+def read(path: Path, *, strict: bool = True) -> dict[str, str]:
+    """Return a file's variables. `${NAME}` refers to an earlier line, never to this machine's environment.
+
+    Raises:
+        InspectionError: if the file is unreadable, or, if `strict`, it is empty or a line is invalid. The message contains no value.
+    """
+    try:
+        # Users of the collection run init before they install the controller's packages.
+        from dotenv.parser import parse_stream
+        from dotenv.variables import Variable, parse_variables
+    except ImportError:
+        raise InspectionError(f"Reading {path} requires python-dotenv. Run: pip install python-dotenv") from None
+    try:
+        text = decoded(path.read_bytes())
+    except OSError as error:
+        raise InspectionError(f"Cannot read {path}: {error.strerror}.") from None
+    except ValueError:
+        raise InspectionError(f"{path} is not UTF-8. Save it with that encoding.") from None
+    found: dict[str, str] = {}
+    for name, value, (line, number), is_invalid in parse_stream(io.StringIO(text, newline=None)):
+        is_literal = line.partition("=")[2].lstrip().startswith("'")
+        atoms = [] if is_literal else list(parse_variables(value or ""))
+        problem = ""
+        if is_invalid or (name and (value is None or not NAME.fullmatch(name) or "\0" in value)):
+            problem = "is not of the form NAME=value"
+        elif any(isinstance(atom, Variable) and atom.name not in found and atom.default is None for atom in atoms):
+            problem = f"sets {name} from a variable that no earlier line defines. Define it, or put the value in single quotes"
+        elif name and value is not None:
+            found[name] = value if is_literal else "".join(atom.resolve(found) for atom in atoms)
+        if problem and strict:
+            blank_lines = line.removesuffix(line.lstrip()).count("\n")
+            raise InspectionError(f"Line {number + blank_lines} of {path} {problem}.")
+    if strict and not found:
+        raise InspectionError(f"{path} defines no variable.")
+    return found

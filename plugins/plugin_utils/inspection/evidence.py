@@ -1,0 +1,149 @@
+"""Reads how a team starts Celery: Procfiles, Compose files, Dockerfiles, units, supervisord files, scripts and sample .env files."""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Iterable, Iterator
+from contextlib import suppress
+from dataclasses import dataclass, field
+from pathlib import Path
+
+import yaml
+
+from . import env_file
+from .questions import InspectionError
+from .search import DEVELOPMENT, IGNORED, PRODUCTION
+
+LAUNCH_FILE = re.compile(r"(?i)(procfile|.*dockerfile|containerfile).*|.*\.(ya?ml|service|conf|ini|sh)(\.j2)?|fly\.toml|[\w-]+")
+SAMPLE_FILE = re.compile(r"(?i)(^|[/.])envs?[._/-].*(example|sample|template|dist)[^/.]*$|(example|sample)\.env$")
+CELERY = re.compile(r"(?:^|[\s=/])(?:celery|\$\{?CELERY_BIN\}?)\s+(?=-|worker|beat|multi)([^;|&]*)")
+ASSIGNMENT = re.compile(r"""(?m)(?:^ENV +(?=\w+ )(\w+) +|\b([A-Z][A-Z0-9_]+)=)["']?([^\s"']*[^\s"',])""")
+REFERENCE = re.compile(r"\$\{(\w+)(?::?[-=]([^}]*))?\}|\$(\w+)")
+WSGI = re.compile(r"""\bgunicorn\b.*?[\s"']([\w.]+\.wsgi(?::\w+)?)""")
+IMAGE = re.compile(r"(?m)^FROM .*\bpython:?(3\.\d+)")
+MAX_BYTES = 256 * 1024
+
+
+@dataclass(frozen=True)
+class Command:
+    """A command line of a worker or of beat."""
+
+    #: Relative to the source.
+    file: str
+    is_worker: bool
+    application: str
+    queues: tuple[str, ...]
+    pool: str
+    scheduler: str
+    #: A directory in the source that is probably close to the application.
+    near: Path
+
+
+@dataclass
+class Evidence:
+    """The facts in a source's files. Files for production take precedence."""
+
+    commands: list[Command] = field(default_factory=list)
+    #: For each variable that a launch file sets, its values, each with a file.
+    variables: dict[str, dict[str, str]] = field(default_factory=dict)
+    #: Example values. They help to load the application, and are never deployed.
+    samples: dict[str, str] = field(default_factory=dict)
+    sample_files: list[str] = field(default_factory=list)
+    #: The WSGI application in a gunicorn command.
+    wsgi: str = ""
+    #: The Python version that the team uses, and the file that names it.
+    python: tuple[str, str] | None = None
+
+    @property
+    def workers(self) -> list[Command]:
+        """The workers' commands."""
+        return [command for command in self.commands if command.is_worker]
+
+
+def read(files: Iterable[Path], source: Path) -> Evidence:
+    """Read a source's files. Raises OSError."""
+    found = Evidence()
+    files = list(files)
+    # A release has no .env files, so they are not among the given files.
+    directories = {source, *(file.parent for file in files)}
+    files += [file for directory in directories for pattern in (".env.*", ".env/*") for file in directory.glob(pattern)]
+    paths = [file.relative_to(source) for file in files if file.is_file() and not file.is_symlink() and file.stat().st_size < MAX_BYTES]
+    names = sorted((str(path) for path in paths if not {*IGNORED, ".github"} & set(path.parts)), key=lambda name: (_rank(name), name))
+    for name in filter(SAMPLE_FILE.search, names):
+        with suppress(InspectionError):
+            values = env_file.read(source / name, strict=False)
+            found.samples = values | found.samples
+            found.sample_files.append(name)
+            _record(found, name, [item for item in values.items() if PRODUCTION.search(item[1])])
+    lines = []
+    for name in names:
+        is_version = Path(name).name in (".python-version", "runtime.txt")
+        if not is_version and not LAUNCH_FILE.fullmatch(Path(name).name):
+            continue
+        text = (source / name).read_text("utf-8-sig", "replace")
+        if version := re.search(r"\b(3\.\d+)" if is_version else IMAGE, text):
+            found.python = found.python or (version[1], name)
+        for part, directory in _compose_services(text) if "compose" in name and name.endswith("ml") else [(text, "")]:
+            plain = re.sub(r"\\\n", " ", re.sub(r"(?m)^\s*[#;].*", "", part))
+            found.wsgi = found.wsgi or "".join(WSGI.findall(plain)[:1])
+            if re.search("(?i)celery|dockerfile|containerfile", name + plain):
+                _record(found, name, [(first or second, value) for first, second, value in ASSIGNMENT.findall(_expanded(plain, {}))])
+                lines += [(name, line, Path(os.path.normpath(Path(name).parent / directory))) for line in plain.splitlines()]
+    known = found.samples | {name: next(iter(values)) for name, values in found.variables.items()}
+    commands = [command for name, line, near in lines for command in _commands(name, _expanded(line, known), near, known)]
+    found.commands = [one for one in commands if _rank(one.file) == min(_rank(c.file) for c in commands if c.is_worker == one.is_worker)]
+    return found
+
+
+def _rank(name: str) -> int:
+    is_development = DEVELOPMENT.search(name) or re.search("(?i)override|devcontainer|makefile|justfile|pipfile|pytest|tox", name)
+    return 0 if PRODUCTION.search(name) else 2 if is_development else 1
+
+
+def _record(found: Evidence, file: str, variables: Iterable[tuple[str, str]]) -> None:
+    for name, value in variables:
+        if _rank(file) < 2 and not re.search(r"[${%]", value):
+            found.variables.setdefault(name, {}).setdefault(value, file)
+
+
+def _expanded(text: str, variables: dict[str, str]) -> str:
+    return REFERENCE.sub(lambda match: variables.get(match[1] or match[3]) or match[2] or match[0], text)
+
+
+def _compose_services(text: str) -> Iterator[tuple[str, str]]:
+    """Yield each service's name, command and variables as lines of a script, with its build context."""
+
+    def joined(value: object) -> str:
+        return " ".join(map(str, value)) if isinstance(value, list) else str(value or "")
+
+    try:
+        for name, service in yaml.safe_load(text)["services"].items():
+            variables, build = service.get("environment"), service.get("build") or ""
+            variables = [f"{key}={value}" for key, value in variables.items() if value] if isinstance(variables, dict) else variables
+            command = f"{joined(service.get('entrypoint'))} {joined(service.get('command'))}"
+            # YAML keeps the line breaks of indented options.
+            script = "\n".join([str(name), re.sub(r"\\?\n\s*(?=-)", " ", command), joined(variables)])
+            yield script, str(build.get("context", "") if isinstance(build, dict) else build)
+    except (yaml.YAMLError, AttributeError, KeyError, TypeError, ValueError):
+        yield text, ""
+
+
+def _commands(file: str, line: str, near: Path, variables: dict[str, str]) -> Iterator[Command]:
+    # Without quotes and brackets, JSON arrays and `sh -c` look like plain commands.
+    for arguments in CELERY.findall(re.sub(r"""["'\[\]]""", "", re.sub(r"""["'],\s*|,\s+""", " ", line))):
+        if kind := re.search(r"(?:^|\s)(worker|beat|multi)(?:\s|$)", re.sub(r"(-A|--app|--workdir)\s+\S+", "", arguments)):
+            options = ("-A|--app", "-P|--pool", "-S|--scheduler", "--workdir")
+            application, pool, scheduler, directory = ([*_values(names, arguments), ""][0] for names in options)
+            queues = tuple(name for value in _values(r"-Q(?::\S+)?|--queues", arguments) for name in value.split(",") if name)
+            is_worker = kind[1] != "beat"
+            # For a worker, -S names its state file.
+            scheduler = "" if is_worker and "--scheduler" not in arguments else scheduler
+            directory = directory or [*re.findall(r"\bcd +([\w./-]+)", line), ""][0]
+            yield Command(
+                file, is_worker, application or variables.get("CELERY_APP", ""), queues, pool, scheduler, near / directory.strip("/")
+            )
+
+
+def _values(names: str, arguments: str) -> list[str]:
+    return re.findall(rf"(?:^|\s)(?:{names})[=\s]*(\S+)", arguments)

@@ -1,0 +1,150 @@
+"""Finds the file that declares the dependencies of a Celery module."""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Sequence
+from dataclasses import dataclass
+from pathlib import Path
+
+from ansible_collections.celery_platform.stack.plugins.module_utils.builds import lock_file
+from ansible_collections.celery_platform.stack.plugins.module_utils.builds.build_system import pyproject
+from ansible_collections.celery_platform.stack.plugins.module_utils.builds.requirements_file import decoded, project_name
+
+from .questions import InspectionError, Question
+from .search import DEVELOPMENT, PRODUCTION
+
+#: In order of preference.
+SUPPORTED = (
+    *lock_file.TOOLS,
+    *(f"requirements{separator}{name}.txt" for name in ("production", "prod") for separator in "/-_."),
+    *("requirements.txt", "requirements/base.txt"),
+)
+#: Other formats, with the command that exports each.
+EXPORTS = {
+    "Pipfile.lock": "pipenv requirements > requirements.txt",
+    "Pipfile": "pipenv lock && pipenv requirements > requirements.txt",
+    "pdm.lock": "pdm export --prod -o requirements.txt",
+    "requirements.lock": "cp requirements.lock requirements.txt",
+    "requirements.in": "uv pip compile requirements.in -o requirements.txt",
+    **dict.fromkeys(("pylock.toml", "pixi.lock", "environment.yml"), "pip list --format=freeze > requirements.txt"),
+}
+
+
+@dataclass(frozen=True)
+class Manifest:
+    """A lock file, a requirements file, pyproject.toml or setup.py."""
+
+    #: The directory that it governs, which becomes the release's source.
+    directory: Path
+    file: str
+    #: The directory of the module's own project. In a uv workspace, that is a member.
+    project: Path
+
+    @property
+    def member(self) -> str:
+        """The name of the workspace member, or an empty string."""
+        return str(pyproject(self.project)["project"]["name"]) if self.project != self.directory else ""
+
+    def settings(self) -> dict[str, list[str]]:
+        """Return the lock file's `extras` and `groups` that are meant for production, or that add Celery."""
+        if self.file not in lock_file.TOOLS:
+            return {"extras": [], "groups": []}
+        tables = pyproject(self.project)
+        project, poetry = tables.get("project", {}), tables.get("tool", {}).get("poetry", {})
+        extras = project.get("optional-dependencies", {}) | poetry.get("extras", {})
+        groups = tables.get("dependency-groups", {}) | {name: one.get("dependencies", {}) for name, one in poetry.get("group", {}).items()}
+
+        def is_needed(name: str, needs: Sequence[object]) -> bool:
+            has_celery = any(re.match(r"(?i)celery(?![\w-])", str(need)) for need in needs)
+            return not DEVELOPMENT.search(name) and (has_celery or bool(PRODUCTION.search(name)))
+
+        kinds = {"extras": extras, "groups": groups}
+        return {kind: [name for name, needs in table.items() if is_needed(name, needs)] for kind, table in kinds.items()}
+
+
+def governing(module: Path, source: Path, files: Sequence[Path], launchers: Sequence[Path], answer: str) -> Manifest:
+    """Return the nearest manifest at or above a module's directory. Only a workspace's root may be above the source.
+
+    `launchers` are the directories of the workers' start scripts, and `answer` is the value of --requirements.
+
+    Raises:
+        InspectionError: if there is none, or its format is not supported.
+    """
+    if answer:
+        path = Path(os.path.normpath(source / answer))
+        if not path.is_file():
+            raise InspectionError(f"The requirements file {path} does not exist. --requirements is relative to the source.")
+        _refuse_format(path)
+        if path.suffix == ".txt":
+            return Manifest(source, os.path.relpath(path, source), source)
+    for directory in (one for one in (module, *module.parents) if one.is_relative_to(source)):
+        if found := _in_workspace(directory) or _in_directory(directory):
+            return found if not answer or found.directory / found.file == path else Manifest(path.parent, path.name, path.parent)
+    others = [file for file in files if re.search(r"requirements.*\.txt$", str(file.relative_to(source))) and _is_applications(file)]
+    beside = [file for file in others if file.parent in launchers and file.name == "requirements.txt"]
+    if len(beside) == 1:
+        return Manifest(source, str(beside[0].relative_to(source)), source)
+    problem = "No lock file, requirements file or pyproject.toml declares the dependencies of the Celery module."
+    raise Question("requirements", problem, [str(file.relative_to(source)) for file in others])
+
+
+def _is_applications(file: Path) -> bool:
+    """Return whether a file exists, and is not the list of the controller's packages that init writes."""
+    return file.is_file() and not (file.suffix == ".txt" and re.match(r"(?s)ansible-core>=.*podman-compose", decoded(file.read_bytes())))
+
+
+def _refusal(problem: str, directory: Path, command: str) -> InspectionError:
+    return InspectionError(f"{problem}. Run this in {directory}, and then run init again: {command}")
+
+
+def _refuse_format(file: Path) -> None:
+    if file.name in EXPORTS and file.is_file():
+        raise _refusal(f"{file.name} is not supported", file.parent, EXPORTS[file.name])
+
+
+def _in_workspace(directory: Path) -> Manifest | None:
+    for root in directory.parents if "name" in pyproject(directory).get("project", {}) else ():
+        workspace = pyproject(root).get("tool", {}).get("uv", {}).get("workspace", {})
+        members, excluded = (
+            {path for pattern in workspace.get(key, ()) if Path(pattern).parts for path in root.glob(pattern)}
+            for key in ("members", "exclude")
+        )
+        if directory in members - excluded:
+            if not (root / "uv.lock").is_file():
+                raise _refusal("The uv workspace has no lock file", root, "uv lock")
+            return Manifest(root, "uv.lock", directory)
+    return None
+
+
+def _in_directory(directory: Path) -> Manifest | None:
+    if supported := next((name for name in SUPPORTED if _is_applications(directory / name)), None):
+        return Manifest(directory, supported, directory)
+    for name in EXPORTS:
+        _refuse_format(directory / name)
+    tables = pyproject(directory)
+    project, poetry = tables.get("project", {}), tables.get("tool", {}).get("poetry", {})
+    if project.get("dependencies") or "dependencies" in project.get("dynamic", ()) or poetry.get("dependencies"):
+        return Manifest(directory, "pyproject.toml", directory)
+    if (directory / "setup.py").is_file() and not (directory / "__init__.py").exists():
+        return Manifest(directory, "setup.py", directory)
+    if groups := [name for name in tables.get("dependency-groups", {}) if re.fullmatch(r"[\w.-]+", name) and not DEVELOPMENT.search(name)]:
+        command = f"uv pip compile --group {' --group '.join(groups)} -o requirements.txt"
+        raise _refusal("pyproject.toml has only dependency groups, and no lock file", directory, command)
+    return None
+
+
+def check_sources(manifest: Manifest, from_index: set[str]) -> None:
+    """Raise InspectionError if one of these packages would come from an index, although pyproject.toml names another source."""
+    tools = pyproject(manifest.project).get("tool", {})
+    poetry = tools.get("poetry", {}).get("dependencies", {})
+    declared = {"uv": tools.get("uv", {}).get("sources", {}), "poetry": poetry}
+    for tool, table in declared.items():
+        for name, sources in table.items():
+            keys = {key for one in (sources if isinstance(sources, list) else [sources]) if isinstance(one, dict) for key in one}
+            # A requirements file names its own indexes.
+            others = {"workspace", "path", "git", "url", *(() if manifest.file.endswith(".txt") else ("index", "source"))}
+            if keys & others and project_name(name) in from_index:
+                problem = f"pyproject.toml names a source for {name}, which only a lock file preserves"
+                raise _refusal(problem, manifest.directory, f"{tool} lock")

@@ -1,0 +1,49 @@
+"""The operator's answers, and the ways in which an inspection can end without a result."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import dataclass, field
+
+LISTED = 16
+
+
+@dataclass(frozen=True)
+class Answers:
+    """The options of `init` that replace a guess."""
+
+    application: str = ""
+    settings: str = ""
+    requirements: str = ""
+    #: The variables of --env-file.
+    variables: dict[str, str] = field(default_factory=dict)
+
+
+class InspectionError(Exception):
+    """The source cannot be inspected. The message is for the operator."""
+
+
+@dataclass
+class Question(InspectionError):
+    """A guess has failed. It is raised only if the inspection cannot continue."""
+
+    #: The field of `Answers` that settles it.
+    option: str
+    problem: str
+    choices: list[str] = field(default_factory=list)
+
+    def __str__(self) -> str:
+        """Return the problem and the option."""
+        candidates = f" Candidates: {listed(self.choices)}." if self.choices else ""
+        return printable(f"{self.problem} Choose or confirm with --{self.option} (init_{self.option}).{candidates}")
+
+
+def listed(names: Iterable[str]) -> str:
+    """Return a sorted list of limited length."""
+    found = sorted(names)
+    return ", ".join(found[:LISTED]) + (f" and {len(found) - LISTED} more" if len(found) > LISTED else "")
+
+
+def printable(text: str) -> str:
+    """Return text from an application as one line without control characters."""
+    return " ".join("".join(character if character.isprintable() else " " for character in text).split())

@@ -1,0 +1,73 @@
+"""Chooses among the loaded candidates, and checks the choice against the rest of the source."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from .installation import Installation
+from .loading import Loaded, load
+from .questions import InspectionError, Question, listed
+from .search import DEVELOPMENT, SEARCHED
+
+MAX_CANDIDATES = 4
+
+
+def choose(installation: Installation) -> tuple[Loaded, list[Question]]:
+    """Return the best candidate, and the reasons to doubt it.
+
+    Raises:
+        InspectionError: if there is no candidate.
+    """
+    if not installation.candidates:
+        cause = f", and {installation.obstacle}" if installation.obstacle else ""
+        raise InspectionError(f"No Celery application was found in {installation.source}{cause}. Name it with --application.")
+    attempts = [load(installation, candidate) for candidate in installation.candidates[:MAX_CANDIDATES]]
+    best = max(attempts, key=lambda one: (len(one.plain.tasks), len(one.plain.queues), len(one.plain.schedule)))
+    names = [str(one) for one in (best.candidate, *installation.candidates, *installation.elsewhere)]
+    questions = [Question("application", problem, list(dict.fromkeys(names))) for problem in _doubts(installation, best, attempts)]
+    modules = list(best.settings_modules)
+    if len(modules) > 1:
+        questions.append(Question("settings", "Several settings modules could be the one for production.", modules))
+    if best.plain.is_debug:
+        problem = f"DEBUG is on in {best.settings_module or best.candidate}. If a variable controls it, set that in --env-file."
+        questions.append(Question("settings", problem, modules) if modules else Question("application", problem, names[:1]))
+    elif DEVELOPMENT.search(best.settings_module):
+        questions.append(Question("settings", f"{best.settings_module} does not look like settings for production.", modules))
+    return best, questions
+
+
+def _doubts(installation: Installation, best: Loaded, attempts: list[Loaded]) -> Iterator[str]:
+    report, is_guess = best.plain, best.candidate.origin == SEARCHED
+    rivals = [one for one in attempts if one.plain.tasks.keys() - report.tasks.keys()]
+    # A candidate that failed to load may be the right one.
+    rivals += [one for one in (attempts[1:] if report.error else attempts[: attempts.index(best)]) if one.plain.error]
+    if rivals or installation.elsewhere:
+        yield "The source has several Celery applications."
+    if is_guess and (workers := [worker for worker in installation.evidence.workers if worker.application]):
+        yield f"{workers[0].file} starts {workers[0].application}, which is not a module in the source."
+    if report.error:
+        return
+    if not report.tasks:
+        yield f"{best.candidate} has no tasks."
+    for sent in sorted(unknown_tasks(installation, best)):
+        if similar := [name for name in report.tasks if _has_other_prefix(name, sent)]:
+            yield f"The application sends {sent}, but the workers would name that task {similar[0]}."
+            return
+    if is_guess:
+        modules = {module for name, module in report.tasks.items() if name.startswith(f"{module}.")}
+        root = best.candidate.root
+        for module in sorted(modules - installation.findings.imports):
+            path = f"{root}/{module}".replace("/", ".")
+            if others := [name for name in installation.findings.imports if "." in name and path.endswith(f".{name}")]:
+                yield f"The application imports {listed(others)}, but the workers would name its tasks after {module}."
+                return
+
+
+def _has_other_prefix(first: str, second: str) -> bool:
+    return first.endswith(f".{second}") or second.endswith(f".{first}")
+
+
+def unknown_tasks(installation: Installation, loaded: Loaded) -> set[str]:
+    """Return the task names that the source sends or schedules, but that the workers would not know."""
+    names = {*installation.findings.sent, *loaded.plain.schedule} - loaded.plain.tasks.keys()
+    return {name for name in names if name and not name.startswith("celery.")}

@@ -1,0 +1,96 @@
+"""What `init` reads from a repository without running it."""
+
+import pytest
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.cli import init, project
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.inspection import env_file, evidence, manifests
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.inspection.questions import InspectionError
+
+from support.build_site import write
+
+LAUNCH_FILES = {
+    "Procfile": "# old: celery -A old worker\r\nworker: celery -A shop.app worker -Q mail,pdf\r\nflower: celery -A other flower\r\n",
+    "compose.yml": "services:\n  jobs:\n    command:\n    - celery\n    - --app=shop.app\n    - worker\n    - -Q\n    - mail,pdf\n",
+    "Dockerfile": 'CMD ["celery", "-A", "shop.app", \\\n "worker", "--queues", "mail,pdf"]\n',
+    "etc/jobs.service": "Environment=APP=shop.app\nExecStart=/opt/venv/bin/celery -A ${APP} worker --queues=mail,pdf\n",
+    "supervisord.conf": "[program:jobs]\ncommand=sh -c 'sleep 1; python -m celery --app shop.app worker -Q mail,pdf'\n",
+    "bin/start": 'exec celery -A "shop.app" worker -Q "${QUEUES:-mail,pdf}"\n',
+}
+MEMBER = "[project]\nname = 'jobs'\ndependencies = ['common']\n"
+WORKSPACE = {"pyproject.toml": "[tool.uv.workspace]\nmembers = ['*']\n", "jobs/pyproject.toml": MEMBER}
+
+
+@pytest.mark.parametrize("name", LAUNCH_FILES)
+def test_worker_command_is_read(tmp_path, name):
+    write(tmp_path, {name: LAUNCH_FILES[name], "Procfile.dev": "worker: celery -A debug worker\n"})
+
+    (worker,) = evidence.read(tmp_path.rglob("*"), tmp_path).workers
+
+    assert (worker.file, worker.application, worker.queues) == (name, "shop.app", ("mail", "pdf"))
+
+
+def manifest(top, files, source="."):
+    write(top, files)
+    return manifests.governing(top / "jobs/shop", top / source, list(top.rglob("*")), [], "")
+
+
+def test_nearest_manifest_governs(tmp_path):
+    controller = "ansible-core>=2.19\npodman-compose==1\n"
+    found = manifest(tmp_path, {"uv.lock": "", "jobs/requirements.txt": controller, "jobs/requirements/base.txt": ""})
+
+    assert (found.directory, found.file) == (tmp_path / "jobs", "requirements/base.txt")
+
+
+def test_workspace_member_uses_the_lock_file_above_the_source(tmp_path):
+    found = manifest(tmp_path, WORKSPACE | {"uv.lock": ""}, "jobs")
+
+    assert (found.directory, found.file, found.member) == (tmp_path, "uv.lock", "jobs")
+
+
+@pytest.mark.parametrize(
+    ("files", "remedy"),
+    [
+        (WORKSPACE, "uv lock"),
+        ({"Pipfile.lock": "", "setup.py": ""}, "pipenv requirements"),
+        ({"pdm.lock": "", "pyproject.toml": MEMBER}, "pdm export"),
+        ({"pyproject.toml": "[tool.ruff]\n"}, "--requirements"),
+        ({"pyproject.toml": MEMBER + "[tool.uv.sources]\ncommon = {git = 'https://git.test/common'}\n"}, "uv lock"),
+        ({"pyproject.toml": "[tool.poetry.dependencies]\nCommon = {path = 'lib'}\n", "requirements.txt": "common==1"}, "poetry lock"),
+    ],
+)
+def test_dependencies_are_not_guessed(tmp_path, files, remedy):
+    with pytest.raises(InspectionError, match=remedy):
+        manifests.check_sources(manifest(tmp_path, files), {"common"})
+
+
+@pytest.mark.parametrize(("encoding", "newline"), [("utf-8", "\n"), ("utf-8-sig", "\r\n"), ("utf-16", "\r\n")])
+def test_env_file_is_read(tmp_path, encoding, newline):
+    (tmp_path / ".env").write_text("export A=Köln # city\nB=\"${A}\n2\"\nC='${A}'\n", encoding, newline=newline)
+
+    assert env_file.read(tmp_path / ".env") == {"A": "Köln", "B": "Köln\n2", "C": "${A}"}
+
+
+@pytest.mark.parametrize("line", ["B: hunter2", 'B="hunter2', "B=hunter2${HOME}", "hunter2"])
+def test_invalid_line_is_named_without_its_value(tmp_path, line):
+    (tmp_path / ".env").write_text(f"A=1\n\n{line}\n")
+
+    with pytest.raises(InspectionError, match=r"^Line 3 (?!.*hunter2)"):
+        env_file.read(tmp_path / ".env")
+
+
+def test_secrets_are_recognized_by_name_or_value():
+    secrets = {"API_KEY": "short", "DATABASE_URL": "postgres://shop:x@db/shop", "DB": "host=db password=x", "SID": "a1" * 16}
+    plain = {"USE_AUTH": "true", "ALLOWED_HOSTS": "shop.example.org", "EMAIL_PASSWORD": ""}
+
+    assert {name for name, value in (secrets | plain).items() if env_file.is_secret(name, value)} == set(secrets)
+
+
+@pytest.mark.parametrize("place", ["celery-stack", "."])
+def test_project_is_found_from_a_subdirectory(tmp_path, monkeypatch, place):
+    write(tmp_path, {f"{place}/ansible.cfg": "celery_platform", "requirements.txt": "celery", "shop/inventory/__init__.py": ""})
+    monkeypatch.chdir(tmp_path)
+    assert init.places("")["__init_project"] == str(tmp_path / place)
+
+    monkeypatch.chdir(tmp_path / "shop")
+    assert project.nearest() == tmp_path / place
+    tmp_path.chmod(0o777)
+    assert project.nearest() == tmp_path / "shop"
