@@ -112,7 +112,7 @@ def guard(
                 problems[text] = [name]
     # Without a purge, tasks that arrived while the workers stopped stay on disk, and the report names them.
     if options["purge"] or not stopped:
-        _refuse(problems, set(options["abandon"] or ()), has_workers=bool(running))
+        _refuse(problems, set(options["abandon"] or ()), own, has_workers=bool(running))
     return {"contents": contents}
 
 
@@ -127,15 +127,19 @@ def _by_owner(answer: Facts) -> Iterator[tuple[str, list[Facts]]]:
         yield name, [row for row in rows if row["application"] == name]
 
 
-def _refuse(problems: Mapping[str, Collection[str]], abandoned: set[str], has_workers: bool) -> None:
-    if lines := [text for text, names in problems.items() if not abandoned.issuperset(names)]:
+def _refuse(problems: Mapping[str, Collection[str]], abandoned: set[str], own: set[str], has_workers: bool) -> None:
+    names = {name for owners in problems.values() for name in owners}
+    if not (blocking := names - abandoned):
+        return
+    lines = ["The brokers may still be in use, so they were left as they are."]
+    lines += [text for text, owners in problems.items() if blocking.intersection(owners)]
+    if blocking & own:
         remedy = "let the workers finish" if has_workers else f"run `{command('deploy')}`, because this deployment has no workers now"
-        names = shlex.quote(",".join(sorted(set().union(*problems.values()))))
-        lines += [
-            f"To run waiting tasks, stop the producers and {remedy}.",
-            f"To continue anyway, add --abandon {names} (site_abandon_data).",
-        ]
-        raise RefusedError(printable("\n".join(["The brokers may still be in use, so they were left as they are.", *lines]), keep="\n"))
+        lines.append(f"To run waiting tasks, stop the producers and {remedy}.")
+    if blocking - own:
+        lines.append("Move the data of other applications to another broker first.")
+    lines.append(f"To continue anyway, add --abandon {shlex.quote(','.join(sorted(names)))} (site_abandon_data).")
+    raise RefusedError(printable("\n".join(lines), keep="\n"))
 
 
 def report(
