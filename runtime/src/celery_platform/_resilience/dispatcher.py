@@ -111,7 +111,9 @@ class Dispatcher:
         self._ticks: Entry | None = None
         self._wake_up: Entry | None = None
         self._wake_at = math.inf
-        self._refresh_at = self._report_at = self._release_at = self._chosen_at = -math.inf
+        self._refresh_at = self._report_at = self._release_at = -math.inf
+        #: The time of the latest choice. A lane that was ready then waits for a process, and needs no timer.
+        self._chosen_at = -math.inf
 
     def start(self, intake: Intake) -> None:
         """Start on a new broker connection."""
@@ -216,9 +218,9 @@ class Dispatcher:
     def _tick(self) -> None:
         if not self._is_active():
             return
-        # A task that is terminated or times out does not report its end.
+        # A task that is terminated or times out does not report its end. Its acknowledgement may be pending, and must come first.
         for request in [request for request in self._running if not _is_pending(request)]:
-            self._forget(request)
+            self.on_task_end(request)
         # Other workers may have taken the urgent tasks.
         self._expected = 0
         self._waiting.extendleft(reversed(self._parked))
