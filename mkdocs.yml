@@ -61,6 +61,7 @@ nav:
   - Explanation:
       - docs/delivery.md
       - docs/full-redis.md
+      - docs/broker-outages.md
       - docs/repairs.md
       - docs/safe-operations.md
       - docs/switching.md

@@ -78,7 +78,7 @@ def test_pause_and_resume_work_while_redis_is_full(tmp_path: Path) -> None:
 
 
 @only_in_test_all
-def test_change_that_no_replica_confirms_is_undone(redis_url: str) -> None:
+def test_change_is_refused_without_replicas(redis_url: str) -> None:
     store = redis_store(redis_url, confirm_replicas=1, confirm_timeout=1)
     with pytest.raises(PauseFailed, match="was not paused, because only 0 of 1 replicas"):
         store.add("default", PAUSE)

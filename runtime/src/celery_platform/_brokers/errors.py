@@ -7,9 +7,9 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
 from amqp import spec
-from amqp.exceptions import IrrecoverableChannelError, PreconditionFailed
+from amqp.exceptions import AMQPError, FrameSyntaxError, IrrecoverableChannelError, MessageNacked, PreconditionFailed
 from celery.exceptions import Reject
-from kombu.exceptions import ChannelError, OperationalError, SerializationError
+from kombu.exceptions import ChannelError, KombuError, OperationalError, SerializationError
 from redis import exceptions
 
 from celery_platform._core.messages import MALFORMED_ERRORS
@@ -18,6 +18,8 @@ from celery_platform.exceptions import PlatformError
 if TYPE_CHECKING:
     from redis import Redis
 
+#: The errors of an unavailable broker, and its refusals.
+BROKER_ERRORS = (KombuError, exceptions.RedisError, AMQPError, MessageNacked, OSError)
 #: AMQP's reply code for a mandatory message that is routed to no queue.
 NO_ROUTE = 312
 #: Bytes that every Redis accepts in a command: its limits cannot be set below 1 MiB.
@@ -40,6 +42,14 @@ class OutcomeUnknown(OperationalError, PlatformError):
         self.task_id = task_id
 
 
+class Blocked(OperationalError, PlatformError):
+    """RabbitMQ did not accept a message because of an alarm."""
+
+
+class BlockedInTransit(Blocked, OutcomeUnknown):
+    """An alarm blocked a message that was already sent. RabbitMQ may accept it when the alarm ends."""
+
+
 class RepublishFailed(Reject, PlatformError):
     """A task whose retry could not be published."""
 
@@ -57,10 +67,17 @@ def is_too_large(error: BaseException) -> bool:
     )
 
 
+def is_unacceptable(error: BaseException) -> bool:
+    """Return whether the broker refused a message for its size, headers or properties, and would accept other messages."""
+    return any(
+        isinstance(cause, PreconditionFailed) and cause.method_sig == spec.Basic.Publish for cause in _causes(error)
+    ) or is_too_large(error)
+
+
 def is_permanent(error: BaseException) -> bool:
     """Return whether republishing the message will fail too: it is too large or malformed, or a permission or a queue is missing."""
     # TLS errors, such as an expired certificate, are ValueErrors as well as OSErrors.
-    if isinstance(error, (*MALFORMED_ERRORS, SerializationError)) and not isinstance(error, OSError):
+    if isinstance(error, (*MALFORMED_ERRORS, SerializationError, FrameSyntaxError)) and not isinstance(error, OSError):
         return True
     return any(
         isinstance(cause, TooLarge | exceptions.NoPermissionError)
@@ -142,5 +159,5 @@ class Unconfirmed(OperationalError, PlatformError):
     __module__ = "celery_platform.redis_transport"
 
 
-class Withdrawn(Unconfirmed, OutcomeUnknown):
-    """A message was removed again because too few replicas confirmed it. A replica that received it may still become the master."""
+class Unreplicated(Unconfirmed, OutcomeUnknown):
+    """Too few replicas confirmed a message. Even if the master removes it again, a replica that has it may become the master."""

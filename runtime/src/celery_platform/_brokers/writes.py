@@ -7,14 +7,15 @@ from __future__ import annotations
 
 import math
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
 
-from amqp.exceptions import AMQPError
+import redis
+from amqp.exceptions import AccessRefused, AMQPError
 from kombu.exceptions import OperationalError
 
-from celery_platform._brokers.errors import OutcomeUnknown, TooLarge
+from celery_platform._brokers.errors import Blocked, BlockedInTransit, OutcomeUnknown, TooLarge, Unconfirmed, Unreplicated, is_redis_refusal
 
 #: Seconds that a reply may always take, before and after the deadline. With less, the last attempt would end as unknown even though the
 #: broker answers.
@@ -50,11 +51,10 @@ class Write:
             return
         subject = f"task {self.task_id}, which may still run" if self.task_id else "the message, which may still arrive"
         text = f"The broker did not confirm {subject}"
-        if isinstance(error, OutcomeUnknown):
-            error.args, error.task_id = (f"{text}: {error}",), self.task_id
-        elif isinstance(error, OperationalError):
-            raise OutcomeUnknown(f"{text}: {error}", task_id=self.task_id) from error
-        elif isinstance(error, AMQPError):
+        if isinstance(error, OperationalError):
+            unknown = BlockedInTransit if isinstance(error, Blocked) else Unreplicated if isinstance(error, Unconfirmed) else OutcomeUnknown
+            raise unknown(f"{text}: {error}", task_id=self.task_id) from error
+        if isinstance(error, AMQPError):
             # A retry was refused permanently, and callers catch that error by its class.
             error.add_note(text)
 
@@ -106,3 +106,27 @@ def record_refused() -> None:
     """Record that the broker has refused the latest copy."""
     if write := current():
         write.copies -= 1
+
+
+@contextmanager
+def unknown_if_interrupted(consequence: str) -> Iterator[None]:
+    """Raise `OutcomeUnknown` if the connection fails during a write that is not a publish. Connect before the block."""
+    try:
+        yield
+    except (OSError, AMQPError, redis.ConnectionError, redis.TimeoutError) as error:
+        if is_redis_refusal(error) or isinstance(error, AccessRefused):
+            raise
+        raise OutcomeUnknown(f"{consequence}, but the broker did not confirm it: {error}") from error
+
+
+@contextmanager
+def noting_progress(count: Callable[[], int], verb: str) -> Iterator[None]:
+    """Add a note to any error with the number of tasks that were changed before it. `verb` is a participle."""
+    try:
+        yield
+    except Exception as error:
+        if done := count():
+            error.add_note(f"{done} tasks were {verb} before this error.")
+        elif not isinstance(error, OutcomeUnknown):
+            error.add_note(f"No task was {verb}.")
+        raise

@@ -12,6 +12,7 @@ from celery.app.task import Task
 from celery.result import AsyncResult
 from kombu.exceptions import OperationalError
 
+from celery_platform._brokers.errors import OutcomeUnknown
 from celery_platform._core.constants import PING
 from celery_platform.settings import Settings
 
@@ -82,6 +83,8 @@ def ping_queues(app: Celery, names: list[str], timeout: float) -> Iterator[PingR
         sent = time.monotonic()
         try:
             waiting[name] = app.send_task(PING, queue=name, expires=timeout, retry=False, ignore_result=False), sent
+        except OutcomeUnknown as error:
+            yield PingResult(name, None, str(error))
         except Exception as error:
             yield PingResult(name, None, f"not sent: {type(error).__name__}: {error}")
     if not app.conf.result_backend:

@@ -5,9 +5,9 @@ from __future__ import annotations
 import json
 from collections.abc import Iterable
 from dataclasses import dataclass
-from functools import partial
 from typing import Any
 
+import redis
 from kombu.utils.encoding import bytes_to_str
 
 from celery_platform._core.layout import tasks_key, times_key, wake_key
@@ -78,7 +78,18 @@ class ScheduledTasks:
 
     def run_now(self, task: ScheduledTask) -> bool:
         """Make a task due now. Return whether it was still scheduled."""
-        return bool(self.client.transaction(partial(self._run_now, task), tasks_key(task.original.queue), value_from_callable=True))
+        while True:
+            try:
+                with self.client.pipeline() as pipe:
+                    pipe.watch(tasks_key(task.original.queue))
+                    found = self._run_now(task, pipe)
+                    pipe.execute()
+            except redis.WatchError as error:
+                # redis-py also raises this for a lost reply, after which its `transaction` would repeat the write without end.
+                if isinstance(error.__context__, redis.ConnectionError | redis.TimeoutError):
+                    raise error.__context__ from None
+            else:
+                return found
 
     def _run_now(self, task: ScheduledTask, pipe: Any) -> bool:
         queue = task.original.queue

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import logging
 import math
-from collections.abc import Callable, Iterable, Iterator
+import random
+import time
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
 from functools import partial
@@ -14,7 +16,11 @@ from amqp.exceptions import AccessRefused, NotFound
 from celery import Celery
 from kombu.entity import Exchange, Queue
 
-from celery_platform._brokers.errors import is_permanent, is_too_large
+from celery_platform._brokers import writes
+from celery_platform._brokers.errors import OutcomeUnknown, is_permanent, is_too_large
+from celery_platform._brokers.publishing import pooled_producer
+from celery_platform._brokers.rabbitmq.browsing import QueueInUse, Snapshot
+from celery_platform._brokers.rabbitmq.encoding import amqp_properties, amqp_value
 from celery_platform._compat.delayed_delivery import MAX_LEVEL, calculate_routing_key, level_name
 from celery_platform._core.constants import RETRY_ONCE
 from celery_platform._core.layout import EXPECTED_LETTERS
@@ -45,10 +51,15 @@ logger = logging.getLogger("celery_platform.dead_letters")
 
 #: Seconds to wait for RabbitMQ to confirm a message. By default, py-amqp waits indefinitely.
 CONFIRM_TIMEOUT = 10
+#: Seconds to wait until other clients have finished reading the dead letters.
+READ_TIMEOUT = 30
+#: The longest delay, in seconds, that the delay queues can represent. A worker waits for the rest.
+MAX_DELAY = 2 ** (MAX_LEVEL + 1) - 1
 #: Each listing of the queue counts as a delivery, and by default RabbitMQ 4 drops a message at the 20th delivery.
 DELIVERY_LIMIT = 1_000_000
 #: The dead letter reason for each of RabbitMQ's reasons (rabbitmq.com/docs/dlx).
 BROKER_REASONS = {"delivery_limit": WORKER_LOST, "rejected": REJECTED, "expired": EXPIRED}
+REMOVAL = "Dead letters may have been removed from the list"
 Held = list[tuple[list[Any], DeadLetter]]
 
 
@@ -57,10 +68,10 @@ def _queue(name: str) -> Queue:
     return Queue(name, Exchange(NAME, type="direct"), routing_key=name, queue_arguments=arguments)
 
 
-def _fetch(queue: Queue) -> Iterator[Message]:
-    queue.declare()
-    while message := queue.get(no_ack=False):
-        yield message
+def copy_options(original: Original) -> dict[str, Any]:
+    """Return kombu's options that publish a message's headers and properties to RabbitMQ."""
+    content = {"content_type": original.content_type, "content_encoding": original.content_encoding}
+    return amqp_properties(original.properties) | content | {"headers": amqp_value(original.headers)}
 
 
 class RabbitStore(DocumentStore):
@@ -83,8 +94,9 @@ class RabbitStore(DocumentStore):
 
     def publish(self, body: str | bytes, **options: Any) -> None:
         """Publish a persistent message with kombu's options, and wait for its confirmation."""
-        options |= {"mandatory": True, "retry": True, "retry_policy": RETRY_ONCE, "confirm_timeout": CONFIRM_TIMEOUT}
-        with self.app.producer_pool.acquire(block=True) as producer:
+        policy = RETRY_ONCE | {"errback": writes.check}
+        options |= {"mandatory": True, "retry": True, "retry_policy": policy, "confirm_timeout": CONFIRM_TIMEOUT}
+        with writes.Write(), pooled_producer(self.app) as producer:
             producer.publish(body, delivery_mode=2, **options)
 
     def add(self, letter: DeadLetter) -> None:
@@ -113,23 +125,52 @@ class RabbitStore(DocumentStore):
 
     @contextmanager
     def _held(self) -> Iterator[Held]:
-        """Fetch all messages. Unacknowledged messages return to their positions when the block ends or the process dies."""
-        with self.app.pool.acquire(block=True) as connection:
-            connection.ensure_connection(**RETRY_ONCE)
-            # An error closes its channel, which would return the first queue's messages.
-            with connection.channel() as channel, connection.channel() as other:
-                messages = [*_fetch(self.queue(channel))]
-                try:
-                    messages += _fetch(self._expected(other))
-                except (AccessRefused, NotFound) as error:
-                    # RabbitMQ also answers 404 for a queue that is down.
-                    if isinstance(error, NotFound) and "no queue" not in str(error):
-                        raise
-                groups = parts.grouped(messages)
-                letters = list(map(self._letter, groups))
-                keys = [letter.key for letter in letters]
-                ids = ids_by_key(keys)
+        """Fetch all messages. Unacknowledged messages return to their positions when the block ends or the process dies.
+
+        Raises:
+            QueueInUse: if another client holds some of them for READ_TIMEOUT seconds.
+            OutcomeUnknown: if RabbitMQ does not confirm the block's acknowledgements.
+        """
+        # An alarm may have blocked a pooled connection.
+        with self.app.connection_for_write(heartbeat=0) as connection:
+            connection.ensure_connection(**RETRY_ONCE | {"max_retries": max(1, len(connection.alt))})
+            snapshots = self._wait_for_snapshots(connection)
+            groups = parts.grouped(message for snapshot in snapshots for message in snapshot.messages)
+            letters = list(map(self._letter, groups))
+            keys = [letter.key for letter in letters]
+            ids = ids_by_key(keys)
+            interrupted = ""
+            try:
                 yield [(group, replace(letter, id=ids[key])) for group, letter, key in zip(groups, letters, keys, strict=True)]
+            except OutcomeUnknown as error:
+                interrupted = f"{error}. "
+                raise
+            finally:
+                with writes.unknown_if_interrupted(interrupted + REMOVAL):
+                    for snapshot in snapshots:
+                        snapshot.confirm_removals()
+
+    def _wait_for_snapshots(self, connection: Any) -> Sequence[Snapshot]:
+        deadline = time.monotonic() + READ_TIMEOUT
+        while True:
+            # An error closes its channel, which would return the first queue's messages.
+            channel, other = connection.channel(), connection.channel()
+            try:
+                return [Snapshot(self.queue(channel)), *self._expected_snapshot(other)]
+            except QueueInUse:
+                if time.monotonic() > deadline:
+                    raise
+            channel.close()
+            other.close()
+            time.sleep(random.uniform(0.02, 0.3))  # noqa: S311
+
+    def _expected_snapshot(self, channel: Any) -> Iterator[Snapshot]:
+        try:
+            yield Snapshot(self._expected(channel))
+        except (AccessRefused, NotFound) as error:
+            # RabbitMQ also answers 404 for a queue that is down.
+            if isinstance(error, NotFound) and "no queue" not in str(error):
+                raise
 
     def _letter(self, messages: list[Message]) -> DeadLetter:
         """Return the dead letter for a document, the parts of a document, or a message that RabbitMQ dead-lettered."""
@@ -163,7 +204,7 @@ class RabbitStore(DocumentStore):
         )
 
     def list(self) -> Letters:
-        """See Store. The queue appears empty to other clients during the call."""
+        """See Store. Other readers wait during the call."""
         with self._held() as held:
             latest = {letter.id: letter for _, letter in sorted(held, key=lambda item: item[1].failed)}
         return sorted(latest.values(), key=lambda letter: letter.failed)
@@ -175,7 +216,7 @@ class RabbitStore(DocumentStore):
     def remove(self, ids: Iterable[str]) -> int:
         """See Store."""
         wanted, removed = set(ids), set()
-        with self._held() as held:
+        with self._held() as held, writes.unknown_if_interrupted(REMOVAL):
             for messages, letter in held:
                 if letter.id in wanted:
                     for message in messages:
@@ -185,13 +226,14 @@ class RabbitStore(DocumentStore):
 
     def replay(self, ids: Iterable[str]) -> int:
         """See Store. Between the publish and the acknowledgement, a message is in both queues."""
-        wanted, replayed = set(ids), set()
-        with self._held() as held:
+        wanted, replayed = set(ids), set[str]()
+        with writes.noting_progress(lambda: len(replayed), "replayed"), self._held() as held:
             for messages, letter in reversed(held):
                 if letter.id in wanted and self._replayable(letter) and (letter.id in replayed or self._replay(letter)):
-                    for message in messages:
-                        message.ack()
                     replayed.add(letter.id)
+                    with writes.unknown_if_interrupted(REMOVAL):
+                        for message in messages:
+                            message.ack()
         return len(replayed)
 
     def _replay(self, letter: DeadLetter) -> bool:
@@ -221,12 +263,9 @@ class RabbitStore(DocumentStore):
         queue = self.app.amqp.queues.get(original.queue)
         address = (queue.exchange, queue.routing_key) if queue else (original.exchange, original.routing_key)
         if delay:
-            address = (level_name(MAX_LEVEL), calculate_routing_key(math.ceil(delay), address[1]))
+            address = (level_name(MAX_LEVEL), calculate_routing_key(min(math.ceil(delay), MAX_DELAY), address[1]))
         self.publish_copy(original, exchange=address[0], routing_key=address[1], declare=[queue] if queue else [])
 
     def publish_copy(self, original: Original, **options: Any) -> None:
         """Publish a message's body, headers and properties to the address in `options`."""
-        # RabbitMQ would restart the TTL, and kombu would receive `delivery_mode` twice.
-        properties = {name: value for name, value in original.properties.items() if name not in ("expiration", "delivery_mode")}
-        properties |= {"content_type": original.content_type, "content_encoding": original.content_encoding, "headers": original.headers}
-        self.publish(original.body, **options, **properties)
+        self.publish(original.body, **options, **copy_options(original))

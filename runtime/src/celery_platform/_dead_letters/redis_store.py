@@ -16,7 +16,7 @@ from celery import Celery
 from kombu.utils import json
 
 from celery_platform._brokers.errors import within_redis_limits
-from celery_platform._brokers.redis import transport
+from celery_platform._brokers.redis import changes, transport
 from celery_platform._brokers.redis.lua import KEEP_LETTER, REPLAY_LETTER, pieces
 from celery_platform._core import layout
 from celery_platform._core.constants import RETRY_ONCE
@@ -141,24 +141,23 @@ class RedisStore(DocumentStore):
 
     def remove(self, ids: Iterable[str]) -> int:
         """See Store."""
-        removed = 0
         with self._channel() as (_, client):
-            entries = self._entries(client)
-            for name, index, key in filter(None, map(entries.get, ids)):
-                with client.pipeline() as pipe:
-                    removed += pipe.hdel(name, key).zrem(index, key).execute()[0]
-        return removed
+            entries = filter(None, map(self._entries(client).get, ids))
+            steps = (client.pipeline().hdel(name, key).zrem(index, key).execute()[0] for name, index, key in entries)
+            return changes.apply(client, changes.Replicas.of(self.app), steps, "deleted")
 
     def replay(self, ids: Iterable[str]) -> int:
         """See Store. Each replay is atomic."""
-        replayed = 0
         with self._channel() as (channel, client):
             entries = self._entries(client)
-            for id in filter(entries.get, ids):
-                document = client.hget(entries[id].name, entries[id].key)
-                if document and self._replayable(letter := self._read(id, document)):
-                    replayed += self._replay(channel, client, entries[id], letter.original.fresh().without(CODEC_HEADER))
-        return replayed
+
+            def steps() -> Iterator[int]:
+                for id in filter(entries.get, ids):
+                    document = client.hget(entries[id].name, entries[id].key)
+                    if document and self._replayable(letter := self._read(id, document)):
+                        yield self._replay(channel, client, entries[id], letter.original.fresh().without(CODEC_HEADER))
+
+            return changes.apply(client, changes.Replicas.of(self.app), steps(), "replayed")
 
     def _replay(self, channel: Any, client: Redis, entry: _Entry, original: Original) -> int:
         keys = entry.name, entry.index_name, self._key(channel, original), wake_key(original.queue)

@@ -37,7 +37,8 @@ MAX_PARKED_ERROR_LENGTH = 2000
 class Store(Protocol):
     """A store of dead letters. Methods take the IDs that `list` returns (see `ids_by_key`).
 
-    Every method raises the errors of kombu and its drivers if the broker is unavailable.
+    Every method raises the errors of kombu and its drivers if the broker is unavailable. `remove` and `replay` raise `OutcomeUnknown`
+    if the broker did not confirm a change.
     """
 
     #: Seconds for which dead letters are kept.

@@ -75,11 +75,15 @@ def move_in(
         if original.queue not in queues:
             outcome.remaining[original.queue, "the queue is not declared"] += 1
             return False
-        if original.content_type not in accepted:
+        if str(original.content_type) not in accepted:
             outcome.remaining[original.queue, f"workers do not accept {str(original.content_type)[:60]}"] += 1
             return False
         outcome.imported_results += results.prepare_import(original) if results else 0
-        outcome.tasks[original.queue if transfer.deliver(original, store) else "dead-letters"] += 1
+        try:
+            outcome.tasks[original.queue if transfer.deliver(original, store) else "dead-letters"] += 1
+        except transfer.Unmovable as error:
+            outcome.remaining[original.queue, str(error)] += 1
+            return False
         return True
 
     broker.drain(queues, move)
@@ -118,7 +122,13 @@ def move_back(broker: PlainBroker, results: Results | None, app: Celery, setting
         else:
             if results:
                 results.prepare_export(original)
-            if broker.publish(original):
+            try:
+                with transfer.moving(original):
+                    published = broker.publish(original)
+            except transfer.Unmovable as error:
+                outcome.remaining[queue, str(error)] += 1
+                continue
+            if published:
                 message.ack()
                 outcome.tasks[queue] += 1
             else:

@@ -5,7 +5,6 @@ from __future__ import annotations
 import time
 from collections.abc import Iterable
 from contextlib import closing
-from dataclasses import replace
 from typing import Any
 
 from celery import Celery
@@ -38,8 +37,7 @@ def known_pauses(app: Celery, settings: Settings) -> dict[str, Pause]:
 
 def move_pauses(source: Celery, source_settings: Settings, app: Celery, settings: Settings) -> None:
     """Move the pauses of a previous broker to the current one, and wait for its workers. Raises the same errors as `current_pauses`."""
-    # The setting describes the current broker's replicas.
-    with closing(pause_store(source, replace(source_settings, confirm_replicas=0))) as old, closing(pause_store(app, settings)) as new:
+    with closing(pause_store(source, source_settings)) as old, closing(pause_store(app, settings)) as new:
         for queue, pause in read_pauses(old, (queue.name for queue in settings.queues)).items():
             new.add(queue, pause)
             wait_for_workers(app, queue)

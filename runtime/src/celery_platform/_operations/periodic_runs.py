@@ -10,6 +10,7 @@ from celery.beat import ScheduleEntry, Scheduler, SchedulingError
 from celery.utils.time import maybe_make_aware
 
 from celery_platform._beat import entries, successes
+from celery_platform._brokers.errors import OutcomeUnknown
 from celery_platform.exceptions import PlatformError
 from celery_platform.settings import Settings
 
@@ -50,6 +51,7 @@ def send(app: Celery, entry: ScheduleEntry) -> str | None:
 
     Raises:
         NotRunnable: if the task cannot be sent.
+        OutcomeUnknown: if it may still run.
     """
     successes.enable_marks()
     try:
@@ -57,5 +59,7 @@ def send(app: Celery, entry: ScheduleEntry) -> str | None:
             # The base class stores nothing. Unlike `send_task`, it evaluates lazy arguments and applies the task's own options.
             result = Scheduler(app, lazy=True).apply_async(entry, advance=False)
     except SchedulingError as error:
+        if isinstance(error.__context__, OutcomeUnknown):
+            raise error.__context__ from None
         raise NotRunnable(str(error)) from error
     return getattr(result, "id", None)

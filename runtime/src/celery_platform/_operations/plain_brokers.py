@@ -19,10 +19,11 @@ from amqp.exceptions import NotFound
 from kombu.connection import Connection
 from kombu.message import Message
 from kombu.messaging import Producer
-from kombu.transport import pyamqp
 from kombu.utils import json
 
+from celery_platform._brokers.errors import within_redis_limits
 from celery_platform._brokers.options import CONFIRM_TIMEOUT, CONNECT_TIMEOUT, RABBITMQ_TIMEOUT, SOCKET_TIMEOUT
+from celery_platform._brokers.rabbitmq.transport import Transport
 from celery_platform._compat.delayed_delivery import DELAY_PREFIX, MAX_NUMBER_OF_BITS_TO_USE, level_name
 from celery_platform._core.layout import UNACKED, UNACKED_INDEX
 from celery_platform._core.messages import MALFORMED_ERRORS
@@ -37,6 +38,7 @@ from celery_platform._core.plain_layout import (
     unacknowledged,
 )
 from celery_platform._dead_letters.model import Original
+from celery_platform._dead_letters.rabbitmq_store import copy_options
 from celery_platform.exceptions import BadSettings
 
 #: Receives a message, and returns whether it has been stored elsewhere and can be removed.
@@ -158,7 +160,8 @@ class PlainRedis:
         properties = original.properties | {"delivery_info": address, "body_encoding": "base64", "delivery_tag": str(uuid4())}
         payload = {"body": b64encode(original.body).decode(), "headers": original.headers, "properties": properties}
         payload |= {"content-type": original.content_type or "", "content-encoding": original.content_encoding or ""}
-        self.client.lpush(self.prefix + original.queue, json.dumps(payload))
+        text = json.dumps(payload)
+        within_redis_limits(self.client, len(text), lambda: self.client.lpush(self.prefix + original.queue, text))
         return True
 
 
@@ -201,8 +204,7 @@ class PlainRabbitMQ:
         """Append a message to its queue, and wait for the confirmation. Return False if the queue does not exist."""
         if self._length(original.queue) is None:
             return False
-        properties = {name: value for name, value in original.properties.items() if name not in ("expiration", "delivery_mode")}
-        properties |= {"content_type": original.content_type, "content_encoding": original.content_encoding, "headers": original.headers}
+        properties = copy_options(original) | {"user_id": None}
         producer = Producer(self.connection.default_channel)
         producer.publish(original.body, routing_key=original.queue, delivery_mode=2, confirm_timeout=CONFIRM_TIMEOUT, **properties)
         return True
@@ -227,7 +229,7 @@ def open_broker(url: str, password: str, prefix: str) -> Iterator[PlainBroker]:
     options = {"confirm_publish": True, "read_timeout": RABBITMQ_TIMEOUT, "write_timeout": RABBITMQ_TIMEOUT}
     login = unquote(parts.username or "guest"), password or "guest", unquote(parts.path[1:]) or "/"
     port = parts.port or (5671 if tls else 5672)
-    # kombu's own transport, because this process may have registered a transport for the deployment's exchanges.
-    with Connection(parts.hostname, *login, port, ssl=tls, transport=pyamqp.Transport, transport_options=options) as connection:
+    # kombu's own transport would wait indefinitely during an alarm. Without the deployment's options, this one renames no exchange.
+    with Connection(parts.hostname, *login, port, ssl=tls, transport=Transport, transport_options=options) as connection:
         connection.ensure_connection(max_retries=3)
         yield PlainRabbitMQ(connection)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import logging
 from base64 import b64decode
 from collections import Counter
 from collections.abc import Iterator
@@ -24,6 +25,8 @@ from celery_platform._core.messages import MALFORMED_ERRORS
 from celery_platform._operations import pausing
 from celery_platform.exceptions import BadSettings
 from celery_platform.settings import QueueSetting, Settings
+
+logger = logging.getLogger("celery_platform.pauses")
 
 #: Seconds to wait for workers' replies. The second attempt gives a busy host time before a queue is reported as having no consumer.
 REPLY_TIMEOUTS = (1, 3)
@@ -68,8 +71,10 @@ def read_status(app: Celery, settings: Settings) -> tuple[list[QueueStatus], int
             break
     # RabbitMQ keeps counting a cancelled consumer until its running tasks have finished. During an alarm, workers cannot be asked.
     counts = dict(consumers) | dict.fromkeys(pauses, 0)
-    with suppress(Blocked):
+    try:
         counts |= pausing.count_ignoring_workers(app, pauses) if pauses else {}
+    except Blocked as error:
+        logger.warning("The consumers of paused queues are not counted: %s", error)
     found = [QueueStatus(name, waiting[name], snapshot.scheduled.get(name), counts.get(name, 0), pauses.get(name)) for name in names]
     return found, snapshot.dead_letters
 

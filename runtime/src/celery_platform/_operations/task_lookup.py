@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from datetime import UTC, datetime
 from typing import Any
 
 from celery import Celery, states
 from celery.backends.base import DisabledBackend
 
+from celery_platform._brokers.errors import BROKER_ERRORS
 from celery_platform._brokers.redis import search
 from celery_platform._brokers.redis.message import SENT_AT
 from celery_platform._core.masking import masker
@@ -25,6 +26,8 @@ ERROR_LENGTH = 500
 #: The latest Unix time that can be displayed.
 LATEST = 2**37
 RUNNING, FINISHED, DEAD, UNKNOWN, UNDETERMINED = "running", "finished", "dead", "unknown", "undetermined"
+#: Begins `result_state` if the result backend cannot be read.
+UNAVAILABLE = "unavailable"
 MEANINGS = {
     search.QUEUED: "The task waits in its queue for a worker.",
     search.SCHEDULED: "The task waits for its countdown, ETA or retry.",
@@ -40,10 +43,11 @@ MEANINGS = {
     ),
 }
 PERHAPS_REPLAYED = "The task has failed, and has no dead letter. If it was replayed, it may be waiting: RabbitMQ cannot search its queues."
+NOT_SEARCHED = "The task was not found, but the search is incomplete."
 #: The fields of a report, in their order.
 FIELDS = (
     *("id", "task", "state", "meaning", "queue", "worker", "attempts", "earlier_attempts"),
-    *("sent", "due", "received", "started", "ended", "result_state", "reason", "error"),
+    *("sent", "due", "received", "started", "ended", "result_state", "reason", "error", "incomplete"),
 )
 
 Fields = dict[str, Any]
@@ -52,23 +56,43 @@ Fields = dict[str, Any]
 def look_up(app: Celery, settings: Settings, letters: Store, id: str) -> Fields:
     """Return a task's `state` with its `meaning`, and whatever is known of its name, queue, attempts, worker and times.
 
+    `incomplete` names the sources that could not be read, if any.
+
     Raises:
-        The errors of kombu and its drivers: if the broker is unavailable.
         WalkInterrupted: if a Redis queue changes too fast to be searched.
     """
+    unread: list[str] = []
+
+    def read(source: str, find: Callable[[], Fields | None]) -> Fields:
+        try:
+            return find() or {}
+        except BROKER_ERRORS as error:
+            unread.append(f"{source} ({masker(settings)(str(error))[:ERROR_LENGTH]})")
+            return {}
+
     result = _result(app, settings, id)
-    found = None
+    found: Fields = {}
     # A failed task may have been replayed, so only a success makes the search unnecessary.
     if result.get("result_state") != states.SUCCESS:
-        found = _in_redis(app, settings, id) if settings.uses_redis_broker else _at_worker(app, id)
+        found = read("the queues", lambda: _in_redis(settings, id)) if settings.uses_redis_broker else {}
+        # A task that is acknowledged early has no record while it runs.
+        if not found or found["state"] == search.RESERVED:
+            found |= read("the workers", lambda: _at_worker(app, id))
         # The task may have ended during the search.
-        found = found or _dead_letter(letters, settings, id)
+        found = found or read("the dead letters", lambda: _dead_letter(letters, settings, id))
         result = _result(app, settings, id)
+    if result.get("result_state", "").startswith(UNAVAILABLE):
+        unread.append("the result backend")
     if not found:
-        ended = result.get("result_state") in states.READY_STATES
-        found = {"state": FINISHED if ended else UNKNOWN if settings.uses_redis_broker else UNDETERMINED}
-        if result.get("result_state") == states.FAILURE and not settings.uses_redis_broker:
-            found["meaning"] = PERHAPS_REPLAYED
+        if unread and result.get("result_state") != states.SUCCESS:
+            found = {"state": UNDETERMINED, "meaning": NOT_SEARCHED}
+        elif result.get("result_state") == states.FAILURE and not settings.uses_redis_broker:
+            found = {"state": FINISHED, "meaning": PERHAPS_REPLAYED}
+        else:
+            ended = result.get("result_state") in states.READY_STATES
+            found = {"state": FINISHED if ended else UNKNOWN if settings.uses_redis_broker else UNDETERMINED}
+    if unread:
+        found["incomplete"] = f"Cannot read {'; '.join(unread)}"
     fields = {"id": id, "state": found["state"], "meaning": MEANINGS[found["state"]]} | result | found
     return {name: fields[name] for name in sorted(fields, key=FIELDS.index) if fields[name] is not None}
 
@@ -81,16 +105,15 @@ def _name(value: Any) -> str:
     return str(value)[:MAX_NAME_LENGTH]
 
 
-def _in_redis(app: Celery, settings: Settings, id: str) -> Fields | None:
+def _in_redis(settings: Settings, id: str) -> Fields | None:
     with open_store(settings) as store:
         finder = search.Search(store, id)
         # A worker may take the task while the queues are read.
         found = finder.reserved() or finder.waiting([queue.name for queue in settings.queues]) or finder.reserved()
     if not found:
-        # A task that is acknowledged early has no record while it runs.
-        return _at_worker(app, id)
+        return None
     earlier: list[Any] = [count for name in ("retries", RUNS_HEADER) if is_number(count := found.fields.get(name))]
-    fields = {
+    return {
         "state": found.state,
         "task": _name(found.fields.get("task")),
         "queue": found.queue,
@@ -98,7 +121,6 @@ def _in_redis(app: Celery, settings: Settings, id: str) -> Fields | None:
         "sent": _time(found.message.get(SENT_AT)),
         "due": _time(found.due),
     }
-    return fields | ((_at_worker(app, id) or {}) if found.state == search.RESERVED else {})
 
 
 def _at_worker(app: Celery, id: str) -> Fields | None:
@@ -142,7 +164,7 @@ def _result(app: Celery, settings: Settings, id: str) -> Fields:
         meta = app.backend.get_task_meta(id, cache=False)
     # Each backend has its own errors. The broker can still tell where the task is.
     except Exception as error:
-        return {"result_state": f"unavailable ({type(error).__name__})"}
+        return {"result_state": f"{UNAVAILABLE} ({type(error).__name__})"}
     if meta["status"] == states.PENDING:
         return {}
     value, ended = meta.get("result"), meta.get("date_done")

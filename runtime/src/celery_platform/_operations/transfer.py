@@ -7,11 +7,14 @@ running would run twice.
 
 from __future__ import annotations
 
+import logging
 import math
 import time
 from collections import Counter, deque
 from collections.abc import Iterator
+from contextlib import contextmanager
 from dataclasses import replace
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from celery import Celery
@@ -19,13 +22,13 @@ from celery.utils.time import maybe_iso8601, maybe_make_aware
 from kombu.entity import Queue
 
 from celery_platform._bootstrap import configuration
-from celery_platform._brokers import publishing
-from celery_platform._brokers.errors import is_too_large
+from celery_platform._brokers import publishing, writes
+from celery_platform._brokers.errors import is_unacceptable
 from celery_platform._brokers.rabbitmq import held, transport
 from celery_platform._brokers.redis import scheduling
 from celery_platform._brokers.redis import transport as redis_transport
 from celery_platform._compat.delayed_delivery import DELAY_PREFIX, MAX_NUMBER_OF_BITS_TO_USE, level_name
-from celery_platform._core.layout import PRIORITIES
+from celery_platform._core.layout import DELAY_PROBES, PRIORITIES
 from celery_platform._core.messages import storable
 from celery_platform._core.urls import parse_nodes
 from celery_platform._dead_letters.model import PARKED_HEADER, REJECTED, RUNS_HEADER, UNREADABLE_ERRORS, Original, unreadable_letter
@@ -33,17 +36,40 @@ from celery_platform._dead_letters.selection import store_for
 from celery_platform._dead_letters.store import Store
 from celery_platform._operations import backlog
 from celery_platform._operations.pausing import move_pauses
-from celery_platform.exceptions import BadSettings
+from celery_platform.exceptions import BadSettings, PlatformError
 from celery_platform.settings import SecretStr, Settings
 
 if TYPE_CHECKING:
     from kombu.connection import Connection
     from kombu.message import Message
 
+logger = logging.getLogger("celery_platform.dead_letters")
+
 #: Maximum number of unacknowledged messages that are fetched from the source.
 PREFETCH = 100
 #: Seconds without a delivery until a queue is considered drained. A broker normally delivers within milliseconds.
 IDLE_TIMEOUT = 3
+
+
+class Unmovable(LookupError, PlatformError):
+    """The destination cannot hold a message, which therefore stays in the source."""
+
+
+@contextmanager
+def moving(original: Original) -> Iterator[None]:
+    """Raise `Unmovable` if writing a message fails because of that message, and `OutcomeUnknown` if the broker does not confirm it."""
+    try:
+        yield
+    except Exception as error:
+        if _is_malformed(error) or is_unacceptable(error):
+            raise Unmovable(f"the destination refuses task {original.id[:100]!r} ({type(error).__name__})") from error
+        with writes.unknown_if_interrupted(f"Task {original.id[:100]!r} may have been copied"):
+            raise
+
+
+def _is_malformed(error: Exception) -> bool:
+    # TLS errors are ValueErrors as well as OSErrors.
+    return isinstance(error, UNREADABLE_ERRORS) and not isinstance(error, OSError)
 
 
 def transfer(url: str, password: str, app: Celery, store: Store, settings: Settings) -> Counter[str]:
@@ -52,7 +78,8 @@ def transfer(url: str, password: str, app: Celery, store: Store, settings: Setti
     Raises:
         BadSettings: if the URL is not a supported broker URL, or names the current broker.
         LookupError: if a delayed task's queue is no longer declared, if the source stopped delivering before a queue was empty, or if
-            the source holds set-aside tasks and the current broker is RabbitMQ. Everything else has been moved.
+            the source holds set-aside tasks and the current broker is RabbitMQ, or a message cannot even be stored as a dead letter.
+            Everything else has been moved.
         The errors of kombu and its drivers: if a broker is unavailable.
     """
     invalid_url = (
@@ -72,19 +99,29 @@ def transfer(url: str, password: str, app: Celery, store: Store, settings: Setti
     moved: Counter[str] = Counter()
     undeclared: set[str] = set()
     unfinished: list[str] = []
+    refused: list[str] = []
     for name, message in waiting_messages(source, source_settings, unfinished):
-        if name in app.amqp.queues:
-            counted_as = name if deliver(Original.of(message, name), store) else "dead-letters"
-            message.ack()
-            moved[counted_as] += 1
-        else:
+        if name not in app.amqp.queues:
             undeclared.add(name)
-    letters = source_store.list()
-    for letter in letters:
-        store.add(letter)
-    if letters:
-        moved["dead-letters"] += source_store.remove([letter.id for letter in letters])
-    problems = []
+            continue
+        try:
+            moved[name if deliver(Original.of(message, name), store) else "dead-letters"] += 1
+        except Unmovable as error:
+            refused.append(str(error))
+        else:
+            message.ack()
+    copied = []
+    for letter in source_store.list():
+        try:
+            with moving(letter.original):
+                store.add(letter)
+        except Unmovable as error:
+            refused.append(str(error))
+        else:
+            copied.append(letter.id)
+    if copied:
+        moved["dead-letters"] += source_store.remove(copied)
+    problems = [f"{len(refused)} messages remain in the source broker, because {'; '.join(refused[:20])}"] if refused else []
     if set_aside := backlog.set_aside_tasks(source_settings).total():
         if settings.uses_redis_broker:
             with backlog.open_store(source_settings) as old, backlog.open_store(settings) as new:
@@ -122,7 +159,11 @@ def waiting_messages(source: Celery, settings: Settings, unfinished: list[str]) 
         # Follow the direction in which delayed tasks travel, so that none moves into a queue that is already drained.
         for queue in (*delayed, *source.amqp.queues.values()):
             for message in _messages(connection, queue.name, settings, unfinished):
-                yield DELAY_PREFIX.sub("", message.delivery_info["routing_key"]) if queue in delayed else queue.name, message
+                name = DELAY_PREFIX.sub("", message.delivery_info["routing_key"]) if queue in delayed else queue.name
+                if name in DELAY_PROBES.values():
+                    message.ack()
+                else:
+                    yield name, message
 
 
 def endpoints(url: str) -> set[tuple[str | None, int, str]]:
@@ -132,7 +173,8 @@ def endpoints(url: str) -> set[tuple[str | None, int, str]]:
 
 def source_app(settings: Settings, url: str, password: str) -> tuple[Celery, Settings]:
     """Return an application and its settings for the source broker, with the deployment's queues."""
-    source_settings = replace(settings, broker_url=url, broker_password=SecretStr(password), declare_queues=False)
+    # `confirm_replicas` describes the current broker.
+    source_settings = replace(settings, broker_url=url, broker_password=SecretStr(password), declare_queues=False, confirm_replicas=0)
     app = Celery("other", set_as_current=False)
     app.conf.update(configuration.celery_config(source_settings))
     if source_settings.uses_redis_broker:
@@ -153,12 +195,12 @@ def _messages(connection: Connection, name: str, settings: Settings, unfinished:
         def length() -> int:
             return int(channel._size(name) if settings.uses_redis_broker else held.declare_passively(channel, name).message_count)
 
-        remaining = length()
+        remaining, kept = length(), 0
         channel.basic_qos(0, PREFETCH, False)
         received: deque[Message] = deque()
         options = {"on_message": received.append, "on_decode_error": lambda message, _: received.append(message)}
-        consumer = connection.Consumer([Queue(name)], channel=channel, auto_declare=False, **options)
-        consumer.consume()
+        consumer = partial(connection.Consumer, [Queue(name)], channel=channel, auto_declare=False, **options)
+        consumer().consume()
         while remaining:
             if not received:
                 try:
@@ -168,8 +210,14 @@ def _messages(connection: Connection, name: str, settings: Settings, unfinished:
                         unfinished.append(name)
                     return
             while remaining and received:
-                yield received.popleft()
+                yield (message := received.popleft())
                 remaining -= 1
+                # Messages that stay in the source fill the prefetch limit. On RabbitMQ, only a new consumer gets more.
+                if not message.acknowledged and (kept := kept + 1) % PREFETCH == 0:
+                    if settings.uses_redis_broker:
+                        channel.basic_qos(0, kept + PREFETCH, False)
+                    else:
+                        consumer().consume()
 
 
 def _requeue_unacknowledged(channel: Any) -> None:
@@ -185,21 +233,26 @@ def deliver_delayed(message: Message, store: Store) -> bool:
 
 
 def deliver(original: Original, store: Store) -> bool:
-    """Publish a task with its remaining delay. Return False if it can never be published and was stored as a dead letter instead."""
-    try:
-        if PARKED_HEADER not in original.headers:
-            _send(original, store)
-            return True
-        letter = store.unparked(original)
-    except UNREADABLE_ERRORS as error:
-        # No worker could have run it on the source broker either.
-        letter = unreadable_letter(original, error)
-    except Exception as error:
-        if not is_too_large(error):
-            raise
-        now = time.time()
-        letter = replace(unreadable_letter(original, error), task=storable(original.task), reason=REJECTED, received=now, failed=now)
-    store.add(letter)
+    """Publish a task with its remaining delay. Return False if it can never be published and was stored as a dead letter instead.
+
+    Raises:
+        Unmovable: if the broker refuses that too.
+    """
+    with moving(original):
+        try:
+            if PARKED_HEADER not in original.headers:
+                _send(original, store)
+                return True
+            letter = store.unparked(original)
+        except Exception as error:
+            if not (_is_malformed(error) or is_unacceptable(error)):
+                raise
+            logger.warning("Task %r cannot be queued, and becomes a dead letter: %s", original.id[:100], type(error).__name__)
+            letter = unreadable_letter(original, error)
+            if is_unacceptable(error):
+                now = time.time()
+                letter = replace(letter, task=storable(original.task), reason=REJECTED, received=now, failed=now)
+        store.add(letter)
     return False
 
 
@@ -209,4 +262,6 @@ def _send(original: Original, store: Store) -> None:
     eta = original.headers.get("eta")
     # As in a worker, an ETA without a time zone is in UTC.
     delay = math.ceil(maybe_make_aware(maybe_iso8601(eta)).timestamp() - time.time()) if eta else 0
-    store.send(replace(original, exchange=original.queue, routing_key=original.queue), max(0, delay))
+    # RabbitMQ accepts only the login of the publisher.
+    properties = {name: value for name, value in original.properties.items() if name != "user_id"}
+    store.send(replace(original, exchange=original.queue, routing_key=original.queue, properties=properties), max(0, delay))

@@ -13,18 +13,25 @@ from itertools import zip_longest
 from typing import Any
 
 import click
-from amqp.exceptions import AMQPError
 from celery import Celery
 from kombu import serialization
-from kombu.exceptions import KombuError
-from redis import RedisError
 
+from celery_platform._brokers import writes
+from celery_platform._brokers.errors import BROKER_ERRORS, OutcomeUnknown
+from celery_platform._brokers.rabbitmq.alarms import no_wait
 from celery_platform._core.masking import Mask, masked, masker
 from celery_platform._dead_letters.model import Original
 from celery_platform._dead_letters.selection import store_for
 from celery_platform._dead_letters.store import Store
-from celery_platform.exceptions import BadSettings
+from celery_platform.exceptions import BadSettings, PlatformError
 from celery_platform.settings import Settings, load_settings
+
+_CHECK_FIRST = "When the broker has recovered, check the result before you repeat the command."
+_RESUME = "Some tasks may have moved. Run the command again to resume. No task is lost, but those that were in transit may run twice."
+
+
+class _UnknownOutcome(click.ClickException, PlatformError):
+    exit_code = 3
 
 
 def format_cell(value: object) -> str:
@@ -60,8 +67,11 @@ def read_settings() -> Settings:
 
 
 @contextmanager
-def open_deployment() -> Iterator[tuple[Celery, Store]]:
+def open_deployment(*, moves: bool = False) -> Iterator[tuple[Celery, Store]]:
     """Load the application as its services do, and yield it with its dead letter store.
+
+    Publishing in the block fails at once during a RabbitMQ alarm, and is not repeated after a lost confirmation. `moves` is for commands
+    that move tasks one by one, and resume after an error.
 
     Raises:
         click.ClickException: if the broker is neither Redis nor RabbitMQ, or if the block raises a broker error.
@@ -74,9 +84,13 @@ def open_deployment() -> Iterator[tuple[Celery, Store]]:
         raise click.ClickException("This command requires a Redis or RabbitMQ broker.")
     connection = app.connection_for_write()
     try:
-        yield app, store
-    except (KombuError, RedisError, AMQPError, *connection.connection_errors, *connection.channel_errors) as error:
-        raise click.ClickException(f"{type(error).__name__}: {masker(settings)(str(error))}") from error
+        with writes.at_most_once(), no_wait():
+            yield app, store
+    except (*BROKER_ERRORS, *connection.connection_errors, *connection.channel_errors) as error:
+        is_unknown = isinstance(error, OutcomeUnknown)
+        lines = [f"The outcome is unknown. {error}" if is_unknown else f"{type(error).__name__}: {error}", *getattr(error, "__notes__", ())]
+        lines += [_RESUME] if moves else [_CHECK_FIRST] if is_unknown else []
+        raise (_UnknownOutcome if is_unknown else click.ClickException)(printable(masker(settings)("\n".join(lines)))) from error
 
 
 def read_password(prompt: str) -> str:

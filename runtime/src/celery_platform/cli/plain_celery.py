@@ -43,7 +43,7 @@ def open_plain_celery(
         with open_broker(url, password, key_prefix) as broker:
             check_distinct(broker, url, read_settings())
             yield broker, results
-    except (BadSettings, LookupError, OSError) as error:
+    except (BadSettings, LookupError) as error:
         raise click.ClickException(printable(str(error))) from error
 
 

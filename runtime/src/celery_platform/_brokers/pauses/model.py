@@ -97,6 +97,7 @@ class PauseStore(Protocol):
 
         Raises:
             PauseFailed: if the broker refuses.
+            OutcomeUnknown: if the pause may still take effect.
         """
 
     def remove(self, queue: str) -> None:
@@ -104,6 +105,7 @@ class PauseStore(Protocol):
 
         Raises:
             PauseFailed: if the queue is still paused.
+            OutcomeUnknown: if the removal may still take effect.
         """
 
     def close(self) -> None:

@@ -21,7 +21,10 @@ from celery import Celery
 from kombu.entity import Exchange, Queue
 from kombu.messaging import Producer
 
+from celery_platform._brokers import writes
+from celery_platform._brokers.errors import BROKER_ERRORS, OutcomeUnknown
 from celery_platform._brokers.pauses.model import READ_TIMEOUT, Pause, PauseFailed, Refusals, storage_name
+from celery_platform._brokers.rabbitmq.alarms import no_wait
 from celery_platform._core import layout
 
 logger = logging.getLogger("celery_platform.pauses")
@@ -124,7 +127,7 @@ class RabbitPauses:
 
     def add(self, queue: str, pause: Pause) -> None:
         """See PauseStore. Concurrent calls can store several messages, of which readers see the first."""
-        marker = _marker(queue)
+        marker, write = _marker(queue), writes.Write()
         with self._channel() as channel:
             try:
                 marker.declare(channel=channel)
@@ -133,23 +136,27 @@ class RabbitPauses:
                     channel.basic_reject(message.delivery_tag, requeue=True)
                     return
                 options = {"content_type": "application/json", "content_encoding": "utf-8", "delivery_mode": 2, "mandatory": True}
-                Producer(channel, EXCHANGE, queue, auto_declare=False).publish(pause.encode(), timeout=WRITE_TIMEOUT, **options)
+                with write, writes.at_most_once(), no_wait():
+                    Producer(channel, EXCHANGE, queue, auto_declare=False).publish(pause.encode(), timeout=WRITE_TIMEOUT, **options)
             except ChannelError as error:
                 needed = f"The user needs the queue {marker.name} and the exchange {EXCHANGE.name}"
                 raise PauseFailed(f"RabbitMQ refused to store the pause: {error}. {needed}") from error
-            except TimeoutError as error:
-                advice = "During a memory or disk alarm, the pause may take effect when the alarm ends"
-                raise PauseFailed(f"RabbitMQ did not confirm the pause within {WRITE_TIMEOUT} s. {advice}") from error
+            except BROKER_ERRORS as error:
+                if write.copies:
+                    raise OutcomeUnknown(f"Queue {queue} may be paused when RabbitMQ recovers: {error}") from error
+                raise PauseFailed(f"Queue {queue} was not paused: {error}") from error
         self._unavailable_until.pop(queue, None)
 
     def remove(self, queue: str) -> None:
         """See PauseStore. A purge misses the message while another client is reading it, so it is repeated."""
         deadline = time.monotonic() + WRITE_TIMEOUT
-        while self.get(queue):
+        pause = self.get(queue)
+        while pause:
             if time.monotonic() > deadline:
                 raise PauseFailed(f"Queue {queue} is still paused, because another client is consuming from {storage_name(queue)}")
-            with self._channel() as channel:
+            with self._channel() as channel, writes.unknown_if_interrupted(f"Queue {queue} may have been resumed"):
                 channel.queue_purge(storage_name(queue))
+                pause = self.get(queue)
 
     def close(self) -> None:
         """See PauseStore."""

@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
+from contextlib import suppress
 
 from redis import Redis, exceptions
 
+from celery_platform._brokers import writes
 from celery_platform._brokers.connections import redis_client
+from celery_platform._brokers.errors import OutcomeUnknown
 from celery_platform._brokers.pauses.model import READ_TIMEOUT, Pause, PauseFailed, Refusals, storage_name
+from celery_platform._brokers.redis.changes import Replicas
 from celery_platform._brokers.redis.lua import Script
 from celery_platform.settings import Settings
 
@@ -53,34 +57,35 @@ class RedisPauses:
         return self._read([queue]).get(queue)
 
     def add(self, queue: str, pause: Pause) -> None:
-        """See PauseStore. A pause that too few replicas confirm is withdrawn, because a failover would end it unnoticed."""
+        """See PauseStore."""
         key, stored = self._key(queue), pause.encode()
-        with self._client(self.settings.confirm_timeout + READ_TIMEOUT) as client:
-            try:
-                PAUSE.run(client, [key], stored)
-            except exceptions.ResponseError as error:
-                raise PauseFailed(f"Redis refused to write the key {key}: {error}") from error
-            if problem := self._wait_for_replicas(client):
-                client.zrem(key, stored)
-                raise PauseFailed(f"Queue {queue} was not paused, because {problem}")
-        if not self.get(queue):
-            raise PauseFailed(f"Queue {queue} was not paused. Check that the key {key} is readable and has no other use")
+        self._change(queue, "paused", lambda client: PAUSE.run(client, [key], stored), undo=lambda client: client.zrem(key, stored))
+        with writes.unknown_if_interrupted(f"Queue {queue} may have been paused"):
+            if not self.get(queue):
+                raise PauseFailed(f"Queue {queue} was not paused. Check that the key {key} is readable and has no other use")
 
     def remove(self, queue: str) -> None:
-        """See PauseStore. If too few replicas confirm, the pause is restored, because a failover would restore it unnoticed."""
-        if not (pause := self.get(queue)):
-            return
-        with self._client(self.settings.confirm_timeout + READ_TIMEOUT) as client:
-            client.delete(self._key(queue))
-            if problem := self._wait_for_replicas(client):
-                PAUSE.run(client, [self._key(queue)], pause.encode())
-                raise PauseFailed(f"Queue {queue} is still paused, because {problem}")
+        """See PauseStore."""
+        if pause := self.get(queue):
+            key, stored = self._key(queue), pause.encode()
+            self._change(queue, "resumed", lambda client: client.delete(key), undo=lambda client: PAUSE.run(client, [key], stored))
 
-    def _wait_for_replicas(self, client: Redis) -> str:
-        """Wait for the writes on the client's only connection. Return the problem, or an empty string."""
-        wanted, timeout = self.settings.confirm_replicas, self.settings.confirm_timeout
-        confirmed = client.wait(wanted, timeout * 1000) if wanted else 0
-        return f"only {confirmed} of {wanted} replicas confirmed the change within {timeout} s" if confirmed < wanted else ""
+    def _change(self, queue: str, verb: str, write: Callable[[Redis], object], undo: Callable[[Redis], object]) -> None:
+        replicas = Replicas(self.settings.confirm_replicas, self.settings.confirm_timeout)
+        unchanged = f"Queue {queue} {'was not' if verb == 'paused' else 'is still'} paused"
+        with self._client(replicas.timeout + READ_TIMEOUT) as client:
+            if problem := replicas.problem(client):
+                raise PauseFailed(f"{unchanged}, because {problem}")
+            try:
+                with writes.unknown_if_interrupted(f"Queue {queue} may have been {verb}"):
+                    write(client)
+            except exceptions.RedisError as error:
+                raise PauseFailed(f"{unchanged}. Redis refused to write the key {self._key(queue)}: {error}") from error
+            if problem := replicas.problem(client):
+                # Otherwise, a repeated command would find the change and report success, although a failover would end it.
+                with suppress(exceptions.RedisError):
+                    undo(client)
+                raise OutcomeUnknown(f"Queue {queue} may have been {verb}, but {problem}")
 
     def close(self) -> None:
         """See PauseStore."""

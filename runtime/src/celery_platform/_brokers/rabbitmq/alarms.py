@@ -16,12 +16,10 @@ from contextvars import ContextVar
 from typing import Any
 
 from celery._state import get_current_worker_task
-from kombu.exceptions import OperationalError
 
 from celery_platform._brokers import broadcast
-from celery_platform._brokers.errors import OutcomeUnknown
+from celery_platform._brokers.errors import Blocked as Blocked
 from celery_platform._core.constants import EVENT_EXCHANGE
-from celery_platform.exceptions import PlatformError
 
 logger = logging.getLogger("celery_platform.rabbitmq_transport")
 
@@ -32,14 +30,6 @@ VALIDITY = 7
 POLL_INTERVAL = 0.1
 
 _no_wait = ContextVar("no_wait", default=False)
-
-
-class Blocked(OperationalError, PlatformError):
-    """RabbitMQ did not accept a message because of an alarm."""
-
-
-class BlockedInTransit(Blocked, OutcomeUnknown):
-    """An alarm blocked a message that was already sent. RabbitMQ may accept it when the alarm ends."""
 
 
 class Alarm:

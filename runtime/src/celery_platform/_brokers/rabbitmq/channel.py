@@ -16,7 +16,7 @@ from celery import Celery
 from kombu.transport import pyamqp
 
 from celery_platform._brokers import writes
-from celery_platform._brokers.errors import TooLarge
+from celery_platform._brokers.errors import BlockedInTransit, TooLarge
 from celery_platform._brokers.rabbitmq import alarms, held
 from celery_platform._brokers.rabbitmq.decoding import with_valid_routing_key
 from celery_platform._brokers.rabbitmq.probe import probe
@@ -236,8 +236,8 @@ class Channel(ReplyTimeout, pyamqp.Channel):
     def _wait_until_writable(self, routing_key: str, exchange: str, headers: dict[str, Any], timeout: float) -> None:
         connection = self.connection
         # A probe costs a round trip, so most publishers send one only on a new connection, which every retry uses.
-        wants_probe = not connection.probed or writes.is_at_most_once()
-        if wants_probe and self._is_deployed and not alarms.is_expendable(exchange) and not self._is_blocked(exchange, routing_key):
+        wants_probe = (self._is_deployed and not connection.probed) or writes.is_at_most_once()
+        if wants_probe and not alarms.is_expendable(exchange) and not self._is_blocked(exchange, routing_key):
             probe(connection, exchange, routing_key, timeout)
             connection.probed = True
         started = time.monotonic()
@@ -277,7 +277,7 @@ class Channel(ReplyTimeout, pyamqp.Channel):
             # Giving up before the deadline would make kombu send a second copy.
             return math.inf if _has_deadline() else timeout
         self._owes_confirmation = True
-        raise (alarms.BlockedInTransit if self._in_transit else alarms.Blocked)(alarms.BLOCKED)
+        raise (BlockedInTransit if self._in_transit else alarms.Blocked)(alarms.BLOCKED)
 
     def _on_late_confirmation(self, *_: object) -> None:
         self._owes_confirmation = False

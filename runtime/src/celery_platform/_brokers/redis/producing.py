@@ -24,7 +24,7 @@ from celery_platform._brokers import writes
 from celery_platform._brokers.errors import (
     REFUSED_WAIT,
     Unconfirmed,
-    Withdrawn,
+    Unreplicated,
     is_protocol_error,
     is_transient_write_error,
     within_redis_limits,
@@ -160,7 +160,7 @@ class PublishingChannel(extensions.Wrapper):
                     raise error
             if confirmed and replicas < self.confirm_replicas and self._withdraw(client, queue, tag, key, text):
                 reason = f"{replicas} of {self.confirm_replicas} replicas confirmed it within {timeout:g} s"
-                raise Withdrawn(f"The message was removed from queue {queue} because only {reason}")
+                raise Unreplicated(f"The message was removed from queue {queue} because only {reason}")
 
     def _withdraw(self, client: Redis, queue: str, tag: str, key: str, text: str) -> bool:
         """Remove a message that no worker has claimed, and return whether it was still there."""

@@ -14,11 +14,13 @@ from typing import Any
 import click
 
 from celery_platform._brokers import stats
+from celery_platform._brokers.redis import changes
 from celery_platform._brokers.redis.backlog import RedisBacklog
 from celery_platform._brokers.redis.message import bounded_name
 from celery_platform._brokers.redis.set_aside import SetAsideStore, StoredGroup
 from celery_platform._brokers.redis.walking import WalkInterrupted
 from celery_platform._operations.backlog import MAX_NAMES, Row, Tally, open_store
+from celery_platform._operations.pausing import current_pauses
 from celery_platform.cli.console import confirm, format_cell, open_deployment, print_table, printable, read_settings
 from celery_platform.settings import Settings
 
@@ -114,10 +116,15 @@ def set_aside(name: str, queue: str | None, dry_run: bool, yes: bool, as_json: b
         if not (dry_run or yes):
             _confirm(f"Set aside all waiting and scheduled tasks named {name} in {', '.join(queues)}?")
         progress = Progress("Examined", sum(map(tasks.size, queues)))
-        for current in queues:
-            for step in tasks.set_aside(current, name, dry_run):
-                moved[current] += step.set_aside
-                progress.add(step.examined, f", {moved.total()} {'found' if dry_run else 'set aside'}")
+
+        def steps() -> Iterator[int]:
+            for current in queues:
+                for step in tasks.set_aside(current, name, dry_run):
+                    moved[current] += step.set_aside
+                    progress.add(step.examined, f", {moved.total()} {'found' if dry_run else 'set aside'}")
+                    yield step.set_aside
+
+        _apply(store, steps(), "set aside", dry_run)
     _report(name, "set aside", moved, dry_run, as_json)
 
 
@@ -155,7 +162,7 @@ def replay(name: str, queue: str | None, dry_run: bool, yes: bool, as_json: bool
             )
         if groups and not (dry_run or yes):
             _confirm(f"Replay {sum(stored.size for stored in groups)} tasks named {name}?")
-        counts = _take(groups, None if dry_run else store.replay, "Replayed")
+        counts = _take(store, groups, None if dry_run else store.replay, "Replayed")
     _report(name, "replayed", counts, dry_run, as_json)
 
 
@@ -168,7 +175,7 @@ def delete(name: str, queue: str | None, dry_run: bool, yes: bool, as_json: bool
         groups = _stored(store, settings, name, queue)
         if groups and not (dry_run or yes):
             _confirm(f"Permanently delete {sum(stored.size for stored in groups)} tasks named {name}?")
-        counts = _take(groups, None if dry_run else store.delete, "Deleted")
+        counts = _take(store, groups, None if dry_run else store.delete, "Deleted")
     _report(name, "deleted", counts, dry_run, as_json)
 
 
@@ -209,6 +216,8 @@ def _count_in_redis(settings: Settings, queues: list[str]) -> list[Row]:
 def _count_in_rabbitmq(settings: Settings, queues: list[str]) -> list[Row]:
     with open_deployment() as (app, _):
         snapshot = stats.poller_for(app, settings).poll()
+        # Without a majority, RabbitMQ reports empty queues. Reading the pauses fails instead.
+        current_pauses(app, settings)
     if errors := [f"Cannot read the queue {queue}: {snapshot.errors[queue]}" for queue in queues if queue in snapshot.errors]:
         raise click.ClickException("\n".join(errors))
     return [Row.unexamined(queue, snapshot.lengths.get((queue, ""), 0)) for queue in queues]
@@ -222,14 +231,25 @@ def _stored(store: SetAsideStore, settings: Settings, name: str | None, queue: s
     return [stored for stored in groups if name in (None, stored.group.task)]
 
 
-def _take(groups: list[StoredGroup], take: Callable[[StoredGroup], Iterator[int]] | None, verb: str) -> Counter[str]:
+def _take(store: SetAsideStore, groups: list[StoredGroup], take: Callable[[StoredGroup], Iterator[int]] | None, verb: str) -> Counter[str]:
     """Replay or delete groups with `take`, and return the number of tasks by queue. Without a function, only count them."""
     progress, counts = Progress(verb, sum(stored.size for stored in groups)), Counter[str]()
-    for stored in groups:
-        for size in take(stored) if take else [stored.size]:
-            counts[stored.group.queue] += size
-            progress.add(size)
+
+    def steps() -> Iterator[int]:
+        for stored in groups:
+            for size in take(stored) if take else [stored.size]:
+                counts[stored.group.queue] += size
+                progress.add(size)
+                yield size
+
+    _apply(store, steps(), verb.lower(), dry_run=take is None)
     return counts
+
+
+def _apply(store: SetAsideStore, steps: Iterator[int], verb: str, dry_run: bool) -> int:
+    settings = read_settings()
+    replicas = changes.Replicas(settings.confirm_replicas, settings.confirm_timeout)
+    return sum(steps) if dry_run else changes.apply(store.client, replicas, steps, verb)
 
 
 def _confirm(question: str) -> None:

@@ -65,6 +65,8 @@ def counts(queues: tuple[str, ...]) -> None:
         raise click.ClickException("This command requires a RabbitMQ broker.")
     from celery_platform.worker import app
 
+    # Without a majority, RabbitMQ reports empty queues. Reading the pauses fails instead.
+    current_pauses(app, read_settings())
     print_answer(survey.message_counts(app, queues))
 
 

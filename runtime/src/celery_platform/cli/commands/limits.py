@@ -45,7 +45,7 @@ def limits(as_json: bool, requeue: bool) -> None:
 
 
 def _requeue() -> int:
-    with open_deployment() as (app, _), app.connection_for_read(heartbeat=0) as connection:
+    with open_deployment(moves=True) as (app, _), app.connection_for_read(heartbeat=0) as connection:
         channel = connection.ensure_connection(max_retries=3).default_channel
         return sum(1 for _ in rabbitmq_lanes.requeue(app, channel, held.list_lanes(channel), app.amqp.queues))
 

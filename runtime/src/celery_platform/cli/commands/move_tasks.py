@@ -50,7 +50,7 @@ def move_tasks(
     from celery_platform._operations import migration, transfer
 
     settings = read_settings()
-    with open_deployment() as (app, store):
+    with open_deployment(moves=True) as (app, store):
         if plain or key_prefix or results_url or results_key_prefix or ignored or follow:
             with plain_celery.open_plain_celery(app, url, key_prefix, results_url, results_key_prefix) as (broker, results):
                 plain_celery.print_outcome(migration.move_in(broker, results, app, store, settings, ignored, follow))

@@ -45,7 +45,7 @@ def repair_delays(user: str | None, timeout: float, retry_interval: int, step: s
     if not settings.uses_rabbitmq:
         raise click.ClickException("This command requires a RabbitMQ broker.")
     url = _as_user(settings.broker_url, user, sys.stdin.readline().rstrip("\n")) if user else None
-    with open_deployment() as (app, store), app.connection_for_write(url, transport_options={"declare": True}) as connection:
+    with open_deployment(moves=True) as (app, store), app.connection_for_write(url, transport_options={"declare": True}) as connection:
         connection.ensure_connection(max_retries=3)
         channel = connection.default_channel
         republish = partial(transfer.deliver_delayed, store=store)

@@ -20,7 +20,7 @@ def requeue_legacy(answer: bool = False) -> None:
     count = 0
     # With kombu's transport, current workers hold their tasks without a lease too.
     if settings.uses_redis_broker and settings.redis_transport == "atomic":
-        with open_deployment() as (app, _), app.connection_for_write() as connection, connection.channel() as channel:
+        with open_deployment(moves=True) as (app, _), app.connection_for_write() as connection, connection.channel() as channel:
             count = requeue_unleased(channel)
     if answer:
         print_answer(count)

@@ -28,7 +28,7 @@ def return_tasks(url: str, key_prefix: str, results_url: str | None, results_key
 
     settings = read_settings()
     with (
-        open_deployment() as (app, _),
+        open_deployment(moves=True) as (app, _),
         plain_celery.open_plain_celery(app, url, key_prefix, results_url, results_key_prefix) as (broker, results),
     ):
         if user:

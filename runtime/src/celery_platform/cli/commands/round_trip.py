@@ -10,6 +10,7 @@ from celery.exceptions import BackendError
 from kombu.exceptions import KombuError
 
 from celery_platform._brokers.pauses.model import Pause
+from celery_platform._brokers.rabbitmq.alarms import no_wait
 from celery_platform._core.masking import masker
 from celery_platform._operations.pausing import known_pauses
 from celery_platform.cli.console import printable, read_settings
@@ -51,6 +52,7 @@ def round_trip(timeout: float, workers: tuple[str, ...]) -> None:
         raise click.ClickException(f"No reply from {', '.join(missing)}")
 
 
+@no_wait()
 def _ping(app: Celery, settings: Settings, targets: list[str], are_workers: bool, timeout: float, pauses: dict[str, Pause]) -> list[str]:
     """Ping queues or workers and print the outcomes. Return the targets that failed."""
     from celery_platform._brokers.redis import subscriptions

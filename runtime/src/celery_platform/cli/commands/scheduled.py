@@ -16,6 +16,9 @@ from typing import Any
 import click
 from celery import Celery
 
+from celery_platform._brokers import writes
+from celery_platform._brokers.errors import OutcomeUnknown
+from celery_platform._brokers.redis import changes
 from celery_platform._brokers.redis.transport import is_installed
 from celery_platform._control.scheduled_tasks import ScheduledTask, ScheduledTasks
 from celery_platform.cli.console import (
@@ -136,10 +139,13 @@ def cancel(ids: tuple[str, ...], everything: bool, yes: bool, **filters: Any) ->
     with _tasks() as (app, tasks):
         if tasks is None and ids:
             validate_selection(ids, everything, filters)
-            # Workers remember the revocation until the task is due, even across restarts (_control/revokes.py).
-            answers = app.control.revoke(list(ids), reply=True, timeout=REPLY_TIMEOUT)
-            if not answers:
+            if not app.control.ping(timeout=REPLY_TIMEOUT, limit=1):
                 raise click.ClickException("No worker replied. On RabbitMQ, cancelling a task requires a running worker.")
+            # Workers remember the revocation until the task is due, even across restarts (_control/revokes.py).
+            with writes.unknown_if_interrupted("The tasks may have been cancelled"), writes.Write():
+                answers = app.control.revoke(list(ids), reply=True, timeout=REPLY_TIMEOUT)
+            if not answers:
+                raise OutcomeUnknown("No worker confirmed the cancellation in time.")
             replies = [(worker, reply) for answer in answers for worker, reply in answer.items()]
             if failed := [f"{worker}: {reply}" for worker, reply in replies if not isinstance(reply, dict) or "ok" not in reply]:
                 raise click.ClickException(printable(f"The tasks may still run, because workers refused: {'; '.join(failed)}"))
@@ -148,9 +154,9 @@ def cancel(ids: tuple[str, ...], everything: bool, yes: bool, **filters: Any) ->
         selected = _selected(_require_redis(tasks), ids, everything, filters)
         if selected and everything and not yes:
             confirm(f"Permanently cancel {len(selected)} tasks?")
-        report(
-            "cancelled", sum(_require_redis(tasks).cancel(task) for task in selected), {task.id for task in selected}, ids, "scheduled task"
-        )
+        stored = _require_redis(tasks)
+        count = changes.apply(stored.client, changes.Replicas.of(app), map(stored.cancel, selected), "cancelled")
+        report("cancelled", count, {task.id for task in selected}, ids, "scheduled task")
 
 
 @scheduled.command("run-now")
@@ -160,10 +166,10 @@ def cancel(ids: tuple[str, ...], everything: bool, yes: bool, **filters: Any) ->
 @click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
 def run_now(ids: tuple[str, ...], everything: bool, yes: bool, **filters: Any) -> None:
     """Run scheduled tasks as soon as a worker is free."""
-    with _tasks() as (_, tasks):
+    with _tasks() as (app, tasks):
         selected = _selected(_require_redis(tasks), ids, everything, filters)
         if selected and everything and not yes:
             confirm(f"Run {len(selected)} tasks now?")
-        report(
-            "due now", sum(_require_redis(tasks).run_now(task) for task in selected), {task.id for task in selected}, ids, "scheduled task"
-        )
+        stored = _require_redis(tasks)
+        count = changes.apply(stored.client, changes.Replicas.of(app), map(stored.run_now, selected), "made due")
+        report("due now", count, {task.id for task in selected}, ids, "scheduled task")

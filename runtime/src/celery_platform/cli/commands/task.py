@@ -7,7 +7,7 @@ import json
 import click
 
 from celery_platform._brokers.redis.walking import WalkInterrupted
-from celery_platform._operations.task_lookup import look_up
+from celery_platform._operations.task_lookup import UNDETERMINED, look_up
 from celery_platform.cli.console import format_cell, open_deployment, printable, read_settings
 
 
@@ -19,6 +19,8 @@ def task(id: str, as_json: bool) -> None:
 
     On Redis, the waiting tasks are read in short pages, so the command takes longer with a large backlog, but does not block Redis.
     RabbitMQ cannot search its queues, so a waiting task and an unknown ID are both reported as undetermined.
+
+    In an outage, the field `incomplete` names what could not be read. The command then exits with 1 unless it has found the task.
     """
     with open_deployment() as (app, letters):
         try:
@@ -27,6 +29,8 @@ def task(id: str, as_json: bool) -> None:
             raise click.ClickException(str(error)) from error
     if as_json:
         click.echo(json.dumps(fields, indent=2))
-        return
-    for name, value in fields.items():
-        click.echo(f"{name.replace('_', ' ') + ':':<18}{printable(format_cell(value))}")
+    else:
+        for name, value in fields.items():
+            click.echo(f"{name.replace('_', ' ') + ':':<18}{printable(format_cell(value))}")
+    if fields["state"] == UNDETERMINED and "incomplete" in fields:
+        raise click.ClickException(printable(fields["incomplete"]))
