@@ -87,6 +87,17 @@ def test_preview_of_a_purge_counts_the_selected_dead_letters(selection, count, t
 
 
 @pytest.mark.parametrize(
+    ("do", "count"), [("replay --all", 0), ("replay 1", 1), ("replay --all --reason=result-not-stored", 1), ("purge --all", 1)]
+)
+def test_preview_of_a_replay_skips_finished_tasks(do, count):
+    listed = result([{"id": "1", "task": "a", "reason": "result-not-stored"}])
+
+    report = on_call.on_call_report({"shop": listed}, plan("dead-letters", do=do, check=True))
+
+    assert f"dead letters:  {count}" in report["output"]
+
+
+@pytest.mark.parametrize(
     ("operation", "options", "expected"),
     [
         ("limits", {}, ["shop", "mail"]),

@@ -121,7 +121,8 @@ def _letter_command(operation: Operation, name: str, arguments: Sequence[str], d
             ids.append(word)
     if bool(ids) == ("--all" in arguments) or (ids and filters):
         raise _refused("Specify either task IDs or --all. Filters can only be used with --all.")
-    return {"arguments": [operation.name, "list", "--json", *filters], "selected_ids": ids}
+    skips_finished = name == "replay" and not ids and not any(word.partition("=")[0] == "--reason" for word in filters)
+    return {"arguments": [operation.name, "list", "--json", *filters], "selected_ids": ids, "skips_finished": skips_finished}
 
 
 def _candidates(
@@ -200,6 +201,8 @@ def _outcome(result: Result, plan: Mapping[str, Any]) -> Any:
     if "selected_ids" not in plan or not isinstance(found, list):
         return found
     letters = [letter for letter in found if not plan["selected_ids"] or letter["id"] in plan["selected_ids"]]
+    if plan["skips_finished"]:
+        letters = [letter for letter in letters if letter.get("reason") != "result-not-stored"]
     names = [f"{name} ({count})" for name, count in Counter(letter["task"] for letter in letters).most_common()]
     return {"changed": bool(letters), "dry_run": True, "dead_letters": len(letters), "tasks": names}
 
