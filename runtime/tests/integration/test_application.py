@@ -340,10 +340,8 @@ def test_a_broker_that_is_away_is_told(queues: Site) -> None:
 @pytest.mark.parametrize("queues", ["redis"], indirect=True)
 def test_a_result_backend_that_is_away_is_told(queues: Site) -> None:
     queues.set(result_backend="redis://127.0.0.1:1/0")
-    run = cli(queues, "round-trip", "--timeout=2", status=1)
-    assert "default: not sent: RuntimeError" in run.stdout
-    assert "result store" in run.stdout
-    assert "No reply from default, critical, batch" in run.stderr
+    run = cli(queues, "round-trip", "--timeout=2", status=os.EX_UNAVAILABLE)
+    assert "the result backend cannot be reached" in run.stderr
 
 
 @pytest.mark.parametrize("queues", ["redis"], indirect=True)

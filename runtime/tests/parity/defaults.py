@@ -64,7 +64,23 @@ def total(numbers):
     return len(numbers)
 
 
+def states_before_the_wait():
+    result, seen = total.delay([]), []
+    for state in ("FIRST", "LATEST"):
+        app.backend.store_result(result.id, None, state)
+
+    def finish_after_latest(meta):
+        seen.append(meta["status"])
+        if meta["status"] == "LATEST":
+            app.backend.store_result(result.id, 0, "SUCCESS")
+
+    result.get(timeout=60, on_message=finish_after_latest)
+    # Celery does not pass on a final state that its own first read finds.
+    return [state for state in seen if state != "SUCCESS"]
+
+
 def run():
+    yield "states for on_message", states_before_the_wait()
     aborted = abortable.delay()
     AbortableAsyncResult(aborted.id, app=app).abort()
     app.backend.store_result("flagged", None, "CANCELLED")

@@ -1,0 +1,103 @@
+"""Sending and running tasks while the result backend is down and the broker is not."""
+
+from __future__ import annotations
+
+import json
+import os
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from support.brokers import lasting_redis
+from support.shop import use_broker
+from support.sites import Site, cli, free_port, wait_for
+from support.targets import only_in_test_all
+
+APPLICATION = """
+from celery import Celery
+
+app = Celery("shop")
+app.conf.result_backend_max_retries = 1
+
+@app.task(bind=True)
+def run(self, name):
+    with open("runs", "a") as file:
+        print(name, file=file)
+    if name == "fails":
+        raise ValueError("no stock")
+    if name == "retries":
+        raise self.retry(countdown=3600)
+    return name
+"""
+
+SENDER = """
+from celery import chord, group
+from celery.beat import ScheduleEntry, Scheduler
+from kombu.exceptions import OperationalError
+from redis import ConnectionError
+import os, pytest, time
+from shop import app, run
+
+app.conf.result_backend_transport_options["retry_policy"] = {"max_retries": 0}
+results = [
+    run.delay("task"),
+    group(run.si("a"), run.si("b")).delay(),
+    (run.si("first") | group(run.si("c"), run.si("d"))).delay(),
+    Scheduler(app, lazy=True).apply_async(ScheduleEntry("entry", run.name, schedule=60, args=["beat"], app=app)),
+]
+with pytest.raises(OperationalError, match="A chord needs the result backend.*The chord was not sent"):
+    chord([run.si("header"), run.si("header")], run.si("body")).delay()
+with pytest.raises(ConnectionError):
+    results[0].get(timeout=60)
+results.append(group(run.si("e"), run.si("f")).delay())
+print("sent", flush=True)
+while not os.path.exists("restored"):
+    time.sleep(0.05)
+print([result.get(timeout=60) for result in results])
+"""
+GEVENT = "from gevent import monkey; monkey.patch_all()"
+
+
+@pytest.fixture(params=["redis", pytest.param("rabbitmq", marks=only_in_test_all)])
+def port(request: pytest.FixtureRequest, site: Site, redis_url: str) -> int:
+    """Deploy the application, and return the port of its result backend, which is not running."""
+    use_broker(request, site, redis_url)
+    port = free_port()
+    site.set(result_backend=f"redis://127.0.0.1:{port}/1", key_prefix="shop:", queues='["default"]')
+    site.write(APPLICATION)
+    return port
+
+
+@pytest.mark.parametrize("prologue", [pytest.param("", id="blocking"), pytest.param(GEVENT, id="gevent", marks=only_in_test_all)])
+def test_tasks_are_sent_and_their_results_arrive_later(site: Site, port: int, tmp_path: Path, prologue: str) -> None:
+    environment = os.environ | site.environment | {"CELERY_LOADER": "celery_platform.producer:Loader"}
+    with subprocess.Popen([sys.executable, "-c", prologue + SENDER], env=environment, cwd=site.folder, stdout=subprocess.PIPE) as sender:
+        try:
+            assert sender.stdout.readline() == b"sent\n"
+            with lasting_redis(port, tmp_path):
+                (site.folder / "restored").touch()
+                with site.worker("--without-mingle"):
+                    assert sender.stdout.readline() == b"['task', ['a', 'b'], ['c', 'd'], 'beat', ['e', 'f']]\n"
+        finally:
+            sender.kill()
+    assert sorted((site.folder / "runs").read_text().split()) == sorted(["task", "first", "beat", *"abcdef"])
+
+
+@pytest.mark.parametrize("pool", ["threads", *(pytest.param(pool, marks=only_in_test_all) for pool in ("prefork", "gevent", "solo"))])
+def test_only_the_failed_task_is_replayed(site: Site, port: int, pool: str) -> None:
+    app = site.producer()
+    app.backend.on_task_call = lambda *_: None
+    with site.worker(f"--pool={pool}", "--without-mingle"):
+        for name in ("retries", "returns", "fails"):
+            app.send_task("shop.run", [name], task_id=name)
+        wait_for("the last dead letter", lambda: "[fails] from queue" in site.log(), why=site.log)
+    letters = json.loads(cli(site, "dead-letters", "list", "--json").stdout)
+    assert [(letter["id"], letter["reason"]) for letter in letters] == [("returns", "result-not-stored"), ("fails", "failed")]
+    assert letters[1]["error"] == "ValueError: no stock"
+    assert (site.folder / "runs").read_text().split() == ["retries", "returns", "fails"]
+    with app.connection_for_read() as connection:
+        assert "Skipped 1 finished" in cli(site, "dead-letters", "replay", "--all", "--yes").stdout
+        cli(site, "dead-letters", "replay", "--all", "--yes", "--reason=result-not-stored")
+        assert [connection.default_channel.basic_get("default").headers["id"] for _ in letters] == ["fails", "returns"]
