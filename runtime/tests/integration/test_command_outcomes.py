@@ -40,6 +40,7 @@ def assert_untouched(site):
 
 
 @on_rabbitmq
+@pytest.mark.promise("A RabbitMQ alarm refuses")
 def test_refused_replay_and_pause_have_no_effect_after_the_alarm(shop, alarm):
     store_of(shop.producer()).add(letter())
     with alarm("disk"):
