@@ -155,7 +155,7 @@
           {% endif %}
           {% for question in __inspected.undecided | default([]) %}
           {% if loop.first %}
-          The inspection of the application could not decide these:
+          The inspection of the application could not decide these{{ ', which the inventory may already settle' * __existing.stat.exists }}:
           {% endif %}
             - {{ question }}
           {% endfor %}

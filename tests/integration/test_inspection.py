@@ -108,6 +108,12 @@ def test_written_inventory_keeps_the_other_settings(django, tmp_path, example):
     assert set(django.secrets) < set(yaml.safe_load((folder / "group_vars/all/vault.yml.example").read_text()))
 
 
+def test_operators_additions_are_no_differences(django):
+    edited = django.settings | {"celery_worker_list": [{"name": "all"}], "celery_app_queues": ["bulk", "exports", "mail", "celery"]}
+
+    assert list(inventory.differences(django, edited)) == ['celery_app_queues: the inventory lacks ["reports"]']
+
+
 def preflight_problems(found, folder):
     vault = preflight.VAULT | {name: f"{number}{preflight.SECRET}" for number, name in enumerate(found.secrets)}
     groups = {"redis": ["one"], "celery_worker": ["one"]}

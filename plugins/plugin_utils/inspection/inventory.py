@@ -70,6 +70,9 @@ def differences(proposal: Proposal, current: Mapping[str, Any]) -> Iterator[str]
     environments = ("celery_app_environment", "celery_app_secret_environment")
     for name, found in proposal.settings.items():
         present = current.get(name)
+        # How the queues are divided among workers is the operator's choice.
+        if name == "celery_worker_list" and present:
+            continue
         if name in environments:
             plain, secret = (value if isinstance(value := current.get(variable), dict) else {} for variable in environments)
             for key, value in found.items():
