@@ -170,6 +170,7 @@ rules:
     allowed: non-empty commands with balanced quotes
   - variable: celery_app_build_commands
     that: celery_app_build_commands | length == 0 or not __celery_app.in_image
+    found: celery_app_build_commands
     allowed: an empty list for containers. Run the commands before the deploy, and list their output in celery_app_include
   - variable: celery_app_python
     that: __celery_app.python_version | default('3.11', true) is version('3.11', '>=')
