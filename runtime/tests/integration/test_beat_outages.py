@@ -296,7 +296,7 @@ def test_failing_entries_do_not_hold_up_the_others(shop, scheduler):
     shop.site.set(queues='["default", "other"]')
     shop.redis.set("shop:other", "not a list")
     shop.fall_due()
-    shop.beat()
+    manager = shop.beat().manager
     assert len(shop.settled()) == 1
     shop.wait("a report", lambda: shop.redis.exists("shop:beat:report"))
     records = json.loads(shop.redis.get("shop:beat:report"))["records"].values()
@@ -304,6 +304,8 @@ def test_failing_entries_do_not_hold_up_the_others(shop, scheduler):
     shop.redis.delete("shop:other")
     shop.wait("the refused task", lambda: shop.redis.llen("shop:other") == 1)
     assert shop.log().count("Sending due task invalid") == 1
+    # No busy loop between the attempts.
+    assert sum(ACTIVE in message for _, message in manager.heard) < 20 * len(shop.ids("often"))
 
 
 @pytest.mark.slow

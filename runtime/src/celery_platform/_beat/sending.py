@@ -68,7 +68,9 @@ class Sender:
         finally:
             self.scheduler._periodic_sender = None
             self.reserved.clear()
-        self._reschedule()
+        if self.postponed and self.scheduler._heap:
+            pause = self._reschedule(self.scheduler._heap)
+        self.postponed.clear()
         self.unrecorded = {id: run for id, run in self.unrecorded.items() if time.monotonic() < run.retry_at + ABANDONED_AFTER}
         self.is_catching_up = self.probe.is_failing or (self.is_catching_up and not pause)
         notify(f"STATUS=Next task in {pause or 0:.0f} s at the latest")
@@ -118,15 +120,15 @@ class Sender:
         if scheduler.should_sync():
             scheduler._do_sync()
 
-    def _reschedule(self) -> None:
-        """Move postponed entries to their next attempt in Celery's heap, which has them at their next regular run."""
-        if self.postponed and (heap := self.scheduler._heap):
-            for position, event in enumerate(heap):
-                if event.entry.name in self.postponed:
-                    delay = max(0, self.postponed[event.entry.name] - time.monotonic())
-                    heap[position] = event._replace(time=self.scheduler._when(event.entry, 0) + delay)
-            heapq.heapify(heap)
-        self.postponed.clear()
+    def _reschedule(self, heap: list[Any]) -> float:
+        """Move postponed entries from their next regular run to their next attempt in Celery's heap. Return the seconds to sleep."""
+        now = self.scheduler._when(heap[0].entry, 0)
+        for position, event in enumerate(heap):
+            if event.entry.name in self.postponed:
+                heap[position] = event._replace(time=now + max(0, self.postponed[event.entry.name] - time.monotonic()))
+        heapq.heapify(heap)
+        # Celery 5.4 ignores the time of the first event, and would offer its entry in a busy loop.
+        return float(min(max(0, heap[0].time - now), self.scheduler.max_interval))
 
     def _check_broker(self) -> bool:
         self.is_connected = self.probe.check(self.scheduler.connection)

@@ -132,7 +132,8 @@ def _control_ticks(scheduler: Scheduler, settings: Settings, probe: BrokerProbe,
             except (redis.ConnectionError, redis.TimeoutError) as error:
                 # A restart would forget which tasks are sent, but not yet recorded.
                 logger.warning("Cannot read the schedule, because Redis is unavailable: %s", error)
-                pause = POLL_INTERVAL
+                # The tick may have taken an entry off its heap.
+                scheduler._heap, pause = None, POLL_INTERVAL
             if last_runs:
                 last_runs.save()
         return pause
