@@ -108,6 +108,8 @@ class Lock:
         return True
 
     def _acquire(self, reaches_broker: Callable[[], bool]) -> None:
+        # Celery logs its own "beat: Starting..." only when a standby takes over.
+        logger.info("beat: Starting, and waiting for the lock")
         reported = None
         while True:
             try:
