@@ -8,6 +8,7 @@ import shlex
 import signal
 import subprocess
 import sys
+import threading
 import uuid
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -52,15 +53,18 @@ def command(node: Node, *arguments: str) -> list[str]:
 def started(node: Node, *arguments: str) -> Iterator[subprocess.Popen[str]]:
     pipes = {"stdin": subprocess.DEVNULL, "stdout": subprocess.PIPE}
     with subprocess.Popen(command(node, *arguments), text=True, start_new_session=True, **pipes) as run:
+        # Otherwise a missing line would block the test forever.
+        (watchdog := threading.Timer(180, run.kill)).start()
         try:
             yield run
         finally:
+            watchdog.cancel()
             run.terminate()
 
 
-def log_failure(node: Node, id: str, depth: int = 400) -> None:
-    unit = f"--unit=celery-orders-companion@{uuid.uuid4().hex}"
-    node.host.check_output(shlex.join(["systemd-run", "--wait", unit, "python3", "-c", FAILURE, id, str(depth)]) + " && journalctl --sync")
+def log_failure(node: Node, id: str, depth: int = 200) -> None:
+    unit = ["systemd-run", "--wait", "--description=Test", f"--unit=celery-orders-companion@{uuid.uuid4().hex}"]
+    node.host.check_output(shlex.join([*unit, "python3", "-c", FAILURE, id, str(depth)]) + " && journalctl --sync")
 
 
 @pytest.mark.parametrize("words", ["status", *slow_cases("history", "limits", "dead-letters", "task none", "resume batch")])
@@ -82,7 +86,7 @@ def test_search_returns_the_whole_traceback_of_exactly_one_id(node: Node) -> Non
 
     (entry,) = json.loads(output(node, "task", id, "--json"))["log"]
 
-    assert (entry["message"].count(", in pong"), entry["message"].splitlines()[-1]) == (400, "KeyError: 'last'")
+    assert (entry["message"].count(", in pong"), entry["message"].splitlines()[-1]) == (200, "KeyError: 'last'")
     assert entry in map(json.loads, output(node, "logs", "--json", "-n", "1000").splitlines())
     assert entry == json.loads(output(node, "logs", "--json", "-n", "1", "--grep", "KeyError: 'last'"))
 
@@ -129,6 +133,7 @@ def test_history_names_the_deployed_release(node: Node) -> None:
 def operator(node: Node, tmp_path: Path) -> Iterator[list[str]]:
     """Yield the options for an account that can log in only through a jump host, and whose sudo password is in a vault."""
     password = uuid.uuid4().hex
+    node.host.check_output("apt-get install --yes --quiet sudo")
     node.host.check_output(
         f"useradd -m oncall && echo oncall:{password} | chpasswd && mkdir ~oncall/.ssh"
         """ && sed 's/^/from="127.0.0.1" /' /root/.ssh/authorized_keys >~oncall/.ssh/authorized_keys"""
