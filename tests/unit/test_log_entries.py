@@ -38,6 +38,12 @@ def test_later_crash_is_its_own_entry():
     assert [entry.message for entry in joined(lines_of("INFO ready") + lines_of(crash, start=60))] == ["INFO ready", crash]
 
 
+def test_end_of_a_traceback_keeps_its_exception():
+    end = '    call()\n  File "x", line 1\nOSError'
+
+    assert [entry.message for entry in joined(lines_of(f"{end}\nINFO after"))] == [end, "INFO after"]
+
+
 def test_huge_entry_loses_its_middle():
     (entry,) = joined(lines_of("ERROR failed\n" + f"  {'x' * 99}\n" * 1000 + "  KeyError"))
     message = entry.document()["message"]

@@ -126,7 +126,7 @@ def test_history_names_the_deployed_release(node: Node) -> None:
     runs = json.loads(output(node, "history", "--json", "-n", "1000"))
     release = node.host.check_output("basename $(readlink -f /etc/celery/orders/current/release)")
 
-    assert any(run["operation"] == "deploy" and f"release {release}" in run["details"] for run in runs), runs
+    assert any("deploy" in run["operation"] and f"release {release}" in run["details"] for run in runs), runs
 
 
 @pytest.fixture

@@ -59,7 +59,8 @@ class Entry:
         gap, head = line.time - self.lines[-1].time, self.lines[0].text
         if gap > TRACEBACK_GAP:
             return False
-        if line.text.startswith("Traceback ("):
+        # The lines at hand may begin in the middle of a long traceback.
+        if line.text.startswith("Traceback (") or (head.startswith(" ") and line.text.startswith('  File "')):
             self._has_traceback = self._awaits_exception = True
         elif not _TRACEBACK.match(line.text):
             may_continue = self._has_traceback or (not head.startswith("{") and _RECORD.match(head[:200]))
