@@ -135,6 +135,17 @@ def test_playbook_keeps_errors_out_of_the_output(site):
     assert (done.returncode, done.stdout, done.stderr) == (0, b"[1]\n", b"warning\n")
 
 
+@slow
+@pytest.mark.parametrize(("script", "status"), [("true", 0), ("echo late >pipe", 2)])
+def test_playbook_runs_with_a_silent_pipe_and_reports_late_input(site, script, status):
+    os.mkfifo(site.folder / "pipe")
+    with (site.folder / "pipe").open("r+b", buffering=0) as pipe:
+        words = [*site.command, "exec", "--json", "sh", "-c", script]
+        done = subprocess.run(words, cwd=site.folder, env=site.environment, stdin=pipe, capture_output=True)
+
+    assert (done.returncode, b"cannot pass standard input" in done.stderr, site.outcomes()[-1]) == (status, True, "succeeded")
+
+
 def test_both_paths_show_the_same_history_with_former_hosts(site):
     for host in ("a", "b", "former"):
         site.mark(host, "d00000000001", departed=["former"])

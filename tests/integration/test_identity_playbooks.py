@@ -190,7 +190,8 @@ def test_operation_skips_a_dead_host_and_contacts_no_unrelated_host(team, operat
     team.deploy(*team.inventory("production", "p1 p2", "unrelated former", p1=DOWN, unrelated=unrelated), playbook=playbook)
 
     assert "Skipping p1, which is unreachable" in team.output
-    assert "ok: [former]" in team.output.partition("Check which hosts are reachable")[2]
+    task = "Run the calls of each host" if operation == "history" else "Check which hosts are reachable"
+    assert "ok: [former]" in team.output.partition(task)[2]
     assert not (team.folder / "contacted").exists()
 
     team.deploy(*team.inventory("production", "p1", p1=DOWN), playbook=playbook, status=2)

@@ -110,7 +110,7 @@ def _direct(request: Request) -> int:
             return direct.run(request)
         except direct.NeedsPlaybookError as reason:
             if is_exec and not _is_interactive(request) and not request.check:
-                _refuse_pipe(request, str(reason))
+                return _exec_without_pipe(request, str(reason))
         return _WORKFLOWS.get(request.operation.name, _single)(request)
 
 
@@ -118,15 +118,23 @@ def _is_interactive(request: Request) -> bool:
     return not request.values.get("exec_command") or bool(request.values.get("exec_tty"))
 
 
-def _refuse_pipe(request: Request, reason: str) -> None:
-    """Raise UsageError if `exec` needs more than its playbook offers."""
-    problem = f"The command was not run. It needs a playbook ({reason}), which cannot"
+def _exec_without_pipe(request: Request, reason: str) -> int:
+    """Run the playbook of `exec`. Raises UsageError if the request needs more than it offers."""
+    problem = f"It needs a playbook ({reason}), which cannot"
     if request.values.get("exec_exit_status"):
-        raise UsageError(f"{problem} return its exit status. Remove --exit-status.")
-    is_ansibles = any(word.endswith(("/dev/stdin", "=-")) for word in request.arguments)
-    # A pipe that is open and silent may still bring input.
-    if sys.stdin and not sys.stdin.isatty() and not is_ansibles and (not select.select([0], [], [], 1)[0] or os.read(0, 1)):
-        raise UsageError(f"{problem} pass standard input. If the command needs none, add </dev/null.")
+        raise UsageError(f"The command was not run. {problem} return its exit status. Remove --exit-status.")
+    if not sys.stdin or sys.stdin.isatty() or any(word.endswith(("/dev/stdin", "=-")) for word in request.arguments):
+        return _single(request)
+    problem += " pass standard input. If the command needs none, add </dev/null."
+    if select.select([0], [], [], 1)[0] and os.read(0, 1):
+        raise UsageError(f"The command was not run. {problem}")
+    # A silent pipe may only have been inherited, or may have a slow writer.
+    status = _single(request)
+    if not select.select([0], [], [], 0)[0]:
+        print(f"Warning: The command got no input. {problem}", file=sys.stderr)
+    elif os.read(0, 1):
+        raise UsageError(f"The command was started before its input arrived. {problem}")
+    return status
 
 
 def _exec(request: Request) -> int:
