@@ -764,7 +764,7 @@ def test_alerts_know_how_often_each_scheduler_ticks(tmp_path: Path) -> None:
 
 def test_the_scheduler_is_checked_where_beat_runs(tmp_path: Path) -> None:
     here = site(tmp_path, {"celery_worker": ["one", "two"], "celery_beat": ["one"]}, celery_beat_scheduler="shop.beat:Own")
-    (task,) = yaml.safe_load((REPOSITORY / "roles/celery_app/tasks/check.yml").read_text())
+    *_, task = yaml.safe_load((REPOSITORY / "roles/celery_app/tasks/check.yml").read_text())
     command = task["celery_platform.stack.celery_revision"]["check_command"].removeprefix("{{").removesuffix("}}")
 
     assert here.value(command, "one")[-1] == "--scheduler=shop.beat:Own"

@@ -84,13 +84,16 @@ def test_vhost_without_probe_queues_is_unchecked_and_not_watched(shop, evaluate,
 
 
 @pytest.mark.parametrize("sites", ["rabbitmq"], indirect=True)
-def test_exporter_reports_an_overdue_probe_until_it_arrives(sites, evaluate):
+def test_exporter_reports_an_overdue_probe_until_it_arrives(sites, evaluate, rabbitmq):
     site, monitor = sites
     with (site.folder / "shop.py").open("a") as module:
         module.write("\nfrom celery_platform._observability import delay_probes\ndelay_probes.INTERVAL = 0.5\n")
-    evaluate(FAULTS["hung workers"])
 
     with site.worker(), running(monitor) as metrics:
+        wait_for("a report", lambda: ("celery_delay_probe_overdue_seconds",) in metrics.scrape())
+        evaluate(FAULTS["hung workers"])
+        # Instead of waiting a minute for the earlier probes to expire.
+        rabbitmq[1]("purge_queue", "scheduled:probe:0")
         wait_for("an overdue probe", lambda: metrics.scrape().get(("celery_delay_probe_overdue_seconds",), 0) > 1)
         with watchdog(evaluate):
             metrics.wait_for(0, "celery_delay_probe_overdue_seconds")
