@@ -8,8 +8,6 @@ import sys
 import tempfile
 from pathlib import Path
 
-import click
-
 from . import project
 from .runner import LOCALHOST, Request, play, playbook, variables
 
@@ -41,6 +39,9 @@ def run(request: Request) -> int:
     Raises:
         UsageError: if there is a question but no terminal.
     """
+    # The make targets load this module, and need only the standard library.
+    import click
+
     values = {**request.values, **places(request.values.get("init_source", ""))}
     with tempfile.TemporaryDirectory(prefix="celery-platform-") as folder:
         file = Path(folder, "questions.json")
