@@ -52,7 +52,8 @@ def command(node: Node, *arguments: str) -> list[str]:
 @contextmanager
 def started(node: Node, *arguments: str) -> Iterator[subprocess.Popen[str]]:
     pipes = {"stdin": subprocess.DEVNULL, "stdout": subprocess.PIPE}
-    with subprocess.Popen(command(node, *arguments), text=True, start_new_session=True, **pipes) as run:
+    # A test run in the background ignores SIGINT, and the command would inherit that.
+    with subprocess.Popen(["env", "--default-signal=INT", *command(node, *arguments)], text=True, start_new_session=True, **pipes) as run:
         # Otherwise a missing line would block the test forever.
         (watchdog := threading.Timer(180, run.kill)).start()
         try:
