@@ -51,7 +51,7 @@
         inventory: "{{ __inventory_path }}"
       register: __inspected
 
-    - name: Stop, so that the command can ask its questions
+    - name: Stop so that the command can ask its questions
       ansible.builtin.meta: end_play
       when: __inspected.asks | default(false)
 
