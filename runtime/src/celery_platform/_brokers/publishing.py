@@ -91,7 +91,7 @@ def limit_publish_time(app: Celery, seconds: float) -> None:
                     with writes.Write(limit):
                         return send_task_message(producer, name, message, *args, **options)
                 if not getattr(producer.connection.transport, "records_writes", False):
-                    # kombu's own transports do not tell whether a failed attempt has sent the message.
+                    # kombu's own transports do not report whether a failed attempt has sent the message.
                     writes.record_sent(message[1].get("correlation_id"))
                 return publish(producer, name, message, *args, **options)
 

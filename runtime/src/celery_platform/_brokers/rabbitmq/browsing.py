@@ -1,7 +1,7 @@
 """Reads all messages of a quorum queue, which AMQP only allows by fetching them.
 
 A fetched message is hidden from other readers until its channel closes. RabbitMQ counts each such message as a consumer, so readers can
-tell whether they have missed any. This needs no lock, and also detects the readers of earlier releases.
+detect whether they have missed any. This needs no lock, and also detects the readers of earlier releases.
 """
 
 from __future__ import annotations
