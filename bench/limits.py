@@ -185,9 +185,10 @@ def mixed(deploy: Callable[[], Deployment], options: argparse.Namespace) -> Iter
     limited.limit(rate="4/s")
     with limited.worker("prefork"), control.worker("prefork"):
         for shop in (limited, control):
-            # The first task is shorter, so that the processes become free in turn.
-            for tasks, seconds in ((1, 0.5), (30 * options.pairs, 1)):
-                shop.send(tasks, priority=9, kwargs={"seconds": seconds})
+            # The wait depends on the offset between the two processes, which the limit must not decide.
+            shop.wait_for(shop.send(1, priority=9, kwargs={"seconds": 1}), "start")
+            time.sleep(max(0, shop.start_times()[0] + 0.5 - time.monotonic()))
+            shop.send(30 * options.pairs, priority=9, kwargs={"seconds": 1})
         ratio = paired(partial(urgent_wait, limited), partial(urgent_wait, control), options.pairs)
     yield f"wait of urgent tasks, with a limit on bulk tasks against none: {ratio}"
     shop = deploy()
