@@ -1,4 +1,4 @@
-# Celery Platform. `make help` lists the targets. Each one calls the command celery-stack (docs/commands.md).
+# Celery Platform. `make help` lists the targets. Each one calls the command celery-stack (docs/reference/commands.md).
 PYTHON ?= python3
 VENV   := .venv
 BIN    := $(VENV)/bin

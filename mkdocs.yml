@@ -22,56 +22,56 @@ nav:
   - Overview: README.md
   - Documentation index: docs/README.md
   - Tutorial:
-      - docs/tutorial.md
+      - docs/tutorial/first-deployment.md
   - How-to guides:
-      - docs/installation.md
-      - docs/application.md
-      - docs/init.md
-      - docs/packaged-applications.md
-      - docs/local-testing.md
-      - docs/migration.md
-      - docs/existing-hosts.md
-      - docs/managed-brokers.md
-      - docs/operations.md
-      - docs/environments.md
-      - docs/ci.md
-      - docs/on-call.md
-      - docs/direct.md
-      - docs/limits.md
-      - docs/upgrading.md
-      - docs/troubleshooting.md
+      - docs/how-to/installation.md
+      - docs/how-to/application.md
+      - docs/how-to/packaged-applications.md
+      - docs/how-to/local-testing.md
+      - docs/how-to/migration.md
+      - docs/how-to/existing-hosts.md
+      - docs/how-to/managed-brokers.md
+      - docs/how-to/other-languages.md
+      - docs/how-to/operations.md
+      - docs/how-to/environments.md
+      - docs/how-to/ci.md
+      - docs/how-to/on-call.md
+      - docs/how-to/limits.md
+      - docs/how-to/upgrading.md
+      - docs/how-to/troubleshooting.md
       - Runbooks: [docs/runbooks/*.md]
   - Reference:
-      - docs/settings.md
-      - docs/commands.md
-      - docs/cli.md
-      - docs/metrics.md
-      - docs/compatibility.md
-      - docs/broker-data.md
-      - docs/add-ons.md
-      - docs/other-languages.md
-      - docs/patches.md
-      - docs/pools.md
-      - docs/promises.md
+      - docs/reference/settings.md
+      - docs/reference/commands.md
+      - docs/reference/cli.md
+      - docs/reference/init.md
+      - docs/reference/metrics.md
+      - docs/reference/compatibility.md
+      - docs/reference/broker-data.md
+      - docs/reference/add-ons.md
+      - docs/reference/patches.md
+      - docs/reference/pools.md
+      - docs/reference/promises.md
       - Roles: [roles/*/README.md]
       - Runtime package: runtime/README.md
-      - docs/public-interface.md
-      - docs/glossary.md
+      - docs/reference/public-interface.md
+      - docs/reference/glossary.md
       - CHANGELOG.md
   - Explanation:
-      - docs/delivery.md
-      - docs/full-redis.md
-      - docs/broker-outages.md
-      - docs/repairs.md
-      - docs/safe-operations.md
-      - docs/switching.md
-      - docs/architecture.md
+      - docs/explanation/delivery.md
+      - docs/explanation/full-redis.md
+      - docs/explanation/broker-outages.md
+      - docs/explanation/repairs.md
+      - docs/explanation/safe-operations.md
+      - docs/explanation/switching.md
+      - docs/explanation/direct.md
+      - docs/explanation/architecture.md
       - SECURITY.md
-      - docs/performance.md
-      - docs/peers.md
-      - docs/sizing.md
+      - docs/explanation/performance.md
+      - docs/explanation/peers.md
+      - docs/explanation/sizing.md
   - Development:
       - CONTRIBUTING.md
-      - docs/runtime-design.md
-      - docs/testing.md
-      - docs/rules.md
+      - docs/development/runtime-design.md
+      - docs/development/testing.md
+      - docs/development/rules.md

@@ -1,7 +1,7 @@
 """Measures rate limits, circuit breakers and concurrency limits under a backlog.
 
 Every result is a ratio against a control from the same run. Timed turns alternate with their control, because the machine's load
-changes. docs/performance.md describes each measurement.
+changes. docs/explanation/performance.md describes each measurement.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """Compares Celery Platform with plain Celery, Taskiq, Dramatiq and RQ: `make bench`.
 
-docs/peers.md describes the method, and a run rewrites its tables and its plot, and the tables of docs/sizing.md and the README.
+docs/explanation/peers.md describes the method. A run rewrites its tables and its plot, and the tables of sizing.md and the README.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ from comparison.scenarios import SCENARIOS
 STATE = REPOSITORY / ".lab/bench"
 #: The results that the manual shows.
 PUBLISHED = STATE / "peers.json"
-PAGE = REPOSITORY / "docs/peers.md"
+PAGE = REPOSITORY / "docs/explanation/peers.md"
 
 
 def parse_arguments() -> argparse.Namespace:

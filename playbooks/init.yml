@@ -1,6 +1,6 @@
 ---
 # Starts a project in the current directory: ansible.cfg, .gitignore, the controller's Python requirements and an example inventory with
-# its secrets. Nothing that exists is changed. docs/init.md describes the inspection and its options.
+# its secrets. Nothing that exists is changed. docs/reference/init.md describes the inspection and its options.
 #   -e init_host=<address> -e init_login=<account>   the host to deploy to; or -e init_lab=true for a container on this machine
 #   -e init_source=<directory or requirement>   the application to inspect and describe, instead of the example
 #   -e init_inventory=<directory>   where to create the inventory (default: inventory)
@@ -119,7 +119,7 @@
           {{ line }}
           {% endfor %}
           {% if 'ansible.cfg' in __kept %}
-          ansible.cfg exists and was not changed. Compare it with the recommended settings in docs/installation.md.
+          ansible.cfg exists and was not changed. Compare it with the recommended settings in docs/how-to/installation.md.
           {% endif %}
           {% if '.gitignore' in __kept %}
           .gitignore exists and was not changed. Make sure that it covers your vault password file, private keys and .vault.yml.*

@@ -1,4 +1,4 @@
-"""Write the "Tested in" column of docs/promises.md from the `promise` markers of the tests.
+"""Write the "Tested in" column of docs/reference/promises.md from the `promise` markers of the tests.
 
 A marker's argument is the beginning of a row's first cell. The column names the most frequent run that includes a marked test.
 If a step of a Molecule scenario checks the row, a comment `# promise: <beginning>` in its molecule.yml takes the marker's place.
@@ -17,7 +17,7 @@ from pathlib import Path
 import pytest
 
 CHECKOUT = Path(__file__).resolve().parents[1]
-PAGE = CHECKOUT / "docs/promises.md"
+PAGE = CHECKOUT / "docs/reference/promises.md"
 #: The most frequent first.
 RUNS = ("CI", "Lab", "Extended", "Drills")
 ROWS = re.compile(r"(?m)(?<=\| Tested in \|\n)(\|[-|]+\n)((?:\|.*\n)+)")

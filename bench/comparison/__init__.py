@@ -1,1 +1,1 @@
-"""The parts of bench/peers.py. docs/peers.md describes the method."""
+"""The parts of bench/peers.py. docs/explanation/peers.md describes the method."""

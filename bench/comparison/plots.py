@@ -1,4 +1,4 @@
-"""Draws the plots of docs/peers.md."""
+"""Draws the plots of docs/explanation/peers.md."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Renders the results as the Markdown tables of docs/peers.md and of the README."""
+"""Renders the results as the Markdown tables of docs/explanation/peers.md and of the README."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ _SUMMARY = (
 
 
 def tables(results: Results) -> dict[str, str]:
-    """Return each table of docs/peers.md by the name of its markers."""
+    """Return each table of docs/explanation/peers.md by the name of its markers."""
     throughput = [name for name, scenario in SCENARIOS.items() if scenario.kind == "throughput"]
     settings = [name for name in throughput if SCENARIOS[name].baseline == "platform"]
     scaling = [name for name in throughput if SCENARIOS[name].baseline is None]

@@ -1,4 +1,4 @@
-"""Derives the tables of docs/sizing.md from the results."""
+"""Derives the tables of docs/explanation/sizing.md from the results."""
 
 from __future__ import annotations
 

@@ -3,7 +3,7 @@
 # failure of any one. Workers and beat run on two hosts, and monitoring runs on one.
 # Replace the placeholder addresses below; preflight rejects them. Ansible connects as ansible_user, which needs sudo access
 # (add -K if sudo asks for a password). A host can be in several groups, and a smaller deployment can omit groups.
-# See "Choose the hosts" in docs/application.md.
+# See "Choose the hosts" in docs/how-to/application.md.
 all:
   vars:
     ansible_user: admin

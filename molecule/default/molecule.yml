@@ -1,6 +1,6 @@
 ---
 # The quickstart inventory itself, with short limits: see inventory/group_vars/all/test.yml.
-# The steps `idempotence` and `check` test these rows of docs/promises.md:
+# The steps `idempotence` and `check` test these rows of docs/reference/promises.md:
 # promise: `site.yml` runs a second time
 # promise: `site.yml` runs with `--check`
 ansible:

@@ -1,5 +1,5 @@
 ---
-# Shows the journal of the workers, beat and companions, merged by time. docs/commands.md lists the logs_ variables.
+# Shows the journal of the workers, beat and companions, merged by time. docs/reference/commands.md lists the logs_ variables.
 - name: Read which hosts belong to the deployment
   import_playbook: ../_identity.yml
 

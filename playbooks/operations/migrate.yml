@@ -1,6 +1,6 @@
 ---
 # Migrates a plain Celery deployment: deploys if that has not been done yet, replaces its workers, and moves its tasks and results.
-# docs/migration.md describes the steps and the migrate_ variables.
+# docs/how-to/migration.md describes the steps and the migrate_ variables.
 #   -e migrate_sure=yes     without it, and in check mode, the run only reports what it finds
 #   -e migrate_follow=600   seconds to keep forwarding the tasks of old producers, and returning their results
 - name: Read which hosts belong to the deployment
@@ -44,7 +44,7 @@
           - migrate_broker_url is defined and migrate_result_backend is defined
         fail_msg: >-
           Set migrate_broker_url and migrate_result_backend in group_vars/all. Use "" for the latter if there are no results in Redis.
-          See docs/migration.md.
+          See docs/how-to/migration.md.
         quiet: true
       when: __migration.is_host
 

@@ -107,7 +107,7 @@ class ActionModule(ActionBase):
         if not (members := variables["groups"].get("celery_platform")):
             sources = ", ".join(shown(Path(source)) for source in variables["ansible_inventory_sources"])
             which = " in a group such as redis or celery_worker" if variables["groups"]["all"] else ""
-            return result | {"failed": True, "msg": f"The inventory has no hosts{which}: {sources}. See docs/application.md."}
+            return result | {"failed": True, "msg": f"The inventory has no hosts{which}: {sources}. See docs/how-to/application.md."}
         inventory = inventory_layout.environment(variables).path
         hosts = {host: variables["hostvars"].raw_get(host) for host in members}
         known = {name for values in hosts.values() for name in values}

@@ -24,7 +24,9 @@ def verdict(arguments: dict[str, Any], host: str) -> dict[str, Any]:
         fix = "Set image_python_base to an image with a matching Python"
     else:
         version, interpreter = arguments["version"], f"{arguments['python']} on {host}"
-        fix = 'To install a matching Python, set celery_app_python to its version (docs/application.md, "Use another Python version")'
+        fix = (
+            'To install a matching Python, set celery_app_python to its version (docs/how-to/application.md, "Use another Python version")'
+        )
     if not VERSION.fullmatch(version):
         needed = arguments["required"]["constraints"][0]["text"]
         return {"warnings": [f"The application requires Python {needed}. The version of {interpreter} is unknown, and was not checked."]}

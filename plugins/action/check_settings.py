@@ -566,7 +566,7 @@ class ActionModule(ActionBase):
                 self._warnings.append(f"{name} has no effect on Celery Platform, whose group names cannot be changed. {advice}.")
             elif meant := intended_name(name.removeprefix(PREFIX)):
                 meant = PREFIX + meant if name.startswith(PREFIX) and has_alias(meant) else meant
-                allowed = f"the variables in docs/settings.md. Did you mean {meant}? {advice}"
+                allowed = f"the variables in docs/reference/settings.md. Did you mean {meant}? {advice}"
                 yield self._problem(name, "is not a Celery Platform variable", allowed)
             elif name.startswith(OWN_PREFIXES):
                 perhaps = "".join(f"Did you mean {close}? " for close in difflib.get_close_matches(name, all_options(), n=1))
@@ -705,7 +705,7 @@ class ActionModule(ActionBase):
             return f"a secret value. Run `{command('secrets')}` to generate missing secrets"
         if "choices" in option:
             return "one of " + ", ".join(str(choice) for choice in option["choices"])
-        return str(option.get("description", "see docs/settings.md"))
+        return str(option.get("description", "see docs/reference/settings.md"))
 
     def _problem(self, name: str, what: str, allowed: str, set_by: str = "", file: str = "") -> str:
         """Return one problem as the operator reads it."""

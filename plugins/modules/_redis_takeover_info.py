@@ -119,7 +119,7 @@ class Preview:
                 databases = listed(number for number, cause in used if cause == reason)
                 yield (
                     f"{service['name']} on {service['host']} would be locked out of Redis database {databases}, because {reason}. It could "
-                    "not resume after a failed migration. Change its Redis URL or that variable first. See docs/migration.md."
+                    "not resume after a failed migration. Change its Redis URL or that variable first. See docs/how-to/migration.md."
                 )
 
 

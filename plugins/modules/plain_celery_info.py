@@ -122,7 +122,7 @@ from ..module_utils.redis.takeover import administrator_passwords
 from ..module_utils.storage.storage_rules import BROKERS, ENCRYPTION
 
 FAILURES = (*plain_control.FAILURES, RabbitError)
-GUIDE = "See docs/migration.md"
+GUIDE = "See docs/how-to/migration.md"
 
 
 class Inspection:

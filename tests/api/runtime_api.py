@@ -147,7 +147,7 @@ def _metrics() -> set[str]:
         name = metric.name + ("_total" if metric.type == "counter" else "")
         found |= {name, *(f"{name} {label}" for sample in metric.samples for label in sample.labels)}
     # The other collectors are private. Their metrics are in this page, which is generated from a scrape.
-    for page in Path("docs").glob("metrics.md"):
+    for page in Path("docs").rglob("metrics.md"):
         for name, labels in re.findall(r"(?m)^\| `(celery_\w+)` \| \w+ \|([^|]*)\|", page.read_text()):
             found |= {name, *(f"{name} {label}" for label in re.findall(r"\w+", labels))}
     return found

@@ -58,7 +58,7 @@ def test_readme_inventory_passes_preflight(tmp_path: Path) -> None:
 @only_in_test_all
 def test_a_labs_tests_start_as_the_page_says_without_the_virtual_environment_active() -> None:
     (line,) = re.findall(
-        r"^\.venv/bin/pytest (--ansible-inventory.+)/test_\w+\.py$", (REPOSITORY / "docs/testing.md").read_text(), re.MULTILINE
+        r"^\.venv/bin/pytest (--ansible-inventory.+)/test_\w+\.py$", (REPOSITORY / "docs/development/testing.md").read_text(), re.MULTILINE
     )
     command = [sys.executable, "-m", "pytest", "--collect-only", "-p", "no:cacheprovider", *shlex.split(line)]
     started = subprocess.run(command, cwd=REPOSITORY, env={"PATH": "/usr/bin:/bin"}, text=True, capture_output=True)

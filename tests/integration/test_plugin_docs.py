@@ -136,7 +136,7 @@ def test_every_filter_sidecar_belongs_to_a_public_filter() -> None:
 
 
 def test_released_plugins_are_internal_unless_the_manual_offers_them() -> None:
-    section = (REPOSITORY / "docs/public-interface.md").read_text().partition("## Internal plugins")[2].partition("\n## ")[0]
+    section = (REPOSITORY / "docs/reference/public-interface.md").read_text().partition("## Internal plugins")[2].partition("\n## ")[0]
     snapshots = "".join(file.read_text() for file in (REPOSITORY / "tests/api/releases").glob("*.txt"))
     for kind in ("module", "lookup", "filter"):
         released = set(re.findall(rf"(?m)^{kind} (\w+)", snapshots))

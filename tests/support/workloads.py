@@ -40,7 +40,7 @@ def workloads(limits: Sequence[str], durations: Sequence[float]) -> strategies.S
 
 
 def next_job(jobs: Sequence[Job], queues: Sequence[str]) -> Job:
-    """Return the next of some waiting tasks on Redis, as docs/delivery.md describes it. `queues` are in the order of their turns."""
+    """Return the next of some waiting tasks on Redis (docs/explanation/delivery.md). `queues` are in the order of their turns."""
     due = sorted((job for job in jobs if job.countdown), key=lambda job: (queues.index(job.queue), job.due, job.number))
     rest = [job for job in jobs if all(job.queue != other.queue for other in due)]
     rest.sort(key=lambda job: (job.priority, queues.index(job.queue), job.number))

@@ -46,7 +46,7 @@ def test_site_builds_with_every_page_in_the_search_index(tmp_path: Path) -> None
     assert built.returncode == 0, built.stderr
 
     indexed = {entry["location"] for entry in json.loads((tmp_path / "search/search_index.json").read_text())["docs"]}
-    pages = {str(page.relative_to(REPOSITORY)) for page in [*DOCS.rglob("*.md"), *REPOSITORY.glob("roles/*/README.md")]}
+    pages = {str(page.relative_to(REPOSITORY)) for page in [*DOCS.glob("*/*.md"), *REPOSITORY.glob("roles/*/README.md")]}
     assert {page.replace("README.md", "index.md").replace(".md", ".html") for page in pages} - indexed == set()
 
 
@@ -63,21 +63,30 @@ def test_dead_link_fails_the_build(tmp_path: Path, link: str) -> None:
 
 
 def test_index_links_to_every_page() -> None:
-    linked = set(re.findall(r"\]\(([\w-]+\.md)\)", (DOCS / "README.md").read_text()))
+    linked = set(re.findall(r"\]\(((?!runbooks)[\w-]+/[\w-]+\.md)\)", (DOCS / "README.md").read_text()))
 
-    assert linked == {page.name for page in DOCS.glob("*.md")} - {"README.md"}
+    assert linked == {str(page.relative_to(DOCS)) for page in DOCS.glob("*/*.md") if page.parent.name != "runbooks"}
+
+
+def test_messages_and_comments_name_existing_pages() -> None:
+    sources = ["plugins", "playbooks", "roles", "runtime/src", "inventories", "examples", "docs/runbooks"]
+    named = subprocess.check_output(["git", "grep", "-ohE", r"docs/[A-Za-z/-]+\.md", *sources], cwd=REPOSITORY, text=True)
+    pages = set(named.split())
+    assert len(pages) > 15
+
+    assert pages - {str(page.relative_to(REPOSITORY)) for page in DOCS.glob("*/*.md")} == set()
 
 
 @pytest.mark.parametrize("name", ["cli.md", "commands.md", "metrics.md"])
 def test_generated_reference_is_current(name: str) -> None:
     generate = runpy.run_path(str(DOCS / "generate_reference.py"))["PAGES"][name]
 
-    assert (DOCS / name).read_text() == generate(), "Run `make docs`."
+    assert (DOCS / "reference" / name).read_text() == generate(), "Run `make docs`."
 
 
 def test_idempotent_example_applies_each_refund_once(tmp_path: Path) -> None:
     (tmp_path / "shop").mkdir()
-    for path, code in re.findall(r"```python\n# (shop/\w+\.py)\n(.*?)```", (DOCS / "delivery.md").read_text(), re.DOTALL):
+    for path, code in re.findall(r"```python\n# (shop/\w+\.py)\n(.*?)```", (DOCS / "explanation/delivery.md").read_text(), re.DOTALL):
         (tmp_path / path).write_text(code)
 
     ran = subprocess.run([sys.executable, "-c", RUN_TWICE], cwd=tmp_path, text=True, capture_output=True)
@@ -90,7 +99,7 @@ def test_troubleshooting_quotes_existing_messages() -> None:
     files = [file for pattern in patterns for file in REPOSITORY.glob(pattern) if "tests" not in file.relative_to(REPOSITORY).parts]
     # Join the messages that are wrapped in YAML, or split into adjacent Python strings.
     source = " ".join(re.sub(r'"\n\s*f?"', "", "\n".join(file.read_text() for file in files)).split())
-    tables = re.findall(r"^\| Message \|.*\n((?:\|.*\n)+)", (DOCS / "troubleshooting.md").read_text(), re.MULTILINE)
+    tables = re.findall(r"^\| Message \|.*\n((?:\|.*\n)+)", (DOCS / "how-to/troubleshooting.md").read_text(), re.MULTILINE)
     messages = re.findall(r"^\| `([^`]+)`", "".join(tables), re.MULTILINE)
     assert len(messages) > 30
 
@@ -98,7 +107,7 @@ def test_troubleshooting_quotes_existing_messages() -> None:
 
 
 def test_testing_page_names_existing_tests() -> None:
-    paths = re.findall(r"`((?:molecule|plugins|runtime|tests)/[\w/.]+)`", (DOCS / "testing.md").read_text())
+    paths = re.findall(r"`((?:molecule|plugins|runtime|tests)/[\w/.]+)`", (DOCS / "development/testing.md").read_text())
     assert len(paths) > 30
 
     assert [path for path in paths if not (REPOSITORY / path).exists()] == []
@@ -108,7 +117,7 @@ def test_runbook_commands_name_their_environment() -> None:
     """A command that is copied during an incident must not depend on a default."""
     commands = [
         (page.name, command)
-        for page in [*DOCS.glob("runbooks/*.md"), DOCS / "on-call.md"]
+        for page in [*DOCS.glob("runbooks/*.md"), DOCS / "how-to/on-call.md"]
         for block, inline in re.findall(r"```(.*?)```|`([^`]+)`", page.read_text(), re.DOTALL)
         for command in re.findall(r"\b(?:make|ansible-playbook|celery-stack) [^#;&\n]+", block or " ".join(inline.split()))
     ]

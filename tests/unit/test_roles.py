@@ -81,7 +81,7 @@ def test_the_runtimes_settings_are_what_make_docs_writes() -> None:
 def test_the_page_of_all_settings_is_what_make_docs_writes() -> None:
     page = runpy.run_path(str(REPOSITORY / "docs/all_settings.py"))["page"]()
 
-    assert page == (REPOSITORY / "docs/settings.md").read_text()
+    assert page == (REPOSITORY / "docs/reference/settings.md").read_text()
     variables = set(re.findall(r"^\| `([\w.]+)`", page, re.MULTILINE))
     assert {name for role in set(ROLES) - APART for name in defaults_of(role)} <= variables
     assert {"celery_worker_list.queues", "celery_app_settings.lease"} <= variables

@@ -43,7 +43,7 @@ def test_every_test_file_is_in_exactly_one_suite():
 
 
 def test_manual_lists_every_suite():
-    section = (REPOSITORY / "docs/testing.md").read_text().partition("\n## Suites\n")[2].partition("\n## ")[0]
+    section = (REPOSITORY / "docs/development/testing.md").read_text().partition("\n## Suites\n")[2].partition("\n## ")[0]
 
     assert re.findall(r"(?m)^\| `([a-z-]+)` ", section) == list(SUITES)
 

@@ -14,7 +14,7 @@ LOAD_SECONDS = 20
 TASKS_PER_SECOND = 25
 #: The worker is slower than the producer, so most tasks exist only in Redis at the time of the cut.
 TASK_SECONDS = 0.08
-#: docs/promises.md: Redis starts a sync once per second, and a sync may take another second.
+#: docs/reference/promises.md: Redis starts a sync once per second, and a sync may take another second.
 LOSS_WINDOW = 2
 
 

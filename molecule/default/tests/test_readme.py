@@ -1,4 +1,4 @@
-"""Commands of README and docs/operations.md, typed as they are printed."""
+"""Commands of README and docs/how-to/operations.md, typed as they are printed."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ WORKERS = "celery-orders-worker@critical celery-orders-worker@default celery-ord
 
 
 def test_what_a_host_is_asked_at_night(node: Node) -> None:
-    table = (REPOSITORY / "docs/operations.md").read_text().partition("\n## On a host of the application")[2].partition("\n## ")[0]
+    table = (REPOSITORY / "docs/how-to/operations.md").read_text().partition("\n## On a host of the application")[2].partition("\n## ")[0]
     commands = [command for command in re.findall(r"\| `([^`]+)`", table) if not re.search(r"…|\bID\b", command)]
     assert len(commands) >= 9
     follows = {command for command in commands if "journalctl -f" in command}

@@ -1,5 +1,5 @@
 ---
-# docs/settings.md in the collection lists all settings.
+# docs/reference/settings.md in the collection lists all settings.
 redis_requirepass: "{{ vault_redis_requirepass }}"
 # The password of the read-only `operator` user, which the runbooks use.
 redis_operator_password: "{{ vault_redis_operator_password }}"

@@ -87,7 +87,7 @@ class Services:
             if Revision(self._current).settings().get("broker_url", "").startswith("amqp"):
                 query_release(self._module, self._application, "current", "requeue")
         except (ScriptError, OSError, ValueError) as error:
-            return f"Tasks that a limit holds may be delayed (docs/limits.md), because they could not be requeued: {error}"
+            return f"Tasks that a limit holds may be delayed (docs/how-to/limits.md), because they could not be requeued: {error}"
         return ""
 
     def prepare(self, new_revision: bool, ask: bool = True) -> None:

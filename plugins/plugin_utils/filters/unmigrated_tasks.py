@@ -23,7 +23,8 @@ def unmigrated_tasks(unprefixed: Sequence[Facts], application: Facts, tasks: Seq
         if is_own and found["database"] != old_broker.get("database"):
             problems.append(
                 f"{name} has {counted(found['count'], 'task')} for the queue {found['queue']} in Redis database {found['database']} "
-                f"without the key prefix {name}:, which no worker reads. A producer uses plain Celery's settings. See docs/migration.md, "
+                f"without the key prefix {name}:, which no worker reads. A producer uses plain Celery's settings. "
+                "See docs/how-to/migration.md, "
                 f"and run `{command('migrate')}`."
             )
     return problems

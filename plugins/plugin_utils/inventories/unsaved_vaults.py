@@ -80,7 +80,7 @@ def require_saved(vault: Path, templar: Any, variables: Mapping[str, Any], check
 def _save(vault: Path, command: object, check_mode: bool) -> str:
     """Run the save command, and return the reason for its failure; '' on success."""
     if not command or not isinstance(command, list):
-        return f"To save it automatically, set {COMMAND} to a list of arguments (docs/ci.md)."
+        return f"To save it automatically, set {COMMAND} to a list of arguments (docs/how-to/ci.md)."
     if check_mode:
         return ""
     log = _marker(vault).with_name("save.log")

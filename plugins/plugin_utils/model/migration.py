@@ -1,4 +1,4 @@
-"""The plain Celery deployment that `make migrate` replaces (docs/migration.md)."""
+"""The plain Celery deployment that `make migrate` replaces (docs/how-to/migration.md)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The operation `migrate` (docs/migration.md)."""
+"""The operation `migrate` (docs/how-to/migration.md)."""
 
 from __future__ import annotations
 

@@ -275,7 +275,7 @@ rules:
   - variable: celery_app_companions
     that: not celery_app_companions or not celery_app_companions | celery_platform.stack._companion_problems(__celery_app.hosts, groups)
     found: celery_app_companions | celery_platform.stack._companion_problems(__celery_app.hosts, groups)
-    allowed: entries with a unique name and a command, and optionally a schedule and hosts (docs/packaged-applications.md)
+    allowed: entries with a unique name and a command, and optionally a schedule and hosts (docs/how-to/packaged-applications.md)
   - variable: celery_app_config_files
     that: >-
       not celery_app_config_files or not celery_app_config_files | celery_platform.stack._config_file_problems(celery_app_credentials | list
@@ -283,4 +283,4 @@ rules:
     found: >-
       celery_app_config_files | celery_platform.stack._config_file_problems(celery_app_credentials | list
       + __celery_app.secrets | list, __celery_app.other_variables + celery_app_secret_environment | list)
-    allowed: entries with a unique name and a text, and optionally a variable that nothing else sets (docs/packaged-applications.md)
+    allowed: entries with a unique name and a text, and optionally a variable that nothing else sets (docs/how-to/packaged-applications.md)

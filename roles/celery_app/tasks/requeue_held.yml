@@ -14,7 +14,7 @@
 - name: Show that held tasks may be delayed
   ansible.builtin.debug:
     msg: >-
-      Warning: tasks that a limit holds may be delayed (docs/limits.md), because they could not be requeued:
+      Warning: tasks that a limit holds may be delayed (docs/how-to/limits.md), because they could not be requeued:
       {{ __celery_app_held.msg | to_json }}.
       When RabbitMQ is available, repeat the rollback with --to <release>.
   when: __celery_app_held is not skipped and __celery_app_held.moved is not defined

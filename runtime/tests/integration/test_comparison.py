@@ -177,7 +177,11 @@ def test_report_changes_only_the_text_between_markers() -> None:
 
 def test_manual_has_markers_for_every_table(tmp_path: Path) -> None:
     results = Results(tmp_path / "none.json")
-    pages = {"docs/peers.md": [*report.tables(results), "plot"], "docs/sizing.md": [*sizing.tables(results)], "README.md": ["throughput"]}
+    pages = {
+        "docs/explanation/peers.md": [*report.tables(results), "plot"],
+        "docs/explanation/sizing.md": [*sizing.tables(results)],
+        "README.md": ["throughput"],
+    }
     for file, names in pages.items():
         blocks = {name: f"table of {name}" for name in names}
         page = report.replace_blocks((REPOSITORY / file).read_text(), blocks)

@@ -1,4 +1,4 @@
-"""Each row of the table in docs/full-redis.md, on a Redis that was full before the worker started, with the roles' users."""
+"""Each row of the table in docs/explanation/full-redis.md, on a Redis that was full before the worker started, with the roles' users."""
 
 import json
 import os
@@ -364,7 +364,7 @@ def test_write(full, check):
 
 
 def test_every_documented_write_is_tested():
-    documented = re.findall(r"^\| (.+?) \|", (REPOSITORY / "docs/full-redis.md").read_text(), re.MULTILINE)[1:]
+    documented = re.findall(r"^\| (.+?) \|", (REPOSITORY / "docs/explanation/full-redis.md").read_text(), re.MULTILINE)[1:]
     assert sorted(documented) == sorted(write.id for write in WRITES)
 
 

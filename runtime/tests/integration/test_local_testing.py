@@ -1,4 +1,4 @@
-"""Runs the examples of docs/local-testing.md."""
+"""Runs the examples of docs/how-to/local-testing.md."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ import redis
 from support import REPOSITORY
 from support.waiting import wait_for
 
-PAGE = (REPOSITORY / "docs/local-testing.md").read_text()
+PAGE = (REPOSITORY / "docs/how-to/local-testing.md").read_text()
 ENVIRONMENT = {"PATH": f"{Path(sys.executable).parent}:{os.defpath}", "PYTHONPATH": str(REPOSITORY / "runtime/src")}
 #: The package is not installed in the tests' environment. Like its console script, -P keeps the current directory off the import path.
 CONSOLE_SCRIPT = 'celery-platform() { python -P -m celery_platform.cli "$@"; }\n'

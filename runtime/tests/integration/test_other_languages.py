@@ -1,4 +1,4 @@
-"""The messages in docs/other-languages.md run a task when a client without Celery sends them as the producer user."""
+"""The messages in docs/how-to/other-languages.md run a task when a client without Celery sends them as the producer user."""
 
 import json
 import re
@@ -12,7 +12,7 @@ from support import REPOSITORY
 from support.permissions import PASSWORD, PRODUCER, add_redis_user
 from support.sites import wait_for
 
-AMQP_MESSAGE, REDIS_MESSAGE = re.findall(r"```json\n(.*?)```", (REPOSITORY / "docs/other-languages.md").read_text(), re.DOTALL)
+AMQP_MESSAGE, REDIS_MESSAGE = re.findall(r"```json\n(.*?)```", (REPOSITORY / "docs/how-to/other-languages.md").read_text(), re.DOTALL)
 SHOP = """
 from celery import Celery
 app = Celery("shop")

@@ -1,4 +1,4 @@
-"""Circuit breakers, dead letters, metrics and alerts follow the table of run outcomes in docs/delivery.md."""
+"""Circuit breakers, dead letters, metrics and alerts follow the table of run outcomes in docs/explanation/delivery.md."""
 
 from __future__ import annotations
 

@@ -68,7 +68,7 @@ STEPS = [
     Step("backlog replay absent --dry-run", "0 tasks named absent would be replayed", None),
     Step("backlog delete absent --yes", "0 tasks named absent were deleted", None),
     on_both("requeue-legacy", "0 tasks requeued"),
-    # docs/upgrading.md prescribes the administrator. The repaired tasks are published as the application's user.
+    # docs/how-to/upgrading.md prescribes the administrator. The repaired tasks are published as the application's user.
     Step(f"repair-delays start --user={permissions.ADMINISTRATOR}", None, "0 tasks repaired"),
     Step(f"repair-delays finish --retry-interval=1 --user={permissions.ADMINISTRATOR}", None, "0 tasks repaired"),
 ]

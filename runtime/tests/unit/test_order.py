@@ -1,4 +1,4 @@
-"""The rules of docs/limits.md, with the real choice and admission, and with a simulated clock, broker and pool."""
+"""The rules of docs/how-to/limits.md, with the real choice and admission, and with a simulated clock, broker and pool."""
 
 import math
 from collections import Counter, defaultdict

@@ -1,4 +1,4 @@
-"""Follows docs/migration.md on one host, while a producer keeps sending with the old settings. Run with -s to see the counts."""
+"""Follows docs/how-to/migration.md on one host, while a producer keeps sending with the old settings. Run with -s to see the counts."""
 
 from __future__ import annotations
 

@@ -6,7 +6,7 @@ from pathlib import Path
 
 from support.controller import Controller
 
-#: What docs/application.md says under "From one host to several".
+#: What docs/how-to/application.md says under "From one host to several".
 SECRETS = ("pki_ca_passphrase", "redis_replication_password", "redis_sentinel_password")
 HOSTS = """
 all:

@@ -1,4 +1,4 @@
-"""Operations on one host keep the invariants of docs/safe-operations.md in any order.
+"""Operations on one host keep the invariants of docs/explanation/safe-operations.md in any order.
 
 SEQUENCE_SEEDS=1,2 and SEQUENCE_STEPS=25 choose the random sequences. Add a sequence that fails to REGRESSIONS.
 """

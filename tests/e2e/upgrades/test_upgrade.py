@@ -122,7 +122,7 @@ def test_released_deployment_upgrades(case, site):
 
     released_id = deployment_id(site) if case.has_deployment_id else None
 
-    # The steps of docs/upgrading.md.
+    # The steps of docs/how-to/upgrading.md.
     site.check_out(site.head)
     site.make("secrets")
     site.deploy("--check", "--diff")

@@ -1,5 +1,5 @@
 ---
-# The settings that you are most likely to change. docs/settings.md lists all settings and their defaults.
+# The settings that you are most likely to change. docs/reference/settings.md lists all settings and their defaults.
 # Secrets belong in the encrypted vault.yml. vault.yml.example lists their names.
 
 # --- The application ------------------------------------------------------------------------------------------
@@ -40,7 +40,7 @@ celery_app_routes:
 # celery_app_result_expires: 86400
 # celery_app_timezone: UTC
 
-# Encrypt task arguments and results (see docs/operations.md). To generate a key, add vault_celery_app_encryption_keys to
+# Encrypt task arguments and results (see docs/how-to/operations.md). To generate a key, add vault_celery_app_encryption_keys to
 # vault.yml.example and run `celery-stack secrets`.
 # celery_app_settings: {encryption: "on"}
 # celery_app_encryption_keys: "{{ vault_celery_app_encryption_keys }}"
@@ -62,7 +62,7 @@ celery_worker_list:
     memory_max: 2G
 
 # --- The broker -------------------------------------------------------------------------------------------------
-# The broker: rabbitmq or redis. See docs/promises.md for the guarantees of each.
+# The broker: rabbitmq or redis. See docs/reference/promises.md for the guarantees of each.
 celery_broker: rabbitmq
 # The RabbitMQ and Redis users are named after the application, and can access only its queues and keys.
 celery_app_rabbitmq_password: "{{ vault_celery_app_rabbitmq_password }}"

@@ -1,4 +1,4 @@
-"""Defines the outcome of a run, for circuit breakers, dead letters, metrics and alerts. docs/delivery.md has the table.
+"""Defines the outcome of a run, for circuit breakers, dead letters, metrics and alerts. docs/explanation/delivery.md has the table.
 
 `_execution/verdicts.py` applies the definition in the worker's main process, which also sees a pool process that is killed.
 """

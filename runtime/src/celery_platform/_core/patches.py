@@ -1,4 +1,4 @@
-"""The registry of all patches. `make docs` generates docs/patches.md from it.
+"""The registry of all patches. `make docs` generates docs/reference/patches.md from it.
 
 Add a patch only where the library offers no signal, bootstep or subclass (see `_compat/extensions.py`).
 """

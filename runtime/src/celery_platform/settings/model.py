@@ -43,7 +43,7 @@ CONTROL_COMMANDS = (
 class Settings:
     """The settings of a service. Values may be given as they appear in the environment, such as "900" or a queue's name.
 
-    The docstring of each field is user documentation: the tables in runtime/README.md and docs/settings.md are generated from it.
+    The docstring of each field is user documentation: the tables in runtime/README.md and docs/reference/settings.md are generated from it.
 
     Raises:
         BadSettings: if a value is invalid. Conflicts between values are reported by `load_settings`.

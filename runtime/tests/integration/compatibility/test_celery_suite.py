@@ -16,9 +16,9 @@ pytestmark = pytest.mark.slow
 
 FILES = ("t/integration/test_tasks.py", "t/integration/test_canvas.py")
 TIMEOUT = 2400
-SEES_STARTED = "It expects RETRY after PENDING, and can see STARTED in between. docs/compatibility.md declares that state"
+SEES_STARTED = "It expects RETRY after PENDING, and can see STARTED in between. docs/reference/compatibility.md declares that state"
 RESETS_LATE = "It resets a flag after publishing, by which time the worker can have set it"
-SUBSCRIBES_LATE = "It expects a subscription before the result is awaited. docs/compatibility.md declares the difference"
+SUBSCRIBES_LATE = "It expects a subscription before the result is awaited. docs/reference/compatibility.md declares the difference"
 #: Tests that pass on plain Celery and may fail on the runtime, with the reason.
 EXPECTED = {
     "test_tasks::test_retry": SEES_STARTED,

@@ -1,4 +1,4 @@
-"""Decides which messages and results may be written to a full Redis (overdraft.py). docs/full-redis.md lists every write."""
+"""Decides which messages and results may be written to a full Redis (overdraft.py). docs/explanation/full-redis.md lists every write."""
 
 from __future__ import annotations
 
