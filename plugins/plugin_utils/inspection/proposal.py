@@ -322,7 +322,7 @@ def _open_questions(proposal: Proposal, installation: Installation, loaded: Load
         missing = "" if "gunicorn" in installation.packages else "gunicorn to the dependencies, and "
         ask(f"Web server: none is configured. To run one, add {missing}{companion} to celery_app_companions.")
     if report.pickled:
-        ask(f"Pickle: the deploy refuses {listed(report.pickled)}. Use JSON, or turn on encryption, which sends every task as JSON.")
+        ask(f"Pickle: workers refuse {listed(report.pickled)}. If you send such a task, use JSON, or encryption, which implies JSON.")
     if report.commands:
         ask(f"Management commands: some may belong in celery_app_deploy_commands or celery_app_companions: {listed(report.commands)}.")
     if not report.has_time_limit:

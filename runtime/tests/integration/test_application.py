@@ -350,12 +350,15 @@ def test_without_a_result_backend_nothing_is_claimed(queues: Site) -> None:
     assert cli(queues, "round-trip").stdout.count("sent; the reply cannot be checked without a result backend") == 3
 
 
-def test_a_task_that_no_worker_would_take_is_told(broken: Site) -> None:
+def test_pickle_task_fails_the_check_only_if_it_runs_on_plain_celery(broken: Site) -> None:
     (broken.folder / "shop_tasks.py").write_text(
         "from shop import app\n@app.task(name='sell', serializer='pickle')\ndef sell():\n    pass\n"
     )
+    assert "Warning: task sell has serializer='pickle'" in cli(broken, "check").stderr
+
+    broken.write(f"{GOOD}\napp.conf.accept_content = ['json', 'pickle']\n")
     told = cli(broken, "check", status=1).stderr
-    assert told.startswith("task sell has serializer='pickle', but pickle is not supported")
+    assert told.splitlines()[-1].startswith("task sell has serializer='pickle', but pickle is not supported")
 
 
 FACTORY = """

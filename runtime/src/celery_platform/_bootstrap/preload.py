@@ -12,7 +12,7 @@ from celery.beat import Scheduler
 from celery.utils.imports import load_extension_class_names, symbol_by_name
 
 from celery_platform._beat.service import is_redbeat
-from celery_platform._bootstrap import pools
+from celery_platform._bootstrap import configuration, pools
 from celery_platform._compat import extras
 from celery_platform._core.constants import BUILT_IN_PREFIXES, NO_PICKLE
 from celery_platform.exceptions import BadApplication
@@ -25,7 +25,7 @@ def load_tasks(app: Celery) -> list[str]:
     A Django project must also have a SECRET_KEY. A worker would start without it, and fail in the first task that signs data.
 
     Raises:
-        BadApplication: if a task uses pickle, which workers do not accept, or if the workers' pool cannot work.
+        BadApplication: if the application accepts pickle and a task uses it, or if the workers' pool cannot work.
         Exception: any exception that a task module raises.
     """
     # Celery would log the traceback of an exception that it also raises.
@@ -36,12 +36,17 @@ def load_tasks(app: Celery) -> list[str]:
     _ = app.backend, app.connection_for_read().get_transport_cls()
     if "DJANGO_SETTINGS_MODULE" in os.environ and "django.conf" in sys.modules:
         _ = sys.modules["django.conf"].settings.SECRET_KEY
-    tasks = {name: task for name, task in app.tasks.items() if not name.startswith(BUILT_IN_PREFIXES)}
-    # With encryption, every task is sent as JSON, regardless of its serializer.
-    for name, task in tasks.items() if load_settings().encryption == "off" else ():
-        if task.serializer == "pickle":
-            raise BadApplication(f"task {name} has serializer='pickle', but {NO_PICKLE}")
-    return list(tasks)
+    # Libraries such as django-imagekit register optional pickle tasks, which plain Celery also refuses by default.
+    accepted = next((choice.overridden for choice in configuration.choices_of(app) if choice.name == "accept_content"), None)
+    if configuration.names_pickle(accepted) and (names := pickle_tasks(app)):
+        raise BadApplication(f"task {names[0]} has serializer='pickle', but {NO_PICKLE}")
+    return [name for name in app.tasks if not name.startswith(BUILT_IN_PREFIXES)]
+
+
+def pickle_tasks(app: Celery) -> list[str]:
+    """Return the names of the loaded tasks that would be sent with pickle. With encryption, every task is sent as JSON."""
+    names = [name for name, task in app.tasks.items() if task.serializer == "pickle" and not name.startswith(BUILT_IN_PREFIXES)]
+    return names if load_settings().encryption == "off" else []
 
 
 def check_scheduler(app: Celery, name: str) -> None:

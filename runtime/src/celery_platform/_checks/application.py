@@ -13,7 +13,7 @@ from zoneinfo import ZoneInfo
 
 from celery import Celery
 
-from celery_platform._bootstrap import configuration, setting_rules
+from celery_platform._bootstrap import configuration, preload, setting_rules
 from celery_platform._brokers import app_routing, routing
 from celery_platform._core.constants import BUILT_IN_PREFIXES
 from celery_platform._execution.time_limits import Limits
@@ -55,12 +55,14 @@ def findings(app: Celery, settings: Settings) -> Iterator[Finding]:
 
 
 def likely_mistakes(app: Celery) -> Iterator[str]:
-    """Yield warnings for an application that loads, but is probably not the one that is meant for production."""
+    """Yield warnings for an application that loads, but may not be ready for production."""
     if all(name.startswith(BUILT_IN_PREFIXES) for name in app.tasks):
         yield "the application has no tasks. Check that celery_app_application names the module that sets up Celery and imports the tasks."
     django = getattr(sys.modules.get("django.conf"), "settings", None)
     if django is not None and django.configured and django.DEBUG:
         yield "Django's DEBUG is on, which leaks memory in workers. Set DJANGO_SETTINGS_MODULE to the production settings."
+    for name in preload.pickle_tasks(app):
+        yield f"task {name} has serializer='pickle', which workers refuse. If the application sends that task, use JSON."
 
 
 def added_time_limits(app: Celery) -> str:
