@@ -43,12 +43,12 @@ nav:
   - Reference:
       - docs/reference/settings.md
       - docs/reference/commands.md
+      - docs/reference/operation-details.md
       - docs/reference/cli.md
       - docs/reference/init.md
       - docs/reference/metrics.md
       - docs/reference/compatibility.md
       - docs/reference/broker-data.md
-      - docs/reference/add-ons.md
       - docs/reference/patches.md
       - docs/reference/pools.md
       - docs/reference/promises.md
@@ -61,10 +61,8 @@ nav:
       - docs/explanation/delivery.md
       - docs/explanation/full-redis.md
       - docs/explanation/broker-outages.md
-      - docs/explanation/repairs.md
       - docs/explanation/safe-operations.md
-      - docs/explanation/switching.md
-      - docs/explanation/direct.md
+      - docs/explanation/deploys.md
       - docs/explanation/architecture.md
       - SECURITY.md
       - docs/explanation/performance.md

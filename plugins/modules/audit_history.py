@@ -23,7 +23,7 @@ EXAMPLES = r"""
 
 RETURN = r"""
 runs:
-  description: The runs, oldest first. docs/how-to/operations.md describes their fields.
+  description: The runs, oldest first. docs/reference/operation-details.md describes their fields.
   returned: always
   type: list
 """
