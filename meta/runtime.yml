@@ -168,3 +168,29 @@ import_redirection:
     redirect: ansible_collections.celery_platform.stack.plugins.plugin_utils.run.run_state
   ansible_collections.celery_platform.stack.plugins.plugin_utils.text_files:
     redirect: ansible_collections.celery_platform.stack.plugins.plugin_utils.inventories.text_files
+  ansible_collections.celery_platform.stack.plugins.plugin_utils.filters.addresses:
+    redirect: ansible_collections.celery_platform.stack.plugins.plugin_utils.values.addresses
+  ansible_collections.celery_platform.stack.plugins.plugin_utils.filters.backups:
+    redirect: ansible_collections.celery_platform.stack.plugins.plugin_utils.reports.backups
+  ansible_collections.celery_platform.stack.plugins.plugin_utils.filters.certificates:
+    redirect: ansible_collections.celery_platform.stack.plugins.plugin_utils.values.certificates
+  ansible_collections.celery_platform.stack.plugins.plugin_utils.filters.commands:
+    redirect: ansible_collections.celery_platform.stack.plugins.plugin_utils.values.commands
+  ansible_collections.celery_platform.stack.plugins.plugin_utils.filters.containers:
+    redirect: ansible_collections.celery_platform.stack.plugins.plugin_utils.values.containers
+  ansible_collections.celery_platform.stack.plugins.plugin_utils.filters.history:
+    redirect: ansible_collections.celery_platform.stack.plugins.plugin_utils.reports.history
+  ansible_collections.celery_platform.stack.plugins.plugin_utils.filters.python_targets:
+    redirect: ansible_collections.celery_platform.stack.plugins.plugin_utils.values.python_targets
+  ansible_collections.celery_platform.stack.plugins.plugin_utils.filters.sizes:
+    redirect: ansible_collections.celery_platform.stack.plugins.plugin_utils.values.sizes
+  ansible_collections.celery_platform.stack.plugins.plugin_utils.filters.sources:
+    redirect: ansible_collections.celery_platform.stack.plugins.plugin_utils.values.sources
+  ansible_collections.celery_platform.stack.plugins.plugin_utils.filters.stored_data:
+    redirect: ansible_collections.celery_platform.stack.plugins.plugin_utils.reports.stored_data
+  ansible_collections.celery_platform.stack.plugins.plugin_utils.filters.unmigrated_tasks:
+    redirect: ansible_collections.celery_platform.stack.plugins.plugin_utils.reports.unmigrated_tasks
+  ansible_collections.celery_platform.stack.plugins.plugin_utils.filters.upgrade:
+    redirect: ansible_collections.celery_platform.stack.plugins.plugin_utils.reports.upgrade
+  ansible_collections.celery_platform.stack.plugins.plugin_utils.filters.workers:
+    redirect: ansible_collections.celery_platform.stack.plugins.plugin_utils.values.workers

@@ -10,10 +10,10 @@ from ansible.errors import AnsibleActionFail, AnsibleConnectionFailure, AnsibleE
 from ansible.plugins.action import ActionBase
 from ansible_collections.celery_platform.stack.plugins.module_utils.host.deployment_record import Record
 from ansible_collections.celery_platform.stack.plugins.plugin_utils import remote_shell
-from ansible_collections.celery_platform.stack.plugins.plugin_utils.filters.topology import assigned_hosts, variables_of
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.host_python import unsupported_python
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.identity.decision import new_record, shown
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.identity.run import Host, deployment_of, inventory_of, parsed
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.inventories.hostvars import assigned_hosts, variables_of
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.run import lock_keeper, run_state
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.scope import requested_playbooks
 

@@ -16,7 +16,7 @@ from ansible import constants
 from ansible.errors import AnsibleConnectionFailure, AnsibleError
 from ansible.plugins.action import ActionBase
 from ansible_collections.celery_platform.stack.plugins.callback.progress import OUTPUT
-from ansible_collections.celery_platform.stack.plugins.plugin_utils.filters.topology import variables_of
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.inventories.hostvars import variables_of
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.model.inputs import UndefinedError
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.operations import logs
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.operations.fleet import Answers, Call, Fleet, Result, error_of, outage

@@ -1,4 +1,4 @@
-"""Registers the filters of plugin_utils/filters.
+"""Registers the filters of plugin_utils' packages `filters`, `reports` and `values`.
 
 To find one filter of a collection, Ansible loads every Python file in this directory, and it repeats that for each task and host. With a
 file per topic, those searches take a tenth of a run.
@@ -11,12 +11,16 @@ import importlib
 import pkgutil
 from collections.abc import Callable
 
-from ansible_collections.celery_platform.stack.plugins.plugin_utils import filters as topics
+from ansible_collections.celery_platform.stack.plugins.plugin_utils import filters, reports, values
 
 
 @functools.cache
 def _filters() -> dict[str, Callable[..., object]]:
-    modules = [importlib.import_module(f"{topics.__name__}.{found.name}") for found in pkgutil.iter_modules(topics.__path__)]
+    modules = [
+        importlib.import_module(f"{package.__name__}.{found.name}")
+        for package in (filters, reports, values)
+        for found in pkgutil.iter_modules(package.__path__)
+    ]
     return {name: function for module in modules for name, function in module.FilterModule().filters().items()}
 
 

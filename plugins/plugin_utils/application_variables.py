@@ -8,7 +8,7 @@ from typing import Any
 
 from ansible.parsing.dataloader import DataLoader
 
-from .filters.topology import variable_of
+from .inventories.hostvars import variable_of
 from .paths import ROLES
 
 #: Variables of an application besides those of roles/celery_app.

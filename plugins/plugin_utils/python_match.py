@@ -6,9 +6,10 @@ import re
 from collections.abc import Iterable
 from dataclasses import dataclass
 
-from ansible_collections.celery_platform.stack.plugins.module_utils.builds.required_python import Constraint, RequiredPython
 from packaging.markers import Marker
 from packaging.specifiers import SpecifierSet
+
+from ..module_utils.builds.required_python import Constraint, RequiredPython
 
 #: The tag of Docker's official Python image, in any registry.
 IMAGE_TAG = re.compile(r"(?:^|/)python:(3[.][0-9]{1,2}(?:[.][0-9]{1,2})?)(?![0-9])")

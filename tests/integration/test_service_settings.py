@@ -8,9 +8,9 @@ import subprocess
 
 import pytest
 from ansible_collections.celery_platform.stack.plugins.module_utils.probes.unit_order import chain_to_service, names_in
-from ansible_collections.celery_platform.stack.plugins.plugin_utils.filters.commands import shell_syntax
-from ansible_collections.celery_platform.stack.plugins.plugin_utils.filters.containers import compose_limits
-from ansible_collections.celery_platform.stack.plugins.plugin_utils.filters.workers import (
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.values.commands import shell_syntax
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.values.containers import compose_limits
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.values.workers import (
     invalid_memory_limits,
     invalid_unit_names,
     worker_options,

@@ -10,7 +10,7 @@ import time
 import pytest
 import yaml
 from ansible_collections.celery_platform.stack.plugins.module_utils.host import audit_log
-from ansible_collections.celery_platform.stack.plugins.plugin_utils.filters.history import history_table, merged_history
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.reports.history import history_table, merged_history
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.run import run_lock, run_record, run_state
 
 from support import REPOSITORY

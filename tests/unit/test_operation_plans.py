@@ -1,7 +1,6 @@
 """The plans and reports of backup, restore, discard, rotate, upgrade and migrate."""
 
 import pytest
-from ansible_collections.celery_platform.stack.plugins.plugin_utils.filters.backups import backup_location, backup_time
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.operations import (
     backup,
     discard,
@@ -13,6 +12,7 @@ from ansible_collections.celery_platform.stack.plugins.plugin_utils.operations i
 )
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.operations.options import RefusedError
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.operations.registry import OPERATIONS
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.reports.backups import backup_location, backup_time
 
 SKIPPED = {"skipped": True}
 MASTER, REPLICA = {"rank": 1, "replicas": 1}, {"rank": 0, "replicas": 0}

@@ -6,7 +6,7 @@ import re
 from pathlib import Path
 from typing import Any
 
-from ansible_collections.celery_platform.stack.plugins.plugin_utils.filters.workers import (
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.values.workers import (
     environment_of_workers,
     pool_options,
     queues_by_time_limit,

@@ -73,7 +73,7 @@ def run(request: Request) -> int:
     opened = session(request)
     given = {option.key: request.values[option.variable] for option in operation.options if option.variable in request.values}
     try:
-        return int(_module("terminal").run(opened, operation.name, given, request.check))
+        return int(_module("terminal").run(opened, operation.name, given, request.check, runner.call))
     except _module("route").UnsupportedError as error:
         raise NeedsPlaybookError(str(error)) from None
 

@@ -14,7 +14,7 @@ from ansible.plugins.loader import add_all_plugin_dirs
 from ansible.template import Templar, trust_as_template
 from ansible.vars.hostvars import HostVars
 
-from ..filters.topology import assigned_hosts
+from ..inventories.hostvars import assigned_hosts
 from ..paths import COLLECTION, PLAYBOOKS
 from ..scope import PARSE_OPTIONS
 from .route import UnsupportedError

@@ -10,7 +10,7 @@ import signal
 import sys
 import threading
 import time
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from typing import Any
 
@@ -18,7 +18,6 @@ from ansible.errors import AnsibleError
 from ansible.utils.color import ANSIBLE_COLOR
 
 from ...module_utils.remote.agent import CHUNK, write
-from ..cli import runner
 from ..model.inputs import UndefinedError
 from ..operations import execute, logs
 from ..operations.fleet import Call, Report, Result, error_of
@@ -37,8 +36,11 @@ WINDOW = 32
 MERGE_SECONDS = 0.2
 
 
-def run(session: Session, name: str, given: Mapping[str, Any], check: bool) -> int:
-    """Run an operation, and return the exit status. Raises UnsupportedError only before anything has changed."""
+def run(session: Session, name: str, given: Mapping[str, Any], check: bool, call: Callable[[Sequence[str], Mapping[str, str]], int]) -> int:
+    """Run an operation, and return the exit status. `call` runs an interactive command with an environment.
+
+    Raises UnsupportedError only before anything has changed.
+    """
     try:
         report = session.run(name, check=check, coloured=ANSIBLE_COLOR and sys.stdout.isatty(), attach=True, **given)
         if "pipe" in report.extra:
@@ -50,7 +52,7 @@ def run(session: Session, name: str, given: Mapping[str, Any], check: bool) -> i
         if report.problems:
             return FAILED
         if words := report.extra.get("terminal"):
-            return runner.call(terminal_command(plugin_for(session.inventory.templar(report.extra["host"])), words), os.environ)
+            return call(terminal_command(plugin_for(session.inventory.templar(report.extra["host"])), words), os.environ)
         return _follow(session, report.extra) if report.extra.get("follow") else 0
     except (RefusedError, AnsibleError, UndefinedError) as error:
         _say(str(error))

@@ -1,1 +1,1 @@
-"""The implementations of the filters, by topic. filter/index.py registers each module's FilterModule."""
+"""Filters that only templates and playbooks call, by topic. filter/index.py registers each module's FilterModule."""

@@ -6,7 +6,7 @@ from collections import Counter
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from ansible_collections.celery_platform.stack.plugins.plugin_utils.filters.escape import yaml_quote
+from .escape import yaml_quote
 
 Item = Mapping[str, Any]
 

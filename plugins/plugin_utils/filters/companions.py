@@ -9,10 +9,9 @@ from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from typing import Any
 
-from ansible_collections.celery_platform.stack.plugins.module_utils.releases.revisions import TIMERS
-
+from ...module_utils.releases.revisions import TIMERS
 from ..model.topology import runs_companion
-from .commands import invalid_commands
+from ..values.commands import invalid_commands
 
 Entry = Mapping[str, Any]
 COMPANION_NAME = re.compile(r"[a-z0-9][a-z0-9_-]{0,39}")

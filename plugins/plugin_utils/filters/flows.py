@@ -10,7 +10,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 from urllib.parse import urlsplit
 
-from ansible_collections.celery_platform.stack.plugins.plugin_utils.filters.topology import variable_of
+from ..inventories.hostvars import variable_of
 
 #: In place of groups and networks: from anywhere.
 EVERYWHERE = "everywhere"

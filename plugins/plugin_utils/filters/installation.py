@@ -6,7 +6,8 @@ import os
 from collections.abc import Callable, Iterable
 
 from ansible import constants, context
-from ansible_collections.celery_platform.stack.plugins.plugin_utils import commands, paths
+
+from .. import commands, paths
 
 
 def project_path(name: str) -> str:

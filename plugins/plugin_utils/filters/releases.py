@@ -5,14 +5,12 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from ...module_utils.host.text import printable
 from ..operations import rollback
 from ..operations.releases import Release, release_states, release_table
+from ..values import commands
 
-#: The lines of a failed command's output that are shown.
-OUTPUT_LINES = 40
-#: A released name.
-PREVIOUS = rollback.PREVIOUS
+#: Released names.
+PREVIOUS, OUTPUT_LINES, commands_report = rollback.PREVIOUS, commands.OUTPUT_LINES, commands.commands_report
 
 
 def rollback_target(kept: Sequence[Sequence[Release]]) -> str:
@@ -23,26 +21,6 @@ def rollback_target(kept: Sequence[Sequence[Release]]) -> str:
 def rollback_plan(hosts: Sequence[str], hostvars: Mapping[str, Mapping[str, Any]], variable: str, to: str = "") -> dict[str, Any]:
     """Decide one rollback for hosts that have each registered the result of `celery_releases` in `variable`."""
     return rollback.decide({host: hostvars[host][variable] for host in hosts}, to)
-
-
-def commands_report(results: Sequence[Mapping[str, Any]], kind: str) -> str:
-    """Describe which of the application's commands have run, and the one that failed; empty if none has run.
-
-    Args:
-        results: the registered results of the loop over the commands.
-        kind: "deploy" or "rollback".
-    """
-    attempted = [result for result in results if not result.get("skipped")]
-    succeeded = [f"    {printable(str(result['item']), 200)}" for result in attempted if not result.get("failed")]
-    lines = []
-    for result in (result for result in attempted if result.get("failed")):
-        output = f"{result.get('stdout') or ''}\n{result.get('stderr') or ''}".strip() or str(result.get("msg", ""))
-        lines += [f"A {kind} command failed with exit status {result.get('rc', 'unknown')}: {printable(str(result['item']), 200)}"]
-        lines += [printable(line.expandtabs(), 500) for line in output.splitlines()[-OUTPUT_LINES:]]
-        lines += ["The services were not switched, and no later command was run."]
-    if succeeded:
-        lines += [f"These {kind} commands had already run, and their changes were not reverted:", *succeeded]
-    return "\n".join(lines)
 
 
 class FilterModule:

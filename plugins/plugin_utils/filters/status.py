@@ -7,8 +7,8 @@ import re
 from collections.abc import Collection, Mapping, Sequence
 from typing import Any
 
-from ansible_collections.celery_platform.stack.plugins.module_utils.host.text import printable, table
-from ansible_collections.celery_platform.stack.plugins.plugin_utils.commands import command
+from ...module_utils.host.text import printable, table
+from ..commands import command
 
 ROW = "{:<{width}} {:<{names}} {:<10} {}"
 QUEUE_ROW = "{:<34} {:>8} {:>9} {:>10}  {}"

@@ -2,117 +2,73 @@
 
 from __future__ import annotations
 
-import multiprocessing
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
-from ansible.errors import AnsibleError
-
+from ..inventories.hostvars import Groups, Hostvars, assigned_hosts, first_set, inventory_of, variable_of
+from ..inventories.hostvars import variables_of as variables_of  # A released name.
 from ..model import accounts, redis_acl, topology
 from ..model.section import as_data
-from ..variable_names import PREFIX, has_alias
 
 ALIASES, ALL_GROUPS, GROUPS = topology.ALIASES, topology.ALL_GROUPS, topology.GROUPS
 DEFAULT_QUEUES, DEFAULT_WORKERS, PURPOSES = topology.DEFAULT_QUEUES, topology.DEFAULT_WORKERS, accounts.PURPOSES
 longest_beat_interval, queue_names, redis_acl_rule = topology.longest_beat_interval, topology.queue_names, redis_acl.filled
 
-Hostvars = Mapping[str, Mapping[str, Any]]
-Groups = Mapping[str, Sequence[str]]
-
-_kept: dict[tuple[int, str], tuple[Hostvars, Mapping[str, Any]]] = {}
-
-
-def variables_of(host: str, hostvars: Hostvars) -> Mapping[str, Any]:
-    """Return the variables of a host.
-
-    Ansible collects them anew for each lookup in `hostvars`, which takes milliseconds. A process that it forks for one task sees them as
-    they are then until it ends, so it collects them once.
-    """
-    if multiprocessing.parent_process() is None:
-        return hostvars[host]
-    key = id(hostvars), host
-    if key not in _kept:
-        _kept[key] = hostvars, hostvars[host]
-    return _kept[key][1]
-
-
-def variable_of(host: str, name: str, hostvars: Hostvars) -> Any:
-    """Return a variable that the inventory sets for a host; None if it does not, or if one that it names is missing."""
-    try:
-        variables = variables_of(host, hostvars)
-        return variables.get(PREFIX + name if PREFIX + name in variables and has_alias(name) else name)
-    except AnsibleError:
-        return None
-
-
-def first_set(hosts: Iterable[str], name: str, hostvars: Hostvars) -> Any:
-    """Return a variable of the first of the hosts for which the inventory sets it; "" if it does for none."""
-    return next((found for host in hosts if (found := variable_of(host, name, hostvars)) is not None), "")
-
-
-def _inventory(groups: Groups, hostvars: Hostvars) -> topology.Inventory:
-    return topology.Inventory(lambda group: groups.get(group, []), lambda host, name: variable_of(host, name, hostvars))
-
 
 def address(host: str, hostvars: Hostvars) -> tuple[str, str]:
     """See `Inventory.address`."""
-    return _inventory({}, hostvars).address(host)
-
-
-def assigned_hosts(groups: Groups) -> list[str]:
-    """See `Inventory.assigned_hosts`."""
-    return _inventory(groups, {}).assigned_hosts()
+    return inventory_of({}, hostvars).address(host)
 
 
 def machine_names(hosts: Iterable[str], groups: Groups, hostvars: Hostvars) -> dict[str, list[str]]:
     """See `Inventory.machine_names`."""
-    return _inventory(groups, hostvars).machine_names(hosts)
+    return inventory_of(groups, hostvars).machine_names(hosts)
 
 
 def names_of_machine(host: str, groups: Groups, hostvars: Hostvars) -> list[str]:
     """See `Inventory.names_of_machine`."""
-    return _inventory(groups, hostvars).names_of_machine(host)
+    return inventory_of(groups, hostvars).names_of_machine(host)
 
 
 def machine_of(host: str, groups: Groups, hostvars: Hostvars) -> str:
     """See `Inventory.machine_of`."""
-    return _inventory(groups, hostvars).machine_of(host)
+    return inventory_of(groups, hostvars).machine_of(host)
 
 
 def machines(names: Iterable[str], groups: Groups) -> list[str]:
     """See `Inventory.machines`."""
-    return _inventory(groups, {}).machines(names)
+    return inventory_of(groups, {}).machines(names)
 
 
 def worker_names(hosts: Iterable[str], groups: Groups, hostvars: Hostvars) -> list[str]:
     """See `Inventory.worker_names`."""
-    return _inventory(groups, hostvars).worker_names(hosts)
+    return inventory_of(groups, hostvars).worker_names(hosts)
 
 
 def addresses_of_group(group: str, variable: str, groups: Groups, hostvars: Hostvars) -> list[str]:
     """See `Inventory.addresses`."""
-    return _inventory(groups, hostvars).addresses(group, variable)
+    return inventory_of(groups, hostvars).addresses(group, variable)
 
 
 def ports_of_group(group: str, variable: str, default: int, groups: Groups, hostvars: Hostvars) -> list[int]:
     """See `Inventory.ports`."""
-    return _inventory(groups, hostvars).ports(group, variable, default)
+    return inventory_of(groups, hostvars).ports(group, variable, default)
 
 
 def hosts_of_application(hosts: Iterable[str], application: str, hostvars: Hostvars) -> list[str]:
     """Return the hosts among these whose `celery_app_name` is `application`."""
-    return _inventory({}, hostvars).by_application(hosts).get(application, [])
+    return inventory_of({}, hostvars).by_application(hosts).get(application, [])
 
 
 def topology_index(application_hosts: Iterable[str], groups: Groups, hostvars: Hostvars) -> dict[str, dict[str, list[str]]]:
     """Return `hosts_of_application` for each application of these hosts, and `names_of_machine` for each host of the deployment."""
-    inventory = _inventory(groups, hostvars)
+    inventory = inventory_of(groups, hostvars)
     return {"applications": inventory.by_application(application_hosts), "machines": inventory.machine_names(inventory.assigned_hosts())}
 
 
 def applications(groups: Groups, hostvars: Hostvars, host: str) -> list[dict[str, Any]]:
     """Return the deployment's applications, and that of `host`, with their passwords. See applications.yml."""
-    inventory = _inventory(groups, hostvars)
+    inventory = inventory_of(groups, hostvars)
     hosts = inventory.members(GROUPS)
     return [
         {

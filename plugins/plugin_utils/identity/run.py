@@ -12,7 +12,7 @@ from typing import Any
 from ansible.errors import AnsibleActionFail, AnsibleError
 
 from ...module_utils.host.deployment_record import MARKER, Record
-from ..filters.topology import assigned_hosts, first_set
+from ..inventories.hostvars import assigned_hosts, first_set
 from ..paths import COLLECTION, user_directory
 from .decision import ForeignHostError, identify, new_record
 from .inventory import Inventory, repository_of

@@ -6,9 +6,8 @@ import io
 import re
 from pathlib import Path
 
-from ansible_collections.celery_platform.stack.plugins.module_utils.builds.requirements_file import decoded
-from ansible_collections.celery_platform.stack.plugins.module_utils.host.private_environment import SECRET
-
+from ...module_utils.builds.requirements_file import decoded
+from ...module_utils.host.private_environment import SECRET
 from .questions import InspectionError
 
 NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")

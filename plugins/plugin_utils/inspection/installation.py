@@ -14,10 +14,14 @@ from importlib import metadata
 from itertools import product
 from pathlib import Path
 
-from ansible_collections.celery_platform.stack.plugins.module_utils.builds import host_configuration, lock_file, pins, wheels
-from ansible_collections.celery_platform.stack.plugins.module_utils.builds.build_system import builders, pyproject
-from ansible_collections.celery_platform.stack.plugins.module_utils.builds.required_python import required_python
-from ansible_collections.celery_platform.stack.plugins.module_utils.builds.requirements_file import (
+from packaging.requirements import Requirement
+from packaging.specifiers import SpecifierSet
+from packaging.version import Version
+
+from ...module_utils.builds import host_configuration, lock_file, pins, wheels
+from ...module_utils.builds.build_system import builders, pyproject
+from ...module_utils.builds.required_python import required_python
+from ...module_utils.builds.requirements_file import (
     SOURCE,
     BadRequirements,
     conflicts,
@@ -27,13 +31,9 @@ from ansible_collections.celery_platform.stack.plugins.module_utils.builds.requi
     unpinned,
     without_logins,
 )
-from ansible_collections.celery_platform.stack.plugins.modules import celery_release
-from ansible_collections.celery_platform.stack.plugins.plugin_utils import paths
-from ansible_collections.celery_platform.stack.plugins.plugin_utils.filters.sources import FRAGMENT, application_source, requirements_in
-from packaging.requirements import Requirement
-from packaging.specifiers import SpecifierSet
-from packaging.version import Version
-
+from ...modules import celery_release
+from .. import paths
+from ..values.sources import FRAGMENT, application_source, requirements_in
 from . import entry_points, manifests, native
 from .evidence import Evidence
 from .evidence import read as read_evidence

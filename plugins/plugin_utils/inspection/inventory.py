@@ -10,8 +10,8 @@ from pathlib import Path
 from typing import Any
 
 import yaml
-from ansible_collections.celery_platform.stack.plugins.module_utils.builds.requirements_file import without_logins
 
+from ...module_utils.builds.requirements_file import without_logins
 from . import env_file
 from .proposal import Proposal
 from .questions import printable

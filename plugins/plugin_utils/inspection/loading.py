@@ -15,8 +15,7 @@ from dataclasses import dataclass, field, replace
 from functools import cache
 from pathlib import Path
 
-from ansible_collections.celery_platform.stack.plugins.module_utils.builds.requirements_file import without_logins
-
+from ...module_utils.builds.requirements_file import without_logins
 from . import env_file
 from .entry_points import SETTINGS, has_own_settings, settings_modules
 from .installation import RUNTIME, Installation

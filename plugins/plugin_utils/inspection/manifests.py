@@ -8,10 +8,9 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from ansible_collections.celery_platform.stack.plugins.module_utils.builds import lock_file
-from ansible_collections.celery_platform.stack.plugins.module_utils.builds.build_system import pyproject
-from ansible_collections.celery_platform.stack.plugins.module_utils.builds.requirements_file import decoded, project_name
-
+from ...module_utils.builds import lock_file
+from ...module_utils.builds.build_system import pyproject
+from ...module_utils.builds.requirements_file import decoded, project_name
 from .questions import InspectionError, Question
 from .search import DEVELOPMENT, PRODUCTION
 

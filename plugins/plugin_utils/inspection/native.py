@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Collection
 
-from ansible_collections.celery_platform.stack.plugins.module_utils.builds.requirements_file import project_name
+from ...module_utils.builds.requirements_file import project_name
 
 COMPILER = ("gcc", "libc6-dev", "python3-dev")
 #: The Debian packages for the build, and those for run time. Where a library's name differs between releases, a tool stands for it.

@@ -7,8 +7,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-from ansible_collections.celery_platform.stack.plugins.module_utils.builds.build_system import pyproject
-
+from ...module_utils.builds.build_system import pyproject
 from . import env_file, native, verdict
 from .installation import DEBIAN_PYTHONS, Installation
 from .loading import DIRECTORY_VARIABLE, SECRET_VARIABLE, SELECTOR, Loaded, run

@@ -8,7 +8,7 @@ import shlex
 from dataclasses import dataclass
 from typing import Any
 
-from ..filters.containers import build_command, compose_settings
+from ..values.containers import build_command, compose_settings
 from .application.release import digest
 from .section import Section, derived
 

@@ -6,8 +6,8 @@ import re
 from dataclasses import dataclass
 from typing import Any
 
-from ..filters.addresses import compressed
-from ..filters.certificates import certificate_profile
+from ..values.addresses import compressed
+from ..values.certificates import certificate_profile
 from .application.release import digest
 from .inputs import unique
 from .section import Section, derived

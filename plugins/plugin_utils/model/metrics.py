@@ -5,8 +5,8 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Any
 
-from ..filters.addresses import endpoint, exporter_passwords, in_url
-from ..filters.workers import queues_by_time_limit
+from ..values.addresses import endpoint, exporter_passwords, in_url
+from ..values.workers import queues_by_time_limit
 from .accounts import Login, of_purpose
 from .application.runtime import time_limit
 from .inputs import Port, as_number, unique

@@ -7,7 +7,7 @@ import re
 from dataclasses import dataclass
 from typing import Any
 
-from ..filters.addresses import endpoints, local_address
+from ..values.addresses import endpoints, local_address
 from .accounts import Account, Login, Secret, merged
 from .inputs import Port, as_number, unique
 from .network import Flow

@@ -8,7 +8,7 @@ import os.path
 from dataclasses import dataclass, replace
 from typing import Any
 
-from ..filters.addresses import endpoint, endpoints, local_address
+from ..values.addresses import endpoint, endpoints, local_address
 from . import redis_acl
 from .accounts import Account, Login, Secret, merged, of_purpose
 from .inputs import Port, unique

@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from dataclasses import replace
 from typing import Any
 
-from ..filters.history import history_table, merged_history
+from ..reports.history import history_table, merged_history
 from .fleet import Call, Fleet, Report, skipped
 
 

@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from ..commands import command
-from ..filters.backups import redis_masters
+from ..reports.backups import redis_masters
 
 Facts = Mapping[str, Any]
 

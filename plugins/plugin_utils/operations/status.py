@@ -9,12 +9,12 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
 from ..commands import command
-from ..filters.backups import backup_health
 from ..filters.status import queue_readers, site_status, status_table
-from ..filters.stored_data import unread_data, unread_surveys
-from ..filters.unmigrated_tasks import unmigrated_tasks
 from ..model.section import as_data
 from ..queues import queue_list
+from ..reports.backups import backup_health
+from ..reports.stored_data import unread_data, unread_surveys
+from ..reports.unmigrated_tasks import unmigrated_tasks
 from ..role_variables import with_role_variables
 from . import list_releases
 from .fleet import Answers, Call, Fleet, Host, Report, error_of, outage

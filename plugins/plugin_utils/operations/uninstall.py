@@ -10,8 +10,8 @@ from ...module_utils.host.text import printable
 from ...module_utils.releases.uninstall import KEY
 from ...module_utils.storage.stored_items import DEAD_LETTER, RESULT, UNACKNOWLEDGED
 from ..commands import command
-from ..filters.stored_data import counted_items
 from ..identity.decision import shown
+from ..reports.stored_data import counted_items
 from .options import RefusedError
 
 Facts = Mapping[str, Any]

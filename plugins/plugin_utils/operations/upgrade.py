@@ -8,7 +8,7 @@ from pathlib import PurePosixPath
 from typing import Any
 
 from ..commands import command
-from ..filters.upgrade import has_substitutes, python_change, upgrade_report
+from ..reports.upgrade import has_substitutes, python_change, upgrade_report
 from .options import RefusedError
 
 Facts = Mapping[str, Any]

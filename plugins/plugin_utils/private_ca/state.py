@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Any
 
 from ...module_utils.host.certificate_fields import key_ids
-from ..filters.topology import variables_of
+from ..inventories.hostvars import variables_of
 from ..inventories.inventory_sources import text_of
 from ..model.topology import ALIASES
 

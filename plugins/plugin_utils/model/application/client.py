@@ -8,8 +8,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any, ClassVar
 
-from ...filters.addresses import endpoint, local_address
-from ...filters.containers import shell_exports
+from ...values.addresses import endpoint, local_address
+from ...values.containers import shell_exports
 from ..accounts import Login, of_purpose, shared_passwords
 from ..connections import CONNECTION_ORIGINS, Connection, Server, broker_aliases
 from ..inputs import UndefinedError, unique

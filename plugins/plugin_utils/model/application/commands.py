@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from ...filters.releases import commands_report
-from ...filters.workers import pool_options
+from ...values.commands import commands_report
+from ...values.workers import pool_options
 from ..inputs import as_number
 from ..section import derived
 from .client import Connections

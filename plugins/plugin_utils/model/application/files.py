@@ -6,8 +6,8 @@ import os.path
 import re
 from dataclasses import dataclass
 
-from ...filters.containers import volume_options
-from ...filters.workers import release_search_path
+from ...values.containers import volume_options
+from ...values.workers import release_search_path
 from ..inputs import unique
 from ..section import derived
 from ..topology import runs_companion

@@ -7,7 +7,7 @@ import re
 from dataclasses import dataclass
 from typing import Any
 
-from ...filters.sources import Source, application_source
+from ...values.sources import Source, application_source
 from ..inputs import UndefinedError, unique
 from ..section import derived
 from .base import Base

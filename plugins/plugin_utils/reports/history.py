@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from ansible_collections.celery_platform.stack.plugins.module_utils.host.audit_log import Record, cleaned, latest
-from ansible_collections.celery_platform.stack.plugins.module_utils.host.text import table
+from ...module_utils.host.audit_log import Record, cleaned, latest
+from ...module_utils.host.text import table
 
 HEADINGS = ("STARTED (UTC)", "OPERATION", "OUTCOME", "BY", "COMMIT", "DETAILS")
 

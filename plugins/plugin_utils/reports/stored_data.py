@@ -6,11 +6,11 @@ from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any
 
-from ansible_collections.celery_platform.stack.plugins.module_utils.releases import deployed_revision
-from ansible_collections.celery_platform.stack.plugins.module_utils.storage import storage_rules
-from ansible_collections.celery_platform.stack.plugins.module_utils.storage.stored_items import SET_ASIDE
-from ansible_collections.celery_platform.stack.plugins.plugin_utils.commands import command
-from ansible_collections.celery_platform.stack.plugins.plugin_utils.filters.topology import variable_of
+from ...module_utils.releases import deployed_revision
+from ...module_utils.storage import storage_rules
+from ...module_utils.storage.stored_items import SET_ASIDE
+from ..commands import command
+from ..inventories.hostvars import variable_of
 
 Facts = Mapping[str, Any]
 #: The inventory's groups for each broker, and the variable with a member's address.

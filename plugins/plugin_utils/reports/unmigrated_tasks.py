@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from ansible_collections.celery_platform.stack.plugins.module_utils.migration.plain_celery import counted
-from ansible_collections.celery_platform.stack.plugins.plugin_utils.commands import command
+from ...module_utils.migration.plain_celery import counted
+from ..commands import command
 
 Facts = Mapping[str, Any]
 

@@ -10,9 +10,9 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
-from ansible_collections.celery_platform.stack.plugins.module_utils.host.text import table
-from ansible_collections.celery_platform.stack.plugins.plugin_utils.commands import command
-from ansible_collections.celery_platform.stack.plugins.plugin_utils.identity.backups import Backup, backups_in, file_name
+from ...module_utils.host.text import table
+from ..commands import command
+from ..identity.backups import Backup, backups_in, file_name
 
 KINDS = {
     "queued": "queued",

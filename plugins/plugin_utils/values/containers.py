@@ -9,7 +9,8 @@ from collections.abc import Iterable, Mapping
 from typing import Any
 
 import yaml
-from ansible_collections.celery_platform.stack.plugins.plugin_utils.filters.sizes import native_size
+
+from .sizes import native_size
 
 
 def build_command(engine: str, context: str, tag: str, arguments: Mapping[str, str], secrets: Iterable[str]) -> list[str]:

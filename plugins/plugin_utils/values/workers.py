@@ -6,8 +6,8 @@ import re
 from collections.abc import Iterable
 from typing import Any
 
-from ansible_collections.celery_platform.stack.plugins.plugin_utils.filters.sizes import native_size
-from ansible_collections.celery_platform.stack.plugins.plugin_utils.queues import queue_list
+from ..queues import queue_list
+from .sizes import native_size
 
 INTEGER_KEYS = ("concurrency", "concurrency_max", "cpu_weight", "max_memory_per_child", "soft_time_limit", "time_limit")
 #: The runtime package's default. Here it is only the lower bound of an autoscaling worker.

@@ -7,8 +7,9 @@ from collections.abc import Callable, Iterable, Mapping
 from typing import Any, TypedDict
 from urllib.parse import quote
 
-from ansible_collections.celery_platform.stack.plugins.plugin_utils import python_match
 from packaging.requirements import InvalidRequirement, Requirement
+
+from .. import python_match
 
 VERSION = r"(?:@(?P<version>[^@:]+))?"
 HOST = r"(?:\w[\w.-]*|\[[0-9A-Fa-f:.]+\])"
