@@ -9,6 +9,7 @@ import select
 import subprocess
 import threading
 from collections.abc import Callable, Iterable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from datetime import UTC, datetime
 from typing import IO, Any
@@ -44,12 +45,24 @@ def _recorded(audit: dict[str, Any] | None) -> Iterator[Result]:
     log(outcome=outcome, ended=datetime.now(UTC).isoformat(timespec="milliseconds").replace("+00:00", "Z"))
 
 
-def run(argv: list[str], audit: dict[str, Any] | None = None) -> Result:
-    """Return a command's `rc`, `stdout` and `stderr`. `audit` has the log's `directory`, the `record` and any `unknown_status`."""
-    with _recorded(audit) as result:
-        done = subprocess.run(argv, stdin=subprocess.DEVNULL, capture_output=True, check=False)  # noqa: S603
-        stdout, stderr = (data.decode(errors="replace").rstrip("\r\n") for data in (done.stdout, done.stderr))
-        result |= {"rc": done.returncode, "stdout": stdout, "stderr": stderr}
+def run(argv: list[str], audit: dict[str, Any] | None = None, input: str = "", emit: Emit | None = None, messages: object = ()) -> Result:
+    """Return a command's `rc`, `stdout` and `stderr`. `audit` has the log's `directory`, the `record` and any `unknown_status`.
+
+    As a streaming call, it also emits each `line` of standard error. It ignores `messages`, so the command outlives a lost connection.
+    """
+    with _recorded(audit) as result, ThreadPoolExecutor() as threads:
+        stdin = subprocess.PIPE if input else subprocess.DEVNULL
+        process: Any = subprocess.Popen(argv, stdin=stdin, stdout=subprocess.PIPE, stderr=subprocess.PIPE)  # noqa: S603
+        # communicate() serves the other two streams.
+        errors, process.stderr = process.stderr, None
+        output, lines = threads.submit(process.communicate, input.encode()), []
+        with errors:
+            for line in errors:
+                lines.append(line.decode(errors="replace"))
+                if emit:
+                    emit({"line": lines[-1]})
+        stdout = output.result()[0].decode(errors="replace")
+        result |= {"rc": process.returncode, "stdout": stdout.rstrip("\r\n"), "stderr": "".join(lines).rstrip("\r\n")}
     return result
 
 

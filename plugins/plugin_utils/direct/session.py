@@ -21,6 +21,7 @@ from ..operations.fleet import Answers, Call, Fleet, Report, Result, error_of
 from ..operations.given import options_of
 from ..operations.options import Operation, RefusedError
 from ..operations.registry import OPERATIONS
+from .batch import Batch
 from .connection import Connection, Listener, Running
 from .inventory import Inventory
 from .route import Route, UnsupportedError, plugin_for, route_of
@@ -39,6 +40,9 @@ class Session:
         if not __version__.startswith(TESTED_VERSIONS):
             raise UnsupportedError(f"ansible-core {__version__} is untested")
         self.inventory = inventory
+        #: Whether hosts keep their application imported between read-only commands, which makes polling cheap.
+        self.polls = False
+        self._batches: dict[str, Batch] = {}
         self._hosts = [host for host in inventory.members if host in inventory.selected]
         if not self._hosts:
             raise UnsupportedError("no host of the deployment's groups is selected")
@@ -50,7 +54,16 @@ class Session:
         # Ansible's templating is not thread-safe. The lock is released while hosts work.
         self._lock = threading.Lock()
 
-    def run(self, name: str, *, check: bool = False, coloured: bool = False, attach: bool = False, **given: Any) -> Report:
+    def run(
+        self,
+        name: str,
+        *,
+        check: bool = False,
+        coloured: bool = False,
+        attach: bool = False,
+        progress: Listener | None = None,
+        **given: Any,
+    ) -> Report:
         """Check the hosts' identity, and run an operation. The report's `extra` has the reason for each host that is `down`.
 
         Args:
@@ -58,6 +71,7 @@ class Session:
             check: whether to change nothing.
             coloured: whether the output may have colours.
             attach: see `operations.execute.run`.
+            progress: receives each `line` that an audited command writes to standard error.
             given: the operation's options, by their keys in the registry.
 
         Raises:
@@ -72,7 +86,9 @@ class Session:
             options = options_of(operation, inventory.loader, inventory.variables_of(self._hosts[0]) | values)
             hosts, down, deployment = self._identify(operation)
             check = check or inventory.check
-            fleet = Fleet(operation, hosts, down, deployment, check, inventory.loader, inventory.variables_of, self._exchange, coloured)
+            exchange = functools.partial(self._exchange, progress=progress)
+            warm = [host for host, batch in self._batches.items() if batch.is_open and host not in down]
+            fleet = Fleet(operation, hosts, down, deployment, check, inventory.loader, inventory.variables_of, exchange, coloured, warm)
             report = fleet.run(options | {"attach": attach})
         return replace(report, extra={**report.extra, "options": options, "down": {host: down[host] for host in hosts if host in down}})
 
@@ -101,12 +117,19 @@ class Session:
             if host not in self._connections or self._connections[host].error:
                 self._connections[host] = Connection(self._route(host))
 
-    def _exchange(self, hosts: Sequence[str], requests: Callable[[str], Mapping[str, Call]]) -> Answers:
+    def _submit(self, host: str, call: Call, progress: Listener | None) -> Running:
+        if not (self.polls and call.reads):
+            return self._connections[host].submit(call, progress if call.arguments.get("audit") else None)
+        if host not in self._batches or not self._batches[host].is_open:
+            self._batches[host] = Batch(self._connections[host], call.reads)
+        return self._batches[host].submit(call)
+
+    def _exchange(self, hosts: Sequence[str], requests: Callable[[str], Mapping[str, Call]], progress: Listener | None) -> Answers:
         # An invalid setting must stop the operation before any host has begun.
         calls = {host: requests(host) for host in hosts}
         # A selected host keeps the connection on which its identity was checked.
         self._connect(host for host in hosts if host not in self.inventory.selected)
-        running = {host: {key: self._connections[host].submit(call) for key, call in calls[host].items()} for host in hosts}
+        running = {host: {key: self._submit(host, call, progress) for key, call in calls[host].items()} for host in hosts}
         self._wait([one for own in running.values() for one in own.values()])
         return {host: {key: one.result() for key, one in own.items()} for host, own in running.items()}
 

@@ -37,6 +37,8 @@ class Call:
     name: str
     arguments: Mapping[str, Any] = field(default_factory=dict, repr=False)
     is_module: bool = False
+    #: For a read-only `celery-platform` command, its application. A session that polls keeps that application imported.
+    reads: str = ""
 
 
 @dataclass(frozen=True)
@@ -111,6 +113,8 @@ class Fleet:
     exchange: Callable[[Sequence[str], Callable[[str], Mapping[str, Call]]], Answers]
     #: Whether the output may have colours.
     coloured: bool = False
+    #: The hosts on which the session keeps the application imported.
+    warm: Sequence[str] = ()
     _hosts: dict[str, Host] = field(default_factory=dict)
 
     def run(self, options: Mapping[str, Any]) -> Report:

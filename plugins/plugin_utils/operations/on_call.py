@@ -16,8 +16,8 @@ from .registry import OPERATIONS
 
 #: The arguments that the audit log shows: names and options, but no free text.
 PLAIN_WORD = re.compile(r"[\w .:=/@*-]+")
-#: A progress message of `backlog`. Ansible shows the output only after the command has ended.
-PROGRESS = re.compile(r"^\w+ \d+ of \d+ tasks.*\n?", re.MULTILINE)
+#: A progress message of a long change. Ansible shows the output only after the command has ended.
+PROGRESS = re.compile(r"^\w+ (\d+) of \d+ tasks.*\n?", re.MULTILINE)
 #: Characters of an error that are shown for one host. The end of a traceback is the useful part.
 ERROR_LENGTH = 2000
 
@@ -71,12 +71,16 @@ def _command(operation: Operation, options: Mapping[str, Any], check: bool, user
         command.append(subcommand.name)
         subject = arguments = [f"--queue={queue}", *arguments] if queue else arguments
         changes, deletes = subcommand.changes, subcommand.destructive
+    elif operation.name == "revoke":
+        terminate = ["--terminate"] * options["terminate"]
+        subject, arguments, changes, deletes = [options["id"], *terminate], [*terminate, "--", options["id"]], True, False
     else:
         subject, changes, deletes = [queue] if queue else [], bool(queue), False
         arguments = [f"--reason={options['reason']}", f"--by={user}"] if operation.name == "pause" else []
         arguments += ["--", queue] if queue else []
-    dry_run = changes and (check or (bool(operation.subcommands) and "--dry-run" in arguments))
-    record = {"name": " ".join(command), "subject": " ".join(word if PLAIN_WORD.fullmatch(word) else "?" for word in subject)}
+    switches = _split(arguments)[0] if operation.name == "dead-letters" else arguments
+    dry_run = changes and (check or (bool(operation.subcommands) and "--dry-run" in switches))
+    record = {"name": " ".join(command), "subject": _subject(subject)}
     result = record | {"changes": changes, "deletes": deletes, "dry_run": dry_run, "json": as_json}
 
     if operation.name == "dead-letters" and changes:
@@ -87,6 +91,16 @@ def _command(operation: Operation, options: Mapping[str, Any], check: bool, user
     flags = ["--json"] if changes or as_json else []
     flags += ["--dry-run"] if dry_run else ["--yes"] if changes and operation.name == "backlog" else []
     return result | {"arguments": [*command, *flags, *arguments]}
+
+
+def _split(arguments: Sequence[str]) -> tuple[Sequence[str], Sequence[str]]:
+    """Return the words before and after `--`. Any sender can give a task an ID such as `--all`."""
+    end = arguments.index("--") if "--" in arguments else len(arguments)
+    return arguments[:end], arguments[end + 1 :]
+
+
+def _subject(words: Sequence[str]) -> str:
+    return " ".join(word if PLAIN_WORD.fullmatch(word) else "?" for word in words if word != "--")
 
 
 def _exec_command(options: Mapping[str, Any], check: bool) -> dict[str, Any]:
@@ -108,20 +122,28 @@ def _subcommand(operation: Operation, words: Sequence[str]) -> tuple[Subcommand,
 
 def _letter_command(operation: Operation, name: str, arguments: Sequence[str], dry_run: bool, sure: bool) -> dict[str, Any]:
     """Return the command that replays or purges dead letters. It has no dry run, so a preview lists the selected letters instead."""
-    if not dry_run:
-        if name == "purge" and "--all" in arguments and "--yes" not in arguments and not sure:
-            raise _refused("`purge --all` permanently deletes every matching dead letter. Review them with `list`, then add --yes.")
-        # Ansible cannot relay a prompt.
-        return {"arguments": [operation.name, name, "--yes", *arguments], "plain": True}
-    ids, filters, words = [], [], iter(word for word in arguments if word not in ("--all", "--yes", "--dry-run", "--"))
+    flags, literals = _split(arguments)
+    ids, filters, words = [], [], iter(word for word in flags if word not in ("--all", "--yes", "--dry-run"))
     for word in words:
         if word.startswith("--"):
             filters += [word] if "=" in word else [word, next(words, "")]
         else:
             ids.append(word)
-    if bool(ids) == ("--all" in arguments) or (ids and filters):
+    ids += literals
+    names = {word.partition("=")[0] for word in filters if word.startswith("--")}
+    if not dry_run:
+        if name == "purge" and "--all" in flags and "--yes" not in flags and not sure:
+            raise _refused("`purge --all` permanently deletes every matching dead letter. Review them with `list`, then add --yes.")
+        # Ansible cannot relay a prompt.
+        command = [operation.name, name, "--yes"]
+        # Every release that has --until also reads IDs from its input, where any number of them fits.
+        if ids and "--until" in names and "--all" not in flags:
+            subject = _subject(ids) if len(ids) <= 3 else f"{len(ids)} tasks: {_subject(ids[:2])} and others"
+            return {"arguments": [*command, "--stdin", *filters], "input": json.dumps(ids), "subject": subject, "plain": True}
+        return {"arguments": [*command, *arguments], "plain": True}
+    if bool(ids) == ("--all" in flags) or (ids and names - {"--until"}):
         raise _refused("Specify either task IDs or --all. Filters can only be used with --all.")
-    skips_finished = name == "replay" and not ids and not any(word.partition("=")[0] == "--reason" for word in filters)
+    skips_finished = name == "replay" and not ids and "--reason" not in names
     return {"arguments": [operation.name, "list", "--json", *filters], "selected_ids": ids, "skips_finished": skips_finished}
 
 
@@ -239,7 +261,9 @@ def document(result: Result) -> Any:
 
 def _error(result: Result) -> str:
     text = result.get("stderr") or result.get("stdout") or result.get("msg") or "no response"
-    return _printable(str(text).strip()[-ERROR_LENGTH:])
+    if result.get("rc") == 2 and "Error: No such command" in text:
+        return "The running release does not have this command yet. Deploy the application to update it."
+    return _printable(PROGRESS.sub("", str(text)).strip()[-ERROR_LENGTH:])
 
 
 def _printable(text: str) -> str:

@@ -48,6 +48,8 @@ _LETTER_FILTERS = (
     ("--queue NAME", "Select tasks from this queue."),
     ("--task NAME", "Select tasks by name. The wildcards * and ? are allowed."),
     ("--since PERIOD", "Select tasks that failed within this period, such as 30m, 2h or 7d."),
+    ("--until TIME", "Skip tasks that failed after this time. It also applies to IDs."),
+    ("--exception NAME", "Select tasks by their exception, as `groups` shows it."),
     ("--reason REASON", "Select tasks that failed for this reason."),
 )
 _ALL_LETTERS = (("--all", "Select all tasks that match the filters."), *_LETTER_FILTERS)
@@ -132,6 +134,14 @@ INSPECT = (
         ),
         direct="task",
         unreachable=Unreachable.SKIPPED,
+        **_READS,
+    ),
+    Operation(
+        "workers",
+        "operations.workers",
+        "Show the tasks that each worker is running, and for how long.",
+        (_application("workers_application", make=""), _format("workers_format", make="")),
+        **_RUNTIME_COMMAND,
         **_READS,
     ),
     Operation(
@@ -223,6 +233,7 @@ ON_CALL = (
         **_RUNTIME_COMMAND,
         subcommands=(
             Subcommand("list", "List dead letters, oldest first.", flags=(*_LETTER_FILTERS, _ARGUMENTS)),
+            Subcommand("groups", "Count dead letters by task, exception and reason.", flags=_LETTER_FILTERS),
             Subcommand("show", "Show one dead letter with its traceback.", "ID", (_ARGUMENTS,)),
             Subcommand("replay", "Requeue dead letters with their original IDs.", "[ID]...", _ALL_LETTERS, changes=True),
             Subcommand("purge", "Delete dead letters permanently.", "[ID]...", _ALL_LETTERS, changes=True, destructive=True),
@@ -243,11 +254,25 @@ ON_CALL = (
         **_RUNTIME_COMMAND,
         subcommands=(
             Subcommand("count", "Count the waiting tasks by name."),
+            Subcommand("totals", "Count the waiting, held and scheduled tasks of each queue. This is fast with any backlog."),
             Subcommand("list", "Count the tasks that were set aside."),
             Subcommand("set-aside", "Take the waiting tasks of one name out of their queues.", "NAME", changes=True),
             Subcommand("replay", "Return set-aside tasks to their queues.", "NAME", changes=True),
             Subcommand("delete", "Delete set-aside tasks permanently.", "NAME", changes=True, destructive=True),
         ),
+        **_EMERGENCY,
+    ),
+    Operation(
+        "revoke",
+        "operations.revoke",
+        "Cancel a scheduled task, or revoke a waiting or running task.",
+        (
+            Option("id", "revoke_id", "The task's ID.", required=True, positional=True),
+            _switch("terminate", "revoke_terminate", "Also interrupt the task if it is running."),
+            _application("revoke_application", make=""),
+            _format("revoke_format", make=""),
+        ),
+        **_RUNTIME_COMMAND,
         **_EMERGENCY,
     ),
     Operation(

@@ -1,4 +1,4 @@
-"""Carries out the plans of `on_call`: `pause`, `resume`, `backlog`, `periodic`, `limits` and `dead-letters`."""
+"""Carries out the plans of `on_call`, for the operations that are a `celery-platform` command."""
 
 from __future__ import annotations
 
@@ -33,6 +33,9 @@ def prepare(fleet: Fleet, options: Mapping[str, Any]) -> tuple[dict[str, Any], d
         check=fleet.check,
         user=run_record.user(first.variables),
     )
+    warm = {host: application for application, hosts in plan["candidates"].items() for host in [h for h in hosts if h in fleet.warm][:1]}
+    if len(warm) == len(plan["candidates"]):
+        return plan, warm
     candidates = [host for hosts in plan["candidates"].values() for host in hosts if host in fleet.hosts]
     # This also fails on a new host that does not have the application yet.
     probes = fleet.call(candidates, lambda host: Call("run", {"argv": in_application(host, "true")}))
@@ -45,7 +48,9 @@ def command(fleet: Fleet, host: Host, plan: Mapping[str, Any], *program: str) ->
     audit = fleet.audit(host, plan["name"], f"{host.application}: {plan['subject']}") if is_recorded else None
     if audit and program:
         audit["unknown_status"] = OUTCOME_UNKNOWN
-    return Call("run", {"argv": in_application(host, *program, *plan["arguments"]), "audit": audit})
+    arguments = {"argv": in_application(host, *program, *plan["arguments"]), "audit": audit}
+    arguments |= {"input": plan["input"]} if "input" in plan else {}
+    return Call("run", arguments, reads="" if plan["changes"] else host.application)
 
 
 def unrecorded(results: Mapping[str, Result]) -> list[str]:

@@ -253,7 +253,8 @@ MOVED: dict[str, dict[str, str]] = {
     },
     "scheduled": {
         "_control.scheduled_tasks": "LATEST=MAX_TIMESTAMP ScheduledTask ScheduledTasks",
-        "cli.commands.scheduled": "REPLY_TIMEOUT cancel list_ run_now scheduled show",
+        "_operations.revocation": "REPLY_TIMEOUT",
+        "cli.commands.scheduled": "cancel list_ run_now scheduled show",
     },
     "serialization": {
         "_deprecated": "BindingConsumer=BindingStep DiscreetConsumer=RedactingStep",

@@ -105,6 +105,10 @@ class RedisPoller:
             held_since={lane.queue: since for lane, since in sorted(lanes, key=lambda item: -item[1])},
         )
 
+    def close(self) -> None:
+        """Close the connection."""
+        self.client.close()
+
 
 class RabbitMQPoller:
     """Reads the statistics from RabbitMQ with passive declarations. AMQP does not report unacknowledged messages."""
@@ -149,7 +153,8 @@ class RabbitMQPoller:
                         stats.errors[name] = str(error)
                     continue
                 if name == DEAD_LETTERS:
-                    stats.dead_letters = messages
+                    # While a command lists the dead letters, RabbitMQ counts each fetched message as a consumer.
+                    stats.dead_letters = messages + consumers
                 else:
                     stats.lengths[name, ""], stats.consumers[name] = messages, consumers
             self._add_held(channel, stats)
@@ -167,6 +172,12 @@ class RabbitMQPoller:
                 stats.lanes.append((lane, length))
                 stats.held[lane.queue] += length
                 stats.lengths[lane.queue, ""] += length
+
+    def close(self) -> None:
+        """Close the connection. RabbitMQ logs a warning for each connection that is merely dropped."""
+        if self.connection:
+            self.connection.release()
+            self.connection = None
 
     def _close(self) -> None:
         connection, self.connection = self.connection, None

@@ -213,7 +213,7 @@ class RabbitStore(DocumentStore):
         """See Store."""
         return next((letter for letter in self.list() if letter.id == id), None)
 
-    def remove(self, ids: Iterable[str]) -> int:
+    def remove(self, ids: Iterable[str], progress: Callable[[int], object] = lambda _: None) -> int:
         """See Store."""
         wanted, removed = set(ids), set()
         with self._held() as held, writes.unknown_if_interrupted(REMOVAL):
@@ -221,15 +221,17 @@ class RabbitStore(DocumentStore):
                 if letter.id in wanted:
                     for message in messages:
                         message.ack()
+                    progress(letter.id not in removed)
                     removed.add(letter.id)
         return len(removed)
 
-    def replay(self, ids: Iterable[str]) -> int:
+    def replay(self, ids: Iterable[str], progress: Callable[[int], object] = lambda _: None) -> int:
         """See Store. Between the publish and the acknowledgement, a message is in both queues."""
         wanted, replayed = set(ids), set[str]()
         with writes.noting_progress(lambda: len(replayed), "replayed"), self._held() as held:
             for messages, letter in reversed(held):
                 if letter.id in wanted and self._replayable(letter) and (letter.id in replayed or self._replay(letter)):
+                    progress(letter.id not in replayed)
                     replayed.add(letter.id)
                     with writes.unknown_if_interrupted(REMOVAL):
                         for message in messages:

@@ -6,7 +6,7 @@ import itertools
 import logging
 import math
 import time
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from dataclasses import replace
 from functools import partial
@@ -54,6 +54,12 @@ class _Entry(NamedTuple):
     name: str
     index_name: str
     key: bytes
+
+
+def _reported(steps: Iterable[int], progress: Callable[[int], object]) -> Iterator[int]:
+    for count in steps:
+        progress(count)
+        yield count
 
 
 class RedisStore(DocumentStore):
@@ -139,14 +145,14 @@ class RedisStore(DocumentStore):
             letter = unreadable_letter(Original(body=document, headers={}, properties={}, **unknown), error)
         return replace(letter, id=id)
 
-    def remove(self, ids: Iterable[str]) -> int:
+    def remove(self, ids: Iterable[str], progress: Callable[[int], object] = lambda _: None) -> int:
         """See Store."""
         with self._channel() as (_, client):
             entries = filter(None, map(self._entries(client).get, ids))
             steps = (client.pipeline().hdel(name, key).zrem(index, key).execute()[0] for name, index, key in entries)
-            return changes.apply(client, changes.Replicas.of(self.app), steps, "deleted")
+            return changes.apply(client, changes.Replicas.of(self.app), _reported(steps, progress), "deleted")
 
-    def replay(self, ids: Iterable[str]) -> int:
+    def replay(self, ids: Iterable[str], progress: Callable[[int], object] = lambda _: None) -> int:
         """See Store. Each replay is atomic."""
         with self._channel() as (channel, client):
             entries = self._entries(client)
@@ -157,7 +163,7 @@ class RedisStore(DocumentStore):
                     if document and self._replayable(letter := self._read(id, document)):
                         yield self._replay(channel, client, entries[id], letter.original.fresh().without(CODEC_HEADER))
 
-            return changes.apply(client, changes.Replicas.of(self.app), steps(), "replayed")
+            return changes.apply(client, changes.Replicas.of(self.app), _reported(steps(), progress), "replayed")
 
     def _replay(self, channel: Any, client: Redis, entry: _Entry, original: Original) -> int:
         keys = entry.name, entry.index_name, self._key(channel, original), wake_key(original.queue)

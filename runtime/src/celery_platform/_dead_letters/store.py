@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import logging
 import time
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from dataclasses import asdict, replace
 from datetime import UTC, datetime
 from typing import Protocol
@@ -38,7 +38,7 @@ class Store(Protocol):
     """A store of dead letters. Methods take the IDs that `list` returns (see `ids_by_key`).
 
     Every method raises the errors of kombu and its drivers if the broker is unavailable. `remove` and `replay` raise `OutcomeUnknown`
-    if the broker did not confirm a change.
+    if the broker did not confirm a change. They call `progress` with the number of dead letters in each step.
     """
 
     #: Seconds for which dead letters are kept.
@@ -63,10 +63,10 @@ class Store(Protocol):
     def get(self, id: str) -> DeadLetter | None:
         """Return a dead letter, or None if the ID is unknown."""
 
-    def remove(self, ids: Iterable[str]) -> int:
+    def remove(self, ids: Iterable[str], progress: Callable[[int], object] = lambda _: None) -> int:
         """Remove dead letters, and return the number that existed."""
 
-    def replay(self, ids: Iterable[str]) -> int:
+    def replay(self, ids: Iterable[str], progress: Callable[[int], object] = lambda _: None) -> int:
         """Republish the messages of dead letters to their queues, then remove the dead letters. Return the number replayed.
 
         An interruption may run a task twice, but loses none. A dead letter is logged and kept if it is unreadable, if the broker refuses

@@ -77,7 +77,7 @@ def look_up(app: Celery, settings: Settings, letters: Store, id: str) -> Fields:
         found = read("the queues", lambda: _in_redis(settings, id)) if settings.uses_redis_broker else {}
         # A task that is acknowledged early has no record while it runs.
         if not found or found["state"] == search.RESERVED:
-            found |= read("the workers", lambda: _at_worker(app, id))
+            found |= read("the workers", lambda: at_worker(app, id))
         # The task may have ended during the search.
         found = found or read("the dead letters", lambda: _dead_letter(letters, settings, id))
         result = _result(app, settings, id)
@@ -123,7 +123,8 @@ def _in_redis(settings: Settings, id: str) -> Fields | None:
     }
 
 
-def _at_worker(app: Celery, id: str) -> Fields | None:
+def at_worker(app: Celery, id: str) -> Fields | None:
+    """Return the fields of a task that a worker reports as running or reserved."""
     replies = app.control.inspect(timeout=REPLY_TIMEOUT).query_task(id) or {}
     for worker, tasks in replies.items():
         match tasks.get(id) if isinstance(tasks, Mapping) else None:

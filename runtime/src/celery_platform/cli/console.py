@@ -7,6 +7,7 @@ import os
 import shutil
 import sys
 import textwrap
+import time
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from itertools import zip_longest
@@ -26,12 +27,29 @@ from celery_platform._dead_letters.store import Store
 from celery_platform.exceptions import BadSettings, PlatformError
 from celery_platform.settings import Settings, load_settings
 
+#: Seconds between progress messages.
+PROGRESS_INTERVAL = 2
 _CHECK_FIRST = "When the broker has recovered, check the result before you repeat the command."
 _RESUME = "Some tasks may have moved. Run the command again to resume. No task is lost, but those that were in transit may run twice."
 
 
 class _UnknownOutcome(click.ClickException, PlatformError):
     exit_code = 3
+
+
+class Progress:
+    """Prints the progress of a long operation to standard error."""
+
+    def __init__(self, verb: str, total: int) -> None:
+        self._verb, self._total, self._done = verb, total, 0
+        self._printed_at = time.monotonic()
+
+    def add(self, count: int, note: str = "") -> None:
+        """Count processed tasks. The total was taken at the start, and is exceeded if tasks arrive."""
+        self._done += count
+        if time.monotonic() - self._printed_at >= PROGRESS_INTERVAL:
+            self._printed_at = time.monotonic()
+            click.echo(f"{self._verb} {self._done} of {max(self._done, self._total)} tasks{note}", err=True)
 
 
 def format_cell(value: object) -> str:

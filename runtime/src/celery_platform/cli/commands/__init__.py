@@ -2,6 +2,7 @@
 
 from celery_platform.cli.commands import (
     backlog,
+    batch,
     check,
     config,
     dead_letters,
@@ -16,14 +17,17 @@ from celery_platform.cli.commands import (
     repair_delays,
     requeue_legacy,
     return_tasks,
+    revoke,
     round_trip,
     scheduled,
     stream,
     task,
+    workers,
 )
 
 ALL = [
     backlog.backlog,
+    batch.batch,
     check.check,
     config.config,
     dead_letters.dead_letters,
@@ -39,8 +43,10 @@ ALL = [
     repair_delays.repair_delays,
     requeue_legacy.requeue_legacy,
     return_tasks.return_tasks,
+    revoke.revoke,
     round_trip.round_trip,
     scheduled.scheduled,
     stream.stream,
     task.task,
+    workers.workers,
 ]

@@ -21,11 +21,10 @@ from celery_platform._brokers.redis.set_aside import SetAsideStore, StoredGroup
 from celery_platform._brokers.redis.walking import WalkInterrupted
 from celery_platform._operations.backlog import MAX_NAMES, Row, Tally, open_store
 from celery_platform._operations.pausing import current_pauses
-from celery_platform.cli.console import confirm, format_cell, open_deployment, print_table, printable, read_settings
+from celery_platform._operations.totals import read_totals
+from celery_platform.cli.console import Progress, confirm, format_cell, open_deployment, print_table, printable, read_settings
 from celery_platform.settings import Settings
 
-#: Seconds between progress messages.
-PROGRESS_INTERVAL = 2
 NEEDS_REDIS = (
     "Nothing was changed, because tasks cannot be set aside on RabbitMQ. It only shows a task by delivering it, and returning the other "
     "tasks would reorder them or count as a run of each. Pause the queue, or set a rate limit or concurrency limit for the task."
@@ -47,21 +46,6 @@ def _changing(command: Callable[..., None]) -> Callable[..., None]:
     ):
         command = parameter(command)
     return command
-
-
-class Progress:
-    """Prints the progress of a long operation to standard error."""
-
-    def __init__(self, verb: str, total: int) -> None:
-        self._verb, self._total, self._done = verb, total, 0
-        self._printed_at = time.monotonic()
-
-    def add(self, count: int, note: str = "") -> None:
-        """Count processed tasks. The total was taken at the start, and is exceeded if tasks arrive."""
-        self._done += count
-        if time.monotonic() - self._printed_at >= PROGRESS_INTERVAL:
-            self._printed_at = time.monotonic()
-            click.echo(f"{self._verb} {self._done} of {max(self._done, self._total)} tasks{note}", err=True)
 
 
 @click.group(invoke_without_command=True)
@@ -99,6 +83,32 @@ def count(queue: str | None, as_json: bool) -> None:
     ]
     print_table(("Queue", "Task", "Waiting", "Scheduled", "Oldest", "Ages"), table)
     click.echo(f"{sum(row.waiting for row in rows)} waiting tasks")
+
+
+@backlog.command()
+@queue_option
+@json_option
+def totals(queue: str | None, as_json: bool) -> None:
+    """Count the waiting, held and scheduled tasks of each queue. This is fast with any backlog.
+
+    Waiting tasks include the held ones. RabbitMQ reports neither a queue's scheduled tasks nor its oldest wait.
+    """
+    settings = read_settings()
+    names = _declared(settings, queue)
+    with open_deployment() as (app, _):
+        found, dead = read_totals(app, settings)
+    rows = [row for row in found if row.name in names]
+    if as_json:
+        described = [vars(row) | {"paused": row.paused and row.paused.as_json()} for row in rows]
+        broker = "rabbitmq" if settings.uses_rabbitmq else "redis"
+        click.echo(json.dumps({"broker": broker, "queues": described, "dead_letters": dead}, indent=2))
+        return
+    table = [
+        [row.name, *map(format_cell, (row.waiting, row.held, row.scheduled)), _duration(row.oldest_seconds), str(row.paused or "")]
+        for row in rows
+    ]
+    print_table(("Queue", "Waiting", "Held", "Scheduled", "Oldest", ""), table)
+    click.echo(f"{dead} dead letters")
 
 
 @backlog.command("set-aside")

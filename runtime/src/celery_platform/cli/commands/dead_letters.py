@@ -5,19 +5,24 @@ from __future__ import annotations
 import fnmatch
 import json
 import re
+import sys
 import time
 from collections.abc import Callable
+from contextlib import closing
 from datetime import UTC, datetime
 from typing import Any
 
 import click
 from celery import Celery
 
+from celery_platform._brokers import stats
 from celery_platform._core.masking import Mask, masker
+from celery_platform._core.messages import MAX_NAME_LENGTH, shortened
 from celery_platform._core.outcomes import RESULT_NOT_STORED
 from celery_platform._dead_letters.model import REASONS, DeadLetter, Letters
 from celery_platform._dead_letters.store import Store
 from celery_platform.cli.console import (
+    Progress,
     confirm,
     format_cell,
     open_deployment,
@@ -30,6 +35,8 @@ from celery_platform.cli.console import (
 )
 
 UNITS = {"s": 1, "m": 60, "h": 3600, "d": 86400}
+#: The characters of each error in `groups`, and the number of groups that come with a traceback.
+ERROR_LENGTH, MAX_TRACEBACKS = 300, 100
 
 
 @click.group("dead-letters")
@@ -46,24 +53,59 @@ def _since(_: click.Context, __: click.Parameter, value: str | None) -> float | 
     return time.time() - int(found[1]) * UNITS[found[2]]
 
 
+def _until(_: click.Context, __: click.Parameter, value: str | None) -> float | None:
+    if value is None:
+        return None
+    try:
+        moment = datetime.fromisoformat(value)
+    except ValueError:
+        raise click.BadParameter(f"{value!r} is not a time. Use the format of `list`, such as 2026-05-04T12:30:00+00:00.") from None
+    return moment.replace(tzinfo=moment.tzinfo or UTC).timestamp()
+
+
 def _filters(command: Callable[..., None]) -> Callable[..., None]:
     for option in (
         click.option("--queue", help="Select tasks from this queue."),
         click.option("--task", help="Select tasks by name. The wildcards * and ? are allowed."),
         click.option("--since", callback=_since, help="Select tasks that failed within this period, such as 30m, 2h or 7d."),
+        click.option("--until", callback=_until, metavar="TIME", help="Skip tasks that failed after this time. It also applies to IDs."),
+        click.option("--exception", help="Select tasks by their exception, as `groups` shows it."),
         click.option("--reason", type=click.Choice(REASONS), help="Select tasks that failed for this reason."),
     ):
         command = option(command)
     return command
 
 
-def _filtered(letters: Letters, queue: str | None, task: str | None, since: float | None, reason: str | None) -> Letters:
+def _selection(command: Callable[..., None]) -> Callable[..., None]:
+    for parameter in (
+        click.option("--yes", is_flag=True, help="Do not ask for confirmation."),
+        _filters,
+        click.option("--all", "everything", is_flag=True, help="Select all tasks that match the filters, if any."),
+        # `celery-stack` sends the IDs as JSON, because thousands do not fit into a command line.
+        click.option("--stdin", is_flag=True, hidden=True),
+        click.argument("ids", nargs=-1, metavar="[ID]..."),
+    ):
+        command = parameter(command)
+    return command
+
+
+def _filtered(
+    letters: Letters,
+    queue: str | None,
+    task: str | None,
+    since: float | None,
+    until: float | None,
+    exception: str | None,
+    reason: str | None,
+) -> Letters:
     return [
         letter
         for letter in letters
         if queue in (None, letter.original.queue)
         and (task is None or fnmatch.fnmatchcase(letter.task, task))
         and (since is None or letter.failed >= since)
+        and (until is None or int(letter.failed) <= until)
+        and exception in (None, letter.exception)
         and reason in (None, letter.reason)
     ]
 
@@ -83,6 +125,29 @@ def list_(arguments: bool, as_json: bool, **filters: Any) -> None:
     columns = ["id", "task", "queue", "reason", "failed", "runs", "retries", "error"] + (["args", "kwargs"] if arguments else [])
     print_table([column.capitalize() for column in columns], [[format_cell(row[column]) for column in columns] for row in rows])
     click.echo(f"{len(rows)} dead letters")
+
+
+@dead_letters.command()
+@_filters
+@click.option("--json", "as_json", is_flag=True, help="Print JSON, with the dead letters and the latest traceback of each group.")
+def groups(as_json: bool, **filters: Any) -> None:
+    """Count dead letters by task, exception and reason. The group with the latest failure comes first."""
+    settings = read_settings()
+    grouped: dict[tuple[str, str, str], Letters] = {}
+    with open_deployment() as (app, store):
+        # A later count from `backlog totals` shows whether this listing is still current.
+        with closing(stats.poller_for(app, settings)) as poller:
+            stored = poller.poll().dead_letters
+        for letter in reversed(_filtered(store.list(), **filters)):
+            grouped.setdefault((letter.task, letter.exception, letter.reason), []).append(letter)
+    mask = masker(settings)
+    rows = [_describe_group(letters, mask, index < MAX_TRACEBACKS) for index, letters in enumerate(grouped.values())]
+    if as_json:
+        click.echo(json.dumps({"groups": rows, "stored": stored}))
+        return
+    columns = ["count", "task", "exception", "reason", "first", "last"]
+    print_table([column.capitalize() for column in columns], [[format_cell(row[column]) for column in columns] for row in rows])
+    click.echo(f"{sum(row['count'] for row in rows)} dead letters")
 
 
 @dead_letters.command()
@@ -109,43 +174,62 @@ def show(id: str, arguments: bool, as_json: bool) -> None:
 
 
 @dead_letters.command()
-@click.argument("ids", nargs=-1, metavar="[ID]...")
-@click.option("--all", "everything", is_flag=True, help="Select all tasks that match the filters, if any.")
-@_filters
-@click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
-def replay(ids: tuple[str, ...], everything: bool, yes: bool, **filters: Any) -> None:
+@_selection
+def replay(ids: tuple[str, ...], stdin: bool, everything: bool, yes: bool, **filters: Any) -> None:
     """Requeue dead letters as fresh tasks with their original IDs, and remove them from the dead letter store.
 
     --all skips the tasks that finished but could not store their result, unless --reason selects them.
     """
+    ids += tuple(json.load(sys.stdin)) if stdin else ()
     with open_deployment() as (_, store):
         selected = _selected(store, ids, everything, filters, skip_finished=everything and not filters["reason"])
         if selected and not yes and everything:
             confirm(f"Replay {len(selected)} tasks?")
-        report("replayed", store.replay(selected), selected, ids, "dead letter")
+        report("replayed", store.replay(selected, Progress("Replayed", len(selected)).add), selected, ids, "dead letter")
 
 
 @dead_letters.command()
-@click.argument("ids", nargs=-1, metavar="[ID]...")
-@click.option("--all", "everything", is_flag=True, help="Select all tasks that match the filters, if any.")
-@_filters
-@click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
-def purge(ids: tuple[str, ...], everything: bool, yes: bool, **filters: Any) -> None:
+@_selection
+def purge(ids: tuple[str, ...], stdin: bool, everything: bool, yes: bool, **filters: Any) -> None:
     """Delete dead letters permanently."""
+    ids += tuple(json.load(sys.stdin)) if stdin else ()
     with open_deployment() as (_, store):
         selected = _selected(store, ids, everything, filters)
         if selected and not yes:
             confirm(f"Permanently delete {len(selected)} dead letters?")
-        report("deleted", store.remove(selected), selected, ids, "dead letter")
+        report("deleted", store.remove(selected, Progress("Deleted", len(selected)).add), selected, ids, "dead letter")
 
 
 def _selected(store: Store, ids: tuple[str, ...], everything: bool, filters: dict[str, Any], skip_finished: bool = False) -> list[str]:
-    validate_selection(ids, everything, filters)
-    letters = [letter for letter in _filtered(store.list(), **filters) if everything or letter.id in ids]
+    validate_selection(ids, everything, filters | {"until": None})
+    wanted = set(ids)
+    letters = [letter for letter in _filtered(store.list(), **filters) if everything or letter.id in wanted]
     selected = [letter.id for letter in letters if not (skip_finished and letter.reason == RESULT_NOT_STORED)]
     if skipped := len(letters) - len(selected):
         click.echo(f"Skipped {skipped} finished tasks whose result was not stored. To run them again, add --reason {RESULT_NOT_STORED}.")
     return selected
+
+
+def _iso(timestamp: float) -> str:
+    return datetime.fromtimestamp(timestamp, UTC).isoformat(timespec="seconds")
+
+
+def _describe_group(letters: Letters, mask: Mask, with_traceback: bool) -> dict[str, Any]:
+    """Return the fields of a group whose latest dead letter comes first."""
+    latest = letters[0]
+    return {
+        "task": shortened(latest.task, MAX_NAME_LENGTH),
+        "exception": shortened(mask(latest.exception), MAX_NAME_LENGTH),
+        "reason": latest.reason,
+        "count": len(letters),
+        "first": _iso(letters[-1].failed),
+        "last": _iso(latest.failed),
+        "traceback": mask(latest.traceback) if with_traceback and latest.traceback else None,
+        "letters": [
+            {"id": one.id, "queue": one.original.queue, "failed": _iso(one.failed), "message": shortened(mask(one.message), ERROR_LENGTH)}
+            for one in letters
+        ],
+    }
 
 
 def _describe(letter: DeadLetter, app: Celery | None, mask: Mask) -> dict[str, Any]:
@@ -158,8 +242,8 @@ def _describe(letter: DeadLetter, app: Celery | None, mask: Mask) -> dict[str, A
         "error": mask(f"{letter.exception}: {letter.message}"),
         "runs": letter.runs,
         "retries": letter.retries,
-        "received": datetime.fromtimestamp(letter.received, UTC).isoformat(timespec="seconds"),
-        "failed": datetime.fromtimestamp(letter.failed, UTC).isoformat(timespec="seconds"),
+        "received": _iso(letter.received),
+        "failed": _iso(letter.failed),
         "hostname": letter.hostname,
     }
     if app is not None:

@@ -16,11 +16,10 @@ from typing import Any
 import click
 from celery import Celery
 
-from celery_platform._brokers import writes
-from celery_platform._brokers.errors import OutcomeUnknown
 from celery_platform._brokers.redis import changes
 from celery_platform._brokers.redis.transport import is_installed
 from celery_platform._control.scheduled_tasks import ScheduledTask, ScheduledTasks
+from celery_platform._operations import revocation
 from celery_platform.cli.console import (
     confirm,
     format_cell,
@@ -32,9 +31,6 @@ from celery_platform.cli.console import (
     report,
     validate_selection,
 )
-
-#: Seconds to wait for workers to confirm a cancellation.
-REPLY_TIMEOUT = 3
 
 
 @contextmanager
@@ -139,17 +135,10 @@ def cancel(ids: tuple[str, ...], everything: bool, yes: bool, **filters: Any) ->
     with _tasks() as (app, tasks):
         if tasks is None and ids:
             validate_selection(ids, everything, filters)
-            if not app.control.ping(timeout=REPLY_TIMEOUT, limit=1):
-                raise click.ClickException("No worker replied. On RabbitMQ, cancelling a task requires a running worker.")
-            # Workers remember the revocation until the task is due, even across restarts (_control/revokes.py).
-            with writes.unknown_if_interrupted("The tasks may have been cancelled"), writes.Write():
-                answers = app.control.revoke(list(ids), reply=True, timeout=REPLY_TIMEOUT)
-            if not answers:
-                raise OutcomeUnknown("No worker confirmed the cancellation in time.")
-            replies = [(worker, reply) for answer in answers for worker, reply in answer.items()]
-            if failed := [f"{worker}: {reply}" for worker, reply in replies if not isinstance(reply, dict) or "ok" not in reply]:
-                raise click.ClickException(printable(f"The tasks may still run, because workers refused: {'; '.join(failed)}"))
-            click.echo(f"{len(ids)} cancelled, confirmed by {len(answers)} workers")
+            try:
+                click.echo(f"{len(ids)} cancelled, confirmed by {revocation.broadcast(app, ids)} workers")
+            except revocation.NotRevoked as error:
+                raise click.ClickException(printable(str(error))) from error
             return
         selected = _selected(_require_redis(tasks), ids, everything, filters)
         if selected and everything and not yes:

@@ -1,0 +1,65 @@
+"""Counts the tasks of each queue cheaply enough for polling (`celery-platform backlog totals`).
+
+The cost does not depend on the backlog, no worker is asked, and RabbitMQ delivers no message.
+"""
+
+from __future__ import annotations
+
+import math
+import time
+from contextlib import closing
+from dataclasses import dataclass
+
+from celery import Celery
+from kombu.exceptions import OperationalError
+
+from celery_platform._brokers import stats
+from celery_platform._brokers.pauses.model import Pause, read_pauses
+from celery_platform._brokers.pauses.selection import pause_store
+from celery_platform._brokers.redis.message import summarize
+from celery_platform.settings import Settings
+
+
+@dataclass(frozen=True)
+class QueueTotals:
+    """The tasks of a queue. `waiting` includes the held tasks, and None means that the broker cannot tell."""
+
+    name: str
+    waiting: int
+    held: int
+    scheduled: int | None
+    oldest_seconds: int | None
+    #: On RabbitMQ it has no details, because reading them counts as a delivery.
+    paused: Pause | None
+
+
+def read_totals(app: Celery, settings: Settings) -> tuple[list[QueueTotals], int]:
+    """Return the totals of all declared queues, and the number of dead letters. Raises the broker's errors."""
+    poller, names = stats.poller_for(app, settings), [queue.name for queue in settings.queues]
+    with closing(poller):
+        found = poller.poll()
+        ages = _ages(poller, found) if isinstance(poller, stats.RedisPoller) else {}
+    if found.errors:
+        raise OperationalError("; ".join(f"Cannot read the queue {name}: {error}" for name, error in found.errors.items()))
+    with closing(pause_store(app, settings)) as store:
+        pauses = dict.fromkeys(store.flagged(names), Pause()) if settings.uses_rabbitmq else {}
+        # Without a majority, RabbitMQ reports empty queues. Reading a pause fails instead.
+        pauses |= read_pauses(store, [name for name in names if name not in pauses])
+
+    def totals(name: str) -> QueueTotals:
+        waiting = sum(length for (queue, _), length in found.lengths.items() if queue == name)
+        return QueueTotals(name, waiting, found.held.get(name, 0), found.scheduled.get(name), ages.get(name), pauses.get(name))
+
+    return [*map(totals, names)], found.dead_letters
+
+
+def _ages(poller: stats.RedisPoller, found: stats.BrokerStats) -> dict[str, int]:
+    """Return the longest known wait of each queue in seconds, from the first task of each list and from the due and held tasks."""
+    with poller.client.pipeline(transaction=False) as pipe:
+        for key in poller.lists.values():
+            pipe.lrange(poller.prefix + key, -1, -1)
+        heads, now = pipe.execute(), time.time()
+    ages = [(queue, summarize(head[0]).age(now)) for (queue, _), head in zip(poller.lists, heads, strict=True) if head]
+    # `scheduled run-now` sets the due time to 0.
+    ages += [(queue, now - since) for queue, since in (*found.next_scheduled.items(), *found.held_since.items()) if since]
+    return dict(sorted((queue, int(age)) for queue, age in ages if age is not None and 0 <= age < math.inf))

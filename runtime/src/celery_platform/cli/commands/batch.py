@@ -1,0 +1,50 @@
+"""`celery-platform batch`: runs many commands, and imports the application only once. `celery-stack console` polls through it.
+
+Each line of input is a JSON object with an `id` and the `arguments` of a command. Its answer (cli/_answers.py) has that `id`, and `rc`,
+`stdout` and `stderr`. The commands run in parallel, each in a forked process.
+"""
+
+from __future__ import annotations
+
+import gc
+import io
+import json
+import multiprocessing
+import sys
+import traceback
+from contextlib import redirect_stderr, redirect_stdout
+from multiprocessing.synchronize import Lock
+from typing import Any
+
+import click
+
+from celery_platform.cli._answers import print_answer
+from celery_platform.cli.console import open_deployment
+
+
+@click.command(hidden=True)
+@click.pass_context
+def batch(context: click.Context) -> None:
+    """Run the commands on standard input until it ends."""
+    with open_deployment():
+        # The children must not share a connection that the application has opened during its import.
+        if database := sys.modules.get("django.db"):
+            database.connections.close_all()
+    gc.freeze()
+    processes = multiprocessing.get_context("fork")
+    output = processes.Lock()
+    for line in sys.stdin:
+        processes.Process(target=_answer, args=(context.find_root().command, json.loads(line), output)).start()
+
+
+def _answer(main: click.Command, request: dict[str, Any], output: Lock) -> None:
+    with redirect_stdout(io.StringIO()) as stdout, redirect_stderr(io.StringIO()) as stderr:
+        try:
+            main.main(request["arguments"], "celery-platform")
+        except SystemExit as ended:
+            status = ended.code
+        except Exception:
+            status = 1
+            traceback.print_exc()
+    with output:
+        print_answer({"id": request["id"], "rc": status, "stdout": stdout.getvalue(), "stderr": stderr.getvalue()})

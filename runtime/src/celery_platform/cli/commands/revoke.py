@@ -1,0 +1,34 @@
+"""`celery-platform revoke`: keeps a task from running."""
+
+from __future__ import annotations
+
+import json
+
+import click
+
+from celery_platform._brokers.redis.walking import WalkInterrupted
+from celery_platform._operations import revocation
+from celery_platform._operations.task_lookup import look_up
+from celery_platform.cli.console import open_deployment, printable, read_settings
+
+
+@click.command()
+@click.argument("id")
+@click.option("--terminate", is_flag=True, help="Also interrupt the task if it is running.")
+@click.option("--dry-run", is_flag=True, help="Find the task, and change nothing.")
+@click.option("--json", "as_json", is_flag=True, help="Print JSON.")
+def revoke(id: str, terminate: bool, dry_run: bool, as_json: bool) -> None:
+    """Cancel a scheduled task, or revoke a waiting or running task.
+
+    On Redis, a scheduled task is deleted at once, unless it belongs to a group. Other tasks stay in their queue until a worker discards
+    them. The command refuses a task that has ended.
+    """
+    with open_deployment() as (app, letters):
+        try:
+            task = look_up(app, read_settings(), letters, id)
+            revocation.validate(task, terminate)
+            outcome = "The task would be revoked." if dry_run else revocation.revoke(app, task, terminate)
+        except (revocation.NotRevoked, WalkInterrupted) as error:
+            raise click.ClickException(printable(str(error))) from error
+    fields = {"id": id, "task": task.get("task"), "was": task["state"], "outcome": outcome, "changed": True, "dry_run": dry_run}
+    click.echo(json.dumps(fields, indent=2) if as_json else outcome)
