@@ -118,6 +118,10 @@ def test_links_between_runbooks_lead_somewhere(pages: dict[str, Page]) -> None:
     assert {"CeleryQueueStalled.html", "HostMemoryLow.html"} <= set(pages["HostServiceFailing.html"].links)
 
 
+def test_runbook_tables_are_rendered(pages: dict[str, Page]) -> None:
+    assert "table" in pages["SaveAndRestore.html"].tags
+
+
 def test_runbooks_link_to_those_that_they_name() -> None:
     names = "|".join(path.stem for path in RUNBOOKS.glob("*.md") if path.stem not in ("README", "Watchdog"))
     for path in RUNBOOKS.glob("*.md"):

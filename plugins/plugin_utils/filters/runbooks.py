@@ -30,7 +30,7 @@ def markdown() -> MarkdownIt:
     from markdown_it import MarkdownIt
 
     # HTML in a runbook is shown as text, and links to scripts are none.
-    return MarkdownIt("commonmark", {"html": False})
+    return MarkdownIt("commonmark", {"html": False}).enable("table")
 
 
 class RunbookError(Exception):
