@@ -17,6 +17,8 @@
     __inventory_path: "{{ [__directory, __inventory | expanduser] | path_join }}"
     __relative_inventory: "{{ __inventory_path | relpath(__directory) }}"
     __shown: "{{ __inventory_path | relpath('.' | realpath) }}"
+    __address: "{{ (__init.options.host or '').rpartition('@') | last }}"
+    __login: "{{ (__init.options.host or '').rpartition('@') | first or __init.options.login }}"
     __pins: "{{ lookup('ansible.builtin.file', 'requirements.txt' | celery_platform.stack.collection_path) }}"
     __files:
       ansible.cfg: "{{ lookup('ansible.builtin.template', 'files/project/ansible.cfg.j2') }}"
@@ -140,6 +142,8 @@
           {% else %}
           {% if not (__init.options.host or __init.options.lab) %}
           Put your host in {{ __shown }}/hosts.yml.
+          {% elif not __init.options.lab %}
+          The deploy connects as {{ __login }}@{{ __address }}, which was not tried. Change that in {{ __shown }}/hosts.yml.
           {% endif %}
           {% if __inspected.proposal is defined %}
           Review the application's settings in {{ __shown }}/group_vars/all/main.yml. Then deploy:

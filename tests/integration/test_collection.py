@@ -198,6 +198,14 @@ def test_init_writes_the_given_host(initialized):
     assert (hosts["vars"], hosts["children"]["redis"]["hosts"]) == ({"ansible_user": "deploy"}, {"app1": {"ansible_host": "2001:db8::1"}})
 
 
+def test_init_takes_the_account_from_the_host(project):
+    output = project.run("ansible-playbook", "celery_platform.stack.init", "-e", "init_host=root@192.0.2.1")
+
+    hosts = yaml.safe_load((project.folder / "inventory/hosts.yml").read_text())["all"]
+    assert (hosts["vars"], hosts["children"]["redis"]["hosts"]) == ({"ansible_user": "root"}, {"app1": {"ansible_host": "192.0.2.1"}})
+    assert "connects as root@192.0.2.1" in output
+
+
 def test_init_overwrites_nothing(project):
     files = {".gitignore": "*.log\n", "ansible.cfg": "[defaults]\n", "requirements.txt": "boto3\n", "inventory/hosts": "web1\n"}
     project.write(files)
