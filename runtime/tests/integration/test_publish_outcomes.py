@@ -5,20 +5,26 @@ The transports' own timeouts are set to an hour, so a call that ignores the dead
 
 import pickle
 import signal
+import socket
+import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 
 import pytest
-from celery import Celery
+from celery import Celery, group
 from kombu import pools, transport
 from kombu.exceptions import OperationalError
 
+from celery_platform._beat.report_store import store_for
+from celery_platform._beat.tracking import Tracker
 from celery_platform._bootstrap import configuration, startup
 from celery_platform._brokers import writes
+from celery_platform._observability.periodic_report import Report
 from celery_platform.exceptions import OutcomeUnknown
 from celery_platform.settings import SecretStr, Settings
 from support.outages import alarm, without_majority
 from support.permissions import APPLICATION, PASSWORD, PRODUCER
+from support.relay import Relay
 from support.sentinels import MASTER, Servers
 from support.targets import only_in_test_all, slow_cases
 
@@ -129,10 +135,78 @@ def test_lost_majority_is_unknown(rabbit, rabbitmq_node, restricted_rabbitmq):
         assert_unknown(app, "during")
 
 
-def test_frozen_redis_gets_one_unknown_task(tmp_path):
+@pytest.fixture
+def two_nodes(restricted_rabbitmq):
+    """Return an application with two addresses of RabbitMQ, and the relay behind the first."""
+    with Relay(restricted_rabbitmq) as first:
+        yield sender(f"{first.url};{restricted_rabbitmq}", 3, broker_password=SecretStr(PASSWORD), declare_queues=False), first
+
+
+def test_pooled_connections_skip_a_silent_node(two_nodes, site):
+    app, first = two_nodes
+    app.conf.update(broker_connection_timeout=1.5, task_send_sent_event=False)
+
+    def send_on_three_connections(name):
+        with ExitStack() as taken:
+            for _ in range(3):
+                app.send_task(name, producer=taken.enter_context(app.producer_or_acquire()))
+
+    send_on_three_connections("before")
+    first.hold()
+    assert_unknown(app, "first")
+    accepted = first.accepted
+    send_on_three_connections("after")
+    assert first.accepted <= accepted + 1
+    assert queued(site) == ["before"] * 3 + ["after"] * 3
+
+
+@only_in_test_all
+def test_beat_report_leaves_a_silent_node(two_nodes, redis_url):
+    app, first = two_nodes
+    settings = Settings(application="shop:app", broker_url=f"{redis_url}/0")
+    tracker = Tracker(app, settings, store_for(app, settings), "file")
+    first.hold(b"silent-node")
+    with app.connection_for_write() as connection:
+        with pytest.raises(TimeoutError):
+            tracker._update(Report("silent-node", 0), connection)
+        first.hold()
+        tracker._update(Report("silent-node", 0), connection)
+    assert tracker.last_published > 0
+
+
+@pytest.mark.parametrize("broker", ["redis", *slow_cases("kombu", "rabbitmq")])
+def test_deadline_covers_dns(request, redis_url, monkeypatch, broker):
+    if broker == "rabbitmq":
+        url, values = request.getfixturevalue("rabbitmq")[0], {"broker_password": SecretStr("guest")}
+    else:
+        url, values = f"{redis_url}/0", {"redis_transport": "kombu"} if broker == "kombu" else {}
+    app = sender(url.replace("127.0.0.1", "broker.test"), **values)
+    resolve, answers = socket.getaddrinfo, threading.Event()
+    monkeypatch.setattr(socket, "getaddrinfo", lambda _, *args: answers.wait() and resolve("127.0.0.1", *args))
+    assert_not_sent(app)
+    answers.set()
+    app.send_task("after")
+
+
+@only_in_test_all
+def test_deadline_covers_dns_under_gevent(site, redis_url):
+    site.write("from celery import Celery\napp = Celery('shop')")
+    site.set(broker_url=f"{redis_url}/0".replace("127.0.0.1", "localhost"), publish_timeout="2")
+    program = f"""
+from gevent import monkey; monkey.patch_all()
+import socket, time
+from celery_platform.worker import app
+socket.getaddrinfo = lambda *_: time.sleep({HOUR})
+app.send_task("refused")
+"""
+    assert "did not accept the task: Timeout" in site.run("python", "-c", program, check=False, timeout=120).stderr
+
+
+@pytest.mark.parametrize("redis_transport", ["atomic", *slow_cases("kombu")])
+def test_frozen_redis_gets_one_unknown_task(tmp_path, redis_transport):
     with Servers(tmp_path) as servers:
         port = servers.redis()
-        app = sender(f"redis://127.0.0.1:{port}/0", key_prefix="")
+        app = sender(f"redis://127.0.0.1:{port}/0", key_prefix="", redis_transport=redis_transport)
         app.send_task("before")
         servers.running[port].send_signal(signal.SIGSTOP)
         assert_unknown(app, "first")
@@ -174,3 +248,5 @@ def test_deadline_covers_the_wait_for_a_pooled_connection(redis_url):
         for _ in range(app.producer_pool.limit):
             taken.enter_context(app.producer_pool.acquire())
         assert_not_sent(app, "in use")
+        with pytest.raises(OperationalError, match="in use"):
+            group([app.signature("member")], app=app).apply_async()

@@ -11,11 +11,13 @@ import logging
 import socket
 import threading
 import time
+from collections.abc import Iterator
 from typing import TYPE_CHECKING, Any
 
 from celery import Celery, signals
 
 from celery_platform._beat import scheduler_mixins
+from celery_platform._brokers import publishing, writes
 from celery_platform._compat.conf import is_set
 from celery_platform._core import patches
 from celery_platform._core.constants import RETRY_ONCE
@@ -28,6 +30,15 @@ logger = logging.getLogger("celery_platform.beat")
 
 #: Minimum number of seconds between two `beat-tick` events.
 EVENT_INTERVAL = 5
+#: Seconds that publishing an event may take. It exceeds the time to skip a silent node.
+EVENT_TIMEOUT = 5
+
+
+@contextlib.contextmanager
+def event_producer(app: Celery) -> Iterator[Any]:
+    """Yield a producer that waits only EVENT_TIMEOUT seconds for a silent node, because beat repeats its events."""
+    with writes.Write(EVENT_TIMEOUT), publishing.pooled_producer(app) as producer:
+        yield producer
 
 
 def warn_if_scheduler_overridden(app: Celery, in_use: type | str) -> None:
@@ -58,7 +69,7 @@ def install(app: Celery, settings: Settings) -> None:
         while ticked.wait():
             ticked.clear()
             try:
-                with app.producer_pool.acquire(block=True) as producer:
+                with event_producer(app) as producer:
                     events.publish("beat-tick", {}, producer, retry=True, retry_policy=RETRY_ONCE)
             except Exception as error:
                 logger.debug("Cannot publish the beat-tick event: %s", error)

@@ -25,6 +25,7 @@ from kombu.connection import Connection
 from celery_platform._beat import runs, scheduler_mixins, successes
 from celery_platform._beat.entries import Entry, entry_id, kind_of, labeler, read_entries
 from celery_platform._beat.report_store import ReportStore, publish_event, store_for
+from celery_platform._beat.ticks import event_producer
 from celery_platform._compat import extensions
 from celery_platform._core import patches
 from celery_platform._observability.periodic_report import MAX_ENTRIES, REPORT_EVENT, Record, Report
@@ -164,7 +165,8 @@ class Tracker:
             self.report = report
             self.early_successes = {id: at for id, at in found.items() if id not in records and abs(now - at) < EARLY_SUCCESS_TIMEOUT}
         if is_due:
-            publish_event(self.app, connection, socket.gethostname(), REPORT_EVENT, report.to_json())
+            with event_producer(self.app) as producer:
+                publish_event(self.app, producer.connection, socket.gethostname(), REPORT_EVENT, report.to_json())
             self.last_published = time.monotonic()
 
     def _load(self, now: float) -> Report:

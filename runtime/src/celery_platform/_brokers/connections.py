@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import time
 from collections.abc import Callable
 from typing import Any, ClassVar
@@ -14,8 +15,10 @@ from redis.retry import Retry
 from redis.sentinel import Sentinel
 
 from celery_platform._brokers.options import CONNECT_TIMEOUT, RECONNECT_BACKOFF, sentinel_options, with_password
+from celery_platform._brokers.rabbitmq.silence import SilenceDetection
 from celery_platform._brokers.redis import overdraft
 from celery_platform._brokers.tls import redis_tls
+from celery_platform._compat import extensions
 from celery_platform._core.urls import parse_nodes
 from celery_platform.settings import SecretStr, Settings
 
@@ -33,7 +36,8 @@ class Connection(connection.Connection):
     silent: ClassVar[dict[tuple[Any, Any], float]] = {}
 
     def _establish_connection(self) -> Any:
-        for _ in self.alt[1:]:
+        # If all nodes have timed out, a full cycle leaves the choice to kombu.
+        for _ in self.alt:
             if time.monotonic() - self.silent.get((self.hostname, self.port), -UNRESPONSIVE_PERIOD) >= UNRESPONSIVE_PERIOD:
                 break
             self.maybe_switch_next()  # type: ignore[no-untyped-call]
@@ -46,6 +50,27 @@ class Connection(connection.Connection):
     def ensure_connection(self, *args: Any, **options: Any) -> Any:
         """Connect as kombu does, but retry with RECONNECT_BACKOFF unless the caller passes intervals."""
         return super().ensure_connection(*args, **(RECONNECT_BACKOFF if len(args) < 3 else {}) | options)  # type: ignore[no-untyped-call]
+
+    def Pool(self, limit: int | None = None, **options: Any) -> Any:
+        """Return a pool whose connections behave like this connection."""
+        return _Pool(self, limit, **options)  # type: ignore[no-untyped-call]
+
+
+class _Pool(connection.ConnectionPool):
+    def new(self) -> Any:
+        created = super().new()  # type: ignore[no-untyped-call]
+        # kombu 5.7 creates a PooledConnection instead of cloning the pool's connection.
+        created.__class__ = extensions.subclass(type(created), [Connection])
+        return created
+
+    def prepare(self, resource: Any) -> Any:
+        resource = super().prepare(resource)  # type: ignore[no-untyped-call]
+        # Otherwise, each idle connection to a silent node would leave another task with an unknown outcome.
+        if resource.alt and isinstance(opened := resource._connection, SilenceDetection):
+            timed_out = Connection.silent.get((resource.hostname, resource.port), -math.inf)
+            if opened.is_suspect(timed_out):
+                resource.collect()
+        return resource
 
 
 def install(app: Celery, _: Settings) -> None:

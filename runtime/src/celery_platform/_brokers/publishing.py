@@ -57,7 +57,7 @@ def limit_publish_time(app: Celery, seconds: float) -> None:
     may wait for an unresponsive host, or be refused immediately while there is no master. The first connection is not retried at all
     after four seconds (default_channel).
     """
-    send, default_policy = app.send_task, publish_policy(seconds)
+    send, acquire, default_policy = app.send_task, app.producer_or_acquire, publish_policy(seconds)
 
     def prepare(given: dict[str, Any] | None) -> tuple[dict[str, Any], float]:
         policy = app.conf.task_publish_retry_policy
@@ -80,6 +80,12 @@ def limit_publish_time(app: Celery, seconds: float) -> None:
                     _connect(producer.connection, policy, options.get("retry", app.conf.task_publish_retry))
                 return send(*args, retry_policy=policy, producer=producer, **options)
 
+    @functools.wraps(acquire)
+    def producer_or_acquire(producer: Any = None) -> Any:
+        if producer is None and seconds and app.conf.task_publish_retry_policy == default_policy:
+            return pooled_producer(app, seconds)
+        return acquire(producer)
+
     class TrackedSender(extensions.Wrapper):
         def _create_task_sender(self) -> Callable[..., Any]:
             publish = super()._create_task_sender()
@@ -98,6 +104,7 @@ def limit_publish_time(app: Celery, seconds: float) -> None:
             return send_task_message
 
     patches.SEND_TASK.set(app, send_task)
+    patches.ACQUIRE_PRODUCER.set(app, producer_or_acquire)
     patching.require(app.amqp, "_create_task_sender")
     extensions.extend_sender(app, TrackedSender)
 
@@ -115,18 +122,18 @@ def _on_error(errback: Callable[[Exception, float], None] | None, error: Excepti
 
 
 @contextmanager
-def pooled_producer(app: Celery) -> Iterator[Any]:
+def pooled_producer(app: Celery, timeout: float = threading.TIMEOUT_MAX) -> Iterator[Any]:
     """Yield a producer with a connection from the application's pool.
 
     kombu's producer pool waits for a connection indefinitely. It also replaces the connection after any error, but RabbitMQ keeps a blocked
     connection open until the alarm ends, so that each failed publish would leak one.
 
     Raises:
-        OperationalError: if no connection is free at the deadline of the current write.
+        OperationalError: if no connection is free after `timeout` seconds, or at the deadline of the current write.
     """
     pool, configured = app.producer_pool, app.conf.get("broker_pool_acquire_timeout")
     try:
-        connection = pool.connections.acquire(block=True, timeout=writes.limit(threading.TIMEOUT_MAX if configured is None else configured))
+        connection = pool.connections.acquire(block=True, timeout=writes.limit(timeout if configured is None else min(timeout, configured)))
     except LimitExceeded as error:
         raise OperationalError(f"The broker did not accept the task: all {pool.limit} pooled connections are in use") from error
     try:

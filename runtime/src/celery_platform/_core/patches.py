@@ -42,6 +42,11 @@ SEND_TASK = Patch(
     "signal `before_task_publish` comes after routing, and cannot change the options.",
     per_instance=True,
 )
+ACQUIRE_PRODUCER = Patch(
+    "celery.app.base:Celery.producer_or_acquire",
+    "A group takes its producer before it calls `send_task`, and would wait for a pooled connection beyond the publish timeout.",
+    per_instance=True,
+)
 BROKER_CONNECTION = Patch(
     "kombu.connection:Connection.__init__",
     "Celery gives a connection to any URL the application's transport options and TLS settings. Another service's broker must not get "
@@ -132,6 +137,10 @@ REDIS_BUSY = Patch(
     "redis-py treats LOADING as a temporary error, but not BUSY (a long script) or MISCONF (a full disk). Either ends every worker.",
     bug=True,
     upstream="https://github.com/redis/redis-py/issues/940",
+)
+REDIS_DEADLINES = Patch(
+    "kombu.transport.redis:Channel._create_client",
+    "With `redis_transport: kombu`, socket timeouts would outlast the publish timeout.",
 )
 REDIS_READ_PREFIX = Patch(
     "kombu.transport.redis:GlobalKeyPrefixMixin._prefix_args",

@@ -54,6 +54,13 @@ class SilenceDetection(extensions.Wrapper):
         self._received_at = time.monotonic()
         return result
 
+    def is_suspect(self, connect_timed_out: float) -> bool:
+        """Return whether nothing has arrived since a reply timed out in this process, or since `connect_timed_out` (time.monotonic).
+
+        A blocked connection is never suspect, because RabbitMQ would keep it open beside its replacement.
+        """
+        return not self.blocked and self._received_at < max(replies.timed_out, connect_timed_out)
+
     def heartbeat_tick(self, rate: float = 2) -> Any:
         """Send a heartbeat if it is due, and raise ConnectionForced if the node is silent.
 

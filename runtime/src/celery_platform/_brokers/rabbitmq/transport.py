@@ -16,7 +16,7 @@ from celery import Celery
 from kombu import transport
 from kombu.transport import pyamqp
 
-from celery_platform._brokers import writes
+from celery_platform._brokers import lookups, writes
 from celery_platform._brokers.rabbitmq.alarms import BLOCKED
 from celery_platform._brokers.rabbitmq.channel import Channel, EventChannel, ReplyTimeout, installed
 from celery_platform._brokers.rabbitmq.decoding import decode_any_properties
@@ -37,6 +37,7 @@ OVERRIDDEN = (
     (pyamqp.Channel, "queue_purge"),
     (pyamqp.Channel, "send_method"),
     (pyamqp.Channel, "wait"),
+    (pyamqp.Connection, "Transport"),
     (pyamqp.Connection, "_on_blocked"),
     (pyamqp.Connection, "_on_unblocked"),
     (pyamqp.Connection, "collect"),
@@ -96,6 +97,12 @@ class Connection(SilenceDetection, ReplyTimeout, pyamqp.Connection):
             # With TLS, py-amqp leaves the timeout on the socket.
             self.sock.settimeout(configured)
         return result
+
+    def Transport(self, *args: Any, **options: Any) -> Any:
+        """Return py-amqp's socket wrapper, already connected, so that the deadline covers its DNS lookup."""
+        created = super().Transport(*args, **options)
+        lookups.connect_in_time(created.host, created.connect)
+        return created
 
     def _on_blocked(self, *arguments: Any) -> Any:
         self.blocked_at = time.monotonic()

@@ -2,16 +2,17 @@
 
 from __future__ import annotations
 
+import functools
 import math
 from collections.abc import Callable
 from typing import Any
 
 import redis
 
-from celery_platform._brokers import writes
+from celery_platform._brokers import lookups, writes
 from celery_platform._brokers.errors import is_redis_refusal
 from celery_platform._compat import extensions
-from celery_platform._core import patching
+from celery_platform._core import patches, patching
 
 #: Seconds by which a socket's timeout may exceed the deadline. This saves the system calls if both are configured alike.
 TOLERANCE = 0.1
@@ -30,7 +31,7 @@ class _Limited(extensions.Wrapper):
         # The second applies to the TLS handshake.
         self.socket_connect_timeout, self.socket_timeout = (_shortened(timeout) or timeout for timeout in configured)
         try:
-            sock = super()._connect()
+            sock = lookups.connect_in_time(getattr(self, "host", ""), super()._connect)
         finally:
             self.socket_connect_timeout, self.socket_timeout = configured
         sock.settimeout(self.socket_timeout)
@@ -64,11 +65,32 @@ def _shortened(timeout: float | None) -> float | None:
 def enforce(pool: Any) -> None:
     """Apply deadlines to the future connections of a pool, and to those of its Sentinels."""
     base = pool.connection_class
+    if issubclass(base, _Limited):
+        return
     patching.require(base, "_connect")
     pool.connection_class = type(base.__name__, (_Limited, base), {})
     if manager := getattr(pool, "sentinel_manager", None):
         for sentinel in manager.sentinels:
             enforce(sentinel.connection_pool)
+
+
+def enforce_in_kombu() -> None:
+    """Apply deadlines to kombu's own Redis and Sentinel transports.
+
+    Raises:
+        UnsupportedVersion: if kombu creates its clients differently.
+    """
+
+    def limited(create_client: Callable[..., Any]) -> Callable[..., Any]:
+        @functools.wraps(create_client)
+        def create_limited_client(*args: Any, **options: Any) -> Any:
+            client = create_client(*args, **options)
+            enforce(client.connection_pool)
+            return client
+
+        return create_limited_client
+
+    patches.REDIS_DEADLINES.apply(limited)
 
 
 def execute_write(pipe: Any, task_id: str | None) -> list[Any]:

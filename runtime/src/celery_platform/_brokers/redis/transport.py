@@ -16,6 +16,7 @@ from kombu.utils.json import dumps
 from redis import exceptions
 
 from celery_platform._brokers.errors import Unconfirmed
+from celery_platform._brokers.redis import deadlines
 from celery_platform._brokers.redis.consuming import ConsumingChannel
 from celery_platform._brokers.redis.control import Mailbox
 from celery_platform._brokers.redis.message import unreadable_payload
@@ -123,6 +124,7 @@ def install(app: Celery, settings: Settings) -> None:
         return
     kombu_redis.prefix_reads()
     if settings.redis_transport == "kombu":
+        deadlines.enforce_in_kombu()
         app.steps["consumer"].add(ReleaseDue)
         return
     if (installed := version("kombu")) not in SUPPORTED_KOMBU:

@@ -1,0 +1,56 @@
+"""Applies the deadline of the current write to DNS lookups, which socket timeouts do not cover."""
+
+from __future__ import annotations
+
+import ipaddress
+import math
+import threading
+from collections.abc import Callable
+from concurrent.futures import Future, wait
+from importlib import import_module
+from typing import TypeVar
+
+from celery_platform._brokers import writes
+from celery_platform._core import monkey
+
+T = TypeVar("T")
+
+
+def connect_in_time(host: str, connect: Callable[[], T]) -> T:
+    """Return the result of `connect`, which resolves `host` and opens a socket.
+
+    Raises:
+        TimeoutError: at the deadline. A lookup cannot be interrupted, so `connect` finishes in a thread, and its socket is discarded.
+    """
+    seconds = writes.limit(math.inf)
+    if seconds == math.inf or not _needs_lookup(host):
+        return connect()
+    timeout = TimeoutError(f"Resolving or connecting to {host} timed out")
+    if green := monkey.patched_by():
+        # A green socket belongs to the thread that created it.
+        with import_module(green).Timeout(seconds, timeout):
+            return connect()
+    outcome: Future[T] = Future()
+
+    def run() -> None:
+        try:
+            outcome.set_result(connect())
+        except Exception as error:
+            outcome.set_exception(error)
+
+    try:
+        threading.Thread(target=run, daemon=True, name="broker-connect").start()
+    except RuntimeError:
+        # The interpreter is exiting, or the process has reached its thread limit.
+        return connect()
+    if not wait([outcome], seconds).done:
+        raise timeout
+    return outcome.result()
+
+
+def _needs_lookup(host: str) -> bool:
+    try:
+        ipaddress.ip_address(host)
+    except ValueError:
+        return bool(host)
+    return False
