@@ -1,32 +1,6 @@
 ---
-# As long as the others let it in: new replicas and workers would not reach it. playbooks/cleanup.yml stops it.
 - name: Read which hosts belong to the deployment
   import_playbook: hosts.yml
 
-- name: Replace a Redis master removed from the inventory
-  hosts: "{{ groups | celery_platform.stack._hosts('celery_platform:!celery_alias') }}"
-  vars_files: "{{ lookup('celery_platform') }}"
-  become: true
-  gather_facts: false
-  # Else the next play would shut out the host that is still the master.
-  any_errors_fatal: true
-  tasks:
-    - name: Read the shared variables
-      ansible.builtin.import_role:
-        name: celery_platform.stack.site
-
-    - name: Replace the Redis master with a replica
-      ansible.builtin.include_role:
-        name: celery_platform.stack.redis
-        tasks_from: hand_over.yml
-      when:
-        - "'redis' not in group_names"
-        - __redis.drop_in_file in __common_probe.host.paths | default([])
-
 - name: Configure the firewall
-  hosts: "{{ groups | celery_platform.stack._hosts('celery_platform:!celery_alias') }}"
-  vars_files: "{{ lookup('celery_platform') }}"
-  become: true
-  tasks:
-    - name: Configure the firewall
-      ansible.builtin.import_role: {name: celery_platform.stack.firewall, rolespec_validate: false}
+  import_playbook: _firewall.yml

@@ -1,13 +1,6 @@
 ---
-# Once for all roles of a host. With --tags, each role installs its own.
 - name: Read which hosts belong to the deployment
   import_playbook: hosts.yml
 
 - name: Install system packages
-  hosts: ~^celery_platform$
-  vars_files: "{{ lookup('celery_platform') }}"
-  become: true
-  gather_facts: false
-  tasks:
-    - name: Install system packages
-      ansible.builtin.import_role: {name: celery_platform.stack.packages, rolespec_validate: false}
+  import_playbook: _packages.yml

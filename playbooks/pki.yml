@@ -3,9 +3,4 @@
   import_playbook: _identity.yml
 
 - name: Create host certificates
-  hosts: "{{ groups | celery_platform.stack._hosts('pki:!celery_alias') }}"
-  vars_files: "{{ lookup('celery_platform') }}"
-  become: true
-  tasks:
-    - name: Create certificates
-      ansible.builtin.import_role: {name: celery_platform.stack.pki, rolespec_validate: false}
+  import_playbook: _pki.yml

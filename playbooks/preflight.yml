@@ -18,9 +18,12 @@
       run_once: true
       when: not check_settings_without_hosts | default(false)
 
-- name: Read which hosts belong to the deployment
-  import_playbook: hosts.yml
+- name: Check the deployment ID
+  import_playbook: _deployment_id.yml
   vars: {__site_assigns_id: true}
+
+- name: Check for hosts that have left their groups
+  import_playbook: _former_hosts.yml
 
 - name: Check which hosts are reachable
   hosts: "{{ groups | celery_platform.stack._hosts('celery_platform') }}"
@@ -89,20 +92,7 @@
       when: __invalid | length > 0
       run_once: true
 
-- name: Check that the application can be packaged
-  hosts: "{{ groups | celery_platform.stack._hosts('celery_worker:celery_beat') }}"
-  vars_files: "{{ lookup('celery_platform') }}"
-  gather_facts: false
-  any_errors_fatal: true
-  tags: [always]
-  tasks:
-    - name: Create the application archive
-      ansible.builtin.import_role:
-        name: celery_platform.stack.celery_app
-        tasks_from: pack.yml
-      when: __site.reads_source
-
-- name: Check that the new settings strand no stored data
+- name: Check the application source and the stored data
   hosts: "{{ groups | celery_platform.stack._hosts('celery_platform') }}"
   vars_files: "{{ lookup('celery_platform') }}"
   gather_facts: false
@@ -112,6 +102,12 @@
     - name: Read the shared variables
       ansible.builtin.import_role:
         name: celery_platform.stack.site
+
+    - name: Create the application archive
+      ansible.builtin.import_role:
+        name: celery_platform.stack.celery_app
+        tasks_from: pack.yml
+      when: ('celery_worker' in group_names or 'celery_beat' in group_names) and __site.reads_source
 
     - name: Read the deployed and the new settings
       ansible.builtin.set_fact:

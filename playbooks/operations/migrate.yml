@@ -162,7 +162,7 @@
   when: __migrate.confirmed
 
 - name: Configure the firewall
-  import_playbook: ../firewall.yml
+  import_playbook: ../_firewall.yml
   when: __migrate.deploys
 
 - name: Start the services

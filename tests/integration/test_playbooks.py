@@ -174,7 +174,7 @@ def test_migration_runs_every_step_of_a_deploy():
         for name in ("playbooks/site.yml", "playbooks/operations/migrate.yml")
     )
 
-    assert set(migration) == {*site, "hosts.yml", "_cutover.yml", "firewall.yml"}
+    assert set(migration) == {*site, "hosts.yml", "_cutover.yml", "_firewall.yml"}
 
 
 @only_in_test_all
@@ -182,3 +182,26 @@ def test_lab_playbook_prints_no_warning_for_an_inventory_without_a_lab(tmp_path)
     done = run([ANSIBLE_PLAYBOOK, "-i", cloned("staging", tmp_path), "playbooks/lab.yml"], REPOSITORY)
 
     assert (done.returncode, done.stderr) == (0, "")
+
+
+def plays_of(playbook: str) -> list[str]:
+    """Return the names of a playbook's plays, with those that it imports."""
+    entries = yaml.safe_load((REPOSITORY / "playbooks" / playbook).read_text())
+    return [name for entry in entries for name in ([entry["name"]] if "hosts" in entry else plays_of(entry["import_playbook"]))]
+
+
+def test_site_has_at_most_30_plays_with_distinct_names():
+    names = plays_of("site.yml")
+
+    assert len(set(names)) == len(names) <= 30
+
+
+@pytest.mark.parametrize(
+    "component", ["celery", "cleanup", "firewall", "flower", "monitoring", "packages", "pki", "producers", "rabbitmq", "redis", "retire"]
+)
+def test_component_playbook_identifies_the_hosts_and_runs_its_stage_of_the_site(component):
+    names, stage, identity = plays_of(f"{component}.yml"), plays_of(f"_{component}.yml"), plays_of("_identity.yml")
+
+    assert names[: len(identity)] == identity
+    assert names[-len(stage) :] == stage
+    assert set(stage) < set(plays_of("site.yml"))

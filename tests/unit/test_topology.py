@@ -143,7 +143,7 @@ def test_an_alias_has_no_part_of_the_machine(tmp_path: Path) -> None:
 
 
 def test_every_group_that_is_measured_gets_its_exporters(tmp_path: Path) -> None:
-    (_, play, *_) = yaml.safe_load((REPOSITORY / "playbooks/monitoring.yml").read_text())
+    (play, *_) = yaml.safe_load((REPOSITORY / "playbooks/_monitoring.yml").read_text())
     groups = list(map(str, site(tmp_path).value("exporters_groups", "one")))
     here = Site(tmp_path / "groups", {group: [f"of-{group}"] for group in [*groups, "celery_alias", "pki"]}, {})
     assert set(here.value(play["hosts"].strip("{} "), "of-pki")) == {f"of-{group}" for group in groups}

@@ -21,7 +21,10 @@ from ..commands import command
 from ..paths import PLAYBOOKS
 
 #: Playbooks that change no host. A run that ends in one of them leaves no record.
-CHECKS = {PLAYBOOKS / name for name in ("_groups.yml", "_identity.yml", "hosts.yml", "preflight.yml", "operations/deployed.yml")}
+CHECKS = {
+    PLAYBOOKS / f"{name}.yml"
+    for name in ("_groups", "_deployment_id", "_former_hosts", "_identity", "hosts", "preflight", "operations/deployed")
+}
 #: The callback is loaded. It writes BEGUN, CHANGED, RELEASES and OUTCOME, and acts on REFUSED and LOST.
 WATCHED = "watched"
 #: A task that may change a host has started under the lock.

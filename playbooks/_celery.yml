@@ -1,0 +1,104 @@
+---
+- name: Run the deploy commands
+  hosts: "{{ groups | celery_platform.stack._hosts('celery_worker:celery_beat') }}"
+  vars_files: "{{ lookup('celery_platform') }}"
+  become: true
+  gather_facts: false
+  any_errors_fatal: true
+  tasks:
+    - name: Stop if no host is new and no command is due
+      ansible.builtin.meta: end_play
+      when: ansible_play_hosts | map('extract', hostvars) | map(attribute='__celery_app_checked.commands_due', default=true) is not any
+      tags: [always]
+
+    - name: Check that the application starts on new hosts
+      ansible.builtin.include_role:
+        name: celery_platform.stack.celery_app
+        tasks_from: check.yml
+        apply:
+          tags: [always]
+      when:
+        - not __common_probe.ownership.deployed
+        - not ansible_check_mode
+      tags: [celery_app, celery_worker, celery_beat, celery_worker_start, celery_beat_start]
+
+    - name: Run the deploy commands
+      ansible.builtin.import_role:
+        name: celery_platform.stack.celery_app
+        tasks_from: migrate.yml
+      tags: [celery_app, celery_worker, celery_beat, celery_worker_start, celery_beat_start]
+
+# Before another host starts its own, or two would send each periodic task.
+- name: Stop beat on hosts outside the celery_beat group
+  hosts: "{{ groups | celery_platform.stack._hosts('celery_platform:!celery_beat') }}"
+  vars_files: "{{ lookup('celery_platform') }}"
+  become: true
+  gather_facts: false
+  tasks:
+    - name: Stop beat
+      celery_platform.stack.systemd_units:
+        units:
+          - {name: "celery-{{ celery_app_name }}-beat.service", state: stopped}
+      when:
+        - celery_app_name is defined
+        - __site_probe.ownership is not defined or 'celery-' ~ celery_app_name ~ '-beat.service' in __site_probe.ownership.traced_units
+      tags: [celery_beat, celery_beat_start]
+
+- name: Start the new revision, host by host
+  hosts: "{{ groups | celery_platform.stack._hosts('celery_worker:celery_beat') }}"
+  vars_files: "{{ lookup('celery_platform') }}"
+  become: true
+  gather_facts: false
+  serial: "{{ hostvars[groups['celery_platform'] | first].celery_app_deploy_serial | default(1) }}"
+  any_errors_fatal: true
+  tasks:
+    - name: Check that no earlier host became unreachable
+      ansible.builtin.import_role:
+        name: celery_platform.stack.common
+        tasks_from: turn.yml
+      tags: [celery_app, celery_worker, celery_beat, celery_worker_start, celery_beat_start]
+
+    - name: Start the new revision
+      ansible.builtin.import_role:
+        name: celery_platform.stack.celery_app
+        tasks_from: activate.yml
+      vars:
+        __celery_app_finishes_later: true
+      when: not ansible_check_mode or __celery_app.deployed
+      tags: [celery_app, celery_worker, celery_beat, celery_worker_start, celery_beat_start]
+
+- name: Wait for busy workers
+  hosts: "{{ groups | celery_platform.stack._hosts('celery_worker:celery_beat') }}"
+  vars_files: "{{ lookup('celery_platform') }}"
+  become: true
+  gather_facts: false
+  any_errors_fatal: true
+  tasks:
+    - name: Stop if no worker is finishing tasks
+      ansible.builtin.meta: end_play
+      when: ansible_play_hosts | map('extract', hostvars) | map(attribute='__celery_app_activated.pending', default='') is not any
+      tags: [always]
+
+    - name: Wait for busy workers
+      ansible.builtin.import_role:
+        name: celery_platform.stack.celery_app
+        tasks_from: finish.yml
+        rolespec_validate: false
+      tags: [celery_app, celery_worker, celery_beat, celery_worker_start, celery_beat_start]
+
+- name: Restore tasks after an upgrade from 0.1.0
+  hosts: "{{ groups | celery_platform.stack._hosts('celery_worker:celery_beat') }}"
+  vars_files: "{{ lookup('celery_platform') }}"
+  become: true
+  gather_facts: false
+  tasks:
+    - name: Stop if no host had version 0.1.0
+      ansible.builtin.meta: end_play
+      when: ansible_play_hosts | map('extract', hostvars) | map(attribute='__common_probe.ownership.legacy', default=true) is not any
+      tags: [always]
+
+    - name: Restore unacknowledged tasks
+      ansible.builtin.import_role:
+        name: celery_platform.stack.celery_app
+        tasks_from: requeue_legacy.yml
+      tags: [celery_app, celery_worker, celery_beat, celery_worker_start, celery_beat_start]

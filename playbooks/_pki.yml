@@ -1,0 +1,8 @@
+---
+- name: Create host certificates
+  hosts: "{{ groups | celery_platform.stack._hosts('pki:!celery_alias') }}"
+  vars_files: "{{ lookup('celery_platform') }}"
+  become: true
+  tasks:
+    - name: Create certificates
+      ansible.builtin.import_role: {name: celery_platform.stack.pki, rolespec_validate: false}

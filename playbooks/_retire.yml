@@ -1,0 +1,12 @@
+---
+# Before the brokers forget its users: its workers finish their tasks.
+- name: Remove retired applications
+  hosts: "{{ groups | celery_platform.stack._hosts('celery_platform:!celery_alias') }}"
+  vars_files: "{{ lookup('celery_platform') }}"
+  become: true
+  gather_facts: false
+  tasks:
+    - name: Remove applications
+      ansible.builtin.import_role:
+        name: celery_platform.stack.celery_app
+        tasks_from: retire.yml
