@@ -46,6 +46,14 @@ version:
   description: The version of the running node.
   returned: when the node responds
   type: str
+joining:
+  description: Whether a run has begun to join the node to its cluster, and has not finished.
+  returned: success
+  type: bool
+has_replicas:
+  description: Whether the node stores a replica of any quorum queue.
+  returned: success
+  type: bool
 cookie_differs:
   description: Whether O(cookie_file) exists and differs from O(cookie).
   returned: success

@@ -7,7 +7,7 @@ DOCUMENTATION = r"""
 module: rabbitmq_join
 short_description: Join a RabbitMQ node to its cluster (internal)
 description:
-  - A clustered node is not changed. A standalone node joins the existing cluster. If all nodes are standalone, they join the node that has
+  - An interrupted join is completed. A standalone node joins the existing cluster. If all nodes are standalone, they join the node that has
     data, or else the first node. Joining discards a node's queues, so it must have none.
   - A node that was rebuilt under its old name replaces its predecessor. Run this module on one host at a time.
 options:
@@ -15,6 +15,7 @@ options:
   nodes: {description: Names of all nodes., type: list, elements: str, required: true}
   known: {description: The result of rabbitmq_info for each node that responds., type: list, elements: dict, required: true}
   names_file: {description: "Erlang's file of the nodes' addresses, which a running node must read again.", type: path, required: true}
+  unfinished: {description: Whether an earlier join of the node was interrupted., type: bool, default: false}
 author: Celery Platform
 """
 
@@ -33,12 +34,17 @@ joined:
   description: The node whose cluster was joined, or an empty string.
   returned: success
   type: str
+marker:
+  description: The file to remove after the role's remaining steps. Empty unless this run has completed a join.
+  returned: success
+  type: str
 """
 
 from typing import Any
 
 from ansible.module_utils.basic import AnsibleModule
 
+from ..module_utils.rabbitmq import joining
 from ..module_utils.rabbitmq.cli import START_TIME, Rabbit, RabbitError
 from ..module_utils.rabbitmq.host import NODE_NAME
 
@@ -97,7 +103,7 @@ def resume(rabbit: Rabbit, known: dict[str, dict[str, Any]]) -> None:
 
 
 def join(rabbit: Rabbit, target: str) -> None:
-    """Let a node join the cluster of another, and take members of its quorum queues."""
+    """Let a node join the cluster of another."""
     cluster = rabbit.at(target)
     status = cluster.status()
     if status is None:
@@ -111,7 +117,6 @@ def join(rabbit: Rabbit, target: str) -> None:
     finally:
         rabbit("start_app", seconds=START_TIME)
     rabbit.await_startup()
-    cluster("grow", rabbit.node, "all", tool="rabbitmq-queues", seconds=START_TIME)
 
 
 def main() -> None:
@@ -121,6 +126,7 @@ def main() -> None:
             "node": {"type": "str", "required": True},
             "nodes": {"type": "list", "elements": "str", "required": True},
             "known": {"type": "list", "elements": "dict", "required": True},
+            "unfinished": {"type": "bool", "default": False},
             "names_file": {"type": "path", "required": True},
         },
         supports_check_mode=True,
@@ -130,14 +136,19 @@ def main() -> None:
     try:
         if not known[rabbit.node]["running"] and not module.check_mode:
             resume(rabbit, known)
+            known[rabbit.node] |= rabbit.cluster() | {"running": True}
         target = target_of(rabbit, module.params["nodes"], known)
+        due, done = bool(target) or module.params["unfinished"], False
         if not module.check_mode:
+            if due:
+                joining.begin()
             learn(rabbit, module.params["nodes"], module.params["names_file"])
             if target:
                 join(rabbit, target)
-    except RabbitError as error:
+            done = due and joining.add_replicas(rabbit)
+    except (OSError, RabbitError) as error:
         module.fail_json(msg=str(error))
-    module.exit_json(changed=bool(target), joined=target)
+    module.exit_json(changed=due, joined=target, marker=joining.MARKER if done else "")
 
 
 if __name__ == "__main__":

@@ -10,6 +10,7 @@ from ansible.module_utils.basic import AnsibleModule
 
 from ..host import safe_paths
 from ..rabbitmq.cli import Rabbit, registered_names
+from ..rabbitmq.joining import progress
 
 
 def versions(module: AnsibleModule, package: str) -> dict[str, str]:
@@ -40,4 +41,4 @@ def probe(module: AnsibleModule) -> dict[str, Any]:
             module.fail_json(msg=f"Cannot read the Erlang cookie: {error}")
     if registered_names() and (status := Rabbit(module, arguments["node"]).status()):
         result |= status | {"running": True}
-    return result
+    return result | progress(arguments["node"])

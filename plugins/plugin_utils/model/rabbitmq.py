@@ -249,9 +249,15 @@ class Rabbitmq(Section):
         return [node for node in self._found_nodes() if node not in self.members]
 
     @derived
+    def joining(self) -> list[str]:
+        """The nodes whose join is unfinished. Up to version 0.4.0 a join left no marker, so only missing replicas reveal it."""
+        has_queues = not self.adopted and any(info.get("has_replicas") for info in self.infos)
+        return [info["node"] for info in self.infos if info.get("joining") or (has_queues and not info.get("has_replicas"))]
+
+    @derived
     def complete(self) -> bool:
-        """Whether all nodes are in one cluster, which has no others."""
-        return unique(info["nodes"] for info in self.infos) == [sorted(self.nodes, key=str.lower)]
+        """Whether all nodes have finished joining one cluster, which has no others."""
+        return not self.joining and unique(info["nodes"] for info in self.infos) == [sorted(self.nodes, key=str.lower)]
 
     @derived
     def restarted(self) -> bool:

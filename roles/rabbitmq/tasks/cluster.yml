@@ -11,7 +11,9 @@
     node: "{{ __rabbitmq.node }}"
     nodes: "{{ __rabbitmq.nodes }}"
     names_file: "{{ __rabbitmq_inetrc }}"
+    unfinished: "{{ __rabbitmq.node in __rabbitmq.joining }}"
     known: "{{ __rabbitmq.present | map('extract', hostvars, '__rabbitmq_started') }}"
+  register: __rabbitmq_joined
   throttle: 1
   any_errors_fatal: true
   when: not __rabbitmq.complete

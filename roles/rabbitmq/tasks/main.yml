@@ -97,6 +97,13 @@
       when: __rabbitmq.leaders_affected or 'rabbitmq_rebalance' in ansible_run_tags
       tags: [rabbitmq_start, rabbitmq_cluster, rabbitmq_definitions, rabbitmq_rebalance]
 
+    - name: Remove the marker of the finished join
+      ansible.builtin.file:
+        path: "{{ __rabbitmq_joined.marker }}"
+        state: absent
+      when: __rabbitmq_joined.marker | default('') != ''
+      tags: [rabbitmq_cluster]
+
 - name: Create the record of the secrets
   celery_platform.stack._secret_history: {roles: [rabbitmq], record: true}
   when: "'rabbitmq' not in __common_secrets.unchanged | default([])"
