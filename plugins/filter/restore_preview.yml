@@ -4,7 +4,7 @@ DOCUMENTATION:
   author: Celery Platform
   short_description: Describe a backup before it is restored (internal)
   description: Also describes the running Redis if it holds tasks. If the backup holds none, lists the earlier backups.
-  positional: _input, path, index_name, now, files
+  positional: _input, path, index_name, now, files, is_broker
   options:
     _input:
       description: The result of M(celery_platform.stack.redis_load) in check mode.
@@ -26,6 +26,10 @@ DOCUMENTATION:
       description: The backups to offer, newest first. By default, all in the backup's directory.
       type: list
       elements: str
+    is_broker:
+      description: Whether Redis is the broker of any application. If not, only results are expected.
+      type: bool
+      default: true
 
 EXAMPLES: |
   - name: Describe a backup before it is restored

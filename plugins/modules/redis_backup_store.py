@@ -14,6 +14,7 @@ options:
   dest: {description: Its final path., type: path, required: true}
   saved: {description: "Its contents, as C(redis_dump) returns them.", type: dict, required: true}
   older: {description: "The other backups, newest first.", type: list, elements: path, required: true}
+  is_broker: {description: "Whether Redis is a broker. If not, missing tasks cause no warning.", type: bool, default: true}
   keep: {description: The number of backups to keep. The new backup is always kept., type: int, required: true}
   index: {description: The JSON file with the number of tasks and results of each backup., type: path, required: true}
 author: Celery Platform
@@ -72,7 +73,8 @@ def store(arguments: dict[str, Any], warn: Callable[[str], None]) -> None:
         newest = next((path for path in backups if path.name not in index or index[path.name][kind]), None)
         if newest and newest not in kept:
             kept.append(newest)
-            warn(f"Kept {newest} beyond redis_backup_keep, because no newer backup holds {text}. Delete it if you no longer need it.")
+            if kind == "results" or arguments.get("is_broker", True):
+                warn(f"Kept {newest} beyond redis_backup_keep, because no newer backup holds {text}. Delete it if you no longer need it.")
 
     partial = index_path.with_suffix(".new")
     partial.write_text(json.dumps({path.name: index[path.name] for path in kept if path.name in index}, indent=1) + "\n")
@@ -91,6 +93,7 @@ def main() -> None:
             "dest": {"type": "path", "required": True},
             "saved": {"type": "dict", "required": True},
             "older": {"type": "list", "elements": "path", "required": True},
+            "is_broker": {"type": "bool", "default": True},
             "keep": {"type": "int", "required": True},
             "index": {"type": "path", "required": True},
         }

@@ -201,3 +201,14 @@ def test_backup_of_0_3_0_is_restored_by_default_and_never_pruned(site):
     site.run("backup", redis_backup_keep=1)
     assert old.exists()
     assert unknown.exists()
+
+
+@pytest.mark.slow
+def test_missing_tasks_cause_no_warning_with_rabbitmq(site):
+    site.variables |= {"celery_app_name": "shop", "celery_broker": "rabbitmq", "redis_backup_keep": 1}
+    site.redis.set("shop:celery-task-meta-1", "{}")
+    output = site.run("backup")
+    site.redis.flushall()
+    output += site.run("restore")
+    assert "tasks" not in output.replace(str(site.folder), "")
+    assert site.redis.exists("shop:celery-task-meta-1")

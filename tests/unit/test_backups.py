@@ -100,3 +100,13 @@ def test_restarted_former_master_is_not_chosen():
 
     assert backups.backup_source(roles) == "master"
     assert backups.redis_masters(roles | {"down": {"msg": "refused"}}) == ["master"]
+
+
+@pytest.mark.parametrize(
+    ("is_broker", "results", "missing"), [(True, 5, "no tasks and no dead letters"), (False, 5, ""), (False, 0, "no results")]
+)
+def test_restore_warns_only_about_data_that_redis_should_hold(tmp_path, is_broker, results, missing):
+    result = {"created": NOW, "saved": {"shop": dict.fromkeys(backups.KINDS, 0) | {"results": results}}, "live": {}}
+    text = backups.restore_preview(result, str(tmp_path / "backup"), "index", NOW, [], is_broker)
+    assert text.partition("WARNING: This backup contains ")[2].partition(".")[0] == missing
+    assert ("QUEUED" in text) == is_broker

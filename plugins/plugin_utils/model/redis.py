@@ -321,6 +321,13 @@ class Redis(Section):
     # Backups
 
     @derived
+    def is_broker(self) -> bool:
+        """False if every application uses RabbitMQ, so that a backup is expected to have no tasks."""
+        site = self.model.site
+        brokers = {site.application_setting(application.name, "celery_broker") for application in site.applications}
+        return (brokers or {self.settings.text("celery_broker")}) != {"rabbitmq"}
+
+    @derived
     def backup_folder(self) -> str:
         return os.path.realpath(os.path.expanduser(self.settings.text("redis_backup_directory")))
 

@@ -111,12 +111,13 @@ def has_tasks(counts: Counts) -> bool:
     return any(number for numbers in counts.values() for kind, number in numbers.items() if kind != "results")
 
 
-def backup_table(counts: Counts) -> str:
+def backup_table(counts: Counts, is_broker: bool = True) -> str:
     """Return the numbers of tasks, dead letters and results as a table, with a row for each application."""
-    rows = [["APPLICATION", *(title.upper() for title in KINDS.values())]]
-    empty = ["(none)", *"0" * len(KINDS)]
-    rows += [[name, *(str(counts[name][kind]) for kind in KINDS)] for name in sorted(counts)[:MOST_SHOWN]] or [empty]
-    lines = [table(rows, right_aligned=range(1, len(KINDS) + 1))]
+    kinds = list(KINDS) if is_broker or has_tasks(counts) else ["results"]
+    rows = [["APPLICATION", *(KINDS[kind].upper() for kind in kinds)]]
+    empty = ["(none)", *"0" * len(kinds)]
+    rows += [[name, *(str(counts[name][kind]) for kind in kinds)] for name in sorted(counts)[:MOST_SHOWN]] or [empty]
+    lines = [table(rows, right_aligned=range(1, len(kinds) + 1))]
     return "\n".join(lines + ([f"… and {len(counts) - MOST_SHOWN} more applications"] if len(counts) > MOST_SHOWN else []))
 
 
@@ -132,13 +133,16 @@ def _earlier_backups(path: str, index_name: str, files: Sequence[str] | None) ->
     return ["To restore an earlier backup, add --file <path>:", *lines[:MOST_SHOWN]]
 
 
-def restore_preview(result: Mapping[str, Any], path: str, index_name: str, now: float, files: Sequence[str] | None = None) -> str:
+def restore_preview(
+    result: Mapping[str, Any], path: str, index_name: str, now: float, files: Sequence[str] | None = None, is_broker: bool = True
+) -> str:
     """Describe a backup and the running Redis, from the result of `redis_load` in check mode. `files` are the alternatives."""
     taken = result["created"] or backup_time(path)
     age = f"{datetime.fromtimestamp(taken, UTC):%Y-%m-%d %H:%M} UTC, {duration(now - taken)} ago" if taken else "at an unknown time"
-    lines = [f"Backup: {path}", f"Taken {age}. It contains:", backup_table(result["saved"])]
-    if not has_tasks(result["saved"]):
-        lines += ["", "WARNING: This backup contains no tasks and no dead letters.", *_earlier_backups(path, index_name, files)]
+    lines = [f"Backup: {path}", f"Taken {age}. It contains:", backup_table(result["saved"], is_broker)]
+    if not has_tasks(result["saved"]) and (is_broker or not any(counts["results"] for counts in result["saved"].values())):
+        missing = "no tasks and no dead letters" if is_broker else "no results"
+        lines += ["", f"WARNING: This backup contains {missing}.", *_earlier_backups(path, index_name, files)]
     if has_tasks(result["live"]):
         lines += ["", "Redis now contains:", backup_table(result["live"])]
     return "\n".join(lines)

@@ -82,6 +82,7 @@
         dest: "{{ __redis_plan.path }}"
         saved: "{{ __redis_saved.saved }}"
         older: "{{ __redis.backup_catalog.prunable }}"
+        is_broker: "{{ __redis.is_broker }}"
         keep: "{{ redis_backup_keep }}"
         index: "{{ __redis.backup_catalog.files.contents }}"
       delegate_to: localhost
@@ -112,7 +113,7 @@
       ansible.builtin.debug:
         msg: |-
           Saved {{ __redis_saved.bytes | human_readable }} from Redis on {{ inventory_hostname }} to {{ __redis_stored.path }}
-          {{ __redis_saved.saved | celery_platform.stack.backup_table }}
+          {{ __redis_saved.saved | celery_platform.stack.backup_table(__redis.is_broker) }}
 
     - name: Run redis_backup_upload_command
       ansible.builtin.command:

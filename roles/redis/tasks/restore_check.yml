@@ -95,7 +95,7 @@
     - name: Show the backup's age and contents
       ansible.builtin.debug:
         msg: "{{ __redis_preview | celery_platform.stack.restore_preview(__redis.restore_file, __redis_backup_index, now().timestamp(),
-          __redis.backup_catalog.kept) }}"
+          __redis.backup_catalog.kept, __redis.is_broker) }}"
 
     - name: Check that Redis holds no tasks
       ansible.builtin.assert:
