@@ -14,7 +14,7 @@ $(foreach name,ARGS $(filter-out ENV,$(OPTIONS)),$(eval override $(name) := $$(v
 
 .DEFAULT_GOAL := help
 .PHONY: help lab-hosts deploy demo status dead-letters pause resume backlog periodic limits history unlock discard releases rollback \
-  drain undrain backup restore rotate create-ca replace-ca upgrade drill compose ssh environment secrets vendor destroy migrate clean
+  maintain drain undrain backup restore rotate create-ca replace-ca upgrade drill compose ssh environment secrets vendor destroy migrate clean
 
 help: ## List the targets
 	@awk -F ':.*## ' '/^##@ / {print "\n" substr($$0, 5)} /^[a-z-]+:.*## / {printf "  make %-15s%s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -94,6 +94,9 @@ drain: $(VENV)/controller ## Let HOST finish its active tasks and stop accepting
 	@$(STACK) $@ $(ARGS)
 
 undrain: $(VENV)/controller ## Let HOST accept tasks again
+	@$(STACK) $@ $(ARGS)
+
+maintain: $(VENV)/controller ## Renew certificates, take the backup and show the status; run it daily
 	@$(STACK) $@ $(ARGS)
 
 backup: $(VENV)/controller ## Write an encrypted Redis backup to backups/<ENV>

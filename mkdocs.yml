@@ -33,6 +33,7 @@ nav:
       - docs/how-to/managed-brokers.md
       - docs/how-to/other-languages.md
       - docs/how-to/operations.md
+      - docs/how-to/maintenance.md
       - docs/how-to/environments.md
       - docs/how-to/ci.md
       - docs/how-to/on-call.md

@@ -41,11 +41,8 @@ from ..module_utils.host.service_health import FROZEN, repair_warning, resume
 from ..module_utils.host.systemd_units import Systemd
 from ..module_utils.host.tls_handshake import require_valid_certificate
 from ..module_utils.rabbitmq.cli import APPLICATION_STOPPED, Rabbit, RabbitError, wait_for
-from ..module_utils.rabbitmq.health import UNTRUSTED, deployed_settings, diagnose, tls_files
+from ..module_utils.rabbitmq.health import RELOAD_TIME, UNTRUSTED, deployed_settings, diagnose, tls_files
 from ..module_utils.rabbitmq.host import SERVICE
-
-#: Seconds within which a node notices changed certificate files. Erlang's ssl_pem_cache checks them every two minutes.
-RELOAD_TIME = 135
 
 
 def reload_certificates(rabbit: Rabbit, files: dict[str, str]) -> None:

@@ -8,6 +8,8 @@ from contextlib import suppress
 from types import SimpleNamespace
 
 import pytest
+from ansible_collections.celery_platform.stack.plugins.module_utils.certificates.consumers import Consumer, Method
+from ansible_collections.celery_platform.stack.plugins.module_utils.certificates.loading import Loader
 from ansible_collections.celery_platform.stack.plugins.module_utils.host import transactions
 from ansible_collections.celery_platform.stack.plugins.module_utils.host.systemd_units import UnitError
 from ansible_collections.celery_platform.stack.plugins.module_utils.redis import health as redis_health
@@ -296,3 +298,47 @@ def test_frozen_master_acknowledges_nothing_after_it_was_replaced(site):
 
     with pytest.raises(ConnectionError):
         producer._reply()
+
+
+def load(node, *, sentinel=False, check=False, passwords=("secret",)):
+    """Load the certificate files as `maintain` does."""
+    consumer = (
+        Consumer(node.name, Method.SENTINEL, [node.port], "sentinel")
+        if node.is_sentinel
+        else Consumer(node.name, Method.REDIS, [node.port])
+    )
+    return Loader(SimpleNamespace(check_mode=check), node.systemd, node.server["tls"], passwords).run([consumer], sentinel=sentinel)
+
+
+def test_maintain_replaces_expired_certificates_without_a_failover(site):
+    site.issue()
+    master = site.replicate()
+    site.expire()
+    site.issue()
+    assert load(master, check=True)["loaded"] == [master.name]
+    assert "WRONGPASS" in load(master, passwords=["undeployed"])["problems"][0]
+    assert master.fault() == redis_health.EXPIRED
+
+    assert all(load(node)["loaded"] for node in site.servers)
+    for node in site.sentinels:
+        assert load(node)["sentinel"] == "pending"
+        assert load(node, sentinel=True)["loaded"] == [node.name]
+        assert load(node)["sentinel"] == "current"
+
+    assert [(node.fault(), node.starts) for node in site.nodes] == [("", 1)] * 3 + [("", 2)] * 3
+    assert (site.views("port"), master.tasks()) == ({str(master.port)}, TASKS)
+
+
+def test_maintain_reports_a_sentinel_that_cannot_be_restarted(site):
+    site.issue()
+    node = site.add(f"sentinel monitor celery 127.0.0.1 {site.add().port} 1\n")
+    site.issue()
+    (transaction := transactions.Transaction("sentinel")).save(str(node.config))
+    node.config.write_text("invalid\n")
+
+    assert "interrupted deploy" in load(node, sentinel=True)["problems"][0]
+    assert node.starts == 1
+
+    transaction.commit()
+    assert load(node, sentinel=True)["sentinel"] == "failed"
+    assert load(node)["sentinel"] == "failed"

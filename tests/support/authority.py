@@ -27,12 +27,12 @@ def pem(key: ec.EllipticCurvePrivateKey) -> bytes:
     return key.private_bytes(serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption())
 
 
-def expire(certificate: str, ca_key: bytes, passphrase: str) -> str:
-    """Return a PEM certificate signed again, so that it expired a minute ago. Tests cannot change the clock of a lab host."""
+def expire(certificate: str, ca_key: bytes, passphrase: str, seconds: float = -60) -> str:
+    """Return a PEM certificate signed again, so that it expires in some seconds. Tests cannot change the clock of a lab host."""
     key: Any = serialization.load_pem_private_key(ca_key, passphrase.encode())
     old = x509.load_pem_x509_certificate(certificate.encode())
     builder = x509.CertificateBuilder(old.issuer, old.subject, old.public_key(), old.serial_number, extensions=list(old.extensions))
-    end = datetime.datetime.now(datetime.UTC) - datetime.timedelta(minutes=1)
+    end = datetime.datetime.now(datetime.UTC) + datetime.timedelta(seconds=seconds)
     new = builder.not_valid_before(old.not_valid_before_utc).not_valid_after(end).sign(key, old.signature_hash_algorithm)
     return new.public_bytes(serialization.Encoding.PEM).decode()
 

@@ -17,6 +17,10 @@ from .settings import parse
 PROTOCOL_HEADER = b"AMQP\x00\x00\x09\x01"
 LOOPBACK = {"0.0.0.0": "127.0.0.1", "::": "::1"}  # noqa: S104 Only compared, never bound.
 UNTRUSTED = "its TLS certificate is not valid"
+#: Seconds within which a node notices changed certificate files. Erlang's ssl_pem_cache checks them every two minutes.
+RELOAD_TIME = 135
+#: The connections between nodes have a separate cache, for which Erlang has no public function.
+CLEAR_CERTIFICATE_CACHES = "catch gen_server:call(ssl_pem_cache_dist, {unconditionally_clear_pem_cache, self()}), ssl:clear_pem_cache()."
 
 
 def deployed_settings() -> dict[str, str]:

@@ -88,7 +88,8 @@ class Client:
     def __init__(self, address: str, port: int, server: dict[str, Any], timeout: float = 3) -> None:
         """Connect and log in, as `default` unless the server has a `login`. An absolute path as the address is a UNIX socket.
 
-        With `accept_expired`, the issuer and the name of the server's certificate are verified, but not its dates.
+        With `accept_expired`, the issuer and the name of the server's certificate are verified, but not its dates. With `local_user`,
+        the port must belong to that user of this host, and the name is not verified.
 
         Raises:
             OSError: if nobody answers, or not as TLS wants it; without TLS, also if who answers on this host is not Redis' user.
@@ -109,6 +110,9 @@ class Client:
             context = ssl.create_default_context(cafile=files["ca"])
             if server.get("accept_expired"):
                 context.verify_flags |= NO_CHECK_TIME
+            if server.get("local_user"):
+                check_listener(port, server["local_user"])
+                context.check_hostname = False
             if files.get("system"):
                 context.load_default_certs()
             if files["certificate"]:

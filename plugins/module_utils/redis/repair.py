@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import pwd
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any
@@ -108,6 +108,11 @@ class Replication:
         write_file(self.state, text, (account.pw_uid, account.pw_gid))
 
 
+def reload_certificates(client: Client, files: Mapping[str, str]) -> None:
+    """Make a Redis read its TLS files again, without closing a connection. Raises OSError or RedisError if it does not."""
+    client("CONFIG", "SET", "tls-cert-file", files["certificate"], "tls-key-file", files["key"], "tls-ca-cert-file", files["ca"])
+
+
 def repair(systemd: Systemd, server: dict[str, Any], transaction: Transaction, replication: Replication | None = None) -> str:
     """Repair a server with its current files.
 
@@ -133,7 +138,7 @@ def repair(systemd: Systemd, server: dict[str, Any], transaction: Transaction, r
     if files := server["tls"]:
         require_valid_certificate(files)
     if health.client and health.client.role() != "sentinel":
-        health.client("CONFIG", "SET", "tls-cert-file", files["certificate"], "tls-key-file", files["key"], "tls-ca-cert-file", files["ca"])
+        reload_certificates(health.client, files)
         return "reloaded"
     # The previous files are not a working version to roll back to.
     transaction.commit()

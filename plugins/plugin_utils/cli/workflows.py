@@ -214,6 +214,16 @@ def _deploy(request: Request) -> int:
     return int(failed)
 
 
+def _maintain(request: Request) -> int:
+    if request.as_json or not _split_selection(request.arguments)[0].runs:
+        return _single(request)
+    with asked_once(request) as request:
+        status = _single(replace(request, arguments=[*request.arguments, "--skip-tags=maintain_status"]))
+        print()
+        verdict = _direct(replace(request, operation=OPERATIONS["status"]))
+    return status or verdict
+
+
 def typed(name: str, site: Site, from_make: bool) -> str:
     """Return a command for the same site, in the form that the operator has used."""
     return shlex.join(["make", name, *site.selector] if from_make else ["celery-stack", *site.selector, name])
@@ -246,6 +256,7 @@ _WORKFLOWS: dict[str, Callable[[Request], int]] = {
     "secrets": _secrets,
     "compose": _compose,
     "deploy": _deploy,
+    "maintain": _maintain,
     "logs": _logs,
     "exec": _exec,
     "lab-hosts": _lab,

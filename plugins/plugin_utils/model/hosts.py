@@ -103,6 +103,24 @@ class Pki(Section):
         return Certificate(text("pki_client_certificate_file"), text("pki_client_key_file"), text("pki_client_group"), profile, present)
 
     @derived
+    def loaded(self) -> dict[str, Any]:
+        """Options of the module _load_certificates. Only another issuer's renewal can lose a name or change a key's permissions."""
+        settings, model, is_foreign = self.settings, self.model, not self.settings.switch("pki_private_ca")
+        pairs = {
+            kind: {"certificate": one.certificate, "key": one.key, "group": one.group if is_foreign else None}
+            for kind, one in (("host", self.host), ("client", self.client))
+        }
+        proxies = [
+            {"name": name, "reload_files": model.monitoring_proxy.reload_files}
+            for name in ("nginx.service", "celery-platform-proxy.service")
+        ]
+        return {
+            **pairs,
+            "names": [settings.host, *filter(None, settings.items("site_certificate_names"))] if is_foreign else [],
+            "units": [*proxies, *model.log_forwarder.units, *(exporter.unit for exporter in model.exporters.here)],
+        }
+
+    @derived
     def found(self) -> list[dict[str, Any]]:
         """The state of both certificates."""
         return [self.settings.mapping("__pki_present"), self.settings.mapping("__pki_present", "client")]

@@ -221,6 +221,11 @@ class MonitoringProxy(Section):
     users_file = f"{directory}/htpasswd"
 
     @derived
+    def reload_files(self) -> list[str]:
+        names = ("pki_certificate_file", "pki_key_file") if self.settings.flag("monitoring_proxy_tls") else ()
+        return [self.config, *map(self.settings.text, names)]
+
+    @derived
     def is_second(self) -> bool:
         """Where the host's own nginx is in use, the proxy is a second instance with its own unit, account and runtime directory."""
         return self.model.site.has_taken_over("nginx.service")

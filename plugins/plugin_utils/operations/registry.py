@@ -321,6 +321,12 @@ ON_CALL = (
 )
 MAINTAIN = (
     Operation(
+        "maintain",
+        "operations.maintain",
+        "Renew the certificates that are due, take the backup, and show the status. Run it daily.",
+        unreachable=Unreachable.LEFT_BEHIND,
+    ),
+    Operation(
         "rollback",
         "operations.rollback",
         "Switch to the previous release.",

@@ -55,7 +55,7 @@
         transaction: [monitoring_proxy]
         units:
           - name: "{{ __monitoring_proxy.service }}"
-            reload_files: "{{ [__monitoring_proxy.config] + ([pki_certificate_file, pki_key_file] if monitoring_proxy_tls else []) }}"
+            reload_files: "{{ __monitoring_proxy.reload_files }}"
             ready: {host: "{{ __monitoring_proxy.local_address }}", port: "{{ monitoring_proxy_port }}", timeout: 15, http: true}
       tags: [monitoring_proxy_start]
 

@@ -1,0 +1,1 @@
+"""Load renewed certificates into running services."""
