@@ -37,6 +37,7 @@ nav:
       - docs/how-to/environments.md
       - docs/how-to/ci.md
       - docs/how-to/on-call.md
+      - docs/how-to/console.md
       - docs/how-to/limits.md
       - docs/how-to/upgrading.md
       - docs/how-to/troubleshooting.md

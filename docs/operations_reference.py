@@ -32,6 +32,7 @@ celery-stack [-e ENVIRONMENT | -i INVENTORY] COMMAND [OPTIONS]
 The exit status is Ansible's: 0 for success, 2 for a failure and 4 for an unreachable host. An invalid command line exits with 2, and a declined
 question with 1. For shell completion, add `eval "$(celery-stack completion bash)"` to your profile; zsh and fish work too.
 `celery-stack vault` runs `ansible-vault`, and `celery-stack ssh` opens a shell on a host, with the inventory's connection settings.
+`celery-stack console` opens the [console](../how-to/console.md).
 
 Each command below is also a playbook, `celery_platform.stack.<playbook>`, whose options are variables. In a clone, some commands also have
 a make target, which `make help` lists.

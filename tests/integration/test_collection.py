@@ -108,8 +108,8 @@ def test_execution_environment_has_the_controllers_packages_without_pins():
     listed = {kind: set(re.findall(r"(?m)^\w\S*", (REPOSITORY / name).read_text())) for kind, name in files.items()}
     pinned = set(re.findall(r"(?m)^([\w-]+)==", (REPOSITORY / "requirements.txt").read_text()))
 
-    # Only celery-stack needs Click, and a job runs the playbooks without it.
-    assert listed["python"] == pinned - {"ansible", "ansible-core", "click", "podman-compose"}
+    # Only celery-stack needs Click, Flask and Waitress, and a job runs the playbooks without it.
+    assert listed["python"] == pinned - {"ansible", "ansible-core", "click", "flask", "podman-compose", "waitress"}
     assert "age" in listed["system"]
 
 

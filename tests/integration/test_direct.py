@@ -5,11 +5,13 @@ import os
 import signal
 import subprocess
 import sys
+from urllib.request import urlopen
 
 import pytest
 import yaml
 
 from support import REPOSITORY
+from support.console import console
 from support.waiting import wait_for
 
 slow = pytest.mark.slow
@@ -92,6 +94,27 @@ def test_unconfirmed_write_is_recorded_as_unknown(site):
     site.program("celery-platform", "exit 3")
 
     assert (site.run("pause", "default").returncode, site.outcomes()) == (2, ["unknown", "unknown"])
+
+
+@slow
+def test_console_works_without_batch_and_moves_to_another_host(site, monkeypatch):
+    site.program("celery-platform", """[ $1 = workers ] && exec cat workers.json; echo "Error: No such command '$1'." >&2; exit 2""")
+    monkeypatch.setenv("PATH", site.environment["PATH"])
+
+    def shows(path, text):
+        wait_for(text, lambda: text in urlopen(url + path).read().decode(), seconds=90, every=0.5)
+
+    def shows_worker(name):
+        (site.folder / "workers.json").write_text(json.dumps({"workers": [{"name": name, "running": []}]}))
+        shows("/workers", name)
+
+    with console(site.folder / "hosts.yml") as url:
+        shows_worker("celery@before")
+        shows("/failures", "Deploy the application to update it")
+        site.program("python-a", "exit 255")
+        os.kill(int((site.folder / "agent-a").read_text()), signal.SIGKILL)
+        shows("/workers", "a is unreachable")
+        shows_worker("celery@after")
 
 
 def test_host_of_another_deployment_stops_the_operation(site):

@@ -20,18 +20,18 @@ from support.nodes import wait_for
 class Browser:
     """Chromium, which trusts one authority and has been told the operator's password."""
 
-    def __init__(self, home: Path, address: str, authority: Path, password: str) -> None:
+    def __init__(self, home: Path, address: str, authority: Path | None = None, password: str = "") -> None:
         """Start it.
 
         Args:
             home: An empty folder for its settings.
-            address: Of the proxy.
+            address: Of the proxy, or without an authority the URL of a site that needs no login.
             authority: File with the certificate that the proxy's own is signed with.
             password: Of `operator`.
         """
         database = home / ".pki/nssdb"
         database.mkdir(parents=True)
-        for command in (["-N", "--empty-password"], ["-A", "-n", "site", "-t", "C,,", "-i", str(authority)]):
+        for command in (["-N", "--empty-password"], ["-A", "-n", "site", "-t", "C,,", "-i", str(authority)]) if authority else ():
             subprocess.run(["certutil", "-d", f"sql:{database}", *command], check=True)
         options = webdriver.ChromeOptions()
         for argument in ("--headless=new", "--no-sandbox", "--disable-dev-shm-usage", "--disable-gpu", f"--user-data-dir={home}/profile"):
@@ -39,8 +39,9 @@ class Browser:
         options.set_capability("goog:loggingPrefs", {"browser": "ALL", "performance": "ALL"})
         service = webdriver.ChromeService("/usr/bin/chromedriver", env=os.environ | {"HOME": str(home)})
         self.driver = webdriver.Chrome(options, service)
-        self.address = f"https://{address}"
-        self.driver.get(f"https://operator:{password}@{address}/icon.svg")
+        self.address = f"https://{address}" if authority else address
+        if authority:
+            self.driver.get(f"https://operator:{password}@{address}/icon.svg")
         self.faults()
 
     def close(self) -> None:

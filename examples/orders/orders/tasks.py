@@ -45,6 +45,13 @@ def update_stock(article: str, pieces: int) -> str:
 
 
 @app.task
+def load_prices(path: str) -> int:
+    """Count the prices in a file (queue: default). It fails while the file is missing, so a later replay can succeed."""
+    with open(path) as file:
+        return len(file.readlines())
+
+
+@app.task
 def batch_report(day: str, rows: int = 1000) -> dict[str, object]:
     """Add up a day's sales (queue: batch)."""
     return {"day": day, "total": sum(range(rows))}

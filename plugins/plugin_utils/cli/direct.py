@@ -8,6 +8,7 @@ import gc
 import importlib
 import os
 import re
+import sys
 from typing import Any
 
 from ..operations.options import BOOLEANS
@@ -32,9 +33,9 @@ def _load_ansible() -> None:
     importlib.import_module("ansible.plugins.loader").init_plugin_loader()
 
 
-def _module(name: str) -> Any:
+def _module(name: str, package: str = "direct") -> Any:
     _load_ansible()
-    return importlib.import_module(f"ansible_collections.{runner.COLLECTION}.plugins.plugin_utils.direct.{name}")
+    return importlib.import_module(f"ansible_collections.{runner.COLLECTION}.plugins.plugin_utils.{package}.{name}")
 
 
 def _errors() -> tuple[type[Exception], ...]:
@@ -76,6 +77,19 @@ def run(request: Request) -> int:
         return int(_module("terminal").run(opened, operation.name, given, request.check, runner.call))
     except _module("route").UnsupportedError as error:
         raise NeedsPlaybookError(str(error)) from None
+
+
+def console(request: Request, **options: Any) -> int:
+    """Serve the console for a request's inventory, and return the exit status. Raises UsageError if it cannot start."""
+    try:
+        opened, server = session(request), _module("server", "console")
+    except NeedsPlaybookError as reason:
+        raise UsageError(f"The console needs direct SSH sessions, and cannot open them: {reason}") from None
+    except ModuleNotFoundError as error:
+        raise UsageError(
+            f"The console needs the package {error.name}. Install it: {sys.executable} -m pip install flask waitress"
+        ) from None
+    return int(server.serve(opened, request.site.name, **options))
 
 
 def login(site: Site, host: str, arguments: list[str]) -> list[str]:

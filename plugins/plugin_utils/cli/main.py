@@ -16,7 +16,8 @@ from click.shell_completion import get_completion_class
 
 from ..operations.options import Kind, Operation, Option, Subcommand
 from ..operations.registry import OPERATIONS, SECTIONS
-from . import ansible_options, project, runner, workflows
+from . import ansible_options, direct, project, runner, workflows
+from .passwords import asked_once
 from .project import ROOT, Site, UsageError
 
 PROGRAM = "celery-stack"
@@ -38,7 +39,9 @@ class Stack(click.Group):
     def format_commands(self, _: click.Context, formatter: click.HelpFormatter) -> None:
         """List the subcommands by section."""
         sections = {title: [(one.name, one.help) for one in operations] for title, operations in SECTIONS.items()}
-        sections["Other"] = [(name, command.get_short_help_str(100)) for name, command in self.commands.items()]
+        others = {name: command.get_short_help_str(100) for name, command in self.commands.items()}
+        sections["On call"].insert(0, ("console", others.pop("console")))
+        sections["Other"] = [*others.items()]
         for title, rows in sections.items():
             with formatter.section(title):
                 formatter.write_dl(rows)
@@ -102,6 +105,18 @@ def _site_from(given: dict[str, Any]) -> Site:
 def ssh(host: str, **given: Any) -> None:
     """Open a shell on a host, by default the first worker host."""
     sys.exit(workflows.ssh(_site_from(given), host, ansible_options.words(given)))
+
+
+@stack.command(params=[*ansible_options.parameters(())], epilog="Ansible's options for the connection and the vault apply.")
+@click.option("--read-only", is_flag=True, help="Refuse all changes.")
+@click.option("--port", type=click.IntRange(0, 65535), default=0, metavar="N", help="The port on 127.0.0.1, instead of a free port.")
+@click.option("--no-browser", is_flag=True, help="Only print the address.")
+def console(read_only: bool, port: int, no_browser: bool, **given: Any) -> None:
+    """Open queues, failed tasks, workers and the schedule in a browser."""
+    site = _site_from(given)
+    workflows.require_inventory(site)
+    with asked_once(runner.Request(OPERATIONS["status"], site, arguments=ansible_options.words(given))) as request:
+        sys.exit(direct.console(request, port=port, read_only=read_only, browser=not no_browser))
 
 
 @stack.command(context_settings={"ignore_unknown_options": True}, add_help_option=False)

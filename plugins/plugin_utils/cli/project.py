@@ -117,6 +117,13 @@ class Site:
     selector: tuple[str, ...]
 
     @property
+    def name(self) -> str:
+        """The name of the environment, or else the last part of the inventory's path that is not generic."""
+        own = Path(os.path.abspath(self.inventory))
+        named = [name for name, inventory in environments().items() if os.path.abspath(inventory) == str(own)]
+        return next(iter(named or [part for part in reversed(own.parts) if part not in _GENERIC]))
+
+    @property
     def folder(self) -> str:
         """The directory of the inventory."""
         return os.path.relpath(os.path.dirname(self.inventory) or "." if os.path.isfile(self.inventory) else self.inventory)

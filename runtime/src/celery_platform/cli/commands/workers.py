@@ -45,7 +45,7 @@ def _describe(name: str, queues: Any, stats: Any, active: Any) -> dict[str, Any]
     """Return a worker's fields from its replies, any of which may be missing or an error."""
     match stats:
         case {"autoscaler": {"max": int(concurrency)}} | {"pool": {"max-concurrency": int(concurrency)}}:
-            size = concurrency
+            size: int | None = concurrency
         case _:
             size = None
     tasks = sorted(map(_task, _mappings(active)), key=lambda task: -task["seconds"])

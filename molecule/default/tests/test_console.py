@@ -1,0 +1,183 @@
+"""`celery-stack console` in Chromium. The scenario `default` runs it on Redis, and `cluster` on RabbitMQ."""
+
+from __future__ import annotations
+
+import json
+import uuid
+from collections.abc import Iterator
+from contextlib import suppress
+
+import pytest
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.run import run_record
+from selenium.common.exceptions import StaleElementReferenceException
+from selenium.webdriver.common.keys import Keys
+
+from support.browser import Browser
+from support.console import console
+from support.nodes import Node, wait_for
+
+testinfra_hosts = ["ansible://celery_worker"]
+
+MARKUP = """"><img src=x onerror=alert(1)>{{ 7 * 7 }}"""
+FAILURES = """
+app.send_task("orders.tasks.load_prices", [f"/srv/{id}"], task_id=id)
+app.send_task(markup)
+for _ in range(2):
+    app.send_task("orders.tasks.decline_payment", [markup]).get(60, propagate=False)
+"""
+
+
+@pytest.fixture(scope="module")
+def running(node: Node, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Browser]:
+    with console(node.inventory) as url:
+        browser = Browser(tmp_path_factory.mktemp("browser"), url)
+        browser.resize(1200)
+        yield browser
+        browser.close()
+
+
+@pytest.fixture
+def browser(running: Browser) -> Iterator[Browser]:
+    yield running
+    assert running.faults() == []
+
+
+def see(browser: Browser, selector: str, text: str = ""):
+    found = browser.shows(selector, text, seconds=45)
+    assert not browser.find("main img")
+    return found
+
+
+def press(browser: Browser, selector: str, text: str = "", keys: str = Keys.ENTER) -> None:
+    def pressed() -> bool:
+        with suppress(StaleElementReferenceException):
+            see(browser, selector, text).send_keys(keys)
+            return True
+        return False
+
+    wait_for(f"{selector} to take keys", pressed)
+
+
+def see_after_refresh(browser: Browser, selector: str, text: str) -> None:
+    """On RabbitMQ, the console does not repeat a search that reads the dead letters."""
+    script = f"""
+if (document.querySelector({selector!r})?.textContent.includes({text!r})) return true;
+document.querySelector(".refresh")?.click();
+"""
+    wait_for(f"{selector} with {text!r}", lambda: browser.script(script), seconds=60, every=1)
+
+
+def test_failed_task_is_found_replayed_and_succeeds_and_markup_stays_text(browser: Browser, node: Node) -> None:
+    task = str(uuid.uuid4())
+    node.celery_python(f"id, markup = {task!r}, {MARKUP!r}{FAILURES}")
+
+    browser.open(f"/failures?q={task}")
+    see_after_refresh(browser, "h1", "1 task")
+    press(browser, "#groups a", "load_prices")
+    press(browser, "#letters a", task)
+    see(browser, "[aria-label=Traceback]", "FileNotFoundError")
+    node.write(f"/srv/{task}", "4.99")
+    press(browser, "button", "Replay")
+    see(browser, ".outcome.good", "1 replayed")
+    see_after_refresh(browser, "#state", "Succeeded")
+    see(browser, "#log", "FileNotFoundError")
+    node.host.check_output("rm /srv/%s", task)
+
+    browser.open("/failures?q=onerror")
+    see_after_refresh(browser, "h1", "3 tasks in 2 groups")
+    see(browser, "#groups a", MARKUP)
+    press(browser, "#groups a", "decline_payment")
+    press(browser, "#letters a")
+    see(browser, "[aria-label=Traceback]", f"CardDeclined: order {MARKUP}")
+    assert not browser.find("[aria-label=Arguments]")
+    press(browser, "a", "Show arguments")
+    assert json.loads(see(browser, "[aria-label=Arguments]").text) == {"args": [MARKUP], "kwargs": {}}
+
+    browser.open("/failures?q=onerror")
+    press(browser, "button", "Delete all")
+    press(browser, "#confirm", "Delete 3 tasks")
+    see(browser, ".outcome.good", "3 deleted")
+    see(browser, ".empty", "No fail")
+
+    browser.open("/history")
+    recorded = see(browser, "#operations tr", task).text
+    assert all(text in recorded for text in ("dead-letters replay", "succeeded", f"{run_record.user()}@"))
+
+
+@pytest.mark.parametrize(
+    ("path", "selector", "text"),
+    [
+        ("/", "#queues", "critical"),
+        ("/", "#hosts .badge", ""),
+        ("/workers", "h2", "celery@batch"),
+        ("/schedule", "table", "expire_carts"),
+        ("/history", "#releases", "current"),
+        ("/runbooks/CeleryDeadLetters.html", "h2", "Resolution"),
+    ],
+)
+def test_page_shows_its_data_on_a_phone(browser: Browser, path: str, selector: str, text: str) -> None:
+    browser.resize(360)
+    try:
+        browser.open(path)
+        see(browser, selector, text)
+        assert browser.script("return document.documentElement.scrollWidth") <= 360
+    finally:
+        browser.resize(1200)
+
+
+@pytest.mark.slow
+def test_task_in_a_paused_queue_is_counted_and_revoked(browser: Browser, node: Node) -> None:
+    browser.open("/")
+    press(browser, "[aria-label='Pause: batch']")
+    press(browser, ":popover-open :focus", keys=MARKUP + Keys.ENTER)
+    try:
+        see(browser, ".outcome.good", "confirmed by 1 worker")
+        see(browser, "#queues", MARKUP)
+        task = node.celery_python("print(app.send_task('orders.tasks.batch_import', [0]).id)")
+        see(browser, "#queues .plot", "peak 1")
+        press(browser, "body", keys="/")
+        press(browser, "#search:focus", keys=task + Keys.ENTER)
+        press(browser, "button", "Revoke the task")
+        press(browser, "#confirm")
+        see(browser, ".outcome.good", "confirmed the revoke")
+    finally:
+        browser.open("/")
+        press(browser, "button", "Resume")
+        see(browser, ".outcome.good", "Resume batch")
+    browser.open(f"/task?id={task}")
+    see_after_refresh(browser, "#log", "Discarding revoked task")
+
+
+@pytest.mark.slow
+def test_running_task_is_listed_and_terminated(browser: Browser, node: Node) -> None:
+    task = node.celery_python("print(app.send_task('orders.tasks.batch_import', [180], soft_time_limit=200, time_limit=210).id)")
+    browser.open("/workers")
+    press(browser, "a", task)
+    press(browser, "button", "Terminate the task")
+    press(browser, "#confirm")
+    see(browser, ".outcome.good")
+    see(browser, "#state", "Revoked")
+
+
+@pytest.mark.slow
+def test_periodic_task_runs_now(browser: Browser) -> None:
+    browser.open("/schedule")
+    press(browser, "button[aria-label*=carts]", "Run now")
+    press(browser, "#confirm")
+    press(browser, ".outcome.good .id")
+    see_after_refresh(browser, "#state", "Succeeded")
+
+
+@pytest.mark.slow
+def test_only_ticked_tasks_are_deleted(browser: Browser, node: Node) -> None:
+    mark = uuid.uuid4().hex
+    node.celery_python(f"for _ in range(3): app.send_task('orders.tasks.decline_payment', [{mark!r}]).get(60, propagate=False)")
+    browser.open(f"/failures?q={mark}")
+    see_after_refresh(browser, "h1", "3 tasks")
+    press(browser, "#groups a")
+    for box, count, left in (("tbody [type=checkbox]", 1, "2 tasks"), ("#all", 2, "No fail")):
+        press(browser, box, keys=Keys.SPACE)
+        press(browser, "button", "Delete selected")
+        press(browser, "#confirm", f"Delete {count} task")
+        see(browser, ".outcome.good", f"{count} deleted")
+        see(browser, ".heading, .empty", left)

@@ -1,0 +1,1 @@
+"""`celery-stack console`: web pages for the on-call operations, served on the operator's machine."""

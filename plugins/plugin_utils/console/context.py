@@ -1,0 +1,84 @@
+"""The console, the application and the readings of the current request."""
+
+from __future__ import annotations
+
+import math
+import secrets
+import time
+from typing import Any
+
+from flask import abort, current_app, g, render_template, request
+
+from . import failures
+from .readings import Command, Reading
+from .state import POLL_SECONDS, Console, totals
+
+#: Seconds for which a request waits for new data. After that, the page shows the previous data or a placeholder, and updates itself.
+PATIENCE = 0.5
+
+
+def console() -> Console:
+    """Return the console that serves the request."""
+    found: Console = current_app.extensions["console"]
+    return found
+
+
+def application() -> str:
+    """Return the selected application."""
+    name = request.args.get("application", console().applications[0])
+    return name if name in console().applications else abort(404, f"This deployment has no application {name}.")
+
+
+def complete_link(endpoint: str, values: dict[str, Any]) -> None:
+    """Add the selected application to a link, and replace the surrogates that a URL cannot hold."""
+    values |= {name: value.encode(errors="replace").decode() for name, value in values.items() if isinstance(value, str)}
+    if endpoint != "static" and request.args.get("application") in console().applications:
+        values.setdefault("application", application())
+
+
+def filters() -> dict[str, Any]:
+    """Return the filters for dead letters that the URL sets."""
+    return {name: value for name in failures.FILTERS if (value := request.args.get(name))}
+
+
+def is_automatic() -> bool:
+    """Return whether an open page has sent the request by itself."""
+    return request.headers.get("X-Refresh") == "automatic"
+
+
+def read(command: Command, max_age: float = math.inf) -> Reading:
+    """Return a reading for the page. The Refresh button renews it, whatever its age."""
+    readings = console().readings
+    if request.headers.get("X-Refresh") == "manual" and not readings.peek(command).is_pending:
+        readings.expire(command)
+    deadline = g.setdefault("deadline", time.monotonic() + PATIENCE)
+    reading = readings.get(command, max_age, wait=deadline - time.monotonic())
+    g.is_pending = g.get("is_pending") or reading.is_pending
+    return reading
+
+
+def counts() -> Reading:
+    """Return the latest counts of the application's queues, without waiting."""
+    return console().readings.get(totals(application()), POLL_SECONDS)
+
+
+def can_browse() -> bool:
+    """Return whether reading dead letters is known to have no effect. RabbitMQ delivers them, and makes other readers wait."""
+    return bool((data := counts().data) and data["broker"] == "redis")
+
+
+def here(**changes: Any) -> str:
+    """Return the URL of this page with other parameters. None removes a parameter."""
+    # Flask gives names such as _scheme a special meaning.
+    given = {name: value for name, value in request.args.items() if name.isalpha() and name != "action"}
+    return current_app.url_for(request.endpoint or "", **(given | (request.view_args or {}) | changes))
+
+
+def page(template: str, **values: Any) -> str:
+    """Render a page, with the running actions and the action that the URL names."""
+    actions, id_ = console().actions.running(), request.args.get("action", "")
+    is_busy = bool(actions or g.get("is_pending"))
+    if (named := console().actions.get(id_)) and named.is_started:
+        actions[id_] = named
+    shared = {"application": application(), "counts": counts(), "actions": actions, "is_busy": is_busy, "now": time.time()}
+    return render_template(f"{template}.html", nonce=secrets.token_hex(8), **shared | values)

@@ -1,0 +1,225 @@
+"""The console's guards, actions and cache, with recorded operations. molecule/default/tests/test_console.py uses a deployed host."""
+
+import re
+import threading
+import time
+from collections import Counter
+from datetime import UTC, datetime
+
+import pytest
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.console import context, server, state
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.console.readings import Readings
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.operations.fleet import Report
+from werkzeug.test import Client
+
+from support.waiting import wait_for
+
+MARKUP = "\"'><script>\ud800\x1b\n"
+EARLIER, NOW = "2020-01-01T00:00:00+00:00", datetime.now(UTC).isoformat(timespec="seconds")
+PAGES = ("/", "/failures", "/failure?id=1", "/task?id=1", "/workers", "/schedule", "/history")
+CHANGES = ("/pause?queue=a", "/resume?queue=a", "/run?entry=a", "/task/revoke?id=1", "/failure/replay?id=1&failed=1", "/failures/delete")
+
+
+def group(task, *ids, reason="failed", failed=EARLIER, queue="default"):
+    letters = [{"id": id, "queue": queue, "failed": failed, "message": f"order {id}"} for id in ids]
+    return {"task": task, "exception": "KeyError", "reason": reason, "traceback": task, "letters": letters}
+
+
+class Site:
+    """A console whose operations answer from `groups` and `problems`."""
+
+    def __init__(self, broker="redis", **options):
+        self.broker, self.groups, self.problems = broker, [group("mail", "2", "1")], []
+        self.reads, self.changes, self.skipped = Counter(), [], 0
+        self.may_end = threading.Event()
+        self.may_end.set()
+        self.console = state.Console(self.run, "production", ["shop", "blog"], **options)
+        self.console.readings._clock = lambda: time.time() + self.skipped
+        self.gate = server.create_app(self.console)
+        self.client = Client(self.gate)
+        self.pass_time(0)
+
+    def run(self, operation, application=None, progress=None, do=("",), **_):
+        if progress:
+            self.changes.append([application, operation, *do])
+            progress({"line": "Replayed 1 of 2 tasks\n"})
+            self.may_end.wait(60)
+            return Report({application: {"output": "2 replayed"}}, problems=self.problems, changed=True)
+        self.reads[do[0] or operation] += 1
+        count = sum(len(one["letters"]) for one in self.groups)
+        answers = {
+            "totals": {"broker": self.broker, "queues": [], "dead_letters": count},
+            "groups": {"groups": self.groups, "stored": count},
+        }
+        if self.problems or do[0] not in answers:
+            return Report({}, problems=self.problems or ["no answer"], extra={"down": {"app2": "No route to host"}})
+        return Report({application: answers[do[0]]})
+
+    def pass_time(self, seconds):
+        self.console.readings.get(state.totals("shop"), wait=60)
+        self.skipped += seconds
+        self.console.readings.get(state.totals("shop"), 0, wait=60)
+
+    def url(self, path):
+        return path if self.gate.token in path else f"/{self.gate.token}{path}"
+
+    def get(self, path, refresh=""):
+        response = self.client.get(self.url(path), headers={"X-Refresh": refresh})
+        assert response.status_code == 200, response.text
+        return response.text
+
+    def post(self, path, origin="http://localhost", **fields):
+        data = {"csrf": self.gate._csrf, "nonce": "1", "reason": "a"} | fields
+        return self.client.post(self.url(path), headers={"Origin": origin} if origin else {}, data=data)
+
+    def ended(self):
+        wait_for("the actions", lambda: not self.console.actions.running(), every=0.01)
+        return self.changes
+
+
+@pytest.fixture(autouse=True)
+def patient(monkeypatch):
+    monkeypatch.setattr(context, "PATIENCE", 60)
+
+
+def test_requests_need_this_start_s_token_and_a_loopback_host():
+    site = Site()
+    paths = ["/", "/static/console.js", f"/{Site().gate.token}/", "/é/", "//"]
+    headers = [{"Host": "localhost.example.com"}, {"Origin": "http://localhost:1"}, {"Origin": "null"}]
+
+    responses = [*map(site.client.get, paths), *(site.client.get(site.url("/"), headers=one) for one in headers)]
+
+    assert {(response.status_code, site.gate.token in response.text) for response in responses} == {(403, False)}
+    policy = site.client.get(site.url("/")).headers["Content-Security-Policy"]
+    assert {source for part in policy.split(";") for source in part.split()[1:]} == {"'none'", "'self'"}
+
+
+def test_browser_ticket_works_once():
+    site = Site()
+
+    assert [site.client.get(f"/{site.gate.ticket}/").location for _ in range(2)] == [site.url("/"), None]
+
+
+@pytest.mark.parametrize("path", CHANGES)
+def test_change_needs_post_origin_csrf_token_and_write_access(path):
+    site, reader = Site(), Site(read_only=True)
+    assert ['method="post"' in one.get("/failures") for one in (site, reader)] == [True, False]
+
+    refused = [site.post(path, csrf=""), site.post(path, origin=""), site.post(path, origin="http://localhost:1"), reader.post(path)]
+
+    assert [response.status_code for response in (*refused, site.client.get(site.url(path)))] == [403, 403, 403, 403, 405]
+    assert site.ended() == reader.ended() == []
+    assert site.post(path).status_code == 303
+
+
+def test_double_click_replays_once_in_the_selected_application():
+    site = Site()
+
+    for nonce, count in (("1", 1), ("1", 1), ("2", 2)):
+        assert "application=blog" in site.post("/failure/replay?id=1&failed=2020&application=blog", nonce=nonce).location
+        assert site.ended() == [["blog", "dead-letters", "replay", "--until=2020", "--", "1"]] * count
+
+
+def test_bulk_replay_shows_its_count_and_progress_and_takes_only_counted_tasks():
+    site = Site()
+    site.get("/failures")
+    confirmation = site.post("/failures/replay").location
+    site.groups = [group("mail", "3", "2", "1", failed=NOW)]
+    assert "3 tasks" in site.get("/failures", "manual")
+    assert "Replay 2 tasks in production?" in site.get(confirmation)
+    assert site.ended() == []
+    site.may_end.clear()
+
+    (outcome,) = {site.post(confirmation).location for _ in range(2)}
+
+    wait_for("the progress", lambda: "1 of 2 done" in site.get(outcome), every=0.01)
+    site.problems = ["The outcome is unknown."]
+    site.may_end.set()
+    assert site.ended() == [["shop", "dead-letters", "replay", f"--until={EARLIER}", "--", "1", "2"]]
+    assert re.search(r"outcome bad.*The outcome is unknown.*Dismiss", site.get(outcome), re.DOTALL)
+
+
+@pytest.mark.parametrize(
+    ("path", "fields", "ids"),
+    [
+        ("delete", {}, "1 2 3 4"),
+        ("replay", {}, "1 2 3"),
+        ("delete?q=MAIL+2", {}, "2"),
+        ("delete?queue=batch", {}, "3"),
+        ("delete?since=day", {}, "3"),
+        ("delete", {"selected": "", "id": ["1", "absent"]}, "1"),
+        ("delete", {"selected": ""}, ""),
+        ("delete?group=absent", {}, ""),
+    ],
+)
+def test_bulk_action_follows_the_filters_and_the_selection(path, fields, ids):
+    site = Site()
+    site.groups += [group("report", "3", queue="batch", failed=NOW), group("done", "4", reason="result-not-stored")]
+    site.get("/failures")
+
+    if confirmation := site.post(f"/failures/{path}", **fields).location:
+        site.post(confirmation)
+
+    assert [change[5:] for change in site.ended()] == ([ids.split()] if ids else [])
+
+
+def test_hostile_dead_letter_stays_text_and_can_be_selected():
+    site = Site()
+    site.groups = [group(MARKUP, MARKUP, reason=MARKUP, queue=MARKUP)]
+    listing = site.get("/failures")
+    letters = site.get(re.search(r'href="([^"]*group=\w+)"', listing)[1])
+    confirmation = site.post("/failures/delete", selected="", id=re.search(r'name="id" value="([^"]*)"', letters)[1]).location
+
+    for text in (listing, letters, site.get(confirmation)):
+        assert ("&lt;script&gt;" in text, "<script>" in text, "\x1b" in text) == (True, False, False)
+    site.post(confirmation)
+    assert site.ended()[0][-1] == MARKUP
+
+
+@pytest.mark.parametrize(("broker", "reads"), [("rabbitmq", 1), ("redis", 2)])
+def test_open_pages_never_list_rabbitmq_s_dead_letters_again(broker, reads):
+    site = Site(broker)
+    for path in PAGES:
+        site.get(path)
+    site.groups = []
+    site.pass_time(86400)
+
+    shown = {path: site.get(path, "automatic") for path in PAGES}
+
+    assert [site.reads[name] for name in ("groups", "show", "task")] == [reads, 1, 1]
+    assert ("have changed" in shown["/failures"]) == (broker == "rabbitmq")
+    assert "No failed tasks" in site.get("/failures")
+
+
+def test_outage_is_reported_on_every_page_above_the_last_data():
+    site = Site()
+    site.get("/failures")
+    site.problems = ["Connection refused"]
+    site.pass_time(100)
+
+    shown = {path: site.get(path) for path in PAGES}
+
+    assert all("Connection refused" in text and "app2 is unreachable" in text for text in shown.values())
+    assert re.search("may be outdated.*mail", shown["/failures"], re.DOTALL)
+    assert "The status is unknown" in shown["/"]
+
+
+def test_read_that_began_before_a_change_is_repeated():
+    may_end, answers = threading.Event(), iter(["old", "new"])
+    readings = Readings(lambda *_, **__: may_end.wait(60) and Report(next(answers)))
+    assert readings.get(state.STATUS).data is None
+
+    readings.expire()
+    may_end.set()
+
+    wait_for("a current reading", lambda: not readings.get(state.STATUS).is_pending, every=0.01)
+    assert readings.peek(state.STATUS).data == "new"
+
+
+def test_plot_is_bounded_and_keeps_its_start_peak_and_end():
+    series = state.Series()
+    for second in range(3000):
+        series.add(second, 900 if second == 777 else second % 5)
+
+    assert len(series.points) <= state.MAX_POINTS
+    assert {(0, 0), (777, 900), (2999, 4)} <= {*series.points}
