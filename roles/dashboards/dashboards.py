@@ -202,6 +202,16 @@ def by_task(state: str, function: str, time: str) -> str:
     return f'sum by (application, task) ({function}(celery_tasks_total{{state="{state}", task=~"$task"}}[{time}]))'
 
 
+def last_hour(state: str) -> str:
+    """Return the query for the whole number of a state's events in the last hour, by task.
+
+    `increase` extrapolates, and omits the first sample of a series. This adds up the steps, where a new or reset counter starts from 0.
+    """
+    counter = f'celery_tasks_total{{state="{state}", task=~"$task"}}'
+    step = f"{counter} - last_over_time({counter}[1h] offset 30s) >= 0 or 1 * {counter}"
+    return f"sum by (application, task) (sum_over_time(({step})[1h:30s]))"
+
+
 def or_none(expression: str, label: str) -> str:
     """Return a query that has the series `none` in place of "No data" while the exporter is up and reports no other."""
     return f'{expression} or on () label_replace(0 * {EXPORTER_UP}, "{label}", "none", "", "")'
@@ -250,10 +260,12 @@ OVERVIEW = [
     ),
     stat(
         "Dead letters",
-        "Number of tasks that failed permanently and have not been replayed or purged. List them with celery-stack dead-letters.",
+        "Number of tasks that failed permanently and have not been replayed or purged. Open them with celery-stack console.",
         "sum(celery_dead_letters)",
         levels={None: "green", 1: "orange", 10: "red"},
-    ),
+    )
+    .display_name("celery-stack console")
+    .text_mode(BigValueTextMode.VALUE_AND_NAME),
     stat(
         "Last beat tick",
         "Time since Celery beat last checked its schedule.",
@@ -486,12 +498,12 @@ WORKERS = [
         [
             Value(
                 "Succeeded",
-                f"{by_task('succeeded', 'increase', '1h')} or 0 * {by_task('failed', 'increase', '1h')}",
+                f"{last_hour('succeeded')} or 0 * {by_task('failed', 'increase', '1h')}",
                 unit="locale",
             ),
             Value(
                 "Failed",
-                f"{by_task('failed', 'increase', '1h')} or 0 * {by_task('succeeded', 'increase', '1h')}",
+                f"{last_hour('failed')} or 0 * {by_task('succeeded', 'increase', '1h')}",
                 unit="locale",
                 levels=NONE_IS_GOOD,
             ),
@@ -522,7 +534,9 @@ WORKERS = [
         "Tasks that failed permanently: the number currently stored, and the number added in the last hour.",
         {
             "stored {{queue}} {{application}}": "celery_dead_letters",
-            "added in the last hour: {{queue}} {{application}}": "sum by (application, queue) (increase(celery_dead_letters_total[1h]))",
+            "added in the last hour: {{queue}} {{application}}": (
+                "round(sum by (application, queue) (increase(celery_dead_letters_total[1h])))"
+            ),
         },
     ),
     lines(
@@ -532,12 +546,23 @@ WORKERS = [
         unit="s",
     ),
     lines(
-        "Celery exporter",
-        "Events received per second, and the time that the exporter takes to collect its metrics.",
-        {
-            "events per second {{application}}": "rate(celery_exporter_events_total[$__rate_interval])",
-            "collection time in seconds {{application}}": "celery_exporter_collect_seconds",
-        },
+        "Exporter events",
+        "Events that the Celery exporter receives per second. A task has about four.",
+        {"events {{application}}": "rate(celery_exporter_events_total[$__rate_interval])"},
+        unit="ops",
+    ),
+    lines(
+        "Exporter load",
+        "Percentage of the time in which the exporter is processing events or is disconnected. At 100%, it loses events.",
+        {"load {{application}}": "100 * clamp_min(1 - rate(celery_exporter_idle_seconds_total[$__rate_interval]), 0)"},
+        unit="percent",
+        most=100,
+    ),
+    lines(
+        "Exporter delays",
+        "Age of worker heartbeats when the exporter processes them, and the time that it takes to collect its metrics.",
+        {"lag {{application}}": "celery_exporter_lag_seconds", "collection {{application}}": "celery_exporter_collect_seconds"},
+        unit="s",
     ),
 ]
 

@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import json
+import os
 import re
 import runpy
+import shutil
 import subprocess
 from collections.abc import Iterator
 from pathlib import Path
@@ -15,6 +17,7 @@ import yaml
 from grafana_foundation_sdk.cog.encoder import JSONEncoder
 from grafana_foundation_sdk.cog.plugins import register_default_plugins
 from grafana_foundation_sdk.models.dashboard import Dashboard
+from selenium import webdriver
 
 FOLDER = Path(__file__).resolve().parents[2] / "roles/dashboards/files/dashboards"
 
@@ -80,6 +83,62 @@ def test_no_failure_is_0_and_not_to_know_is_no_data(tmp_path: Path, series: dict
     (tmp_path / "test.yml").write_text(yaml.safe_dump({"tests": [test]}))
     done = subprocess.run(["promtool", "test", "rules", "test.yml"], cwd=tmp_path, capture_output=True, text=True)
     assert done.returncode == 0, done.stdout + done.stderr
+
+
+@pytest.mark.parametrize(
+    "samples",
+    ["_x470 4 7x9", "_x470 7x10", "50x400 57x80", "50x400 53x20 stale _x10 4x50", "50x400 53x20 stale _x40 57x20", "0x300 7x20 stale"],
+    ids=["new task", "before the first scrape", "earlier failures", "exporter restart", "missed scrapes", "vanished series"],
+)
+def test_seven_failures_are_shown_as_seven(tmp_path: Path, samples: str) -> None:
+    (table,) = [panel for panel in json.loads((FOLDER / "workers.json").read_text())["panels"] if "last hour" in panel["title"]]
+    query = re.sub(r"\$\w+", ".*", table["targets"][1]["expr"])
+    test = {
+        "interval": "15s",
+        "input_series": [{"series": 'celery_tasks_total{task="pay", state="failed"}', "values": samples}],
+        "promql_expr_test": [{"expr": query, "eval_time": "2h7s", "exp_samples": [{"labels": '{task="pay"}', "value": 7}]}],
+    }
+    (tmp_path / "test.yml").write_text(yaml.safe_dump({"tests": [test]}))
+    done = subprocess.run(["promtool", "test", "rules", "test.yml"], cwd=tmp_path, capture_output=True, text=True)
+    assert done.returncode == 0, done.stdout + done.stderr
+
+
+# --- The viewer ---
+
+#: Draws one chart with a series for each name, and returns its tick labels and colours.
+DRAW_CHART = """
+const [unit, highest, names] = arguments;
+range = async () => names.map((name) => ({ metric: { name }, points: [{ x: Date.now() - 60000, y: highest }] }));
+const panel = { type: "timeseries", targets: [{ legendFormat: "{{name}}" }], gridPos: { x: 0, y: 0, w: 24, h: 12 } };
+current = { panels: [{ ...panel, fieldConfig: { defaults: { unit, min: 0 } } }] };
+return inTurn(draw).then(() => {
+  const { scales, data } = Chart.getChart(document.querySelector("canvas"));
+  return [...[scales.x, scales.y].map((axis) => axis.ticks.map((tick) => tick.label)), data.datasets.map((set) => set.borderColor)];
+});
+"""
+
+
+def test_charts_have_round_ticks_and_distinct_colours(tmp_path: Path) -> None:
+    viewer = shutil.copytree(FOLDER.with_name("viewer"), tmp_path / "viewer")
+    shutil.copy("/usr/share/javascript/chart.js/chart.min.js", viewer / "chart.js")
+    options = webdriver.ChromeOptions()
+    for argument in ("--headless=new", "--no-sandbox", "--disable-dev-shm-usage", "--window-size=1400,900"):
+        options.add_argument(argument)
+    names = ["failed", "succeeded", *(f"task{number}" for number in range(20))]
+    # Nepal's offset is no multiple of ten minutes.
+    service = webdriver.ChromeService("/usr/bin/chromedriver", env=os.environ | {"HOME": str(tmp_path), "TZ": "Asia/Kathmandu"})
+    with webdriver.Chrome(options, service) as driver:
+        driver.get((viewer / "index.html").as_uri())
+        for unit, highest, expected in (
+            ("s", 200, ["0 s", "1 min", "2 min", "3 min", "4 min"]),
+            ("s", 5000, ["0 s", "30 min", "1 h", "1 h 30 min"]),
+            ("short", 1, ["0", "1"]),
+            ("ops", 0.004, ["0/s", "0.001/s", "0.002/s", "0.003/s", "0.004/s"]),
+        ):
+            times, values, colours = driver.execute_script(DRAW_CHART, unit, highest, names)
+            assert values == expected
+            assert {label[-2:] for label in times} == {"00", "10", "20", "30", "40", "50"}
+            assert len(set(colours)) == len(names)
 
 
 # --- Grafana ---

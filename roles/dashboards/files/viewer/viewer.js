@@ -5,11 +5,14 @@ const DASHBOARDS = ["overview", "workers", "brokers"];
 const PROMETHEUS = "/prometheus/api/v1/";
 const REFRESH_SECONDS = 30;
 const POINTS = 240;
-const COLORS = ["#73bf69", "#f2cc0c", "#5794f2", "#ff9830", "#f2495c", "#b877d9", "#8ab8ff", "#fade2a", "#96d98d", "#ff7383", "#ca95e5", "#ffb357"];
+// No green or red, which stand for success and failure.
+const COLORS = ["#5794f2", "#ff9830", "#b877d9", "#17becf", "#a0674b", "#8e8e9b", "#f28fcb", "#4b4bd6", "#d4c106"];
 const MEANT = { succeeded: "#73bf69", failed: "#f2495c" };
 const NAMED = { green: "#37872d", orange: "#c4622d", red: "#c4162a" };
 const UNITS = { percent: [[1, "%"]], ops: [[1, "/s"]], s: [[86400, " d"], [3600, " h"], [60, " min"], [1, " s"], [0.001, " ms"]] };
 const LARGE = [[1e9, " G"], [1e6, " M"], [1e4, " K", 1e3], [1, ""]];
+// Seconds between the ticks of a time or duration axis.
+const STEPS = [5, 10, 15, 30, 60, 120, 300, 600, 900, 1800, 3600, 7200, 10800, 21600, 43200, 86400, 172800];
 
 const $ = (id) => document.getElementById(id);
 const themed = (name) => getComputedStyle(document.documentElement).getPropertyValue(name);
@@ -29,12 +32,40 @@ function element(name, text, ...classes) {
 
 function written(value, unit, decimals) {
   if (value === undefined || Number.isNaN(value)) return "–";
+  if (unit === "s" && decimals === undefined && value >= 60 && Number.isFinite(value)) return duration(Math.round(value));
   const scale = UNITS[unit] ?? (unit === "locale" ? [[1, ""]] : LARGE);
-  const [from, suffix, by] = scale.find(([least]) => Math.abs(value) >= least) ?? scale.at(-1);
-  const shown = value / (by ?? from);
-  const places = decimals ?? (Number.isInteger(shown) || Math.abs(shown) >= 100 ? 0 : Math.abs(shown) >= 10 ? 1 : 2);
-  return shown.toFixed(places) + suffix;
+  const [from, suffix, by] = scale.find(([least]) => Math.abs(value || 1) >= least) ?? scale.at(-1);
+  const shown = Number((value / (by ?? from)).toFixed(6));
+  if (decimals !== undefined) return shown.toFixed(decimals) + suffix;
+  return (Math.abs(shown) >= 100 ? Math.round(shown) : Number(shown.toPrecision(Math.abs(shown) >= 1 ? 3 : 2))) + suffix;
 }
+
+// The two largest units, as in "3 min 20 s".
+function duration(seconds) {
+  const [[large, largeSuffix], [small, smallSuffix]] = UNITS.s.filter(([size]) => size <= seconds);
+  const rest = Math.floor((seconds % large) / small);
+  return Math.floor(seconds / large) + largeSuffix + (rest ? ` ${rest}${smallSuffix}` : "");
+}
+
+const tickStep = (seconds, intervals) => STEPS.find((step) => step * intervals >= seconds) ?? Math.ceil(seconds / intervals / 86400) * 86400;
+
+// Round local times. Counting in wall-clock time keeps them round across a daylight saving change.
+function timeTicks(axis) {
+  const step = tickStep((axis.max - axis.min) / 1000, 7);
+  const at = (index) => new Date(axis.min).setHours(0, 0, index * step, 0);
+  axis.ticks = [];
+  for (let index = 0; at(index) <= axis.max; index++) if (at(index) >= axis.min) axis.ticks.push({ value: at(index) });
+}
+
+function valueTicks(datasets, unit) {
+  const values = datasets.flatMap(({ data }) => data.map(({ y }) => y)).filter(Number.isFinite);
+  const highest = values.reduce((one, other) => Math.max(one, other), 0);
+  if (unit === "s" && highest > 10) return { stepSize: tickStep(highest, 4) };
+  return { maxTicksLimit: 6, precision: values.every(Number.isInteger) ? 0 : undefined };
+}
+
+// Beyond the palette, the golden angle gives each series another hue.
+const lineColor = (index) => COLORS[index] ?? `hsl(${(index * 137.508) % 360}, 55%, ${index % 2 ? 40 : 65}%)`;
 
 function color(value, thresholds) {
   const passed = thresholds.steps.filter((step) => step.value === null || value >= step.value);
@@ -80,9 +111,10 @@ const DRAW = {
     const [found] = await instant(panel.targets[0]);
     if (!found) return [];
     const value = Number(found.value[1]);
-    const { unit, decimals, thresholds } = panel.fieldConfig.defaults;
+    const { unit, decimals, thresholds, displayName } = panel.fieldConfig.defaults;
     const shown = element("div", written(value, unit, decimals), "value");
     shown.style.background = color(value, thresholds);
+    if (displayName) shown.append(element("small", displayName));
     return [shown];
   },
 
@@ -137,8 +169,8 @@ const DRAW = {
     // By name, so that each keeps its color when others have more.
     datasets.sort((one, other) => one.label.localeCompare(other.label));
     datasets.forEach((set, index) => {
-      const line = MEANT[set.label] ?? COLORS[index % COLORS.length];
-      Object.assign(set, { borderColor: line, backgroundColor: line + "18", label: `${set.label}  ${written(set.data.at(-1).y, unit)}` });
+      const line = MEANT[set.label] ?? lineColor(index);
+      Object.assign(set, { borderColor: line, backgroundColor: Chart.helpers.color(line).alpha(0.1).rgbString(), label: `${set.label}  ${written(set.data.at(-1).y, unit)}` });
     });
     datasets.sort((one, other) => (other.data.at(-1).y || 0) - (one.data.at(-1).y || 0));
     const plot = element("div", undefined, "plot");
@@ -153,9 +185,9 @@ const DRAW = {
         interaction: { mode: "nearest", axis: "x", intersect: false },
         elements: { point: { radius: 0 } },
         scales: {
-          x: { type: "linear", min: now - $("range").value * 1000, max: now, grid: { color: themed("--line") },
-            ticks: { color: themed("--dim"), maxTicksLimit: 7, maxRotation: 0, callback: time } },
-          y: { min, suggestedMax: max, grid: { color: themed("--line") }, ticks: { color: themed("--dim"), maxTicksLimit: 6, callback: (value) => written(value, unit) } },
+          x: { type: "linear", min: now - $("range").value * 1000, max: now, afterBuildTicks: timeTicks, grid: { color: themed("--line") },
+            ticks: { color: themed("--dim"), maxRotation: 0, callback: time } },
+          y: { min, suggestedMax: max, grid: { color: themed("--line") }, ticks: { color: themed("--dim"), ...valueTicks(datasets, unit), callback: (value) => written(value, unit) } },
         },
         plugins: {
           legend: { position: "bottom", align: "start", labels: { color: themed("--text"), boxWidth: 12, boxHeight: 2, padding: 8, font: { size: 11 } } },
@@ -169,7 +201,7 @@ const DRAW = {
 
 function time(value) {
   const moment = new Date(value);
-  const clock = moment.toLocaleTimeString([], { hour: "2-digit", minute: "2-digit", hour12: false });
+  const clock = moment.toLocaleTimeString([], { hour: "2-digit", minute: "2-digit", hourCycle: "h23" });
   return $("range").value > 86400 ? moment.toLocaleDateString([], { day: "numeric", month: "short" }) : clock;
 }
 
@@ -214,7 +246,7 @@ async function draw() {
   old.forEach((chart) => chart.destroy());
   charts.forEach((entry) => entry.push(new Chart(entry[0], entry[1])));
   $("state").classList.toggle("wrong", wrong.length > 0);
-  $("state").textContent = wrong.length ? wrong[0] : `as of ${new Date().toLocaleTimeString([], { hour12: false })}`;
+  $("state").textContent = wrong.length ? wrong[0] : `as of ${new Date().toLocaleTimeString([], { hourCycle: "h23" })}`;
   document.body.dataset.drawn = JSON.stringify({ panels: shown.length, empty: shown.filter(({ empty }) => empty).map(({ panel }) => panel.title), wrong });
 }
 
