@@ -153,3 +153,13 @@ def test_publishing_declares_no_predefined_queue(shop, connect, monkeypatch):
     app.send_task("works", ignore_result=True)
     channel = connect(PLAIN).channel()
     assert wait_for("the task", lambda: channel.basic_get("default")).headers["task"] == "works"
+
+
+def test_reused_text_message_is_published_with_its_current_properties(connect):
+    channel, message = connect().channel(), Message("café")
+    queue = channel.queue_declare(exclusive=True).queue
+    for name in ("first", "second"):
+        message.properties["message_id"] = name
+        channel.basic_publish(message, routing_key=queue)
+        received = channel.basic_get(queue)
+        assert (received.body, received.content_encoding, received.message_id) == ("café".encode(), "utf-8", name)

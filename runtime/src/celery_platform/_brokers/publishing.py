@@ -18,6 +18,7 @@ from celery import Celery, signals
 from celery.exceptions import QueueNotFound
 from celery.utils.time import maybe_make_aware
 from kombu.exceptions import LimitExceeded, OperationalError
+from kombu.messaging import Producer
 
 from celery_platform._brokers import app_routing, routing, writes
 from celery_platform._brokers.options import publish_policy
@@ -121,6 +122,15 @@ def _on_error(errback: Callable[[Exception, float], None] | None, error: Excepti
     writes.check(error, interval)
 
 
+class _Producer(Producer):
+    def maybe_declare(self, entity: Any, retry: bool = False, **retry_policy: Any) -> Any:
+        # kombu makes the same test, but first copies the queue and its exchange, which is a tenth of the cost of a publish.
+        connection = self.channel.connection
+        if entity and connection and entity.can_cache_declaration and hash(entity) in connection.client.declared_entities:
+            return False
+        return super().maybe_declare(entity, retry, **retry_policy)  # type: ignore[no-untyped-call]
+
+
 @contextmanager
 def pooled_producer(app: Celery, timeout: float = threading.TIMEOUT_MAX) -> Iterator[Any]:
     """Yield a producer with a connection from the application's pool.
@@ -137,7 +147,7 @@ def pooled_producer(app: Celery, timeout: float = threading.TIMEOUT_MAX) -> Iter
     except LimitExceeded as error:
         raise OperationalError(f"The broker did not accept the task: all {pool.limit} pooled connections are in use") from error
     try:
-        yield pool.Producer(connection)
+        yield (_Producer if pool.Producer is Producer else pool.Producer)(connection)
     except BaseException as error:
         if not (isinstance(error, OperationalError) and connection.connected and getattr(connection.connection, "blocked", False)):
             connection.collect()

@@ -103,6 +103,20 @@ class Message(pyamqp.Message):
             super().reject(requeue)  # type: ignore[no-untyped-call]
 
 
+class _Serialized:
+    """An outgoing message whose properties are serialized once, for both the size check and py-amqp's frame writer."""
+
+    def __init__(self, message: Any) -> None:
+        self.body, self.properties = message.body, message.properties
+        if isinstance(self.body, str):
+            # The frame writer would add it too late.
+            self.properties.setdefault("content_encoding", "utf-8")
+        self.header: bytes = message._serialize_properties()
+
+    def _serialize_properties(self) -> bytes:
+        return self.header
+
+
 class Channel(ReplyTimeout, pyamqp.Channel):
     """A channel that limits every wait for a reply, and does not decode message bodies."""
 
@@ -168,7 +182,8 @@ class Channel(ReplyTimeout, pyamqp.Channel):
         is_sent_event = (options.get("exchange"), options.get("routing_key")) == (EVENT_EXCHANGE, TASK_SENT_KEY)
         if self.connection is not None and "exchange" in options:
             options["exchange"] = self.connection.entrances.get(options["exchange"], options["exchange"])
-        if self.connection is not None and (size := CONTENT_HEADER + len(message._serialize_properties())) > self.connection.frame_max:
+        message = _Serialized(message)
+        if self.connection is not None and (size := CONTENT_HEADER + len(message.header)) > self.connection.frame_max:
             raise TooLarge(f"The message headers ({size} bytes) exceed RabbitMQ's frame_max of {self.connection.frame_max} bytes")
         # Without a connection, py-amqp raises the error that makes kombu reconnect.
         timeout = confirm_timeout or options.get("timeout") or getattr(self.connection, "confirm_timeout", None)

@@ -127,7 +127,7 @@ class PublishingChannel(extensions.Wrapper):
             for command in commands:
                 batch.add(*command)
             return
-        tag = f"{default_step_index(self._get_message_priority(message, reverse=False))}{uuid4()}"
+        tag = f"{default_step_index(self._get_message_priority(message, reverse=False))}{uuid4()}" if delay else ""
         confirmed = self.confirm_replicas and not transient
         if confirmed:
             timeout = round(min(self.confirm_timeout, writes.limit(math.inf) * WAIT_SHARE), 2)
@@ -164,7 +164,7 @@ class PublishingChannel(extensions.Wrapper):
 
     def _withdraw(self, client: Redis, queue: str, tag: str, key: str, text: str) -> bool:
         """Remove a message that no worker has claimed, and return whether it was still there."""
-        if client.zrem(times_key(queue), tag):
+        if tag and client.zrem(times_key(queue), tag):
             client.hdel(tasks_key(queue), tag)
             return True
         return bool(client.lrem(self.global_keyprefix + key, 1, text))
