@@ -255,6 +255,24 @@ tests:
     alert_rule_test:
       - {eval_time: 25m, alertname: CeleryEventsMissing, exp_alerts: []}
 
+  - name: exporter overload fires and resolves, and a broker outage is no overload
+    interval: 1m
+    input_series:
+      - {series: 'celery_exporter_idle_seconds_total{instance="ops1"}', values: "0+30x19 600+3x19 660+30x9 960x30"}
+      - {series: 'celery_exporter_events_total{instance="ops1"}', values: "0+1000x49 50000x30"}
+    alert_rule_test:
+      - {eval_time: 30m, alertname: CeleryExporterBehind, exp_alerts: []}
+      - eval_time: 38m
+        alertname: CeleryExporterBehind
+        exp_alerts:
+          - exp_labels: {severity: ticket}
+            exp_annotations:
+              summary: The Celery exporter is overloaded
+              description: The exporter is busy 95% of the time. At 100%, it loses events.
+              runbook_url: https://ops1/prometheus/user/runbooks/CeleryExporterBehind.html
+      - {eval_time: 45m, alertname: CeleryExporterBehind, exp_alerts: []}
+      - {eval_time: 78m, alertname: CeleryExporterBehind, exp_alerts: []}
+
   # --- Two applications, whose queues and workers have the same names ---
   - name: only that of the other application stands still, has no beat, and is not heard
     interval: 1m

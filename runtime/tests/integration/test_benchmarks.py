@@ -29,7 +29,7 @@ def test_long_benchmark_imports_and_parses_its_options(name, tmp_path):
 @pytest.mark.parametrize(
     ("name", "options", "result"),
     [
-        ("exporter", "--rate=50 --queues=2 --seconds=20", r"[1-9]\d* events/s of [1-9]\d* tasks/s"),
+        ("exporter", f"--rate=50 --queues=2 --seconds=5 --before={REPOSITORY}/runtime/src", r"(?s)[1-9]\d* µs per task.*median ratio \d"),
         ("gevent_pool", "--tasks=20 --concurrency=10 --pairs=1 --broker=redis", r"redis: median ratio \d"),
         ("leases", "--kills=1", r"1 kills, a lease of \d+ s: again after [1-9]"),
         (

@@ -148,6 +148,61 @@ def test_the_active_beat_tells_its_ticks_and_one_that_stands_by_does_not(sites: 
     assert seen[1]["timestamp"] - seen[0]["timestamp"] >= 2
 
 
+# --- Overload ---
+
+
+@on_redis_first("sites")
+def test_broker_drops_the_events_of_a_stalled_exporter(sites: tuple[Site, Site]) -> None:
+    shop, monitor = sites
+    with running(monitor) as metrics, shop.producer().events.default_dispatcher() as dispatcher:
+
+        def is_received(name: str) -> bool:
+            dispatcher.send("task-sent", uuid=name, name=name, queue="mail")
+            return ("celery_tasks_total", "mail", "sent", name) in metrics.scrape()
+
+        wait_for("the subscription", lambda: is_received("first"))
+        metrics.process.send_signal(signal.SIGSTOP)
+        dispatcher.send("worker-heartbeat")
+        stalled_since = time.time()
+        for number in range(1500):
+            dispatcher.send("task-sent", uuid=str(number), name="flood", queue="mail", padding="x" * 50_000)
+        if dispatcher.connection.transport.driver_type == "amqp":
+            time.sleep(dispatcher.app.conf.event_queue_ttl + 1)
+        stalled = time.time() - stalled_since
+        metrics.process.send_signal(signal.SIGCONT)
+        wait_for("new events", lambda: is_received("last"))
+        samples = metrics.scrape()
+        assert samples.get(("celery_tasks_total", "mail", "sent", "flood"), 0) < 750
+        assert samples["celery_exporter_lag_seconds",] >= stalled
+        idle = ("celery_exporter_idle_seconds_total",)
+        wait_for("idle time", lambda: metrics.scrape()[idle] > samples[idle])
+
+
+@on_redis_first("sites")
+def test_exporter_is_not_idle_while_events_are_waiting(sites: tuple[Site, Site]) -> None:
+    app, stop, resume, steps = sites[0].producer(), threading.Event(), threading.Event(), []
+
+    def take(event: dict[str, Any]) -> None:
+        steps.append(event["type"])
+        resume.wait()
+        time.sleep(0.02)
+
+    receiver = threading.Thread(target=receive, args=(app, take, stop, None, lambda _: steps.append("idle")))
+    receiver.start()
+    try:
+        with app.events.default_dispatcher() as dispatcher:
+            wait_for("the subscription", lambda: dispatcher.send("first") or "first" in steps)
+            for _ in range(20):
+                dispatcher.send("backlog")
+        resume.set()
+        wait_for("the end of the backlog", lambda: steps.count("backlog") == 20 and steps[-1] == "idle")
+    finally:
+        resume.set()
+        stop.set()
+        receiver.join()
+    assert steps[steps.index("backlog") :][:21] == ["backlog"] * 20 + ["idle"]
+
+
 # --- Brokers that go away ---
 
 

@@ -11,6 +11,7 @@ import redis
 from prometheus_client import CollectorRegistry
 
 from celery_platform._exporter.event_metrics import EventMetrics
+from celery_platform._observability.event_validation import sanitize_event
 from celery_platform._resilience.circuit_breaker import circuit_keys
 from celery_platform.settings import Settings
 from support.sites import Site, cli, wait_for
@@ -125,7 +126,7 @@ def test_outcome_table(site: Site, redis_url: str, webhook: Webhook, pool: str) 
         while message := events.get_message(timeout=0.2):
             batch = json.loads(base64.b64decode(json.loads(message["data"])["body"]))
             for event in batch if isinstance(batch, list) else [batch]:
-                metrics.record(event)
+                metrics.record(sanitize_event(event))
 
     def counted(state: str) -> dict[str, float]:
         samples = (sample for metric in registry.collect() for sample in metric.samples if sample.name == "celery_tasks_total")

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import threading
 import time
+from itertools import pairwise
 from typing import Any
 
 import pytest
@@ -13,6 +14,7 @@ from celery_platform._brokers import stats
 from celery_platform._brokers.stats import BrokerStats
 from celery_platform._exporter import event_metrics
 from celery_platform._exporter.collector import Collector
+from celery_platform._observability.event_validation import sanitize_event
 from celery_platform.settings import Settings
 from support.sites import wait_for
 
@@ -171,3 +173,15 @@ def test_outcomes_of_a_known_task_start_at_zero(events, registry):
 
     for state in ("succeeded", "failed"):
         assert registry.get_sample_value("celery_tasks_total", {"task": "works", "queue": "default", "state": state}) == 0
+
+
+def test_expected_exception_is_not_counted_as_a_failure_after_validation(events, registry):
+    events.record(sanitize_event(event("task-failed", name="works", queue="default", outcome="neutral")))
+
+    for state, count in (("neutral", 1), ("failed", 0)):
+        assert registry.get_sample_value("celery_tasks_total", {"task": "works", "queue": "default", "state": state}) == count
+
+
+def test_buckets_are_narrow_and_keep_the_released_bounds():
+    assert set(event_metrics.BUCKETS) >= {0.01, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30, 60, 300, 900, 3600}
+    assert all(upper <= 1.5 * lower for lower, upper in pairwise(event_metrics.BUCKETS) if lower >= 10)

@@ -5,14 +5,16 @@ Events that are sent while the exporter is disconnected are lost, so the counter
 
 from __future__ import annotations
 
+import functools
 import logging
 import time
+from collections import OrderedDict
 from collections.abc import Iterable
 from dataclasses import dataclass
 from datetime import datetime
 from typing import Any
 
-from prometheus_client import CollectorRegistry, Counter, Histogram
+from prometheus_client import CollectorRegistry, Counter, Gauge, Histogram
 
 from celery_platform._compat.delayed_delivery import DELAY_PREFIX
 from celery_platform._core.messages import MALFORMED_ERRORS, storable
@@ -32,7 +34,8 @@ MAX_LABELS, MAX_LABEL_LENGTH = 300, 200
 #: The label for names beyond the limit, and for queues that the deployment does not declare.
 OTHER = "other"
 STATES = {f"task-{state}": state for state in ("sent", "received", "started", "succeeded", "failed", "rejected", "revoked", "retried")}
-BUCKETS = (0.01, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30, 60, 300, 900, 3600)
+#: A percentile is only as precise as its bucket. Never remove a bound, because users' queries name them.
+BUCKETS = (0.01, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 15, 20, 30, 45, 60, 90, 120, 150, 200, 300, 450, 600, 900, 1200, 1800, 2400, 3600)
 
 
 class LabelLimiter:
@@ -43,8 +46,7 @@ class LabelLimiter:
 
     def __call__(self, name: str) -> str:
         """Return a name as a label value, or OTHER if the limit has been reached."""
-        name = label(name)
-        if name in self.known:
+        if name in self.known or (name := label(name)) in self.known:
             return name
         if len(self.known) >= MAX_LABELS:
             return OTHER
@@ -91,7 +93,8 @@ class EventMetrics:
         self.longest = settings._longest_run + GRACE
         self.queues = {queue.name for queue in settings.queues}
         self.names = LabelLimiter()
-        self.tasks: dict[str, Task] = {}
+        # A plain dict finds its oldest entry by scanning past all deleted entries.
+        self.tasks: OrderedDict[str, Task] = OrderedDict()
         #: The queue, start time and worker of each running task, by task ID, oldest first.
         self.running: dict[str, tuple[str, float, str]] = {}
         self.workers = {name: Worker(time.monotonic(), stopped=True) for name in self.expected}
@@ -101,9 +104,12 @@ class EventMetrics:
         self.last_start = dict.fromkeys(self.queues, time.time())
         self.last_success = dict(self.last_start)
         self.queue_waits = QueueWaits()
-        self._counted: set[tuple[str, str]] = set()
 
         self.received = Counter("celery_exporter_events", "Number of Celery events received.", registry=registry)
+        text = "Seconds that the exporter was connected and had no event to process. It stops rising while the exporter is behind."
+        self.idle = Counter("celery_exporter_idle_seconds", text, registry=registry)
+        text = "Age in seconds of the latest worker heartbeat when the exporter processed it, including any clock skew."
+        self.lag = Gauge("celery_exporter_lag_seconds", text, registry=registry)
         self.states = Counter("celery_tasks", "Number of task events by state.", ["task", "queue", "state"], registry=registry)
         self.dead = Counter("celery_dead_letters", "Number of tasks that failed permanently.", ["queue", "reason"], registry=registry)
         # Prometheus does not see an increase in the first sample of a series, so each series starts at 0.
@@ -113,6 +119,9 @@ class EventMetrics:
         options: dict[str, Any] = {"labelnames": ["task"], "buckets": BUCKETS, "registry": registry}
         self.runtime = Histogram("celery_task_runtime_seconds", "Run time of successful tasks in seconds.", **options)
         self.wait = Histogram("celery_task_wait_seconds", "Seconds that tasks waited to start after being sent or due.", **options)
+        # Finding a series costs several times as much as updating it. The number of label values is bounded.
+        self._counter_of = functools.cache(self._create_counter)
+        self._runtime_of, self._wait_of = functools.cache(self.runtime.labels), functools.cache(self.wait.labels)
 
     def record(self, event: dict[str, Any]) -> None:
         """Record an event. Malformed events are ignored, because any producer can send them."""
@@ -127,6 +136,7 @@ class EventMetrics:
                 self.dead.labels(self._queue_label(event["queue"]), reason).inc()
             elif kind in ("worker-online", "worker-heartbeat", "worker-offline"):
                 self._record_worker(label(event["hostname"]), kind != "worker-offline", int(event.get("active") or 0))
+                self.lag.set(max(0, self.last - event["timestamp"]))
             elif kind == "beat-tick" and ((name := label(event["hostname"])) in self.ticks or len(self.ticks) < MAX_LABELS):
                 self.ticks[name] = self.last
         except MALFORMED_ERRORS as error:
@@ -135,13 +145,12 @@ class EventMetrics:
     def _queue_label(self, name: str) -> str:
         return name if name in self.queues or not name else OTHER
 
-    def _count(self, task: Task, state: str) -> None:
-        if task.queue and (task.name, task.queue) not in self._counted:
-            self._counted.add((task.name, task.queue))
+    def _create_counter(self, name: str, queue: str, state: str) -> Counter:
+        if queue:
             # Otherwise the alerts would miss the first burst of failures, which creates the series.
             for outcome in ("succeeded", "failed"):
-                self.states.labels(task.name, task.queue, outcome)
-        self.states.labels(task.name, task.queue, state).inc()
+                self.states.labels(name, queue, outcome)
+        return self.states.labels(name, queue, state)
 
     def _record_task(self, state: str, event: dict[str, Any]) -> None:
         id, when = event["uuid"], float(event["timestamp"])
@@ -149,13 +158,14 @@ class EventMetrics:
         if task is None:
             task = self.tasks[id] = Task()
             if len(self.tasks) > self.most_tasks:
-                del self.tasks[next(iter(self.tasks))]
+                self.tasks.popitem(last=False)
         if name := event.get("name"):
             task.name = self.names(name)
         # A task that is sent to RabbitMQ with a countdown has only a routing key, and no queue.
         if queue := event.get("queue") or DELAY_PREFIX.sub("", event.get("routing_key") or ""):
             task.queue = self._queue_label(queue)
-        self._count(task, Outcome.NEUTRAL.value if state == "failed" and event.get("outcome") == Outcome.NEUTRAL else state)
+        is_neutral = state == "failed" and event.get("outcome") == Outcome.NEUTRAL
+        self._counter_of(task.name, task.queue, Outcome.NEUTRAL.value if is_neutral else state).inc()
         # A task that is revoked or has expired leaves its queue without starting.
         if state == "started" or (state == "revoked" and not task.started):
             priority = event.get("priority")
@@ -167,7 +177,7 @@ class EventMetrics:
                 task.started = None
             elif task.started:
                 # A worker can start the task while the producer is still waiting for the broker's confirmation.
-                self.wait.labels(task.name).observe(max(0, task.started - task.sent))
+                self._wait_of(task.name).observe(max(0, task.started - task.sent))
         elif state == "started":
             task.started = when
             self.last_start[task.queue] = self.last
@@ -175,11 +185,11 @@ class EventMetrics:
             if len(self.running) > self.most_tasks:
                 del self.running[next(iter(self.running))]
             if task.sent:
-                self.wait.labels(task.name).observe(max(0, when - task.sent))
+                self._wait_of(task.name).observe(max(0, when - task.sent))
         elif state != "received":
             self.running.pop(id, None)
             if state == "succeeded":
-                self.runtime.labels(task.name).observe(float(event["runtime"]))
+                self._runtime_of(task.name).observe(float(event["runtime"]))
                 self.last_success[task.queue] = self.last
             if state != "retried" and task.sent and task.started:
                 del self.tasks[id]

@@ -12,7 +12,7 @@ import logging
 import math
 import threading
 import time
-from collections import Counter, deque
+from collections import Counter, defaultdict, deque
 from collections.abc import Callable, Iterable
 from pathlib import Path
 
@@ -21,7 +21,7 @@ from prometheus_client.metrics_core import GaugeMetricFamily, Metric
 from celery_platform._brokers.lanes import Lane
 from celery_platform._brokers.rabbitmq import held
 from celery_platform._brokers.stats import BrokerStats
-from celery_platform._core.layout import PRIORITIES
+from celery_platform._core.layout import PRIORITIES, lane_name
 from celery_platform._core.messages import is_number
 
 logger = logging.getLogger("celery_platform.exporter")
@@ -70,7 +70,7 @@ class QueueWaits:
         #: By queue and priority, as in `BrokerStats.lengths`.
         self._lists: dict[tuple[str, str], Arrivals] = {}
         #: The tasks that have started since their queue's last poll, by queue and priority.
-        self._started: dict[str, Counter[int]] = {}
+        self._started: dict[str, Counter[int]] = defaultdict(Counter)
         self._file: Path | None = None
         self._save_failed = False
 
@@ -78,9 +78,9 @@ class QueueWaits:
         """Count a task that has left its queue. Without a priority, it may have come from any of the queue's lists."""
         with self._lock:
             # While a lane has tasks, all tasks of its name pass through it.
-            if (lane := held.name_of(Lane(queue, held.key_of(task))), "") in self._lists:
-                self._started.setdefault(lane, Counter())[0] += 1
-            self._started.setdefault(queue, Counter())[PRIORITIES[-1] if priority is None else min(priority, PRIORITIES[-1])] += 1
+            if (lane := lane_name(queue, held.key_of(task)), "") in self._lists:
+                self._started[lane][0] += 1
+            self._started[queue][PRIORITIES[-1] if priority is None else min(priority, PRIORITIES[-1])] += 1
 
     def collect(self, stats: BrokerStats) -> Metric:
         """Apply a poll, and return the gauge for the queues whose length it contains."""

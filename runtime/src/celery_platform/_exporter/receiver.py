@@ -33,6 +33,8 @@ IDLE_TIMEOUT = 15
 RETRY_INTERVAL = 1
 #: Seconds between two attempts to subscribe to beat's reports without permission.
 REFUSED_INTERVAL = 60
+#: Seconds for which events accumulate between reads. Waking up for each message costs more CPU time than processing it.
+READ_INTERVAL = 0.1
 
 Callback = Callable[[dict[str, Any]], None]
 
@@ -74,8 +76,17 @@ class _PeriodicSubscription:
             self.connection = connection
 
 
-def receive(app: Celery, take: Callback, stop: threading.Event, take_periodic: Callback | None = None) -> None:
-    """Pass each valid event to `take`, and those of beat's exchange to `take_periodic`, until `stop` is set. Reconnects after any error."""
+def receive(
+    app: Celery,
+    take: Callback,
+    stop: threading.Event,
+    take_periodic: Callback | None = None,
+    on_idle: Callable[[float], None] = lambda _: None,
+) -> None:
+    """Pass each valid event to `take`, and those of beat's exchange to `take_periodic`, until `stop` is set. Reconnects after any error.
+
+    `on_idle` receives the seconds of each pause that follows the last available event.
+    """
     lost, periodic = False, _PeriodicSubscription(app, take_periodic)
     while not stop.is_set():
         try:
@@ -86,7 +97,7 @@ def receive(app: Celery, take: Callback, stop: threading.Event, take_periodic: C
                     logger.info("Receiving events from %s", connection.as_uri())
                     receiver.wakeup_workers(receiver.channel)
                     lost = False
-                    _drain(connection, stop, partial(periodic.ensure, connection, cleanup))
+                    _drain(connection, stop, partial(periodic.ensure, connection, cleanup), on_idle)
         except Exception as error:
             if not lost:
                 logger.warning("Cannot receive events. Retrying every %s s: %s: %s", RETRY_INTERVAL, type(error).__name__, error)
@@ -103,16 +114,17 @@ def _consumer(channel: Any, queue: Any, callback: Callback) -> Consumer:
     return Consumer(channel, [queue], on_message=on_message, on_decode_error=on_message, no_ack=True, accept=["json"])
 
 
-def _drain(connection: Connection, stop: threading.Event, before_wait: Callable[[], None]) -> None:
+def _drain(connection: Connection, stop: threading.Event, before_read: Callable[[], None], on_idle: Callable[[float], None]) -> None:
     """Consume messages until `stop` is set, or until none has arrived for IDLE_TIMEOUT seconds."""
     last_heartbeat = last_message = time.monotonic()
     while not stop.is_set() and time.monotonic() - last_message < IDLE_TIMEOUT:
-        before_wait()
+        before_read()
         try:
-            connection.drain_events(timeout=1)
+            connection.drain_events(timeout=0)
             last_message = time.monotonic()
         except TimeoutError:
-            pass
+            time.sleep(READ_INTERVAL)
+            on_idle(READ_INTERVAL)
         # Also while events keep arriving, or RabbitMQ would consider this client dead.
         if time.monotonic() - last_heartbeat >= 1:
             connection.heartbeat_check()

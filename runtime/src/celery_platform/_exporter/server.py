@@ -28,7 +28,7 @@ from celery_platform._core.sd_notify import notify
 from celery_platform._exporter.collector import Collector
 from celery_platform._exporter.concurrency import ConcurrencyCollector
 from celery_platform._exporter.delays import DelayCollector
-from celery_platform._exporter.event_metrics import EventMetrics
+from celery_platform._exporter.event_metrics import STATES, EventMetrics
 from celery_platform._exporter.limits import LimitsCollector
 from celery_platform._exporter.pauses import PauseCollector
 from celery_platform._exporter.periodic import PeriodicCollector
@@ -150,15 +150,16 @@ def serve(
 
     def record(event: dict[str, Any]) -> None:
         events.record(event)
-        concurrency.record(event)
-        delays.record(event)
-        limits.record(event)
-        periodic.record_untrusted(event, survey.has_older_workers)
+        if event["type"] not in STATES:
+            concurrency.record(event)
+            delays.record(event)
+            limits.record(event)
+            periodic.record_untrusted(event, survey.has_older_workers)
 
     with Server(address, registry, tls) as server:
         for number in (signal.SIGTERM, signal.SIGINT):
             signal.signal(number, lambda *_: stop.set())
-        receiver = threading.Thread(target=receive, args=(app, record, stop, periodic.record), daemon=True, name="events")
+        receiver = threading.Thread(target=receive, args=(app, record, stop, periodic.record, events.idle.inc), daemon=True, name="events")
         receiver.start()
         threading.Thread(target=server.serve_forever, daemon=True, name="server").start()
         notify("READY=1")

@@ -7,6 +7,7 @@ package and Flower know, with the expected types and bounded lengths.
 
 from __future__ import annotations
 
+import json
 import logging
 from typing import TYPE_CHECKING, Any
 
@@ -28,7 +29,7 @@ MAX_KINDS = 100_000
 
 STRING_FIELDS: dict[str, int] = {
     **dict.fromkeys(("type", "hostname", "uuid", "name", "queue", "exchange", "routing_key", "root_id", "parent_id"), MAX_NAME_LENGTH),
-    **dict.fromkeys(("eta", "expires", "reason", "sw_ident", "sw_ver", "sw_sys"), MAX_NAME_LENGTH),
+    **dict.fromkeys(("eta", "expires", "reason", "outcome", "sw_ident", "sw_ver", "sw_sys"), MAX_NAME_LENGTH),
     **dict.fromkeys(("args", "kwargs", "result", "exception"), MAX_REPR_LENGTH),
     "traceback": MAX_TRACEBACK_LENGTH,
     EVENT_FIELD: MAX_REPORT_LENGTH,
@@ -50,7 +51,8 @@ REQUIRED_FIELDS = ("type", "hostname", "timestamp")
 def read_events(message: Message) -> list[dict[str, Any]]:
     """Return the valid events in a message, which may be none. Never raises."""
     try:
-        body = message.payload
+        # kombu's decoder looks for tagged types in every object, and no valid field has such a type.
+        body = json.loads(message.body) if message.content_type == "application/json" else message.payload
     except Exception as error:
         logger.debug("Ignored an event message that cannot be decoded: %s", type(error).__name__)
         return []
@@ -62,24 +64,27 @@ def sanitize_event(value: object) -> dict[str, Any] | None:
     """Return an event with only its known and valid fields, or None if the value is not a valid event."""
     if not isinstance(value, dict):
         return None
-    event = {name: item for name, item in ((name, _field(name, item)) for name, item in value.items()) if item is not None}
-    if any(not event.get(name) for name in REQUIRED_FIELDS) or (event["type"].startswith("task-") and not event.get("uuid")):
-        return None
-    return event
-
-
-def _field(name: str, value: object) -> Any:
-    """Return the value of a field, or None if the field is unknown or the value is invalid."""
-    if name in STRING_FIELDS and isinstance(value, str):
-        # Invalid UTF-8 would break every page or metric that includes the value.
-        return value[: STRING_FIELDS[name]].encode(errors="replace").decode()
-    if name in NUMBER_FIELDS and is_number(value, *NUMBER_FIELDS[name]):
-        return value
-    if name in BOOLEAN_FIELDS and isinstance(value, bool):
-        return value
-    if name == "loadavg" and isinstance(value, list) and len(value) == 3 and all(map(is_number, value)):
-        return value
+    event: dict[str, Any] = {}
+    # This runs for every field of every event, so the common cases call no helper.
+    for name, item in value.items():
+        kind = type(item)
+        if kind is str and name in STRING_FIELDS:
+            text = item[: STRING_FIELDS[name]]
+            # Invalid UTF-8 would break every page or metric that includes the value.
+            event[name] = text if text.isascii() else text.encode(errors="replace").decode()
+        elif (kind is int or kind is float) and name in NUMBER_FIELDS:
+            least, most = NUMBER_FIELDS[name]
+            if least <= item <= most:
+                event[name] = item
+        elif (kind is bool and name in BOOLEAN_FIELDS) or (name == "loadavg" and _is_load_average(item)):
+            event[name] = item
+    if all(map(event.get, REQUIRED_FIELDS)) and (event.get("uuid") or not event["type"].startswith("task-")):
+        return event
     return None
+
+
+def _is_load_average(value: object) -> bool:
+    return isinstance(value, list) and len(value) == 3 and all(map(is_number, value))
 
 
 class KindLimiter:

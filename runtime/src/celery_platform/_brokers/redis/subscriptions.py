@@ -29,6 +29,9 @@ class SubscribingChannel(extensions.Wrapper):
     def _subscribe(self) -> None:
         if time.monotonic() >= self._subscribe_at:
             super()._subscribe()
+            if connection := self.subclient.connection:
+                # With RESP3, redis-py's handler formats every message for a debug log, even if that is disabled.
+                connection._parser.pubsub_push_handler_func = lambda message: message
 
     def _receive_one(self, client: Any) -> Any:
         try:
