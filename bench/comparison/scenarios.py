@@ -1,4 +1,4 @@
-"""The conditions under which the contenders are measured. Together they fit in 12 minutes on two cores."""
+"""The conditions under which the contenders are measured. Together they fit in 14 minutes on two cores."""
 
 from __future__ import annotations
 
@@ -56,7 +56,7 @@ SCENARIOS = {
     "rabbitmq-settings": Scenario("throughput", "RabbitMQ", 0, 2, ("platform", "platform-prefetch"), baseline="platform"),
     "redis-latency": Scenario("latency", "Redis", 1, 4),
     "rabbitmq-latency": Scenario("latency", "RabbitMQ", 1, 4),
-    "redis-publish": Scenario("publish", "Redis", 1, 0),
-    "sentinel-publish": Scenario("publish", "Sentinel", 0, 0),
-    "rabbitmq-publish": Scenario("publish", "RabbitMQ", 1, 0),
+    "redis-publish": Scenario("publish", "Redis", 1, 0, rounds=5, once=("celery-events",)),
+    "sentinel-publish": Scenario("publish", "Sentinel", 0, 0, rounds=5, once=("celery-events",)),
+    "rabbitmq-publish": Scenario("publish", "RabbitMQ", 1, 0, rounds=5, once=("celery-events",)),
 }
