@@ -8,6 +8,10 @@
   gather_facts: false
   vars:
     __services:
+      - {name: host-checks.timer, groups: "{{ __site.role_groups.host_checks }}"}
+      - name: host-checks.service
+        groups: "{{ __site.role_groups.host_checks }}"
+        remove: "{{ __host_checks.files }}"
       - {name: "{{ __redis.cache_service }}", groups: [redis], remove: "{{ __redis.cache_files }}"}
       - name: "{{ __redis_sentinel.package }}.service"
         groups: [redis_sentinel]

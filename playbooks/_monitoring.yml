@@ -6,6 +6,9 @@
   vars_files: "{{ lookup('celery_platform') }}"
   become: true
   tasks:
+    - name: Configure the host's own checks
+      ansible.builtin.import_role: {name: celery_platform.stack.host_checks, rolespec_validate: false}
+
     - name: Stop if nothing collects metrics or logs
       ansible.builtin.meta: end_host
       when: not groups['monitoring'] | default([]) and not log_forwarder_address

@@ -1,5 +1,6 @@
 ---
-# Shows what runs where, who is master, what waits, and how long certificates last; fails if something is wrong.
+# Compares the deployment with the inventory, and fails if there are problems.
+#   -e status_all=true      list every service
 #   -e status_format=json   for machines
 #   -e status_strict=false  only warn of the problems that do not block an upgrade
 - name: Read which hosts belong to the deployment

@@ -64,6 +64,8 @@ def _write_host(site: Site, port: int) -> None:
     }
     host |= {"__lock_directory": str(site.folder / "lock"), "redis_port": port, "redis_requirepass": PASSWORD}
     host |= {"celery_app_name": "shop", "celery_app_queues": QUEUES, "celery_app_redis_password": PASSWORD}
+    # The host has no units, and its disks are those of this machine.
+    host |= {"host_checks_ignored": ["ServiceMissing", "HostDiskFull"]}
     groups = {group: {"hosts": {"app": host}} for group in ("redis", "celery_worker", "celery_beat")}
     (site.folder / "inventory").mkdir()
     (site.folder / "inventory/hosts.yml").write_text(json.dumps(groups))

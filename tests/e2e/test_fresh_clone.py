@@ -53,6 +53,6 @@ def test_make_deploy_in_a_fresh_clone_on_a_terminal(tmp_path: Path) -> None:
         assert removed_files.startswith("Removed from quickstart: ")
         assert removed_user.endswith("no longer in the inventory: orders")
         assert re.search(r"^default: \d+ ms$", shown, re.MULTILINE)
-        assert re.search(r"^quickstart +celery-library-worker@default +running ", shown, re.MULTILINE)
+        assert re.search(r"^library runs .*release ", shown, re.MULTILINE)
     finally:
         subprocess.run(["make", "destroy"], cwd=clone, env=environment, check=True, capture_output=True)

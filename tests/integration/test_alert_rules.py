@@ -15,6 +15,7 @@ from typing import Any
 import jinja2
 import pytest
 import yaml
+from ansible_collections.celery_platform.stack.plugins.module_utils.health import findings
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.filters import escape
 
 from support import REPOSITORY
@@ -150,3 +151,18 @@ def test_each_alert_has_a_runbook_and_each_runbook_an_alert(tmp_path: Path) -> N
 
 def test_the_role_writes_all_rules() -> None:
     assert set(re.findall(r"template: rules/(\w+).yml.j2", (ROLE / "tasks/main.yml").read_text())) == set(FILES)
+
+
+def test_each_alert_is_a_finding_of_the_status(tmp_path: Path) -> None:
+    """A new alert needs a direct check, or an entry among the alerts that only Prometheus can evaluate."""
+    names = set(alerts(rendered(tmp_path, prometheus_unacknowledged_after=60))) - {"Watchdog"}
+    sources = [*REPOSITORY.glob("plugins/*_utils/*/*.py")]
+    code = "".join(
+        path.read_text()
+        for path in sources
+        if re.search(r"/(health|status)\b", str(path.relative_to(REPOSITORY))) and path.stem != "findings"
+    )
+
+    assert sorted([*findings.ALERTS, *findings.RELAYED_ALERTS]) == sorted(names)
+    assert [name for name in findings.ALERTS if f'"{name}"' not in code] == []
+    assert [name for name in findings.CHECKS if not (RUNBOOKS / f"{findings.Finding(name, '', '').runbook}.md").exists()] == []

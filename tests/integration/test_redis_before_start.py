@@ -7,7 +7,7 @@ import subprocess
 import sys
 
 import pytest
-from ansible_collections.celery_platform.stack.plugins.module_utils.probes import broker_status
+from ansible_collections.celery_platform.stack.plugins.module_utils.health.redis import last_repair
 
 from support import REPOSITORY
 from support.sentinels import Servers
@@ -70,10 +70,10 @@ def test_tail_before_an_empty_file_is_cut_and_shown_in_the_status(crashed):
     aof.with_name("appendonly.aof.2.incr.aof").touch()
     with aof.with_name("appendonly.aof.manifest").open("a") as manifest:
         manifest.write("file appendonly.aof.2.incr.aof seq 2 type i\n")
-    assert broker_status.last_repair(servers.folder) == ""
+    assert last_repair(servers.folder) == ""
     before_start(servers, port)
     assert servers.client(servers.redis(port=port)).llen("queue") == 5
-    assert "append-only file truncated on" in broker_status.last_repair(servers.folder)
+    assert "append-only file truncated on" in last_repair(servers.folder)
 
 
 def test_only_the_newest_copies_are_kept(crashed):

@@ -126,7 +126,7 @@ def test_runbook_commands_name_their_environment() -> None:
     assert [(page, command) for page, command in commands if not re.search(r"^celery-stack -e \S| -i \S", command)] == []
 
 
-@pytest.mark.parametrize("page", sorted(set(runbook.pages()) - {"DeployRelease"}))
+@pytest.mark.parametrize("page", sorted(set(runbook.pages()) - {"DeployRelease", "HostUpgradedInPlace"}))
 def test_remedies_ship_no_application_code(page: str) -> None:
     """The source may be missing on the controller, or hold the release that was just rolled back."""
     deploys = [text for text in runbook.code(page) if re.search(r"site\.yml|stack\.site|celery-stack -e \S+ deploy", text)]

@@ -28,6 +28,7 @@ SETTINGS = {
     "celery_app_runtime": "venv",
 }
 WORKERS = [{"name": "mail", "arguments": ["--prefetch-multiplier=4", "--queues=other", "worker.task_acks_late=no"]}]
+COMPANIONS = [{"name": "sweep", "schedule": "daily"}, {"name": "web", "hosts": "other"}]
 DEBIAN = {"distribution": "Debian", "distribution_major_version": "13", "architecture": "../x86_64"}
 
 
@@ -83,6 +84,12 @@ CASES = [
     ("prometheus.data", probe(taken_over=["prometheus.service"]), "/var/lib/prometheus/celery-platform"),
     ("alertmanager.broker_alerts", {"celery_broker": "redis"}, [["shop", "RedisWithoutMaster"], ["billing", "RabbitmqMajorityDown"]]),
     ("log_forwarder.services", {"log_forwarder_services": ["celery-*", "a.b"]}, "^(celery-.*|a[.]b)[.]service$"),
+    (
+        "host_checks.application_units",
+        {"log_forwarder_address": "", "celery_worker_list": WORKERS, "celery_app_companions": COMPANIONS},
+        ["celery-shop-worker@mail.service", "celery-shop-beat.service", "celery-shop-timer@sweep.timer"],
+    ),
+    ("host_checks.unknown_names", {"host_checks_ignored": ["HostDown", "TargetMissing", "Typo"]}, ["Typo"]),
     ("image.name", {"site_keep_release": True} | probe(applications={"shop": {"image": "localhost/shop:1"}}), "localhost/shop:1"),
     ("compose.project", {"compose_state": "absent", "compose_name": "new", "__compose_written_name": "old.shop"}, "oldshop"),
     ("migration.name", {"migrate_application": ""}, ""),

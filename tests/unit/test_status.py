@@ -6,8 +6,8 @@ import json
 from typing import Any
 
 import pytest
+from ansible_collections.celery_platform.stack.plugins.module_utils.health.units import describe, judge, plain
 from ansible_collections.celery_platform.stack.plugins.module_utils.host.systemctl import parse_properties
-from ansible_collections.celery_platform.stack.plugins.modules.service_status import describe, judge, plain
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.commands import command
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.filters.status import (
     aligned,

@@ -10,7 +10,7 @@ testinfra_hosts = ["ansible://celery_worker"]
 BROKERS = ["rabbitmq-server", "redis-server", "redis-sentinel"]
 SERVICES = {
     "data1": [*BROKERS, "celery-orders-worker@default", "celery-orders-beat"],
-    "data2": BROKERS,
+    "data2": [*BROKERS, "host-checks.timer"],
     "ops1": [*BROKERS, "prometheus", "nginx", "flower"],
 }
 #: Files of the host's owner whose names resemble those of the deployment.

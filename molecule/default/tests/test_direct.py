@@ -72,7 +72,7 @@ def log_failure(node: Node, id: str, depth: int = 200) -> None:
 def test_both_paths_print_the_same_json(node: Node, words: str, monkeypatch: pytest.MonkeyPatch) -> None:
     def document() -> object:
         # Periodic tasks change the counters meanwhile.
-        counters = {"what", "waiting", "scheduled", "unacknowledged", "oldest_seconds"}
+        counters = {"what", "text", "waiting", "scheduled", "unacknowledged", "oldest_seconds"}
         text = node.celery_stack(*words.split(), "--json").stdout
         return json.loads(text, object_hook=lambda found: found | dict.fromkeys(counters & found.keys()))
 
@@ -153,7 +153,7 @@ def operator(node: Node, tmp_path: Path) -> Iterator[list[str]]:
 def test_sudo_user_behind_a_jump_host(node: Node, operator: list[str]) -> None:
     # A playbook would refuse the input.
     assert subprocess.check_output(command(node, "exec", *operator, "cat"), input=b"\0data") == b"\0data"
-    assert "celery-orders-worker@default" in node.celery_stack("status", *operator).stdout
+    assert "celery-orders-worker@default" in node.celery_stack("status", "--all", *operator).stdout
     assert "sudo password is incorrect" in node.celery_stack("history", *operator, "-e", "ansible_become_password=typo").stderr
 
     node.host.check_output("echo 'Defaults:oncall requiretty' >>/etc/sudoers.d/oncall")

@@ -36,6 +36,7 @@ DECLARED = [
     (25672, {"rabbitmq"}, {"rabbitmq"}),
     (PROXY, {"celery_flower", "monitoring"}, EVERYWHERE),
     (9100, EVERYWHERE, {"monitoring"}),
+    (9100, {"monitoring"}, EVERYWHERE),
     (9121, {"redis"}, {"monitoring"}),
     (9122, {"redis_sentinel"}, {"monitoring"}),
 ]

@@ -9,11 +9,13 @@ import os
 import re
 import socket
 from collections.abc import Sequence
-
-from ansible.module_utils.basic import AnsibleModule
+from typing import TYPE_CHECKING
 
 from . import safe_paths
 from .text import escaped_list
+
+if TYPE_CHECKING:
+    from ansible.module_utils.basic import AnsibleModule
 
 #: Where an administrator's units and drop-ins are (systemd.unit(5)).
 UNITS = "/etc/systemd/system"

@@ -15,9 +15,7 @@ import socket
 import time
 from collections.abc import Callable, Sequence
 from contextlib import suppress
-from typing import Any
-
-from ansible.module_utils.basic import AnsibleModule
+from typing import TYPE_CHECKING, Any
 
 from . import safe_paths, systemctl, unit_files
 from .ownership import (
@@ -32,6 +30,9 @@ from .ownership import (
     report_removed,
     takeover_record,
 )
+
+if TYPE_CHECKING:
+    from ansible.module_utils.basic import AnsibleModule
 
 #: Name of the drop-in that leaves the mark.
 DROP_IN = "zz-fingerprint.conf"

@@ -15,6 +15,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
+from ..host import checks_layout
 from ..host.ownership import RECORDS, UNITS, contains, installed_record, is_managed, is_own_release, takeover_record
 from ..host.systemd_units import DRAINED
 from .release_history import HISTORY_FILE
@@ -25,6 +26,7 @@ RABBITMQ = "rabbitmq-server.service"
 KEY = "key"
 #: The units that roles write or configure, in the order in which they stop: clients before their servers.
 SERVICES = (
+    *(f"{checks_layout.TIMER}.{kind}" for kind in ("timer", "service")),
     *("flower*.service", "celery-platform-*.service", "nginx.service", "prometheus*.service", "log-forwarder.service"),
     *(f"{name}-{kind}.service" for kind in ("sentinel", "server-disk-guard", "server@cache", "server") for name in IMPLEMENTATIONS),
     *(RABBITMQ, "epmd.socket", "epmd.service"),
@@ -35,6 +37,7 @@ REDIS_SCRIPTS = "/usr/local/lib/celery-platform-redis"
 BUILD_CACHES = "/var/cache/celery-build"
 MONITOR_HOME = "/opt/celery-monitor"
 NAMED = (
+    *checks_layout.FILES,
     *("/etc/apt/celery-platform", "/etc/apt/apt.conf.d/60celery-platform", "/etc/apt/apt.conf.d/zz-celery-platform"),
     *("/etc/needrestart/conf.d/zz-celery-platform.conf", "/var/cache/celery-platform", "/var/lib/apt/celery-platform"),
     *("/etc/celery/celery-platform-redis-backup.prom", "/var/lib/celery-platform-backup.rdb.age"),
@@ -121,8 +124,8 @@ def mount_points(table: str = "/proc/self/mountinfo") -> list[str]:
 
 
 def obstacle(path: str, mounts: Sequence[str]) -> str:
-    """Return why a path must stay although the deployment uses it, or an empty string. The roles create neither links nor mounts here."""
-    if os.path.islink(path):
+    """Return why a path must stay although the deployment uses it, or an empty string. The roles create no mounts, and only one link."""
+    if os.path.islink(path) and path != checks_layout.TEXTFILE:
         return f"it is a link to {os.readlink(path)}"
     real = os.path.realpath(path)
     return next((f"{mount} is a mount point" for mount in mounts if f"{mount}/".startswith(f"{real}/")), "")

@@ -6,6 +6,7 @@ from dataclasses import dataclass
 
 from .application import CeleryApp
 from .containers import Compose, Image
+from .host_checks import HostChecks
 from .hosts import Packages, Pki
 from .inputs import Inputs
 from .metrics import Alertmanager, Exporters, LogForwarder, Prometheus
@@ -43,6 +44,7 @@ class Deployment:
     prometheus = part(Prometheus)
     alertmanager = part(Alertmanager)
     log_forwarder = part(LogForwarder)
+    host_checks = part(HostChecks)
     image = part(Image)
     compose = part(Compose)
     migration = part(Migration)

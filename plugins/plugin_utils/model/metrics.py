@@ -146,7 +146,7 @@ class Exporters(Section):
     @derived
     def flows(self) -> list[Flow]:
         proxy = Flow("certificate of the proxy", self.settings.port("monitoring_proxy_port"), ["monitoring"], ["celery_flower"])
-        return [*(exporter.flow for exporter in self.known if exporter.flow and exporter.target.hosts), proxy]
+        return [*(exporter.flow for exporter in self.known if exporter.flow and exporter.target.hosts), proxy, self.model.host_checks.flow]
 
     # Redis
 

@@ -32,13 +32,14 @@ ROLES: dict[str, tuple[str, ...] | None] = {
     "alertmanager": ("monitoring",),
     "dashboards": ("monitoring",),
     "log_forwarder": None,
+    "host_checks": ("redis", "redis_sentinel", "rabbitmq", *GROUPS, "celery_flower", "monitoring"),
     "firewall": ("all",),
 }
 #: The only roles of an alias. The others exist once per machine.
 APPLICATION_ROLES = ("celery_app", *GROUPS)
 #: The tags of roles that do not need the application's source.
 SERVICE_TAGS = re.compile(
-    r"(alertmanager|celery_(flower|monitor|producer)|dashboards|exporters|firewall|log_forwarder|monitoring_proxy|pki"
+    r"(alertmanager|celery_(flower|monitor|producer)|dashboards|exporters|firewall|host_checks|log_forwarder|monitoring_proxy|pki"
     r"|prometheus|rabbitmq|redis)(_|$)"
 )
 
@@ -213,7 +214,7 @@ class Site(Section):
     @derived
     def oldest_python(self) -> str:
         """The oldest Python that runs this host's modules. Those of a producer also run on Ubuntu 22.04."""
-        return "3.10" if set(self.roles) <= {"packages", "pki", "celery_producer", "log_forwarder", "firewall"} else "3.11"
+        return "3.10" if set(self.roles) <= {"packages", "pki", "celery_producer", "log_forwarder", "host_checks", "firewall"} else "3.11"
 
     @derived
     def python_suffix(self) -> str:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from ..filters.status import running_tasks
+from ..reports.text import running_tasks
 from .options import RefusedError
 
 #: The active tasks that are listed for one host.

@@ -10,7 +10,7 @@ from contextlib import suppress
 from typing import Any
 
 from ...module_utils.host.text import printable
-from ..filters.status import aligned
+from ..reports.text import aligned
 from .options import Operation, RefusedError, Subcommand
 from .registry import OPERATIONS
 

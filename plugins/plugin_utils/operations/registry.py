@@ -112,10 +112,11 @@ INSPECT = (
     Operation(
         "status",
         "operations.status",
-        "Show services, queues and problems, and fail if there are problems.",
+        "Compare the deployment with the inventory, and fail if there are problems.",
         (
             _format("status_format"),
             Option("strict", "status_strict", "Also fail for problems that do not block an upgrade.", Kind.SWITCH, default=True),
+            Option("all", "status_all", "List every service, queue and host.", Kind.SWITCH, default=False),
         ),
         direct="status",
         former_hosts=True,

@@ -1,4 +1,4 @@
-"""The operation `status`: ask the hosts, and report. filters/status.py judges services and queues."""
+"""The operation `status`: ask the hosts, and report. module_utils/health and the package status have the checks."""
 
 from __future__ import annotations
 
@@ -6,30 +6,28 @@ import json
 import os
 import time
 from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
 from typing import Any
 
+from ...module_utils.health.findings import Finding, distinct, failed
+from ...module_utils.health.units import PATTERNS
 from ..commands import command
-from ..filters.status import queue_readers, site_status, status_table
 from ..model.section import as_data
 from ..queues import queue_list
 from ..reports.backups import backup_health
 from ..reports.stored_data import unread_data, unread_surveys
 from ..reports.unmigrated_tasks import unmigrated_tasks
 from ..role_variables import with_role_variables
+from ..status import output
+from ..status.applications import queue_readers
+from ..status.clusters import check_redundancy
+from ..status.hosts import HostState, check_releases, running_releases
 from . import list_releases
 from .fleet import Answers, Call, Fleet, Host, Report, error_of, outage
 from .runtime_command import in_application
+from .status_expectations import Expectations
 
 APPLICATION_GROUPS = ("celery_worker", "celery_beat")
-UNITS = ("celery-*", "nftables-celery", "log-forwarder", "rabbitmq-server", "flower", "nginx", "prometheus*")
-#: The released filters read the hosts' answers under these names.
-VARIABLES = {
-    "services": "__status_services",
-    "brokers": "__status_brokers",
-    "releases": "__status_releases",
-    "certificate": "__pki_certificate",
-    "revisions": "__stored_deployed",
-}
 
 
 def run(fleet: Fleet, options: Mapping[str, Any]) -> Report:
@@ -38,9 +36,9 @@ def run(fleet: Fleet, options: Mapping[str, Any]) -> Report:
     names = {host: {"celery_app_name": fleet.host(host).application} for host in fleet.members(*APPLICATION_GROUPS)}
     readers = queue_readers(names, fleet.members("celery_worker"), fleet.hosts, fleet.reachable)
     reading = [reader["host"] for reader in readers if reader["host"]]
-    answers = fleet.ask([*fleet.hosts, *reading], lambda host: dict(_first_calls(host, host.name in fleet.hosts, host.name in reading)))
+    answers = fleet.ask([*fleet.hosts, *reading], lambda host: dict(_first_calls(fleet, host, host.name in reading)))
     duties = {host: _duties(fleet.host(host), answers) for host in fleet.reachable if host in names}
-    facts = names | {host: _facts(answers[host], duties.get(host)) for host in fleet.reachable}
+    facts = names | {host: names.get(host, {}) | {"__stored_deployed": answers[host].get("revisions", {})} for host in fleet.reachable}
 
     # The deployed revisions decide where tasks may be stored, so the brokers are surveyed in a second round.
     surveys = unread_surveys(facts, groups, fleet.reachable, [user["name"] for user in first.settings.items("redis_users")])
@@ -48,25 +46,39 @@ def run(fleet: Fleet, options: Mapping[str, Any]) -> Report:
         answers[host] |= results
     unread = unread_data(facts, groups, fleet.reachable, surveys, _all(answers, "stored tasks", "answers"))
 
-    queues = {host: answers[host]["queues"] if host in answers else outage(fleet.down[host]) for host in reading}
-    status = site_status(facts, fleet.hosts, fleet.reachable, [{**queues.get(reader["host"], {}), "item": reader} for reader in readers])
-    backups = _backups(fleet, answers)
-    blocking = [*status["problems"], *_failures(answers)]
+    now, states = time.time(), [_state(fleet, host, answers.get(host, {})) for host in fleet.hosts]
+    expectations, queues, backups = Expectations(fleet, {state.name: state for state in states}), [], _backups(fleet, answers)
+    findings = [*(finding for state in states for finding in state.findings(now)), *expectations.brokers.findings()]
+    for name, host in ((reader["application"], reader["host"]) for reader in readers):
+        result = answers[host]["queues"] if host in answers else outage(fleet.down.get(host, "no worker host is reachable"))
+        rows, found = expectations.application(name).check(result, now)
+        queues += rows
+        findings += found
+    redundant = expectations.redundant_groups()
+    findings += [*check_releases(running_releases(states)), *_failures(answers), *check_redundancy(redundant)]
     if first.settings.flag("site_previous_secrets"):
-        blocking.append(f"A secret rotation was interrupted. Run `{command('rotate')}` to finish it.")
-    nonblocking = [*status["nonblocking_problems"], *backups["problems"], *(one["text"] for one in unread), *_unmigrated(fleet, answers)]
-    status |= {"problems": blocking + nonblocking, "nonblocking_problems": nonblocking}
-    status |= {"backups": backups["files"], "deployment": fleet.deployment["id"]}
+        findings.append(Finding("RotationInterrupted", "", f"A secret rotation was interrupted. Run `{command('rotate')}` to finish it."))
+    findings += [Finding("RedisBackupOverdue", "", text) for text in backups["problems"]]
+    findings += [Finding("TasksStranded", "", one["text"], one["text"], unknown=one.get("unknown", False)) for one in unread]
+    findings += [Finding("TasksStranded", "", text, text) for text in _unmigrated(fleet, answers)]
+    findings = [finding for finding in distinct(findings) if not expectations.ignores(finding)]
 
+    status = output.document(states, findings, redundant)
+    status |= {"queues": queues, "backups": backups["files"], "deployment": fleet.deployment["id"]}
+    return replace(_report(status, options, backups["summary"], fleet.coloured), extra={"duties": duties})
+
+
+def _report(status: Mapping[str, Any], options: Mapping[str, Any], backups: str, coloured: bool) -> Report:
+    failing = [text for text in status["problems"] if options["strict"] or text not in status["nonblocking_problems"]]
+    count = f"{output.counted(len(failing), 'problem')} found"
+    error = "\n- ".join([f"{count}:", *failing])
     if options["format"] == "json":
-        output = json.dumps(status, indent=4, sort_keys=True)
+        text = json.dumps(status, indent=4, sort_keys=True)
     else:
-        warnings = "" if options["strict"] else "\n".join(f"Warning: {problem}" for problem in nonblocking)
-        id_ = status["deployment"] and f"Deployment ID: {status['deployment']}"
-        output = "\n\n".join(filter(None, (status_table(status, fleet.coloured), backups["summary"], id_, warnings)))
-    failing = status["problems"] if options["strict"] else blocking
-    summary = "\n- ".join([f"{len(failing)} problem{'s' * (len(failing) > 1)} found:", *failing])
-    return Report(status, output, [summary] if failing else [], extra={"duties": duties})
+        text = output.text(status, [backups, status["deployment"] and f"Deployment ID: {status['deployment']}"], options["all"], coloured)
+        # The text already lists them.
+        error = status["summary"] if options["strict"] else error
+    return Report(status, text, [error] if failing else [])
 
 
 def _module(name: str, /, **arguments: Any) -> Call:
@@ -78,21 +90,18 @@ def _brokers(host: Host) -> dict[str, Any]:
     return redis | ({"rabbitmq": host.model.rabbitmq.node} if host.settings.in_group("rabbitmq") else {})
 
 
-def _first_calls(host: Host, is_selected: bool, reads_queues: bool) -> Iterator[tuple[str, Call]]:
-    model, settings, text = host.model, host.settings, host.settings.text
+def _first_calls(fleet: Fleet, host: Host, reads_queues: bool) -> Iterator[tuple[str, Call]]:
+    model, settings = host.model, host.settings
     if reads_queues:
         yield "queues", Call("run", {"argv": ["timeout", "60", *in_application(host, "celery-platform", "queues", "--json")]})
-    if not is_selected:
+    if host.name not in fleet.hosts:
         return
-    if brokers := _brokers(host):
-        yield "brokers", _module("broker_status", **brokers)
     if not settings.in_group("celery_alias"):
-        yield "services", _module("service_status", units=[*UNITS, f"{model.redis.package}*", model.redis_sentinel.package])
+        expected, node = as_data(model.host_checks.expected), model.rabbitmq.node if settings.in_group("rabbitmq") else None
+        yield "health", _module("_health", servers=json.dumps(expected.pop("servers")), expected=expected, node=node, sent=time.time())
+        of_aliases = [unit for name in model.site.machine_names[1:] for unit in fleet.host(name).model.host_checks.application_units]
+        yield "services", _module("service_status", units=PATTERNS, expected=expected["units"] + of_aliases)
         yield "revisions", _module("celery_deployed")
-        if settings.in_group("pki"):
-            files = {name: text(f"pki_{name}_file") for name in ("certificate", "key", "ca")}
-            client = {name: text(f"pki_client_{name}_file") for name in ("certificate", "key")}
-            yield "certificate", _module("certificate_check", **files, client=client)
     if any(map(settings.in_group, APPLICATION_GROUPS)):
         yield "releases", list_releases.request(host)
     if settings.in_group("redis"):
@@ -153,16 +162,20 @@ def _duties(host: Host, answers: Answers) -> dict[str, Any]:
     }
 
 
-def _facts(results: Mapping[str, Any], duties: Mapping[str, Any] | None) -> dict[str, Any]:
-    facts = {variable: results.get(call, {}) for call, variable in VARIABLES.items()}
-    return facts | ({"__status_duties": duties, "celery_app_name": duties["application"]} if duties else {})
+def _state(fleet: Fleet, host: str, results: Mapping[str, Any]) -> HostState:
+    if host in fleet.down:
+        return HostState(host, outage=fleet.down[host])
+    releases = results.get("releases", {}).get("releases", ())
+    return HostState(
+        host, results.get("services", {}), results.get("health", {}), releases, fleet.host(host).application if releases else ""
+    )
 
 
-def _failures(answers: Answers) -> Iterator[str]:
+def _failures(answers: Answers) -> Iterator[Finding]:
     for host, results in answers.items():
         for call, result in results.items():
             if result.get("failed") and call != "queues":
-                yield f"the {call} on {host} cannot be read: {error_of(result)}"
+                yield failed(host, call, error_of(result))
 
 
 def _backups(fleet: Fleet, answers: Answers) -> dict[str, Any]:

@@ -8,7 +8,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from ...module_utils.host.text import printable
-from ..filters.status import aligned
+from ..reports.text import aligned
 from . import logs, on_call, runtime_command
 from .fleet import Call, Fleet, Host, Report, outage
 

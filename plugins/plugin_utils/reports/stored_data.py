@@ -251,7 +251,7 @@ def unread_data(hostvars: Facts, groups: Facts, hosts: Sequence[str], surveys: S
     for survey in surveys:
         answer = _answer(answers, survey)
         if "error" in answer:
-            problems.append({"text": f"{survey['id']} cannot be checked for unread tasks: {answer['error']}", "rows": []})
+            problems.append({"text": f"{survey['id']} cannot be checked for unread tasks: {answer['error']}", "rows": [], "unknown": True})
         for row in answer.get("rows", []):
             obstacles = [_obstacle(row, survey, profile) for profile in profiles.get(row["application"], [None])]
             if row["application"] not in undecided and all(obstacles) and obstacles[0]:

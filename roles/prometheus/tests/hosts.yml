@@ -75,6 +75,8 @@ tests:
     interval: 1m
     input_series:
       - {series: 'node_time_seconds{job="node", instance="app1"}', values: "-90+60x30"}
+      - {series: 'scrape_duration_seconds{job="certificates", instance="data1", service="node"}', values: "0x30"}
+      - {series: 'scrape_duration_seconds{job="certificates", instance="data1", service="redis"}', values: "0x30"}
       - {series: 'scrape_duration_seconds{job="node", instance="app1"}', values: "0.1x30"}
       - {series: 'node_time_seconds{job="node", instance="app2"}', values: "20+60x30"}
       - {series: 'scrape_duration_seconds{job="node", instance="app2"}', values: "0.1x30"}
@@ -183,3 +185,39 @@ tests:
               summary: The TLS certificate of proxy on ops1 expires within two days or has expired
               description: "Time until the certificate of proxy on ops1 expires: 23h 40m 0s."
               runbook_url: https://ops1/prometheus/user/runbooks/CertificateAboutToExpire.html
+
+  - name: a host has findings, and those of another end in time
+    interval: 1m
+    input_series:
+      - {series: 'celery_host_finding{instance="data1", name="BrokerUpdatesPending"}', values: "1x400"}
+      - {series: 'celery_host_finding{instance="data1", name="HostRebootPending"}', values: "1x400"}
+      - {series: 'celery_host_finding{instance="data1", name="HostUpgradedInPlace"}', values: "1x400"}
+      - {series: 'celery_host_finding{instance="data2", name="HostRebootPending"}', values: "1x60"}
+    alert_rule_test:
+      - {eval_time: 10m, alertname: BrokerUpdatesPending, exp_alerts: []}
+      - eval_time: 6h10m
+        alertname: BrokerUpdatesPending
+        exp_alerts:
+          - exp_labels: {instance: data1, severity: ticket}
+            exp_annotations:
+              summary: Security updates of a broker are pending on data1
+              description: Brokers are not upgraded automatically. Run celery-stack upgrade.
+              runbook_url: https://ops1/prometheus/user/runbooks/BrokerUpdatesPending.html
+      - {eval_time: 10m, alertname: HostRebootPending, exp_alerts: []}
+      - eval_time: 6h10m
+        alertname: HostRebootPending
+        exp_alerts:
+          - exp_labels: {instance: data1, severity: ticket}
+            exp_annotations:
+              summary: data1 needs a reboot
+              description: An installed update takes effect only after a reboot.
+              runbook_url: https://ops1/prometheus/user/runbooks/HostRebootPending.html
+      - {eval_time: 10m, alertname: HostUpgradedInPlace, exp_alerts: []}
+      - eval_time: 6h10m
+        alertname: HostUpgradedInPlace
+        exp_alerts:
+          - exp_labels: {instance: data1, severity: ticket}
+            exp_annotations:
+              summary: The operating system of data1 was upgraded in place
+              description: Its services were deployed for the previous release, and may not start again.
+              runbook_url: https://ops1/prometheus/user/runbooks/HostUpgradedInPlace.html

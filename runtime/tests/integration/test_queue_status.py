@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import time
 from typing import Any
 
 import pytest
@@ -95,3 +96,21 @@ def test_every_page_of_waiting_tasks_is_read(redis_url: str) -> None:
     server.zadd("shop:scheduled:default", {str(tag): tag for tag in range(size)})
     settings = Settings(application="shop:app", broker_url=redis_url.replace("//", "//shop@"), key_prefix="shop:", queues=["default"])
     assert queue_status.waiting_tasks(settings) == {"queued": size, "scheduled": size}
+
+
+@pytest.mark.parametrize("shop", ["redis"], indirect=True)
+def test_json_has_the_waiting_times_and_a_schedule_that_no_beat_reports(shop: Site) -> None:
+    shop.write(SHOP + "\napp.on_after_finalize.connect(lambda **_: app.add_periodic_task(60, app.signature('tick')), weak=False)")
+    app, before = shop.producer(), time.time()
+    app.send_task("oldest", priority=6)
+    sent = time.time()
+    app.send_task("flood")
+    cli(shop, "backlog", "set-aside", "flood", "--yes")
+    app.send_task("newest", priority=6)
+    least = time.time() - sent
+
+    health = json.loads(cli(shop, "queues", "--json", status=1).stdout)["health"]
+
+    assert health["schedule"] == {"entries": 1, "report_age": None, "overdue": {}}
+    assert max(least, health["waits"]["set_aside"]) < health["waits"]["oldest"]["default"] < time.time() - before
+    assert health["waits"]["set_aside"] > health["waits"]["expired_lease"] == 0

@@ -202,3 +202,13 @@ def test_beat_is_alive_while_its_scheduler_ticks(systemd_site: tuple[Site, Manag
         wait_for("silence", lambda: manager.silent() > 2)
         process.send_signal(signal.SIGCONT)
         process.terminate()
+
+
+def test_status_text_does_not_wait_for_the_next_watchdog_ping(systemd_site: tuple[Site, Manager]) -> None:
+    site, manager = systemd_site
+    site.environment["WATCHDOG_USEC"] = str(3600 * 10**6)
+    (site.folder / "gate").touch()
+    with site.worker("--queues=default"):
+        wait_for("READY", lambda: manager.last("READY=1"))
+        site.producer().send_task("hold")
+        wait_for("the new count", lambda: manager.last("STATUS=Consuming default; 0 tasks running, 1 done"))

@@ -99,6 +99,10 @@ __site_claims:
     - {service: rsyslog.service}
     - {unit: log-forwarder.service}
     - {path: "{{ __log_forwarder.config }}", containing: /var/lib/log-forwarder}
+  host_checks:
+    - {account: "{{ __host_checks.account }}"}
+    - {unit: host-checks.service}
+    - {unit: host-checks.timer}
 __site_takeover_effects:
   redis: Redis keeps its keys and users, but gets this inventory's password, addresses and settings (roles/redis/README.md).
   redis_sentinel: Sentinel stops monitoring its current masters.

@@ -36,6 +36,8 @@ logger = logging.getLogger("celery_platform.systemd")
 
 #: Seconds that a worker has to stop, in addition to the time limit. Its systemd unit must allow this.
 STOP_MARGIN = 30
+#: Seconds by which the counts in a worker's status text may lag.
+STATUS_INTERVAL = 1.0
 
 
 class PoolWatch:
@@ -93,7 +95,8 @@ class Watchdog(bootsteps.StartStopStep):
         self.watch: PoolWatch | None = None
         self.stuck = False
         self.consuming = False
-        self.timer: Entry | None = None
+        self.timers: list[Entry] = []
+        self.status = ""
         self.interval = watchdog_interval()
         if self.interval:
             # When systemd kills a stuck worker (SIGABRT), this writes its stack traces to the journal.
@@ -105,14 +108,15 @@ class Watchdog(bootsteps.StartStopStep):
         self.consuming = True
         if consumer.pool is not None and not self.solo:
             self.watch = PoolWatch(consumer.pool, consumer.app.conf.worker_proc_alive_timeout)
-        self.timer = consumer.timer.call_repeatedly(self.interval or 10.0, self._ping)
+        repeat = consumer.timer.call_repeatedly
+        self.timers = [repeat(self.interval or 10.0, self._ping), repeat(STATUS_INTERVAL, self._update_status)]
         self._ping()
 
     def stop(self, consumer: Consumer) -> None:
         """Stop pinging from the loop, and report a lost broker connection."""
         self.consuming = False
-        if self.timer:
-            self.timer.cancel()
+        for timer in self.timers:
+            timer.cancel()
         # Each is None, or the exit code of a requested shutdown.
         if state.should_stop is None and state.should_terminate is None:
             notify("STATUS=Reconnecting to the broker")
@@ -124,14 +128,23 @@ class Watchdog(bootsteps.StartStopStep):
                 logger.error("This worker is stuck: %s", problem)
             notify(f"STATUS=Stuck: {problem}")
         self.stuck = bool(problem)
-        if self.stuck:
-            return
+        if not self.stuck:
+            self.status = self._describe()
+            notify(f"WATCHDOG=1\nSTATUS={self.status}")
+
+    def _update_status(self) -> None:
+        is_working = not self.stuck and state.should_stop is None and state.should_terminate is None
+        if is_working and (status := self._describe()) != self.status:
+            self.status = status
+            notify(f"STATUS={status}")
+
+    def _describe(self) -> str:
         done = sum(state.total_count.values()) - len(state.active_requests)
         paused = pausing.paused_queues(self.consumer)
         queues = ", ".join(name for name in self.queues if name not in paused) or "no queue"
         if paused:
             queues += f" (paused: {', '.join(sorted(paused))})"
-        notify(f"WATCHDOG=1\nSTATUS=Consuming {queues}; {len(state.active_requests)} tasks running, {done} done")
+        return f"Consuming {queues}; {len(state.active_requests)} tasks running, {done} done"
 
     def _ping_outside_loop(self) -> None:
         # During a RabbitMQ alarm, the loop waits for a confirmation if it sends a task, such as the errback of a killed task.

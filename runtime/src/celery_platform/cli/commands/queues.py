@@ -34,13 +34,17 @@ def queues(as_json: bool) -> None:
 
     Exits with status 1 if tasks are waiting in a queue that has no consumer and is not paused, or if delayed delivery has stalled.
     """
+    from celery_platform._operations.health import read_health
+
     settings = read_settings()
     with open_deployment() as (app, _):
         found, dead = read_status(app, settings)
         delays = read_delays(app) if settings.uses_rabbitmq else None
+        health = read_health(app, settings) if as_json else {}
     if as_json:
         described = [asdict(queue) | {"paused": queue.paused and queue.paused.as_json()} for queue in found]
-        click.echo(json.dumps({"queues": described, "dead_letters": dead} | ({"delays": asdict(delays)} if delays else {}), indent=2))
+        document = {"queues": described, "dead_letters": dead, "health": health}
+        click.echo(json.dumps(document | ({"delays": asdict(delays)} if delays else {}), indent=2))
     else:
         rows = [(queue.name, *map(format_cell, (queue.waiting, queue.scheduled, queue.consumers)), _remark(queue)) for queue in found]
         print_table(("Queue", "Waiting", "Scheduled", "Consumers", ""), rows)

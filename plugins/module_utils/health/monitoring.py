@@ -1,0 +1,68 @@
+"""Checks Prometheus and Alertmanager, and reads the alerts that only Prometheus can evaluate."""
+
+from __future__ import annotations
+
+import calendar
+import json
+import time
+from collections.abc import Iterable, Iterator, Mapping
+from typing import Any
+
+from ..host.text import printable
+from .expected import Expected, Outcome
+from .findings import ALERTS, DETAIL_LENGTH, PARTLY_CHECKED, PROBLEM, RELAYED_ALERTS, WARNING, Finding, unchecked
+from .web import get
+
+ROWS = {"prometheus": "prometheus", "alertmanager": "prometheus-alertmanager"}
+#: Seconds for which an alert must have been pending. Until the next scrapes, it may describe a service that a deploy has restarted.
+PENDING_TIME = 60
+
+
+def check(expected: Expected) -> Outcome:
+    """Check that both services are ready, and that Prometheus stores samples, which it cannot on a full disk."""
+    outcome = Outcome()
+    for service, row in ROWS.items():
+        try:
+            get(f"{expected.urls[service]}/-/ready")
+            if service == "prometheus" and _lacks_samples(expected.urls[service]):
+                outcome.add_fault("MonitoringDown", expected.host, row, "not storing metrics")
+        except OSError as error:
+            outcome.add_fault("MonitoringDown", expected.host, row, "not responding", str(error))
+    outcome.facts["monitoring"] = {"serves": not outcome.findings}
+    return outcome
+
+
+def _age(timestamp: str, now: float) -> float:
+    return now - calendar.timegm(time.strptime(timestamp[:19], "%Y-%m-%dT%H:%M:%S"))
+
+
+def _lacks_samples(url: str) -> bool:
+    if json.loads(get(f"{url}/api/v1/query?query=count(up)"))["data"]["result"]:
+        return False
+    # A new server has not scraped anything yet. Queries look back five minutes.
+    return _age(json.loads(get(f"{url}/api/v1/status/runtimeinfo"))["data"]["startTime"], time.time()) > 300
+
+
+def read_alerts(expected: Expected) -> Outcome:
+    """Return the active alerts that no direct check replaces."""
+    try:
+        alerts = json.loads(get(f"{expected.urls['prometheus']}/api/v1/alerts"))["data"]["alerts"]
+    except OSError as error:
+        return Outcome([unchecked("MonitoringDown", expected.host, f"the alerts of Prometheus on {expected.host} cannot be read: {error}")])
+    return Outcome(list(relayed(expected.host, alerts, time.time())))
+
+
+def relayed(host: str, alerts: Iterable[Mapping[str, Any]], now: float) -> Iterator[Finding]:
+    """Yield the findings for alerts in the format of Prometheus's API. Only a firing page is a problem."""
+    for alert in alerts:
+        labels, is_firing = alert["labels"], alert["state"] == "firing"
+        name = labels["alertname"]
+        if labels.get("severity") == "none" or (name in ALERTS and name not in PARTLY_CHECKED):
+            continue
+        if is_firing or (name in RELAYED_ALERTS and _age(alert["activeAt"], now) >= PENDING_TIME):
+            text = printable(alert["annotations"].get("summary") or name, DETAIL_LENGTH)
+            # Host and subject match those of a direct finding, which then replaces this one.
+            queue = labels.get("queue") and ": ".join(filter(None, (labels.get("application"), labels["queue"])))
+            where, subject = "" if queue else labels.get("instance", host), queue or labels.get("mountpoint") or text
+            severity = PROBLEM if is_firing and labels.get("severity") == "page" else WARNING
+            yield Finding(name, where, text, subject, f"the alert is {alert['state']}", rating=severity.value)

@@ -1,0 +1,101 @@
+"""Decides when a finding begins and ends, and posts both events to a webhook."""
+
+from __future__ import annotations
+
+import html
+import http.client
+import json
+import urllib.error
+import urllib.request
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field
+
+from .findings import Finding
+from .web import TIMEOUT
+
+#: Consecutive runs that must agree. A restart by a deploy is seen by one run at most.
+CONFIRMATIONS = 2
+#: Characters of a message. Some Slack-compatible services reject more than 2000.
+MESSAGE_LENGTH = 1900
+
+
+@dataclass
+class Entry:
+    """The history of one finding."""
+
+    probe: str
+    title: str
+    advice: str
+    #: The number of consecutive runs with the finding, or if negative, without it.
+    streak: int = 0
+    announced: bool = False
+
+
+@dataclass
+class Tracker:
+    """The findings that are open, by key."""
+
+    entries: dict[str, Entry] = field(default_factory=dict)
+
+    def observe(self, findings: Mapping[str, Sequence[Finding]]) -> None:
+        """Record one run's findings, by probe."""
+        seen: dict[str, tuple[str, Finding]] = {}
+        for probe, found in findings.items():
+            seen = {finding.key: (probe, finding) for finding in found} | seen
+        for key, (probe, finding) in seen.items():
+            old = self.entries.get(key, Entry("", "", ""))
+            title = f"{finding.name}{' (unknown)' * finding.unknown}: {finding.line}"
+            advice = f"Next: celery-stack {finding.next_command}. Runbook: {finding.runbook}"
+            self.entries[key] = Entry(probe, title, advice, max(old.streak, 0) + 1, old.announced)
+        for key in self.entries.keys() - seen.keys():
+            entry = self.entries[key]
+            if not entry.announced:
+                del self.entries[key]
+            # A probe that could not see its subject does not prove that a fault has ended.
+            elif not any(one.unknown or one.text.endswith("not responding") for one in findings.get(entry.probe, ())):
+                entry.streak = min(entry.streak, 0) - 1
+
+    def notify(self, heading: str, send: Callable[[str], None], announce: bool) -> None:
+        """Send the ends of announced findings, and with `announce` the beginnings. If `send` raises, a later call sends the rest."""
+        lines = {}
+        for key, entry in sorted(self.entries.items()):
+            if entry.announced and entry.streak <= -CONFIRMATIONS:
+                lines[key] = f"RESOLVED {entry.title}"
+            elif announce and not entry.announced and entry.streak >= CONFIRMATIONS:
+                lines[key] = f"FIRING {entry.title}\n    {entry.advice}"
+        while lines:
+            text, keys = _escaped(f"*{heading}*"), list[str]()
+            for key, line in lines.items():
+                if len(longer := f"{text}\n{_escaped(line)}") <= MESSAGE_LENGTH or not keys:
+                    text, keys = longer, [*keys, key]
+            send(text[:MESSAGE_LENGTH])
+            for key in keys:
+                del lines[key]
+                if self.entries[key].announced:
+                    del self.entries[key]
+                else:
+                    self.entries[key].announced = True
+
+
+def _escaped(text: str) -> str:
+    """In Slack, angle brackets make links and mentions."""
+    return html.escape(text, quote=False)
+
+
+class _NoRedirects(urllib.request.HTTPRedirectHandler):
+    """urllib would follow a redirect with a GET, and drop the message."""
+
+    def redirect_request(self, *_: object, **__: object) -> None:
+        return None
+
+
+def post(url: str, text: str) -> None:
+    """Post a message to a Slack-compatible webhook. Raises ConnectionError, without the URL, which is a secret."""
+    headers = {"Content-Type": "application/json", "User-Agent": "celery-platform"}
+    try:
+        request = urllib.request.Request(url, json.dumps({"text": text}).encode(), headers)  # noqa: S310
+        urllib.request.build_opener(_NoRedirects).open(request, timeout=TIMEOUT).close()
+    except urllib.error.HTTPError as error:
+        raise ConnectionError(f"HTTP status {error.code}") from None
+    except (OSError, ValueError, http.client.HTTPException) as error:
+        raise ConnectionError(type(getattr(error, "reason", error)).__name__) from None

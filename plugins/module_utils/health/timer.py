@@ -1,0 +1,134 @@
+"""The program of host-checks.service: checks this host, publishes the result for Prometheus, and notifies if nothing else does."""
+
+from __future__ import annotations
+
+import json
+import os
+import ssl
+import sys
+import time
+from collections.abc import Iterable, Sequence
+from contextlib import suppress
+from dataclasses import asdict, dataclass, field
+from functools import partial
+from pathlib import Path
+
+from . import rabbitmq, survey, units
+from .expected import Expected, Outcome
+from .findings import Finding, distinct
+from .notifications import CONFIRMATIONS, Entry, Tracker, post
+from .web import read_metrics
+
+HEARTBEAT = "celery_monitoring_valid_until_timestamp_seconds"
+#: The number of intervals for which a monitoring host's result is valid.
+VALID_RUNS = 3
+
+
+@dataclass(frozen=True)
+class Settings:
+    """The contents of the settings file."""
+
+    expected: Expected
+    site: str
+    #: The system's codename at the last deploy.
+    release: str
+    #: Seconds between runs.
+    interval: int
+    webhook: str = field(repr=False)
+    #: The URL of the node exporter of each other monitoring host.
+    monitors: dict[str, str]
+    ignored: list[str]
+
+
+def _check_units(expected: Expected) -> Outcome:
+    # A deploy with --tags can remove a unit without updating the timer's settings.
+    rows = [row for row in units.read_units(units.PATTERNS, expected.units) if row["state"] != "missing"]
+    return Outcome(list(units.check(expected.host, rows)))
+
+
+def _check_monitor(expected: Expected, monitor: str, url: str) -> Outcome:
+    try:
+        context = ssl.create_default_context(cafile=expected.pki["ca"])
+        context.load_cert_chain(expected.pki["client_certificate"], expected.pki["client_key"], password=lambda: "")
+        metrics = read_metrics(f"{url}?collect[]=textfile&collect[]=time", context)
+        # Both times are from the monitoring host's clock.
+        if metrics.get(HEARTBEAT, 0) > metrics["node_time_seconds"]:
+            return Outcome(facts={"monitoring": {"serves": True}})
+        state, detail = "is not confirmed to work", "Prometheus, Alertmanager or its own checks are down"
+    except OSError as error:
+        state, detail = "does not answer", str(error)
+    return Outcome([Finding("MonitoringDown", monitor, f"the monitoring host {monitor} {state}", detail=detail, command="status")])
+
+
+def _probes(settings: Settings) -> dict[str, survey.Probe]:
+    expected = settings.expected
+    probes: dict[str, survey.Probe] = {"services": partial(_check_units, expected), **survey.probes_of(expected, settings.release)}
+    if url := expected.urls.get("rabbitmq"):
+        probes["state of rabbitmq"] = partial(rabbitmq.check, expected, partial(rabbitmq.from_metrics, url))
+    return probes | {f"answer of {host}": partial(_check_monitor, expected, host, url) for host, url in settings.monitors.items()}
+
+
+def _metrics(findings: Iterable[Finding], valid_until: float) -> str:
+    names = sorted({finding.name for finding in findings if not finding.unknown})
+    return "".join(f'celery_host_finding{{name="{name}"}} 1\n' for name in names) + f"{HEARTBEAT} {valid_until:.0f}\n"
+
+
+def _write(path: Path, text: str, mode: int = 0o600) -> None:
+    draft = path.with_suffix(".new")
+    draft.write_text(text)
+    draft.chmod(mode)
+    draft.replace(path)
+
+
+def _load(files: Sequence[Path]) -> tuple[Tracker, int]:
+    for file in files:
+        with suppress(OSError, ValueError, TypeError, KeyError):
+            state = json.loads(file.read_text())
+            return Tracker({key: Entry(**entry) for key, entry in state["entries"].items()}), state["unmonitored"]
+    return Tracker(), 0
+
+
+def _monitors(outcome: Outcome | None) -> bool:
+    return bool(outcome and outcome.facts.get("monitoring", {}).get("serves"))
+
+
+def run(settings: Settings, runtime: Path, state: Path) -> None:
+    """Run the checks once. Raises ConnectionError if the webhook fails; the next run then sends the message.
+
+    The history is kept in `runtime`, which is writable when the disk is full, and in `state`, which survives a reboot.
+    """
+    host = settings.expected.host
+    outcomes = survey.run(host, _probes(settings))
+    by_probe = {probe: [one for one in outcome.findings if one.name not in settings.ignored] for probe, outcome in outcomes.items()}
+    findings = distinct(finding for found in by_probe.values() for finding in found)
+    valid_until = time.time() + VALID_RUNS * settings.interval if _monitors(outcomes.get("state of monitoring")) else 0
+    _write(runtime / "metrics.prom", _metrics(findings, valid_until), 0o644)
+
+    files = [runtime / "findings.json", state / "findings.json"]
+    tracker, unmonitored = _load(files)
+    unmonitored = 0 if any(map(_monitors, outcomes.values())) else unmonitored + 1
+    for finding in findings:
+        if finding.key not in tracker.entries:
+            print(f"{finding.name}: {finding.line}", flush=True)
+    tracker.observe(by_probe)
+    try:
+        if settings.webhook:
+            tracker.notify(f"{host} in {settings.site}", partial(post, settings.webhook), announce=unmonitored >= CONFIRMATIONS)
+    finally:
+        _write(files[0], text := json.dumps(asdict(tracker) | {"unmonitored": unmonitored}))
+        with suppress(OSError):
+            _write(files[1], text)
+
+
+def main() -> None:
+    """Run with the directories that systemd provides."""
+    given = json.loads(Path(os.environ["CREDENTIALS_DIRECTORY"], "settings").read_text())
+    settings = Settings(**given | {"expected": Expected(**given["expected"])})
+    try:
+        run(settings, Path(os.environ["RUNTIME_DIRECTORY"]), Path(os.environ["STATE_DIRECTORY"]))
+    except ConnectionError as error:
+        sys.exit(f"The webhook did not accept the message: {error}")
+
+
+if __name__ == "__main__":
+    main()

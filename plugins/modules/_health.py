@@ -1,0 +1,94 @@
+#!/usr/bin/python
+"""Ansible module `_health`: runs a host's checks for `status`."""
+
+from __future__ import annotations
+
+DOCUMENTATION = r"""
+module: _health
+short_description: Check a host's brokers, certificates, resources and packages (internal)
+description:
+  - Runs the checks that the host's timer also runs, and those that need root. Changes nothing.
+options:
+  expected: {description: "The fields of C(Expected) in module_utils/health/expected.py, except C(servers).", type: dict, required: true}
+  servers: {description: "The field C(servers) as JSON, because it holds passwords.", type: str, required: true}
+  node: {description: The name of the host's RabbitMQ node., type: str}
+  sent: {description: The controller's Unix time before the call., type: float, required: true}
+author: Celery Platform
+"""
+
+EXAMPLES = r"""
+- name: Check the host
+  celery_platform.stack._health:
+    expected: {host: app1}
+    servers: "{}"
+    sent: "{{ now().timestamp() }}"
+"""
+
+RETURN = r"""
+findings: {description: The fields of each finding., returned: always, type: list}
+rows: {description: "Fields for the table of services, by the name of the row.", returned: always, type: dict}
+facts: {description: The input of the checks that compare hosts., returned: always, type: dict}
+"""
+
+import json
+import time
+from contextlib import suppress
+from dataclasses import asdict
+from functools import partial
+from pathlib import Path
+
+from ansible.module_utils.basic import AnsibleModule
+
+from ..module_utils.health import monitoring, rabbitmq, survey
+from ..module_utils.health.expected import Expected, Outcome
+from ..module_utils.host.checks_layout import SETTINGS
+from ..module_utils.probes import broker_status, certificate
+
+
+def verify_certificates(expected: Expected) -> Outcome:
+    """Check that both certificates match their keys and the CA."""
+    outcome, files = Outcome(), {name: Path(path) for name, path in expected.pki.items()}
+    for prefix in ("", "client_"):
+        problems, _ = certificate.check(files[f"{prefix}certificate"], files[f"{prefix}key"], files["ca"], [], None, bool(prefix))
+        if problems:
+            outcome.add_fault("CertificateInvalid", expected.host, "certificate", "refused", "; ".join(problems.values()))
+    return outcome
+
+
+def deployed_release() -> str:
+    """Return the system's codename at the last deploy; '' on a host without the timer."""
+    with suppress(OSError, ValueError, KeyError):
+        return str(json.loads(Path(SETTINGS).read_text())["release"])
+    return ""
+
+
+def main() -> None:
+    """Run the module."""
+    module = AnsibleModule(
+        {
+            "expected": {"type": "dict", "required": True},
+            "servers": {"type": "str", "required": True, "no_log": True},
+            "node": {"type": "str"},
+            "sent": {"type": "float", "required": True},
+        },
+        supports_check_mode=True,
+    )
+    total = Outcome(facts={"behind": module.params["sent"] - time.time()})
+    expected = Expected(**module.params["expected"], servers=json.loads(module.params["servers"]))
+    probes = survey.probes_of(expected, deployed_release())
+    if node := module.params["node"]:
+        probes["state of rabbitmq"] = partial(rabbitmq.check, expected, partial(broker_status.read_node, module, node))
+    if expected.pki:
+        probes["keys"] = partial(verify_certificates, expected)
+    if "prometheus" in expected.urls:
+        probes["alerts"] = partial(monitoring.read_alerts, expected)
+    for outcome in survey.run(expected.host, probes).values():
+        total.findings += outcome.findings
+        total.rows |= outcome.rows
+        total.facts |= outcome.facts
+    total.facts["time"] = time.time()
+    module.exit_json(changed=False, **asdict(total))
+
+
+if __name__ == "__main__":
+    main()

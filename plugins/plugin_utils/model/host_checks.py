@@ -1,0 +1,168 @@
+"""The state that `status` and the hosts' timers expect of a machine."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Any
+
+from ...module_utils.health.expected import Expected
+from ...module_utils.health.findings import CHECKS, RELAYED_ALERTS
+from ...module_utils.host.checks_layout import APT_SETTINGS, FILES, PROGRAM, SETTINGS, STATE, TEXTFILE, TIMER
+from ..values.addresses import endpoint, local_address
+from .network import Flow
+from .section import Section, as_data, derived
+from .topology import runs_companion
+
+#: The files of module_utils that the timer imports, besides the package `health`.
+LIBRARY = (
+    *(f"host/{name}" for name in ("certificate_fields", "listeners", "ownership", "safe_paths", "service_health", "systemctl")),
+    *(f"host/{name}" for name in ("checks_layout", "systemd_units", "text", "unit_files", "verified_files")),
+    *("redis/client", "redis/__init__", "releases/service_state"),
+)
+
+
+@dataclass(frozen=True)
+class HostChecks(Section):
+    """The role host_checks. `status` has no facts, so `expected` must not depend on any."""
+
+    account = "celery-checks"
+    settings_file = SETTINGS
+    program = PROGRAM
+    state = STATE
+    textfile = TEXTFILE
+    apt_settings = APT_SETTINGS
+
+    def _has(self, role: str) -> bool:
+        return role in self.model.site.roles
+
+    @derived
+    def unknown_names(self) -> list[str]:
+        return [name for name in self.settings.items("host_checks_ignored") if name not in (*CHECKS, *RELAYED_ALERTS)]
+
+    @derived
+    def application_units(self) -> list[str]:
+        """The units of this inventory name's application."""
+        if not self._has("celery_app"):
+            return []
+        settings, application = self.settings, self.model.celery_app
+        ends = [f"worker@{worker['name']}.service" for worker in settings.items("celery_worker_list") if self._has("celery_worker")]
+        ends += ["beat.service"] if self._has("celery_beat") else []
+        for one in settings.items("celery_app_companions"):
+            if runs_companion(one, [settings.host, *settings.items("group_names")], application.hosts[0]):
+                ends.append(f"timer@{one['name']}.timer" if one.get("schedule") else f"companion@{one['name']}.service")
+        return [f"{application.units}-{end}" for end in ends]
+
+    @derived
+    def units(self) -> list[str]:
+        """The units that must run, except those of the machine's aliases."""
+        if not self._has("host_checks"):
+            return []
+        model, redis = self.model, self.model.redis
+        by_role = {
+            "redis": redis.service,
+            "redis_sentinel": model.redis_sentinel.service,
+            "rabbitmq": model.rabbitmq.service,
+            "monitoring_proxy": "nginx.service",
+            "prometheus": "prometheus.service",
+            "alertmanager": "prometheus-alertmanager.service",
+            "log_forwarder": "log-forwarder.service",
+            "host_checks": f"{TIMER}.timer",
+        }
+        units = [unit for role, unit in by_role.items() if self._has(role)]
+        if self._has("redis"):
+            units += [redis.guard_service] * redis.has_guard + [redis.cache_service] * redis.has_cache
+        if self._has("celery_flower"):
+            units += [f"flower{monitored.suffix}.service" for monitored in model.celery_monitor.all]
+        if self._has("exporters"):
+            units += [exporter.unit["name"] for exporter in model.exporters.here]
+            units += [unit["name"] for unit in model.exporters.celery_units if "state" not in unit and self.settings.group("celery_worker")]
+        return units + [model.firewall.unit] * (self.settings.text("firewall_state") == "present") + self.application_units
+
+    def _servers(self) -> dict[str, Any]:
+        servers = {"sentinel": self.model.redis_sentinel.server} if self._has("redis_sentinel") else {}
+        if self._has("redis"):
+            servers |= {"redis": self.model.redis.server} | ({"cache": self.model.redis.cache_server} if self.model.redis.has_cache else {})
+        return {kind: as_data(server) | {"port": int(server.port)} for kind, server in servers.items()}
+
+    def _tls_services(self, servers: dict[str, Any]) -> dict[str, str]:
+        settings = self.settings
+        found = {one["service"].removesuffix(".service"): endpoint(one["address"], one["port"]) for one in servers.values() if one["tls"]}
+        if self._has("rabbitmq") and settings.flag("rabbitmq_tls"):
+            found["rabbitmq-server"] = endpoint(self.model.rabbitmq.local_address, settings.port("rabbitmq_port"))
+        if self._has("monitoring_proxy") and settings.flag("monitoring_proxy_tls"):
+            address = local_address(settings.items("monitoring_proxy_bind", default=["*"]))
+            found["the proxy"] = endpoint(address, settings.port("monitoring_proxy_port"))
+        return found
+
+    def _urls(self) -> dict[str, str]:
+        port = self.settings.port
+        urls = {name: f"http://127.0.0.1:{port(f'{name}_port')}/{name}" for name in ("prometheus", "alertmanager") if self._has(name)}
+        if self._has("rabbitmq") and "rabbitmq_prometheus" in self.settings.items("rabbitmq_plugins"):
+            urls["rabbitmq"] = f"http://127.0.0.1:{port('rabbitmq_metrics_port')}/metrics"
+        return urls
+
+    @derived
+    def expected(self) -> Expected:
+        settings, model, servers = self.settings, self.model, self._servers()
+        files = ("ca", "certificate", "key", "client_certificate", "client_key") if self._has("pki") else ()
+        environments = [f"{settings.text('celery_app_home')}/current/venv"] if self._has("celery_app") else []
+        return Expected(
+            host=settings.host,
+            units=self.units,
+            servers=servers,
+            master_name=settings.text("redis_sentinel_master"),
+            rabbitmq_nodes=model.rabbitmq.nodes if self._has("rabbitmq") else [],
+            pki={name: settings.text(f"pki_{name}_file") for name in files},
+            renew_days=settings.number("pki_renew_days"),
+            tls_services=self._tls_services(servers),
+            urls=self._urls(),
+            broker_packages=[prefix for broker in model.packages.brokers for prefix in broker["packages"]],
+            apt_lists="/var/lib/apt/celery-platform" if model.site.apt_environment else Expected.apt_lists,
+            environments=environments + [f"{model.celery_monitor.home}/venv"] * self._has("celery_monitor"),
+        )
+
+    # The timer
+
+    @derived
+    def files(self) -> list[str]:
+        return list(FILES)
+
+    @derived
+    def is_measured(self) -> bool:
+        return self._has("exporters")
+
+    @derived
+    def monitors(self) -> dict[str, str]:
+        """The node exporters of the other hosts that monitor this one. They publish whether Prometheus and Alertmanager work."""
+        settings, site = self.settings, self.model.site
+        if not (self.is_measured and settings.flag("exporters_tls")):
+            return {}
+        addresses = zip(settings.group("monitoring"), site.inventory.addresses("monitoring", "exporters_address"), strict=True)
+        others = {host: address for host, address in addresses if host != settings.host and host in site.measured_hosts}
+        return {host: f"https://{endpoint(address, settings.port('exporters_node_port'))}/metrics" for host, address in others.items()}
+
+    @derived
+    def flow(self) -> Flow:
+        return Flow(
+            "health of monitoring", self.settings.port("exporters_node_port"), self.settings.items("exporters_groups"), ["monitoring"]
+        )
+
+    @derived
+    def timer_settings(self) -> dict[str, Any]:
+        """The fields of `Settings` in module_utils/health/timer.py."""
+        settings = self.settings
+        return {
+            "expected": as_data(self.expected),
+            "site": self.model.monitoring_proxy.site,
+            "release": settings.text("ansible_facts", "distribution_release"),
+            "interval": settings.number("host_checks_interval"),
+            "webhook": settings.text("host_checks_webhook"),
+            "monitors": self.monitors,
+            "ignored": settings.items("host_checks_ignored"),
+        }
+
+    @derived
+    def program_files(self) -> list[dict[str, Any]]:
+        source, package = f"{self.settings.text('__site_collection')}/plugins/module_utils", f"{PROGRAM}/checks"
+        files = [{"path": f"{package}/{name}.py", "source": f"{source}/{name}.py"} for name in LIBRARY]
+        return [{"path": f"{package}/health", "source": f"{source}/health", "only": True}, *files]

@@ -1,0 +1,115 @@
+"""Derives the expected clusters, consumers and schedules from the inventory, for `status`."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
+from functools import cached_property
+
+from ...module_utils.health.findings import Finding
+from ..model.inputs import Settings, as_number
+from ..queues import queue_list
+from ..status.applications import Application, Threshold
+from ..status.clusters import Brokers, Group
+from ..status.hosts import HostState
+from .fleet import Fleet
+
+
+@dataclass(frozen=True)
+class Duty:
+    """A beat, or a worker as the consumer of one queue."""
+
+    application: str
+    #: Empty for a beat.
+    queue: str
+    machine: HostState
+    unit: str
+    #: A worker with the solo pool does not answer while it runs a task.
+    answers: bool = True
+
+    @property
+    def runs(self) -> bool | None:
+        """Whether the service works; None if that is unknown."""
+        return self.machine.runs(self.unit)
+
+    @property
+    def is_drained(self) -> bool:
+        """Whether the service is stopped on purpose."""
+        return bool(self.machine.services.get("drained"))
+
+
+@dataclass(frozen=True)
+class Expectations:
+    """The whole inventory, with the states of the hosts that --limit selects."""
+
+    fleet: Fleet
+    states: Mapping[str, HostState]
+
+    def _state(self, host: str) -> HostState:
+        return self.states.get(host) or HostState(host)
+
+    def _settings(self, group: str) -> Settings:
+        return self.fleet.host(next(iter(self.fleet.members(group)), "")).settings
+
+    def ignores(self, finding: Finding) -> bool:
+        """Return whether the inventory suppresses a finding."""
+        return finding.name in self.fleet.host(finding.host if finding.host in self.states else "").settings.items("host_checks_ignored")
+
+    @cached_property
+    def brokers(self) -> Brokers:
+        """The members of the brokers' clusters."""
+        redis, sentinels, rabbitmq = ([*map(self._state, self.fleet.members(group))] for group in ("redis", "redis_sentinel", "rabbitmq"))
+        replicas = max(0, self._settings("redis").number("redis_min_replicas_to_write"))
+        return Brokers(redis, sentinels, rabbitmq, replicas, self._settings("redis_sentinel").number("redis_sentinel_quorum"))
+
+    @cached_property
+    def _duties(self) -> list[Duty]:
+        return [duty for name in self.fleet.members("celery_worker", "celery_beat") for duty in self._duties_of(name)]
+
+    def _duties_of(self, name: str) -> Iterator[Duty]:
+        host = self.fleet.host(name)
+        settings, machine, prefix = host.settings, self._state(host.model.site.machine), host.model.celery_app.units
+        for worker in settings.items("celery_worker_list") if settings.in_group("celery_worker") else ():
+            answers = (worker.get("pool") or settings.text("celery_worker_pool")) != "solo"
+            for queue in queue_list(worker["queues"]):
+                yield Duty(host.application, queue, machine, f"{prefix}-worker@{worker['name']}", answers)
+        if settings.in_group("celery_beat"):
+            yield Duty(host.application, "", machine, f"{prefix}-beat")
+
+    def _by_queue(self, application: str) -> dict[str, list[Duty]]:
+        own = [duty for duty in self._duties if duty.application == application]
+        return {queue: [duty for duty in own if duty.queue == queue] for queue in dict.fromkeys(duty.queue for duty in own)}
+
+    def _label(self, application: str) -> str:
+        return application if any(duty.application != application for duty in self._duties) else ""
+
+    def _threshold(self, variable: str, application: str = "", key: str = "") -> Threshold:
+        settings = self._settings("monitoring")
+        overrides = settings.items(f"{variable}_overrides") if key else []
+        # An exception for this application replaces a general one.
+        matching = [one for scope in ("", application) for one in overrides if (one.get("application") or "") == scope]
+        return Threshold(settings.number(variable), {str(one[key]): as_number(one["seconds"]) for one in matching})
+
+    def application(self, name: str) -> Application:
+        """Return the expected state of an application. It has the thresholds of the alerts."""
+        queues = self._by_queue(name)
+        return Application(
+            label=self._label(name),
+            beats=[duty.is_drained for duty in queues.pop("", ())],
+            drained={queue for queue, duties in queues.items() if all(duty.is_drained for duty in duties)},
+            consumers={queue: sum(bool(duty.runs and duty.answers) for duty in duties) for queue, duties in queues.items()},
+            queue_wait=self._threshold("prometheus_queue_wait", name, "queue"),
+            periodic_grace=self._threshold("prometheus_periodic_grace", name, "entry"),
+            longest_pause=self._threshold("prometheus_longest_pause"),
+            longest_set_aside=self._threshold("prometheus_longest_set_aside"),
+        )
+
+    def redundant_groups(self) -> list[Group]:
+        """Return the parts of the deployment whose layout promises to survive the loss of a machine."""
+        groups = self.brokers.groups()
+        for application in dict.fromkeys(duty.application for duty in self._duties):
+            for queue, duties in self._by_queue(application).items():
+                machines = {duty.machine.name: duty.runs for duty in sorted(duties, key=lambda duty: bool(duty.runs))}
+                name = ": ".join(filter(None, (self._label(application), f"queue {queue}" if queue else "beat")))
+                groups.append(Group(name, list(machines.values())))
+        return [group for group in groups if group.is_redundant]

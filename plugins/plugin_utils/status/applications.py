@@ -1,0 +1,192 @@
+"""Compares an application's queues, consumers and schedule with the inventory."""
+
+from __future__ import annotations
+
+import json
+import re
+import shlex
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from datetime import datetime, timedelta
+from typing import Any
+
+from ...module_utils.health.findings import Finding, unchecked
+from ...module_utils.health.rabbitmq import stalled_countdowns
+from ...module_utils.host.text import printable
+from ..commands import command
+
+Row = dict[str, Any]
+NO_CONSUMER, STALLED = "NO CONSUMER", "STALLED"
+#: The fields of a queue's pause, each with the words that precede it.
+PAUSE_LABELS = {"since": " since ", "by": " by ", "reason": ": "}
+#: Seconds without a report after which beat has stopped. It reports every 15 seconds, and a standby takes over within 35.
+BEAT_SILENCE = 90
+#: Seconds within which workers requeue the tasks of an expired lease.
+LEASE_GRACE = 60
+#: The runtime's commands report the broker's errors in this form. Any other failure says nothing about the broker.
+BROKER_ERROR = re.compile(r"Error: \w+: ")
+
+
+@dataclass(frozen=True)
+class Threshold:
+    """Seconds, with exceptions by name. 0 disables a check."""
+
+    default: int = 0
+    overrides: Mapping[str, int] = field(default_factory=dict)
+
+    def is_exceeded(self, seconds: float, name: str = "") -> bool:
+        """Return whether an age is too high."""
+        return 0 < self.overrides.get(name, self.default) < seconds
+
+
+@dataclass(frozen=True)
+class Application:
+    """The expected state of an application."""
+
+    #: Empty if the deployment has only one application.
+    label: str = ""
+    #: The queues whose workers are all drained.
+    drained: Collection[str] = ()
+    #: The number of running workers that should consume each queue.
+    consumers: Mapping[str, int] = field(default_factory=dict)
+    #: For each beat host, whether it is drained; None if the hosts are unknown.
+    beats: Sequence[bool] | None = None
+    queue_wait: Threshold = Threshold()
+    periodic_grace: Threshold = Threshold()
+    longest_pause: Threshold = Threshold()
+    longest_set_aside: Threshold = Threshold()
+
+    def check(self, result: Mapping[str, Any], now: float) -> tuple[list[Row], list[Finding]]:
+        """Return the rows of the table of queues and the findings, from the result of `celery-platform queues --json`."""
+        try:
+            # The application may print while it is imported.
+            answer = json.loads("{" + f"\n{result.get('stdout') or ''}".rpartition("\n{")[2])
+            queues = [queue | {"what": self._remark(queue)} for queue in answer["queues"]]
+        except (ValueError, KeyError):
+            lines = str(result.get("stderr") or result.get("msg") or "").strip().splitlines() or ["no response"]
+            text = self._named(f"the queues cannot be read: {printable(lines[-1], 500, replacement='')}")
+            return [], [Finding("CeleryBrokerDown", "", text, self.label, unknown=not any(map(BROKER_ERROR.match, lines)))]
+        findings = [finding for queue in queues for finding in self._check_queue(queue, now)]
+        findings += self._check_health(answer.get("health"), queues)
+        if delays := answer.get("delays"):
+            queues.append({"name": "delayed tasks", "waiting": 0, "scheduled": delays["tasks"], "what": _delivery(delays["stalled"])})
+            if delays["stalled"]:
+                findings.append(stalled_countdowns("", self._named(f"delayed tasks are {queues[-1]['what']}")))
+            elif delays["stalled"] is None:
+                findings.append(unchecked("CeleryCountdownsStalled", "", self._named("the delivery of delayed tasks was not checked")))
+        hint = ""
+        if dead := answer["dead_letters"]:
+            hint = f"celery-exec{self._option} celery-platform dead-letters list"
+            text = f"{dead} dead letters await a replay or a purge" if dead > 1 else "1 dead letter awaits a replay or a purge"
+            findings.append(self._finding("CeleryDeadLetters", "", text, f"dead-letters{self._option}"))
+        queues.append({"name": "dead letters", "waiting": dead, "what": hint})
+        return [queue | {"name": self._named(queue["name"])} for queue in queues], findings
+
+    @property
+    def _option(self) -> str:
+        return self.label and f" --application {self.label}"
+
+    def _named(self, text: str) -> str:
+        return f"{self.label}: {text}" if self.label else text
+
+    def _finding(self, name: str, subject: str, text: str, next_command: str = "") -> Finding:
+        return Finding(name, "", self._named(text), self._named(subject), command=next_command)
+
+    def _remark(self, queue: Row) -> str:
+        if queue.get("paused"):
+            return describe_pause(queue["paused"], queue["consumers"])
+        if queue["consumers"] or not queue["waiting"]:
+            return ""
+        return f"waiting for `{command('undrain')}`" if queue["name"] in self.drained else NO_CONSUMER
+
+    def _check_queue(self, queue: Row, now: float) -> Iterator[Finding]:
+        name = queue["name"]
+        if pause := queue.get("paused"):
+            if pause.get("since") and self.longest_pause.is_exceeded(age := now - datetime.fromisoformat(pause["since"]).timestamp()):
+                text = f"queue {name} has been paused for {_duration(age)}"
+                yield self._finding("CeleryQueuePausedTooLong", name, text, f"resume {shlex.quote(name)}{self._option}")
+        elif queue["what"] == NO_CONSUMER:
+            yield self._finding("CeleryQueueStalled", name, f"queue {name} has {queue['waiting']} tasks and no consumer")
+        elif queue["consumers"] < (expected := self.consumers.get(name, 0)):
+            yield self._finding("CeleryConsumersMissing", name, f"queue {name} has {queue['consumers']} of {expected} consumers")
+
+    def _check_health(self, health: Mapping[str, Row] | None, queues: Sequence[Row]) -> Iterator[Finding]:
+        if health is None:
+            text = self._named("the schedule and the waiting times were not checked, because the release's runtime package is too old")
+            yield unchecked("CeleryBeatStale", "", text, "deploy")
+            return
+        for section, name, subject in (("schedule", "CeleryBeatStale", "schedule"), ("waits", "CeleryQueueLate", "waiting times")):
+            if "error" in (found := health.get(section, {})):
+                yield unchecked(name, "", self._named(f"the {subject} cannot be read: {printable(found['error'], 300)}"))
+            elif found:
+                yield from self._check_schedule(found) if section == "schedule" else self._check_waits(found, queues)
+
+    def _check_schedule(self, schedule: Row) -> Iterator[Finding]:
+        age = schedule["report_age"]
+        if self.beats is not None and not self.beats and schedule["entries"]:
+            text = "the application has a schedule, but no beat sends its periodic tasks. Add a host to the group celery_beat"
+            yield self._finding("CeleryBeatMissing", "", text)
+        elif all(self.beats or ()):
+            return
+        elif age is None:
+            yield unchecked("CeleryBeatStale", "", self._named("the schedule was not checked, because beat's report is not available"))
+        elif age > BEAT_SILENCE:
+            yield self._finding("CeleryBeatStale", "", f"no beat has reported for {_duration(age)}")
+        else:
+            for entry, seconds in schedule["overdue"].items():
+                if self.periodic_grace.is_exceeded(seconds, entry):
+                    yield self._finding("CeleryPeriodicTaskOverdue", entry, f"periodic task {entry} is overdue by {_duration(seconds)}")
+
+    def _check_waits(self, waits: Row, queues: Sequence[Row]) -> Iterator[Finding]:
+        # A remark already explains why the tasks of a queue wait.
+        for name in (queue["name"] for queue in queues if not queue["what"]):
+            if self.queue_wait.is_exceeded(age := waits["oldest"].get(name, 0), name):
+                yield self._finding("CeleryQueueLate", name, f"the oldest task in queue {name} has waited {_duration(age)}")
+        if (age := waits["expired_lease"]) > LEASE_GRACE:
+            yield self._finding("CeleryLostTasksWait", "", f"a dead worker's tasks have not been requeued for {_duration(age)}")
+        if self.longest_set_aside.is_exceeded(age := waits["set_aside"]):
+            yield self._finding("CeleryTasksSetAsideTooLong", "", f"tasks have been set aside for {_duration(age)}")
+
+
+def _duration(seconds: float) -> str:
+    return str(timedelta(seconds=int(seconds)))
+
+
+def _delivery(stalled: Sequence[str] | None) -> str:
+    if stalled is None:
+        return "delivery not checked"
+    return f"{STALLED} in {printable(', '.join(stalled), 100)}" if stalled else ""
+
+
+def describe_pause(pause: Mapping[str, Any], consumers: int) -> str:
+    """Return since when, by whom and why a queue is paused. Its `consumers` are workers that ignore the pause."""
+    details = "".join(f"{label}{printable(pause[key], 200)}" for key, label in PAUSE_LABELS.items() if pause.get(key))
+    return f"paused{details}{' (its consumers ignore the pause)' if consumers else ''}"
+
+
+def drained_queues(duties: Sequence[Mapping[str, Any]], application: str) -> set[str]:
+    """Return the queues of an application whose workers are all drained, from the duties of the hosts."""
+    own = [duty for duty in duties if duty["application"] == application]
+    served = {queue for duty in own if not duty["drained"] for queue in duty["queues"]}
+    return {queue for duty in own for queue in duty["queues"]} - served
+
+
+def queue_readers(
+    hostvars: Mapping[str, Mapping[str, Any]], workers: Sequence[str], hosts: Sequence[str], answering: Sequence[str]
+) -> list[dict[str, str]]:
+    """Return each `application` with the worker `host` that is to read its queues, which is '' if all are unreachable.
+
+    A host that `--limit` excludes is chosen only if the run has no reachable worker host of the application.
+
+    Args:
+        hostvars: each host's variables.
+        workers: the hosts of the group celery_worker.
+        hosts: the hosts of this run.
+        answering: the hosts of this run that are reachable.
+    """
+    candidates = [host for host in workers if host in answering] + [host for host in workers if host not in hosts]
+    names = {host: hostvars[host].get("celery_app_name", "") for host in workers}
+    return [
+        {"application": name, "host": next((host for host in candidates if names[host] == name), "")}
+        for name in dict.fromkeys(names.values())
+    ]

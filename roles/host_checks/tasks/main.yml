@@ -1,0 +1,46 @@
+---
+- name: Check the settings and install the packages
+  ansible.builtin.include_role:
+    name: celery_platform.stack.common
+    tasks_from: prepare.yml
+    apply:
+      tags: [always]
+  vars:
+    common_roles: [host_checks]
+  when: __common_packages is not defined or 'host_checks' not in __common_probe.roles
+  tags: [host_checks, "{{ __site_covered | default([]) }}"]
+
+- name: Configure the host's checks
+  celery_platform.stack.config_files:
+    files: "{{ __host_checks.program_files + __host_checks_files }}"
+  vars:
+    __host_checks_files:
+      - {path: "{{ __host_checks.settings_file }}", content: "{{ __host_checks.timer_settings | to_json }}", mode: "0600", secret: true}
+      - {path: "{{ __host_checks.textfile }}", target: /run/celery-platform-checks/metrics.prom, when: "{{ __host_checks.is_measured }}"}
+      - {path: /etc/systemd/system/host-checks.service, template: host-checks.service.j2}
+      - {path: /etc/systemd/system/host-checks.timer, template: host-checks.timer.j2}
+      - {path: "{{ __host_checks.apt_settings }}", template: apt-lists.conf.j2, when: "{{ __packages.brokers | length > 0 }}"}
+  register: __host_checks_written
+  tags: [host_checks]
+
+- name: Create the account of the checks
+  ansible.builtin.include_role:
+    name: celery_platform.stack.common
+    tasks_from: account.yml
+    rolespec_validate: false
+    apply:
+      tags: [always]
+  vars:
+    common_account: "{{ __host_checks.account }}"
+  when: __host_checks.account not in __site.complete_accounts
+  tags: [host_checks]
+
+# Each run reads the files anew, so the timer needs neither a restart nor the fingerprint of systemd_units.
+- name: Start the timer of the checks
+  ansible.builtin.systemd_service:
+    name: host-checks.timer
+    state: started
+    enabled: true
+    daemon_reload: "{{ __host_checks_written is changed }}"
+  when: not (ansible_check_mode and __host_checks_written is changed)
+  tags: [host_checks]

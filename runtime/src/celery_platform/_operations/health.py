@@ -1,0 +1,66 @@
+"""Reads the ages and the schedule that `celery-stack status` compares with its thresholds."""
+
+from __future__ import annotations
+
+import sys
+import time
+from contextlib import redirect_stdout
+from typing import Any
+
+from celery import Celery
+
+from celery_platform._beat.report_store import store_for
+from celery_platform._brokers.redis.message import summarize
+from celery_platform._brokers.redis.set_aside import SetAsideStore
+from celery_platform._brokers.stats import RedisPoller
+from celery_platform._core.masking import masker
+from celery_platform.settings import Settings
+
+#: Seconds within which a running beat renews its report.
+REPORT_AGE = 30
+
+
+def read_health(app: Celery, settings: Settings) -> dict[str, dict[str, Any]]:
+    """Return the sections `schedule` and, on Redis, `waits`. Ages are in seconds. A section that cannot be read has only an `error`."""
+    found = {}
+    for name, read in ({"schedule": _schedule} | ({"waits": _waits} if settings.uses_redis_broker else {})).items():
+        try:
+            found[name] = read(app, settings)
+        except Exception as error:
+            found[name] = {"error": masker(settings)(f"{type(error).__name__}: {error}")}
+    return found
+
+
+def _schedule(app: Celery, settings: Settings) -> dict[str, Any]:
+    store, now = store_for(app, settings), time.time()
+    report = store.load() if store else None
+    records = report.with_successes(store.peek_successes(report.records), now).records.values() if store and report else ()
+    if report is None or now - report.time > REPORT_AGE:
+        # Task modules may add entries. Importing them is slow, and only needed to find out whether a beat is missing.
+        with redirect_stdout(sys.stderr):
+            app.loader.import_default_modules()
+            app.finalize(auto=True)
+    return {
+        "entries": len(app.conf.beat_schedule or ()),
+        "report_age": now - report.time if report else None,
+        "overdue": {record.name: late for record in records if (record.enabled or record.pending) and (late := record.overdue(now))},
+    }
+
+
+def _waits(_: Celery, settings: Settings) -> dict[str, Any]:
+    poller = RedisPoller(settings)
+    with poller.client as client:
+        snapshot, now = poller.poll(), time.time()
+        oldest = {
+            name: now - min(now, snapshot.next_scheduled.get(name) or now, snapshot.held_since.get(name, now)) for name in poller.names
+        }
+        for (queue, step), key in poller.lists.items():
+            if snapshot.lengths.get((queue, str(step))):
+                for message in client.lrange(poller.prefix + key, -1, -1):
+                    oldest[queue] = max(oldest[queue], summarize(message).age(now) or 0)
+        groups = SetAsideStore(client, poller.prefix).groups()
+    return {
+        "oldest": oldest,
+        "expired_lease": max(0, now - (snapshot.first_lease or now)),
+        "set_aside": now - groups[0].since if groups else 0,
+    }

@@ -1,0 +1,210 @@
+"""The checks of `status` that need no server, its verdict, and the timer's notifications."""
+
+import json
+import re
+
+import pytest
+from ansible_collections.celery_platform.stack.plugins.module_utils.health import monitoring, rabbitmq, survey, units
+from ansible_collections.celery_platform.stack.plugins.module_utils.health.expected import Expected, Outcome
+from ansible_collections.celery_platform.stack.plugins.module_utils.health.findings import (
+    BLOCKING,
+    CHECKS,
+    RELAYED_ALERTS,
+    Finding,
+    distinct,
+    failed,
+    unchecked,
+)
+from ansible_collections.celery_platform.stack.plugins.module_utils.health.notifications import MESSAGE_LENGTH, Tracker
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.operations.registry import OPERATIONS
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.status import output
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.status.applications import Application, Threshold
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.status.clusters import Brokers, Group
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.status.hosts import HostState
+
+FULL = Finding("HostDiskFull", "app1", "the disk is full")
+
+
+def names(findings):
+    return " ".join(finding.name + "?" * finding.unknown for finding in findings)
+
+
+def test_next_commands_exist_and_no_finding_blocks_its_cure():
+    commands = [*(check.command for check in CHECKS.values()), *RELAYED_ALERTS.values()]
+
+    assert {command.split()[0] for command in commands if command} - {*OPERATIONS} <= {"ssh"}
+    assert [name for name, check in CHECKS.items() if check.severity is BLOCKING and check.command in ("upgrade", "maintain")] == []
+
+
+@pytest.mark.parametrize(
+    ("properties", "expected"),
+    [
+        ({}, ""),
+        ({"ActiveState": "inactive", "UnitFileState": "disabled"}, "CeleryWorkerDown"),
+        ({"ActiveState": "inactive", "LoadState": "masked", "Id": "valkey-sentinel.service"}, "RedisDown"),
+        ({"ActiveState": "failed", "Id": "redis-server-disk-guard.service"}, "HostServiceFailing"),
+        ({"UnitFileState": "disabled"}, "ServiceMissing"),
+        ({"FreezerState": "frozen"}, "CeleryWorkerDown"),
+        ({"StatusText": "Reconnecting to the broker"}, "CeleryWorkerUnresponsive"),
+        ({"ActiveState": "activating", "Id": "host-checks.service"}, ""),
+        ({"ActiveState": "failed", "Id": "host-checks.service"}, "HostChecksFailing"),
+    ],
+)
+def test_expected_unit(properties, expected):
+    unit = {"Id": "celery-shop-worker@a.service", "LoadState": "loaded", "ActiveState": "active", "SubState": "running"}
+    unit |= {"UnitFileState": "enabled", **properties}
+    state, wrong = units.judge(unit, 1000, expected=True) or ("", False)
+
+    assert names(units.check("a", [{"name": unit["Id"].removesuffix(".service"), "state": state, "wrong": wrong, "what": ""}])) == expected
+
+
+@pytest.mark.parametrize(
+    ("changes", "expected"),
+    [
+        ({}, ""),
+        ({"consumers": 1}, "CeleryConsumersMissing"),
+        ({"consumers": 0, "oldest": {"mail": 999}}, "CeleryQueueStalled"),
+        ({"oldest": {"mail": 600}}, ""),
+        ({"oldest": {"mail": 601}}, "CeleryQueueLate"),
+        ({"paused": {"since": "1970-01-01T00:00:00+00:00"}, "consumers": 0, "oldest": {"mail": 999}}, "CeleryQueuePausedTooLong"),
+        ({"expired_lease": 61, "set_aside": 301}, "CeleryLostTasksWait CeleryTasksSetAsideTooLong"),
+        ({"dead_letters": 2}, "CeleryDeadLetters"),
+        ({"overdue": {"daily": 301, "unwatched": 9999}}, "CeleryPeriodicTaskOverdue"),
+        ({"report_age": 100, "overdue": {"daily": 301}}, "CeleryBeatStale"),
+        ({"report_age": 100, "beats": [True]}, ""),
+        ({"report_age": None}, "CeleryBeatStale?"),
+        ({"beats": []}, "CeleryBeatMissing"),
+        ({"beats": [], "entries": 0, "report_age": None}, ""),
+        ({"health": None}, "CeleryBeatStale?"),
+        ({"health": {"waits": {"error": "timeout"}}}, "CeleryQueueLate?"),
+        ({"delays": {"tasks": 1, "stalled": None}}, "CeleryCountdownsStalled?"),
+        ({"stdout": "", "stderr": "Error: ConnectionError: refused"}, "CeleryBrokerDown"),
+        ({"stdout": "", "stderr": "ImportError: shop"}, "CeleryBrokerDown?"),
+    ],
+)
+def test_application(changes, expected):
+    def changed(**fields):
+        return {name: changes.get(name, value) for name, value in fields.items()}
+
+    health = {"schedule": changed(entries=1, report_age=5, overdue={}), "waits": changed(oldest={}, expired_lease=0, set_aside=0)}
+    answer = changed(queues=[changed(name="mail", waiting=1, consumers=2, paused=None)], dead_letters=0, health=health, delays=None)
+    application = Application("", (), {"mail": 2}, changes.get("beats", [False]), *[Threshold(300, {"mail": 600, "unwatched": 0})] * 4)
+
+    assert names(application.check(changed(stdout=f"Loading\n{json.dumps(answer, indent=2)}", stderr=""), 1000)[1]) == expected
+
+
+@pytest.mark.parametrize(
+    ("view", "expected", "survives"),
+    [
+        ({}, "", True),
+        ({"members": ["a"], "running": ["a"]}, "RabbitmqNodeDown RabbitmqMajorityDown", False),
+        ({"replica_counts": [3, 2], "at_risk": 1}, "RabbitmqQuorumMemberMissing", False),
+        ({"stopped_replicas": 1}, "RabbitmqQuorumMemberMissing", False),
+        ({"stalled": 4}, "CeleryCountdownsStalled", True),
+    ],
+)
+def test_rabbitmq_cluster(view, expected, survives):
+    whole = {"members": [*"abc"], "running": [*"abc"], "replica_counts": [3], "at_risk": 0, "stopped_replicas": 0, "stalled": 0}
+    node = rabbitmq.Node([], 0.1, rabbitmq.Cluster("4.0", led=1, queues=1, **whole | view))
+    outcome = rabbitmq.check(Expected("a", rabbitmq_nodes=[*"abc"]), lambda: node)
+    brokers = Brokers(rabbitmq=[HostState(name, health={"facts": outcome.facts}) for name in "abc"])
+
+    assert (names([*outcome.findings, *brokers.findings()]), brokers.groups()[-1].survives) == (expected, survives)
+
+
+def test_hosts_that_the_limit_excludes_are_not_counted_as_down():
+    hosts = [HostState("a", outage="timeout"), *map(HostState, "bcde")]
+    brokers = Brokers(hosts, hosts, hosts, 2, 3)
+
+    assert (names(brokers.findings()), [group.survives for group in brokers.groups()]) == ("", [None] * 3)
+
+
+@pytest.mark.parametrize(("behind", "time", "expected"), [(-30, 970, ""), (6, 990, "HostClockSkew"), (-9, 1006, "HostClockSkew")])
+def test_clock_skew_is_distinguished_from_latency(behind, time, expected):
+    assert names(HostState("a", health={"facts": {"behind": behind, "time": time}}).findings(1000)) == expected
+
+
+def test_only_alerts_without_a_direct_finding_are_relayed():
+    def alert(name, state="firing", minute=0, **labels):
+        return {"labels": {"alertname": name, **labels}, "state": state, "annotations": {}, "activeAt": f"1970-01-01T00:0{minute}:00.1Z"}
+
+    alerts = [
+        alert("Watchdog", severity="none"),
+        alert("RedisDown"),
+        alert("CeleryQueueStalled", queue="mail"),
+        alert("Own", severity="page"),
+    ]
+    alerts += [alert("TargetMissing", "pending", 2), alert("PrometheusReloadFailed", "pending")]
+
+    found = distinct([*monitoring.relayed("ops1", alerts, 130), Finding("CeleryQueueStalled", "", "direct", "mail")])
+
+    assert [(one.text, one.level) for one in found] == [("direct", "problem"), ("Own", "problem"), ("PrometheusReloadFailed", "warning")]
+
+
+def test_failed_probe_is_unknown_and_hides_no_other():
+    outcomes = survey.run("a", {"broken": lambda: 1 / 0, "disks": lambda: Outcome([FULL])})
+
+    assert [names(outcome.findings) for outcome in outcomes.values()] == ["CheckFailed?", "HostDiskFull"]
+
+
+@pytest.mark.parametrize(
+    ("findings", "verdict", "summary"),
+    [
+        ([], "healthy", "Healthy."),
+        ([Finding("CeleryDeadLetters", "", "\x1b[2J")], "warnings", "No problems found: 1 warning."),
+        ([unchecked("CeleryBeatStale", "", "")], "unknown", "No problems found: 1 unknown result."),
+        ([failed("a", "disks", "")], "unknown", "NOT HEALTHY: 1 unknown result."),
+        ([failed("a", "disks", ""), FULL], "problems", "NOT HEALTHY: 1 problem, 1 unknown result."),
+    ],
+)
+def test_verdict_comes_first(findings, verdict, summary):
+    status = output.document([], findings, []) | {"queues": []}
+    text = output.text(status, [], False, False)
+
+    assert (status["verdict"], text.splitlines()[0], text.count("Next: ")) == (verdict, summary, len(findings))
+    assert "\x1b" not in text
+
+
+@pytest.mark.parametrize(("hosts", "queues"), [(6, 5), (40, 3), (1, 40), (40, 40)])
+def test_healthy_summary_has_at_most_25_lines(hosts, queues):
+    release = {"state": "current", "id": "1", "name": "1", "commit": "abc1234", "source": "", "built": ""}
+    states = [HostState(f"h{number}", {"services": []}, {}, [release], "shop") for number in range(hosts)]
+    status = output.document(states, [], [Group("Redis", [True] * 3, 2)])
+    status["queues"] = [{"name": f"q{number}", "waiting": number, "what": ""} for number in range(queues)]
+    short, full = (output.text(status, ["Last backup", "ID"], everything, False) for everything in (False, True))
+
+    assert short.startswith("Healthy. It would survive the loss of one more host (Redis).\n\nshop runs commit abc1234")
+    assert len(short.splitlines()) == min(25, 9 + hosts + queues)
+    assert f"q{queues - 1} " in short
+    assert len(set(re.findall(r"(?m)^[hq]\d+", full))) == hosts + queues
+
+
+@pytest.mark.parametrize(
+    ("runs", "monitored", "events"),
+    [
+        ("xxxx...", "", " F   R "),
+        ("x.x.x..", "", "       "),
+        ("xx.x.xx", "", " F     "),
+        ("xx???..", "", " F    R"),
+        ("xxxx..x", "0123456", "       "),
+        ("xxxx...", "012456", "   F R "),
+    ],
+)
+def test_finding_is_sent_once_when_it_begins_and_once_when_it_ends(runs, monitored, events):
+    tracker, seen = Tracker(), ""
+    for number, run in enumerate(runs):
+        tracker.observe({"disks": {"x": [FULL], ".": [], "?": [failed("app1", "disks", "")]}[run]})
+        tracker.notify("app1", (sent := []).append, announce=str(number) not in monitored)
+        seen += "".join(re.findall(r"(?m)^(\w)\w+ HostDiskFull", "".join(sent))) or " "
+
+    assert seen == events
+
+
+def test_many_findings_are_split_and_escaped():
+    tracker, sent = Tracker(), []
+    for _ in range(2):
+        tracker.observe({"disks": [Finding("HostDiskFull", "a", "<!channel>", str(number)) for number in range(50)]})
+    tracker.notify("a", sent.append, announce=True)
+
+    assert "".join(sent).count("&lt;!channel&gt;") == 50
+    assert max(map(len, sent)) <= MESSAGE_LENGTH
