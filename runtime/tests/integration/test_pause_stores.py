@@ -18,8 +18,10 @@ from celery_platform._brokers.pauses.rabbitmq_store import RabbitPauses
 from celery_platform._brokers.pauses.redis_store import RedisPauses
 from celery_platform._brokers.rabbitmq.channel import Channel
 from celery_platform._exporter.pauses import PauseCollector
+from celery_platform.exceptions import OutcomeUnknown
 from celery_platform.settings import Settings
 from support import permissions
+from support.relay import Relay
 from support.sentinels import MASTER, Servers
 from support.shop import shop
 from support.sites import Site, wait_for
@@ -53,6 +55,38 @@ def test_first_pause_is_kept_until_it_is_removed(store: PauseStore) -> None:
     for _ in range(2):
         store.remove("default")
         assert (store.get("default"), store.flagged(["default"])) == (None, set())
+
+
+@pytest.mark.parametrize("is_paused", [False, pytest.param(True, marks=only_in_test_all)])
+def test_delayed_command_expires_in_redis(redis_url: str, is_paused: bool) -> None:
+    store = redis_store(redis_url)
+    store.add("default", PAUSE)
+    if not is_paused:
+        store.remove("default")
+    with Relay(redis_url) as relay:
+        relay.hold(b"EVAL")
+        delayed = redis_store(relay.url, confirm_timeout=1)
+        with pytest.raises(OutcomeUnknown):
+            delayed.remove("default") if is_paused else delayed.add("default", PAUSE)
+    assert relay.delivered.wait(60)
+    assert bool(store.get("default")) == is_paused
+
+
+@only_in_test_all
+@on_rabbitmq
+def test_resume_fails_while_rabbitmq_can_accept_a_delayed_pause(shop: Site, store: PauseStore, monkeypatch: pytest.MonkeyPatch) -> None:
+    app = shop.producer()
+    with Relay(app.conf.broker_url) as relay, monkeypatch.context() as patch:
+        patch.setattr(rabbitmq_store, "WRITE_TIMEOUT", 3)
+        app.conf.broker_url = relay.url
+        relay.hold(PAUSE.reason.encode())
+        with pytest.raises(OutcomeUnknown):
+            RabbitPauses(app).add("default", PAUSE)
+        with pytest.raises(PauseFailed, match="is still paused"):
+            store.remove("default")
+    assert relay.delivered.wait(60)
+    store.remove("default")
+    assert store.get("default") is None
 
 
 @pytest.mark.parametrize("stored", ["", "[]", '{"since": 1e99, "by": "", "reason": ""}', '{"since": 1, "by": 2, "reason": ""}', b"\xff"])

@@ -6,6 +6,9 @@ consumer meanwhile, so others still see the pause.
 
 A declaration also reports an empty queue if the leader does not answer within 250 ms (rabbit_quorum_queue.erl, stat). A fetch needs a
 quorum, so only a fetch proves that a queue is not paused.
+
+A publisher consumes from the queue until its pause is confirmed. While RabbitMQ could still accept a delayed pause, the queue therefore
+counts as paused, and `remove` fails instead of being overtaken. RabbitMQ does not count the consumers of a node that it considers down.
 """
 
 from __future__ import annotations
@@ -24,7 +27,8 @@ from kombu.messaging import Producer
 from celery_platform._brokers import writes
 from celery_platform._brokers.errors import BROKER_ERRORS, OutcomeUnknown
 from celery_platform._brokers.pauses.model import READ_TIMEOUT, Pause, PauseFailed, Refusals, storage_name
-from celery_platform._brokers.rabbitmq.alarms import no_wait
+from celery_platform._brokers.rabbitmq.alarms import BLOCKED, Blocked, no_wait
+from celery_platform._brokers.rabbitmq.probe import probe
 from celery_platform._core import layout
 
 logger = logging.getLogger("celery_platform.pauses")
@@ -38,6 +42,7 @@ UNAVAILABLE_INTERVAL = 60
 DETAILS_TIMEOUT, RETRY_INTERVAL = 1, 0.02
 #: Seconds to wait for RabbitMQ to confirm a pause or its removal.
 WRITE_TIMEOUT = 10
+LATE_CHANGE = "A frozen node can apply this even after a later command, so check the queue when all nodes are back"
 
 
 def _marker(queue: str) -> Queue:
@@ -127,7 +132,7 @@ class RabbitPauses:
 
     def add(self, queue: str, pause: Pause) -> None:
         """See PauseStore. Concurrent calls can store several messages, of which readers see the first."""
-        marker, write = _marker(queue), writes.Write()
+        marker, is_visible = _marker(queue), False
         with self._channel() as channel:
             try:
                 marker.declare(channel=channel)
@@ -136,15 +141,22 @@ class RabbitPauses:
                     channel.basic_reject(message.delivery_tag, requeue=True)
                     return
                 options = {"content_type": "application/json", "content_encoding": "utf-8", "delivery_mode": 2, "mandatory": True}
-                with write, writes.at_most_once(), no_wait():
+                probe(channel.connection, EXCHANGE.name, queue, WRITE_TIMEOUT)
+                if channel.connection.blocked:
+                    raise Blocked(BLOCKED)
+                is_visible = True
+                channel.basic_consume(marker.name, callback=lambda _: None)
+                with no_wait():
                     Producer(channel, EXCHANGE, queue, auto_declare=False).publish(pause.encode(), timeout=WRITE_TIMEOUT, **options)
             except ChannelError as error:
                 needed = f"The user needs the queue {marker.name} and the exchange {EXCHANGE.name}"
                 raise PauseFailed(f"RabbitMQ refused to store the pause: {error}. {needed}") from error
             except BROKER_ERRORS as error:
-                if write.copies:
-                    raise OutcomeUnknown(f"Queue {queue} may be paused when RabbitMQ recovers: {error}") from error
+                if is_visible:
+                    raise OutcomeUnknown(f"Queue {queue} may be paused when RabbitMQ recovers: {error}. {LATE_CHANGE}") from error
                 raise PauseFailed(f"Queue {queue} was not paused: {error}") from error
+        # This ends the consumer, and requeues the message.
+        self.close()
         self._unavailable_until.pop(queue, None)
 
     def remove(self, queue: str) -> None:
@@ -153,7 +165,10 @@ class RabbitPauses:
         pause = self.get(queue)
         while pause:
             if time.monotonic() > deadline:
-                raise PauseFailed(f"Queue {queue} is still paused, because another client is consuming from {storage_name(queue)}")
+                raise PauseFailed(
+                    f"Queue {queue} is still paused, because another client is consuming from {storage_name(queue)}. After a pause with "
+                    "an unknown outcome, wait until RabbitMQ has recovered, or close that connection with rabbitmqctl"
+                )
             with self._channel() as channel, writes.unknown_if_interrupted(f"Queue {queue} may have been resumed"):
                 channel.queue_purge(storage_name(queue))
                 pause = self.get(queue)

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+import time
+from collections.abc import Sequence
 from contextlib import suppress
 
 from redis import Redis, exceptions
@@ -59,7 +60,7 @@ class RedisPauses:
     def add(self, queue: str, pause: Pause) -> None:
         """See PauseStore."""
         key, stored = self._key(queue), pause.encode()
-        self._change(queue, "paused", lambda client: PAUSE.run(client, [key], stored), undo=lambda client: client.zrem(key, stored))
+        self._change(queue, "paused", ("add", stored), undo=("remove", stored))
         with writes.unknown_if_interrupted(f"Queue {queue} may have been paused"):
             if not self.get(queue):
                 raise PauseFailed(f"Queue {queue} was not paused. Check that the key {key} is readable and has no other use")
@@ -67,10 +68,19 @@ class RedisPauses:
     def remove(self, queue: str) -> None:
         """See PauseStore."""
         if pause := self.get(queue):
-            key, stored = self._key(queue), pause.encode()
-            self._change(queue, "resumed", lambda client: client.delete(key), undo=lambda client: PAUSE.run(client, [key], stored))
+            self._change(queue, "resumed", ("remove",), undo=("add", pause.encode()))
 
-    def _change(self, queue: str, verb: str, write: Callable[[Redis], object], undo: Callable[[Redis], object]) -> None:
+    def _run(self, client: Redis, queue: str, arguments: Sequence[str]) -> None:
+        """Run the script with a deadline, so that a delayed command cannot overwrite the operator's next command."""
+        seconds, microseconds = client.time()
+        expires = time.monotonic() + READ_TIMEOUT
+        try:
+            PAUSE.run(client, [self._key(queue)], seconds + microseconds / 1e6 + READ_TIMEOUT, *arguments)
+        except (exceptions.ConnectionError, exceptions.TimeoutError):
+            time.sleep(max(0, expires - time.monotonic()))
+            raise
+
+    def _change(self, queue: str, verb: str, write: Sequence[str], undo: Sequence[str]) -> None:
         replicas = Replicas(self.settings.confirm_replicas, self.settings.confirm_timeout)
         unchanged = f"Queue {queue} {'was not' if verb == 'paused' else 'is still'} paused"
         with self._client(replicas.timeout + READ_TIMEOUT) as client:
@@ -78,14 +88,14 @@ class RedisPauses:
                 raise PauseFailed(f"{unchanged}, because {problem}")
             try:
                 with writes.unknown_if_interrupted(f"Queue {queue} may have been {verb}"):
-                    write(client)
+                    self._run(client, queue, write)
             except exceptions.RedisError as error:
                 raise PauseFailed(f"{unchanged}. Redis refused to write the key {self._key(queue)}: {error}") from error
             if problem := replicas.problem(client):
                 # Otherwise, a repeated command would find the change and report success, although a failover would end it.
                 with suppress(exceptions.RedisError):
-                    undo(client)
-                raise OutcomeUnknown(f"Queue {queue} may have been {verb}, but {problem}")
+                    self._run(client, queue, undo)
+                raise OutcomeUnknown(f"Queue {queue} may have been {verb}, but {problem}. Until they reply, a failover can apply that")
 
     def close(self) -> None:
         """See PauseStore."""

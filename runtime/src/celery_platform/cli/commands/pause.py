@@ -58,10 +58,12 @@ def pause(queue: str, reason: str, by: str, dry_run: bool, as_json: bool) -> Non
     ignoring: list[str] = []
     with open_deployment() as (app, _), closing(pause_store(app, settings)) as store:
         existing = store.get(queue)
-        current = existing or Pause(time.time(), by or _current_user(), reason)
+        requested = Pause(time.time(), by or _current_user(), reason)
+        current = existing or requested
         if not dry_run:
-            if not existing:
-                store.add(queue, current)
+            # A pause without details may be unconfirmed, and may never arrive.
+            if not existing or existing.since is None:
+                store.add(queue, requested)
             try:
                 confirmed, ignoring = wait_for_workers(app, queue)
             except Exception as error:
