@@ -30,6 +30,7 @@ SCHEDULERS = {
     "file": "celery.beat:PersistentScheduler",
     "django": "django_celery_beat.schedulers:DatabaseScheduler",
     "tenants": "shop:Tenants",
+    "claims": "shop:Claims",
 }
 each_scheduler = pytest.mark.parametrize("scheduler", ["redbeat", "file", "django"])
 SHOP = f"""
@@ -53,6 +54,11 @@ daily("daily")
 is_due = schedules.schedule.is_due
 schedules.schedule.is_due = lambda self, last: is_due(self, last) if self.seconds < 86400 or os.path.exists("due") else (False, 0.5)
 schedules.schedule.is_due.__module__ = is_due.__module__
+
+class Claims(beat.PersistentScheduler):
+    def reserve(self, entry):
+        entry.options["task_id"] = "claim-" + str(entry.total_run_count)
+        return super().reserve(entry)
 
 class Tenants(beat.PersistentScheduler):
     def apply_entry(self, entry, producer=None):
@@ -222,6 +228,43 @@ def test_run_stays_due_while_its_queue_has_no_majority(shop, on_rabbitmq, rabbit
         shop.beat()
         shop.wait("several attempts", lambda: shop.log().count("daily stays due") >= 2)
     assert len(set(shop.settled())) == 1
+
+
+@pytest.mark.parametrize("scheduler", ["file", *slow_cases("redbeat")])
+def test_embedded_beat_retries_a_refused_run(shop, scheduler):
+    shop.use(scheduler, "daily('refused', queue='other')")
+    shop.site.set(queues='["default", "other"]')
+    shop.redis.set("shop:other", "not a list")
+    shop.fall_due()
+    with shop.site.worker("-B", f"--scheduler={SCHEDULERS[scheduler]}", "--queues=default", "--without-mingle") as worker:
+        wait_for("an attempt", lambda: "refused stays due" in shop.site.log(), seconds=60, why=shop.site.log)
+        shop.redis.delete("shop:other")
+        wait_for("the task", lambda: shop.redis.llen("shop:other") == 1, seconds=60, why=shop.site.log)
+        wait_for("a report", lambda: shop.redis.exists("shop:beat:report"), why=shop.site.log)
+    assert worker.returncode == 0
+    wait_for("the release of the lock", lambda: not shop.redis.exists(LOCK))
+
+
+@pytest.mark.slow
+def test_custom_reserve_precedes_its_task_and_waits_for_the_broker(shop, on_rabbitmq, alarm):
+    shop.use("claims")
+    shop.fall_due()
+    with alarm("disk"):
+        shop.beat(WAITING)
+    assert shop.settled() == ["claim-0"]
+
+
+@pytest.mark.slow
+def test_redbeat_with_its_own_redis_sends_once_after_its_lock_expires(shop, on_rabbitmq, alarm, redis_url):
+    del shop.site.environment["CELERY_PLATFORM_RESULT_BACKEND"]
+    shop.use("redbeat", f"app.conf.redbeat_redis_url = '{redis_url}/0'")
+    first = shop.beat(alone=True)
+    with alarm("disk"):
+        shop.wait("the expiry", lambda: not shop.redis.exists("redbeat::lock"))
+        shop.fall_due()
+    assert first.wait(60) != 0
+    shop.beat(alone=True)
+    assert len(shop.settled()) == 1
 
 
 AFTER_PUBLISH = """

@@ -2,7 +2,10 @@
 
 import re
 
+import pytest
+
 from support.sites import Site, cli
+from support.targets import slow_cases
 
 
 def test_check_names_every_unused_pattern(site: Site, redis_url: str) -> None:
@@ -31,3 +34,13 @@ def test_check_warns_about_missing_tasks_and_django_debug(site: Site, redis_url:
     warnings = cli(site, "check").stderr
     assert "Warning: the application has no tasks" in warnings
     assert "Warning: Django's DEBUG is on" in warnings
+
+
+@pytest.mark.parametrize(("method", "note"), [("apply_entry", "a run is recorded after"), *slow_cases(("reserve", "overrides reserve"))])
+def test_check_reports_the_differences_that_outages_need(site: Site, redis_url: str, method: str, note: str) -> None:
+    scheduler = f"class Own(beat.Scheduler):\n    def {method}(self): pass"
+    site.write(f"from celery import Celery, beat\napp = Celery('shop', beat_scheduler='shop:Own')\n{scheduler}")
+    site.set(broker_url=f"{redis_url}/0", result_backend=f"{redis_url}/1")
+    shown = cli(site, "check").stdout
+    assert note in shown
+    assert "on_message" in shown

@@ -178,6 +178,12 @@ def find_entry(app: Celery, kind: str, name: str) -> ScheduleEntry | None:
     return _configured_entries(app).get(name)
 
 
+def overrides(scheduler: type, *methods: str) -> bool:
+    """Return whether the application or an unknown add-on defines any of these methods of a scheduler class."""
+    packages = {base.__module__.partition(".")[0] for base in scheduler.__mro__ if vars(base).keys() & methods}
+    return bool(packages - {"celery", "redbeat", "django_celery_beat", "celery_platform"})
+
+
 def recordable(scheduler: Scheduler, entry: ScheduleEntry) -> ScheduleEntry | None:
     """Return the current version of an entry that was just sent, or None if its task has already deleted or rescheduled it in RedBeat.
 

@@ -1,4 +1,4 @@
-"""Makes any scheduler record a run only after the broker has confirmed it.
+"""Makes a scheduler record a run only after the broker has confirmed it.
 
 Schedulers call `reserve`, which records a run, before they send its task. Here that call is deferred. An entry whose task could not be
 sent therefore stays due in the scheduler's own storage, where any other beat finds it, and its missed runs collapse into one. While the
@@ -48,6 +48,8 @@ class Sender:
         #: Whether entries may be overdue: from the start or an outage until the scheduler is idle.
         self.is_catching_up = True
         self.is_connected = False
+        #: A custom `reserve` may prepare or claim the run, so it must precede the task, as it does on plain Celery.
+        self.defers_reserve = not entries.overrides(type(scheduler), "reserve")
 
     def check(self) -> bool:
         """Return whether the scheduler may tick: the broker accepts messages, and the lock is renewed."""
@@ -59,7 +61,7 @@ class Sender:
 
     def tick(self, tick: Callable[[], Any]) -> Any:
         """Run the scheduler's tick, and return the seconds until the next tick."""
-        self.scheduler._periodic_sender = self
+        self.scheduler._periodic_sender = self if self.defers_reserve else None
         try:
             pause = tick()
             # The scheduler has skipped these, or has sent them by other means.

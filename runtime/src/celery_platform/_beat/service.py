@@ -21,6 +21,7 @@ from celery.beat import PersistentScheduler, Scheduler
 
 from celery_platform._beat import django_schedule, redbeat_config, redbeat_errors, runs, schedule_file, scheduler_mixins
 from celery_platform._beat.broker_probe import BrokerProbe, disconnect
+from celery_platform._beat.embedded import EmbeddedBeat
 from celery_platform._beat.entries import DJANGO, FILE, REDBEAT, kind_of
 from celery_platform._beat.lock import ATTEMPTS, TIMEOUT, LastRuns, Lock, RedBeatLock
 from celery_platform._beat.sending import ConfirmingScheduler, Sender
@@ -86,6 +87,10 @@ def _service_class(base: Any, settings: Settings) -> type:
             return scheduler
 
         def start(self, *args: Any, **kwargs: Any) -> Any:
+            if kwargs.get("embedded_process"):
+                # Beat's notifications would hide the state of its worker.
+                for name in ("NOTIFY_SOCKET", "HEALTH_FILE"):
+                    os.environ.pop(name, None)
             lock, probe, connection = self._lock(), BrokerProbe(), self.app.connection_for_write()
             with lock.held(lambda: probe.check(connection)) if lock else contextlib.nullcontext():
                 disconnect(connection)
@@ -180,3 +185,4 @@ def install(app: Celery, settings: Settings) -> None:
     scheduler_mixins.add(app, django_schedule.CatchingUpScheduler, DJANGO)
     scheduler_mixins.add(app, redbeat_errors.TolerantScheduler, REDBEAT)
     app.Beat.Service = _service_class(app.Beat.Service, settings)
+    app.steps["worker"].add(EmbeddedBeat)

@@ -13,6 +13,7 @@ from zoneinfo import ZoneInfo
 
 from celery import Celery
 
+from celery_platform._beat import entries, scheduler_mixins
 from celery_platform._bootstrap import configuration, preload, setting_rules
 from celery_platform._brokers import app_routing, routing
 from celery_platform._core.constants import BUILT_IN_PREFIXES
@@ -63,6 +64,23 @@ def likely_mistakes(app: Celery) -> Iterator[str]:
         yield "Django's DEBUG is on, which leaks memory in workers. Set DJANGO_SETTINGS_MODULE to the production settings."
     for name in preload.pickle_tasks(app):
         yield f"task {name} has serializer='pickle', which workers refuse. If the application sends that task, use JSON."
+
+
+def outage_differences(app: Celery) -> Iterator[str]:
+    """Describe where the handling of outages may affect the application's code."""
+    if str(app.conf.result_backend).startswith(("redis", "sentinel")):
+        yield "Results in Redis: of the states stored before the call, get(on_message=...) receives only the latest."
+    try:
+        scheduler = scheduler_mixins.resolve(app.conf.beat_scheduler)
+    except Exception:
+        # Beat reports this itself, and the inventory may select another scheduler.
+        return
+    if not isinstance(scheduler, type):
+        return
+    if entries.overrides(scheduler, "reserve"):
+        yield f"Scheduler {scheduler.__name__} overrides reserve, so a run is skipped if sending it fails."
+    elif entries.overrides(scheduler, "tick", "apply_entry", "apply_async"):
+        yield f"Scheduler {scheduler.__name__}: a run is recorded after apply_entry and apply_async, which are called for each attempt."
 
 
 def added_time_limits(app: Celery) -> str:

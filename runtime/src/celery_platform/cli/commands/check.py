@@ -13,7 +13,7 @@ from celery_platform._bootstrap import diagnostics, preload
 from celery_platform._brokers import app_routing
 from celery_platform._brokers.stats import REPLY_TIMEOUT
 from celery_platform._checks import add_ons, brokers, commands, patterns, signals
-from celery_platform._checks.application import added_time_limits, findings, likely_mistakes, time_zone_problem
+from celery_platform._checks.application import added_time_limits, findings, likely_mistakes, outage_differences, time_zone_problem
 from celery_platform._core.constants import BUILT_IN_PREFIXES
 from celery_platform._core.masking import masker
 from celery_platform._dead_letters.model import UNKNOWN_TASK, UNREADABLE_LETTER
@@ -127,7 +127,7 @@ def check(
     _report_differences(app, settings)
     for text in (*likely_mistakes(app), *patterns.unused_patterns(app.tasks, settings)):
         click.echo(f"Warning: {printable(text)}", err=True)
-    if note := added_time_limits(app):
+    for note in filter(None, (added_time_limits(app), *outage_differences(app))):
         click.echo(note)
     _report(brokers.check_redis_client(app, settings), required, settings)
     unchecked += _report(brokers.check_rabbitmq(app, settings, consumer_timeout, worker_limits), required, settings)
