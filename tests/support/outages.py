@@ -36,8 +36,13 @@ def alarm(rabbitmq_node):
 def without_majority(control: Callable[..., str], queue: str, url: str) -> Iterator[None]:
     """Stop the only member of a quorum queue: it has no majority, while RabbitMQ itself is as before."""
     member = f"{{'{url.rpartition('/')[2]}_{queue}', node()}}"
+    # On RabbitMQ 3.10, stopping or deleting a queue while its dead-letter worker starts crashes that supervisor for all later tests.
+    workers = "{_, Worker, _, _} <- supervisor:which_children(rabbit_fifo_dlx_sup)"
+    settle = f"ra:members({member}, 60000), [catch sys:get_state(Worker) || {workers}], ok."
+    control("eval", settle)
     control("eval", f"ra:stop_server(quorum_queues, {member}).")
     try:
         yield
     finally:
         control("eval", f"ra:restart_server(quorum_queues, {member}).")
+        control("eval", settle)

@@ -59,11 +59,17 @@ def legacy_pauses(version: str | None) -> list[str]:
 def _inspect(connection: Any, name: str) -> Any:
     """Return RabbitMQ's counts for a queue, or None if it does not exist. A user without access to lanes cannot have filled any."""
     try:
-        return connection.default_channel.queue_declare(name, passive=True)
+        found = connection.default_channel.queue_declare(name, passive=True)
     except connection.channel_errors as error:
         if error.reply_code != 404 and (error.reply_code, name) != (403, HELD_INDEX):
             raise
         return None
+    # A quorum queue without a leader is reported as empty, but a fetch from it fails.
+    with suppress(import_module("amqp.exceptions").AccessRefused):
+        if not (found.message_count or found.consumer_count) and (message := connection.default_channel.basic_get(name)):
+            connection.default_channel.basic_reject(message.delivery_tag, requeue=True)
+            return found._replace(message_count=message.delivery_info["message_count"] + 1)
+    return found
 
 
 def _lanes(connection: Any) -> dict[str, str]:

@@ -40,13 +40,13 @@ def _recorded(audit: dict[str, Any] | None) -> Iterator[Result]:
     except OSError as error:
         result |= {"rc": 127, "msg": str(error)}
     outcome = "interrupted" if result.get("interrupted") else "failed" if result["rc"] else "succeeded"
-    if audit and result["rc"] == audit.get("unknown_status"):
+    if audit and result["rc"] and "unknown_error" in audit and audit["unknown_error"] in result.get("stderr", ""):
         outcome = "unknown"
     log(outcome=outcome, ended=datetime.now(UTC).isoformat(timespec="milliseconds").replace("+00:00", "Z"))
 
 
 def run(argv: list[str], audit: dict[str, Any] | None = None, input: str = "", emit: Emit | None = None, messages: object = ()) -> Result:
-    """Return a command's `rc`, `stdout` and `stderr`. `audit` has the log's `directory`, the `record` and any `unknown_status`.
+    """Return a command's `rc`, `stdout` and `stderr`. `audit` has the log's `directory`, the `record` and any `unknown_error`.
 
     As a streaming call, it also emits each `line` of standard error. It ignores `messages`, so the command outlives a lost connection.
     """

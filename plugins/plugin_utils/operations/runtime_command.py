@@ -11,8 +11,8 @@ from ..run import run_record
 from . import on_call
 from .fleet import Call, Fleet, Host, Report, Result, error_of
 
-#: The exit status of `celery-platform` for a write that may still take effect.
-OUTCOME_UNKNOWN = 3
+#: The start of the error of `celery-platform` for a write that may still take effect.
+OUTCOME_UNKNOWN = "Error: The outcome is unknown"
 
 
 def in_application(host: Host, *words: str) -> list[str]:
@@ -47,7 +47,7 @@ def command(fleet: Fleet, host: Host, plan: Mapping[str, Any], *program: str) ->
     is_recorded = plan["changes"] and not plan["dry_run"]
     audit = fleet.audit(host, plan["name"], f"{host.application}: {plan['subject']}") if is_recorded else None
     if audit and program:
-        audit["unknown_status"] = OUTCOME_UNKNOWN
+        audit["unknown_error"] = OUTCOME_UNKNOWN
     arguments = {"argv": in_application(host, *program, *plan["arguments"]), "audit": audit}
     arguments |= {"input": plan["input"]} if "input" in plan else {}
     return Call("run", arguments, reads="" if plan["changes"] else host.application)

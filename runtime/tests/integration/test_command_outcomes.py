@@ -17,20 +17,22 @@ from support.outages import alarm, without_majority
 from support.sentinels import Servers
 from support.shop import SHOP, letter, shop, store_of
 from support.sites import cli, wait_for
-from support.targets import only_in_test_all
+from support.targets import only_in_test_all, slow_cases
 
 __all__ = ["alarm", "shop"]
 
 on_rabbitmq = pytest.mark.parametrize("shop", ["rabbitmq"], indirect=True)
-NOT_DONE, UNKNOWN = 1, 3
+NOT_DONE, UNKNOWN = "not done", "unknown"
 REDIS_WRITES = (
     *("pause default", "resume paused", "dead-letters replay 1", "dead-letters purge 2 --yes", "scheduled cancel 3"),
     *("scheduled run-now 4", "backlog set-aside waits --yes", "backlog replay aside --yes"),
 )
 
 
-def run(site, line, status=0):
-    return cli(site, *line.split(), status=status, input="\n", timeout=120)
+def run(site, line, failure=None):
+    result = cli(site, *line.split(), status=1 if failure else 0, input="\n", timeout=120)
+    assert ("Error: The outcome is unknown" in result.stderr) == (failure == UNKNOWN), result.stderr
+    return result
 
 
 def assert_untouched(site):
@@ -86,6 +88,14 @@ def test_lost_majority_is_never_reported_as_success(shop, rabbitmq_node):
                 assert not run(shop, line, NOT_DONE).stdout
             assert "the dead letters" in run(shop, "task 1", NOT_DONE).stderr
     assert_untouched(shop)
+
+
+@on_rabbitmq
+@pytest.mark.parametrize("line", ["queues", *slow_cases("backlog count", "describe counts default")])
+def test_queue_without_a_leader_is_not_reported_as_empty(shop, rabbitmq_node, line):
+    shop.producer().send_task("works", ignore_result=True)
+    with without_majority(rabbitmq_node[1], "default", shop.environment["CELERY_PLATFORM_BROKER_URL"]):
+        assert "Cannot read the queue default" in run(shop, line, NOT_DONE).stderr
 
 
 @only_in_test_all
@@ -149,12 +159,28 @@ def test_redis_without_its_replica_changes_nothing(site, replicated):
 
 
 @only_in_test_all
+def test_moved_dead_letter_stays_in_the_source_until_replicas_have_it(site, tmp_path):
+    with Servers(tmp_path) as servers:
+        source, port = f"redis://127.0.0.1:{servers.redis()}/0", servers.redis()
+        site.write(SHOP)
+        site.set(broker_url=source)
+        old = store_of(site.producer())
+        old.add(letter())
+        site.set(broker_url=f"redis://127.0.0.1:{port}/0", confirm_replicas="1", confirm_timeout="3")
+        assert "only 0 of 1 replicas" in run(site, f"move-tasks --from {source}", UNKNOWN).stderr
+        assert len(old.list()) == 1
+        servers.redis(replica_of=port)
+        run(site, f"move-tasks --from {source}")
+        assert (len(old.list()), len(store_of(site.producer()).list())) == (0, 1)
+
+
+@only_in_test_all
 def test_redis_change_without_a_reply_is_unknown(site, replicated):
     site.set(confirm_replicas="0")
     replicated[0].client_pause(600_000, all=False)
     with ThreadPoolExecutor() as pool:
         for result in pool.map(lambda line: run(site, line, UNKNOWN), REDIS_WRITES):
-            assert "The outcome is unknown" in result.stderr
+            assert "check the result before you repeat" in result.stderr
 
 
 @only_in_test_all

@@ -20,11 +20,12 @@ from celery_platform._brokers.rabbitmq import transport
 from celery_platform._compat.delayed_delivery import calculate_routing_key, level_name
 from celery_platform._legacy import delay_cycles
 from celery_platform._operations.transfer import deliver_delayed
+from support.outages import alarm, without_majority
 from support.shop import shop, store_of
 from support.sites import Site, cli, wait_for
 from support.targets import only_in_test_all
 
-__all__ = ["shop"]
+__all__ = ["alarm", "shop"]
 pytestmark = pytest.mark.parametrize("shop", ["rabbitmq unrestricted"], indirect=True)
 
 
@@ -145,3 +146,20 @@ def test_finish_waits_for_the_rest_of_the_retry_interval(shop, monkeypatch):
             waits.clear()
             assert delay_cycles.finish(channel, partial(deliver_delayed, store=store_of(app)), timeout=60) == 0
             assert waits == expected, elapsed
+
+
+@only_in_test_all
+def test_repair_fails_in_an_outage_and_can_be_repeated(shop, alarm, rabbitmq, rabbitmq_node, monkeypatch):
+    monkeypatch.setattr(rabbitmq_channel, "BROKER_HISTORY", ())
+    transport.use_transport()
+    app = shop.producer()
+    publishing.declare_delays(app)
+    send(app, "waiting", 2**12 + 1, 0, 12)
+    start, finish = ("repair-delays", "start"), ("repair-delays", "finish", "--retry-interval=1")
+    for command, queue, count in (start, level_name(12), 1), (finish, delay_cycles.COPIES, 0):
+        with alarm("disk"):
+            assert "alarm" in cli(shop, *command, status=1).stderr
+        with without_majority(rabbitmq_node[1], queue, rabbitmq[0]):
+            assert f"Cannot read the queue {queue}" in cli(shop, *command, status=1).stderr
+        assert cli(shop, *command).stdout.startswith(f"{count} tasks repaired")
+    wait_for("one copy of the task", lambda: sum(waiting(rabbitmq[1]).values()) == 1, every=2, why=lambda: waiting(rabbitmq[1]))

@@ -6,6 +6,7 @@ import logging
 import time
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
+from functools import partial
 from typing import Any
 
 from amqp.exceptions import NotFound
@@ -113,13 +114,13 @@ class RedisPoller:
 class RabbitMQPoller:
     """Reads the statistics from RabbitMQ with passive declarations. AMQP does not report unacknowledged messages."""
 
-    def __init__(self, app: Celery, settings: Settings) -> None:
-        self.app = app
+    def __init__(self, app: Celery, settings: Settings, verify: bool = False) -> None:
+        self.app, self.verify = app, verify
         self.names = [queue.name for queue in settings.queues]
         self.declares = settings.declare_queues
         self.connection: Any = None
         #: Takes a channel and returns the lanes. A monitor may not read their index, and replaces this.
-        self.list_lanes: Callable[[Any], Iterable[Lane]] = held.list_lanes
+        self.list_lanes: Callable[[Any], Iterable[Lane]] = partial(held.list_lanes, verify=verify)
 
     def poll(self) -> BrokerStats:
         """Poll each queue in turn. If the existing connection fails, reconnect and poll again."""
@@ -144,7 +145,7 @@ class RabbitMQPoller:
         with self.connection.channel() as channel:
             for name in [*self.names, DEAD_LETTERS]:
                 try:
-                    _, messages, consumers = held.declare_passively(channel, name)
+                    _, messages, consumers = (held.verified_counts if self.verify else held.declare_passively)(channel, name)
                 except self.connection.channel_errors as error:
                     # py-amqp has reopened the channel.
                     logger.debug("Cannot inspect queue %s: %s", name, error)
@@ -165,7 +166,7 @@ class RabbitMQPoller:
         for lane in self.list_lanes(channel):
             if lane.queue in stats.held:
                 try:
-                    length = held.length(channel, lane)
+                    length = held.length(channel, lane, self.verify)
                 except self.connection.channel_errors as error:
                     stats.errors[held.name_of(lane)] = str(error)
                     continue
@@ -184,6 +185,6 @@ class RabbitMQPoller:
         connection.collect()
 
 
-def poller_for(app: Celery, settings: Settings) -> RedisPoller | RabbitMQPoller:
-    """Return the poller for an application's broker."""
-    return RedisPoller(settings) if settings.uses_redis_broker else RabbitMQPoller(app, settings)
+def poller_for(app: Celery, settings: Settings, verify: bool = False) -> RedisPoller | RabbitMQPoller:
+    """Return the poller for an application's broker. `verify` (held.verified_counts) needs a permission that monitors lack."""
+    return RedisPoller(settings) if settings.uses_redis_broker else RabbitMQPoller(app, settings, verify)

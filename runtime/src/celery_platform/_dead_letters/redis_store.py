@@ -15,7 +15,8 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from celery import Celery
 from kombu.utils import json
 
-from celery_platform._brokers.errors import within_redis_limits
+from celery_platform._brokers import writes
+from celery_platform._brokers.errors import OutcomeUnknown, within_redis_limits
 from celery_platform._brokers.redis import changes, transport
 from celery_platform._brokers.redis.lua import KEEP_LETTER, REPLAY_LETTER, pieces
 from celery_platform._core import layout
@@ -97,6 +98,9 @@ class RedisStore(DocumentStore):
             names = [channel.global_keyprefix + name, channel.global_keyprefix + index]
             KEEP_LETTER.run(client, names, key, letter.failed, *pieces(self.write(letter)))
             self._remove_old(client, name, index)
+            # A command deletes the original in another broker. A worker's acknowledgement is replicated after the dead letter.
+            if writes.is_at_most_once() and (problem := changes.Replicas.of(self.app).problem(client)):
+                raise OutcomeUnknown(f"Dead letter {letter.id[:100]!r} was copied, but a failover may undo that, because {problem}")
 
     def _remove_old(self, client: Any, name: str, index: str) -> None:
         """Remove the oldest dead letters that exceed the maximum age or count."""

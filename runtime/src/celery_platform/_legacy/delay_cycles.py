@@ -23,6 +23,7 @@ from uuid import uuid4
 
 import click
 
+from celery_platform._brokers.rabbitmq.held import verified_counts
 from celery_platform._compat.delayed_delivery import DELAY_PREFIX, MAX_LEVEL, level_name
 
 if TYPE_CHECKING:
@@ -78,7 +79,8 @@ def finish(channel: Channel, republish: Republish, timeout: float, retry_interva
         amqp.exceptions.NotFound: if no repair was started.
         click.ClickException: if a delay queue is still blocked. No task was published, and the copies are kept.
     """
-    channel.queue_declare(COPIES, passive=True)
+    # A probe that cannot reach this queue would stay in its delay queue.
+    verified_counts(channel, COPIES)
     if remaining := _remaining(channel.connection, retry_interval):
         click.echo(f"Waiting {remaining} s, until RabbitMQ's periodic retry has copied all held tasks.", err=True)
         time.sleep(remaining)
@@ -167,7 +169,7 @@ def _collect(channel: Channel, held: dict[tuple[str, ...], Message], probes: dic
 
 def _messages(channel: Channel, queue: str) -> Iterator[Message]:
     """Yield at most as many messages as a queue has now."""
-    for _ in range(channel.queue_declare(queue, passive=True).message_count):
+    for _ in range(verified_counts(channel, queue).message_count):
         message = channel.basic_get(queue)
         if message is None:
             return

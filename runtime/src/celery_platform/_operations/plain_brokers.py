@@ -23,6 +23,7 @@ from kombu.utils import json
 
 from celery_platform._brokers.errors import within_redis_limits
 from celery_platform._brokers.options import CONFIRM_TIMEOUT, CONNECT_TIMEOUT, RABBITMQ_TIMEOUT, SOCKET_TIMEOUT
+from celery_platform._brokers.rabbitmq.held import verified_counts
 from celery_platform._brokers.rabbitmq.transport import Transport
 from celery_platform._compat.delayed_delivery import DELAY_PREFIX, MAX_NUMBER_OF_BITS_TO_USE, level_name
 from celery_platform._core.layout import UNACKED, UNACKED_INDEX
@@ -178,7 +179,7 @@ class PlainRabbitMQ:
         """Return the number of ready messages, or None if the queue does not exist."""
         with closing(self.connection.channel()) as channel:
             try:
-                return int(channel.queue_declare(queue, passive=True).message_count)
+                return int(verified_counts(channel, queue).message_count)
             except NotFound:
                 return None
 

@@ -87,7 +87,7 @@ def read_delays(app: Celery) -> delays.DelayStatus:
 
 def _poll(app: Celery, settings: Settings) -> tuple[stats.BrokerStats, Counter[str]]:
     """Return the broker's statistics and the length of each queue. Raises the same errors as `read_status`."""
-    snapshot = stats.poller_for(app, settings).poll()
+    snapshot = stats.poller_for(app, settings, verify=True).poll()
     if snapshot.errors:
         raise OperationalError("; ".join(f"Cannot read the queue {name}: {error}" for name, error in snapshot.errors.items()))
     waiting: Counter[str] = Counter()

@@ -22,6 +22,7 @@ def message_counts(app: Celery, queues: Sequence[str]) -> dict[str, int]:
 
     Raises:
         amqp.exceptions.AMQPError: if a queue is down or may not be read.
+        kombu.exceptions.OperationalError: if a queue has no leader.
     """
     counts = {}
     with app.connection_for_read() as connection:
@@ -29,7 +30,7 @@ def message_counts(app: Celery, queues: Sequence[str]) -> dict[str, int]:
         lanes = [held.name_of(lane) for lane in held.list_lanes(channel) if lane.queue in queues]
         for name in (*queues, *lanes):
             try:
-                counts[name] = held.declare_passively(channel, name).message_count
+                counts[name] = held.verified_counts(channel, name).message_count
             except NotFound as error:
                 # RabbitMQ also answers 404 for a queue that is down.
                 if "no queue" not in str(error):

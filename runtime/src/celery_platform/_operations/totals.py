@@ -35,7 +35,7 @@ class QueueTotals:
 
 def read_totals(app: Celery, settings: Settings) -> tuple[list[QueueTotals], int]:
     """Return the totals of all declared queues, and the number of dead letters. Raises the broker's errors."""
-    poller, names = stats.poller_for(app, settings), [queue.name for queue in settings.queues]
+    poller, names = stats.poller_for(app, settings, verify=True), [queue.name for queue in settings.queues]
     with closing(poller):
         found = poller.poll()
         ages = _ages(poller, found) if isinstance(poller, stats.RedisPoller) else {}
@@ -43,7 +43,7 @@ def read_totals(app: Celery, settings: Settings) -> tuple[list[QueueTotals], int
         raise OperationalError("; ".join(f"Cannot read the queue {name}: {error}" for name, error in found.errors.items()))
     with closing(pause_store(app, settings)) as store:
         pauses = dict.fromkeys(store.flagged(names), Pause()) if settings.uses_rabbitmq else {}
-        # Without a majority, RabbitMQ reports empty queues. Reading a pause fails instead.
+        # `flagged` misses a pause whose queue has no leader. Reading it fails instead.
         pauses |= read_pauses(store, [name for name in names if name not in pauses])
 
     def totals(name: str) -> QueueTotals:

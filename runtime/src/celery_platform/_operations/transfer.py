@@ -153,7 +153,7 @@ def waiting_messages(source: Celery, settings: Settings, unfinished: list[str]) 
         else:
             delayed = [Queue(level_name(level)) for level in reversed(range(MAX_NUMBER_OF_BITS_TO_USE))]
             with connection.channel() as channel:
-                lanes = [lane for lane in held.list_lanes(channel) if held.length(channel, lane)]
+                lanes = [lane for lane in held.list_lanes(channel) if held.length(channel, lane, verify=True)]
         for lane in lanes:
             yield from ((lane.queue, message) for message in _messages(connection, held.name_of(lane), settings, unfinished))
         # Follow the direction in which delayed tasks travel, so that none moves into a queue that is already drained.
@@ -193,7 +193,7 @@ def _messages(connection: Connection, name: str, settings: Settings, unfinished:
     with connection.channel() as channel:
 
         def length() -> int:
-            return int(channel._size(name) if settings.uses_redis_broker else held.declare_passively(channel, name).message_count)
+            return int(channel._size(name) if settings.uses_redis_broker else held.verified_counts(channel, name).message_count)
 
         remaining, kept = length(), 0
         channel.basic_qos(0, PREFETCH, False)

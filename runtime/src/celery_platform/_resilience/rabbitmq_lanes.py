@@ -217,7 +217,7 @@ def requeue(app: Celery, channel: Any, lanes: Sequence[Lane], queues: Container[
     """Move the tasks that are now held for some queues to the back of these queues. Yield the lane after each task."""
     store = RabbitStore(app)
     for lane in lanes:
-        for _ in range(held.length(channel, lane) if lane.queue in queues else 0):
+        for _ in range(held.length(channel, lane, verify=True) if lane.queue in queues else 0):
             if not (raw := channel.basic_get(held.name_of(lane))):
                 break
             message = channel.message_to_python(raw)

@@ -1,7 +1,7 @@
 """The command `celery-platform`.
 
-It exits with 0 on success, 1 on failure, 2 on a usage error, 3 if the outcome of a write is unknown, 69 (EX_UNAVAILABLE) if `round-trip`
-cannot reach the broker, and 78 (EX_CONFIG) on invalid settings.
+It exits with 0 on success, 1 on failure, 2 on a usage error, 69 (EX_UNAVAILABLE) if `round-trip` cannot reach the broker or the result
+backend, and 78 (EX_CONFIG) on invalid settings.
 """
 
 from __future__ import annotations

@@ -24,17 +24,13 @@ from celery_platform._core.masking import Mask, masked, masker
 from celery_platform._dead_letters.model import Original
 from celery_platform._dead_letters.selection import store_for
 from celery_platform._dead_letters.store import Store
-from celery_platform.exceptions import BadSettings, PlatformError
+from celery_platform.exceptions import BadSettings
 from celery_platform.settings import Settings, load_settings
 
 #: Seconds between progress messages.
 PROGRESS_INTERVAL = 2
 _CHECK_FIRST = "When the broker has recovered, check the result before you repeat the command."
 _RESUME = "Some tasks may have moved. Run the command again to resume. No task is lost, but those that were in transit may run twice."
-
-
-class _UnknownOutcome(click.ClickException, PlatformError):
-    exit_code = 3
 
 
 class Progress:
@@ -108,7 +104,7 @@ def open_deployment(*, moves: bool = False) -> Iterator[tuple[Celery, Store]]:
         is_unknown = isinstance(error, OutcomeUnknown)
         lines = [f"The outcome is unknown. {error}" if is_unknown else f"{type(error).__name__}: {error}", *getattr(error, "__notes__", ())]
         lines += [_RESUME] if moves else [_CHECK_FIRST] if is_unknown else []
-        raise (_UnknownOutcome if is_unknown else click.ClickException)(printable(masker(settings)("\n".join(lines)))) from error
+        raise click.ClickException(printable(masker(settings)("\n".join(lines)))) from error
 
 
 def read_password(prompt: str) -> str:

@@ -14,7 +14,7 @@ from contextlib import suppress
 from fnmatch import fnmatchcase
 from typing import Any
 
-from amqp.exceptions import AccessRefused, NotFound
+from amqp.exceptions import AccessRefused, AMQPError, NotFound, ResourceLocked
 from celery import Celery
 from kombu.exceptions import OperationalError
 from kombu.transport import pyamqp
@@ -48,10 +48,34 @@ def declare_passively(channel: Any, name: str) -> Any:
     return pyamqp.Channel.queue_declare(channel, name, passive=True)
 
 
-def _inspect(channel: Any, name: str) -> tuple[int, int]:
+def verified_counts(channel: Any, name: str) -> Any:
+    """Return `declare_passively`, and verify an empty queue with a fetch if the user may read it.
+
+    RabbitMQ reports no messages and no consumers if the leader does not answer within 250 ms (rabbit_quorum_queue.erl, stat).
+
+    Raises:
+        kombu.exceptions.OperationalError: if the queue does not answer. The connection may then be closed.
+    """
+    counts = declare_passively(channel, name)
+    if counts.message_count or counts.consumer_count:
+        return counts
+    try:
+        message = channel.basic_get(name)
+    except (AccessRefused, ResourceLocked):
+        # The second is a queue with a single active consumer.
+        return counts
+    except (AMQPError, OSError) as error:
+        raise OperationalError(f"Cannot read the queue {name}, which may have no leader: {error}") from error
+    if message is None:
+        return counts
+    channel.basic_reject(message.delivery_tag, requeue=True)
+    return counts._replace(message_count=message.delivery_info["message_count"] + 1)
+
+
+def _inspect(channel: Any, name: str, verify: bool = False) -> tuple[int, int]:
     """Return the numbers of a queue's ready messages and consumers. A user without access to lanes cannot have filled any."""
     try:
-        _, messages, consumers = channel.queue_declare(name, passive=True)
+        _, messages, consumers = verified_counts(channel, name) if verify else channel.queue_declare(name, passive=True)
     except (AccessRefused, NotFound) as error:
         # RabbitMQ also answers 404 for a queue that is down.
         if isinstance(error, NotFound) and "no queue" not in str(error):
@@ -60,9 +84,9 @@ def _inspect(channel: Any, name: str) -> tuple[int, int]:
     return messages, consumers
 
 
-def length(channel: Any, lane: Lane) -> int:
-    """Return the number of a lane's tasks."""
-    return _inspect(channel, name_of(lane))[0]
+def length(channel: Any, lane: Lane, verify: bool = False) -> int:
+    """Return the number of a lane's tasks. For `verify`, see `verified_counts`."""
+    return _inspect(channel, name_of(lane), verify)[0]
 
 
 class Index:
@@ -72,9 +96,9 @@ class Index:
         self.lanes: set[Lane] = set()
         self._entries = 0
 
-    def update(self, channel: Any) -> bool:
+    def update(self, channel: Any, verify: bool = False) -> bool:
         """Read any new entries. Return False if some may be missing: a client that is reading entries counts as a consumer."""
-        ready, readers = _inspect(channel, INDEX)
+        ready, readers = _inspect(channel, INDEX, verify)
         if readers or ready == self._entries:
             return not readers
         messages = list(iter(lambda: channel.basic_get(INDEX), None)) if ready else []
@@ -98,14 +122,14 @@ class Index:
 _indexes: defaultdict[tuple[str, str], Index] = defaultdict(Index)
 
 
-def list_lanes(channel: Any, index: Index | None = None) -> list[Lane]:
+def list_lanes(channel: Any, index: Index | None = None, verify: bool = True) -> list[Lane]:
     """Return all lanes, including empty ones. With the `index` of an earlier call, entries are read only if any is new.
 
     Raises:
-        kombu.exceptions.OperationalError: if another client keeps the index.
+        kombu.exceptions.OperationalError: if another client keeps the index, or if `verify` finds that it has no leader.
     """
     index, deadline = index or Index(), time.monotonic() + INDEX_TIMEOUT
-    while not index.update(channel):
+    while not index.update(channel, verify):
         if time.monotonic() > deadline:
             raise OperationalError(f"Cannot list the held tasks, because another client is consuming from {INDEX}")
         time.sleep(random.uniform(0.02, 0.2))  # noqa: S311
@@ -121,7 +145,7 @@ def count(channel: Any, queue: str, app: Celery, settings: Settings) -> int:
     index = _indexes[connection.host, connection.virtual_host]
     with connection.channel() as spare:
         try:
-            list_lanes(spare, index)
+            list_lanes(spare, index, verify=False)
         except AccessRefused:
             # A producer may not read the index, because that permission includes purging it.
             names = {name for name in (*app.tasks, *patterns) if any(fnmatchcase(name, pattern) for pattern in patterns)}
@@ -131,4 +155,6 @@ def count(channel: Any, queue: str, app: Celery, settings: Settings) -> int:
 
 def purge(channel: Any, queue: str) -> int:
     """Delete a queue's held tasks, and return their number."""
-    return sum(channel.queue_purge(name_of(lane)) for lane in list_lanes(channel) if lane.queue == queue and length(channel, lane))
+    return sum(
+        channel.queue_purge(name_of(lane)) for lane in list_lanes(channel) if lane.queue == queue and length(channel, lane, verify=True)
+    )

@@ -225,7 +225,7 @@ def _count_in_redis(settings: Settings, queues: list[str]) -> list[Row]:
 
 def _count_in_rabbitmq(settings: Settings, queues: list[str]) -> list[Row]:
     with open_deployment() as (app, _):
-        snapshot = stats.poller_for(app, settings).poll()
+        snapshot = stats.poller_for(app, settings, verify=True).poll()
         # Without a majority, RabbitMQ reports empty queues. Reading the pauses fails instead.
         current_pauses(app, settings)
     if errors := [f"Cannot read the queue {queue}: {snapshot.errors[queue]}" for queue in queues if queue in snapshot.errors]:

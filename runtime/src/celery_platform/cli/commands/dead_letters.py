@@ -136,7 +136,7 @@ def groups(as_json: bool, **filters: Any) -> None:
     grouped: dict[tuple[str, str, str], Letters] = {}
     with open_deployment() as (app, store):
         # A later count from `backlog totals` shows whether this listing is still current.
-        with closing(stats.poller_for(app, settings)) as poller:
+        with closing(stats.poller_for(app, settings, verify=True)) as poller:
             stored = poller.poll().dead_letters
         for letter in reversed(_filtered(store.list(), **filters)):
             grouped.setdefault((letter.task, letter.exception, letter.reason), []).append(letter)
