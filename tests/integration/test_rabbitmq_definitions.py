@@ -26,7 +26,7 @@ from celery_platform._bootstrap import configuration
 from celery_platform._brokers import publishing
 from celery_platform._brokers.pauses.model import Pause
 from celery_platform._brokers.pauses.rabbitmq_store import RabbitPauses
-from celery_platform._brokers.rabbitmq import transport
+from celery_platform._brokers.rabbitmq import delays, transport
 from celery_platform._dead_letters.rabbitmq_store import RabbitStore
 from celery_platform._resilience import rabbitmq_lanes
 from celery_platform.settings import Settings
@@ -130,6 +130,10 @@ def declare(rabbitmq_node: tuple[str, Control]) -> Callable[[str, list[str]], No
                 pauses.add(queue, Pause())
         with closing(rabbitmq_lanes.RabbitLanes(app, None, {})) as lanes:
             lanes.refresh(queues)
+        with app.connection_for_write() as connection:
+            delays.declare_probe_queues(connection.default_channel)
+            for level in delays.silent_levels(connection.default_channel):
+                delays.send_probe(connection.default_channel, level)
 
     return declare_in
 

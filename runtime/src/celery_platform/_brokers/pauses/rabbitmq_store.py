@@ -169,7 +169,8 @@ class RabbitPauses:
                     f"Queue {queue} is still paused, because another client is consuming from {storage_name(queue)}. After a pause with "
                     "an unknown outcome, wait until RabbitMQ has recovered, or close that connection with rabbitmqctl"
                 )
-            with self._channel() as channel, writes.unknown_if_interrupted(f"Queue {queue} may have been resumed"):
+            unknown = f"Queue {queue} may be resumed, even after a later pause"
+            with self._channel() as channel, writes.unknown_if_interrupted(unknown):
                 channel.queue_purge(storage_name(queue))
                 pause = self.get(queue)
 
