@@ -41,9 +41,8 @@ For the commands on the controller, see [`celery-stack`](commands.md).
 | Exit code | Meaning |
 |---|---|
 | 0 | Success |
-| 1 | The command failed, or a check found a problem |
+| 1 | The command failed, [its outcome is unknown](../explanation/broker-outages.md), or a check found a problem |
 | 2 | Invalid command line |
-| 3 | The [outcome of a write is unknown](../explanation/broker-outages.md) |
 | 69 | `round-trip` could not reach the broker or the result backend |
 | 78 | Invalid settings |
 """

@@ -87,6 +87,7 @@ def test_every_rabbitmq_node_runs_the_watchdog(cluster):
 
 
 @pytest.mark.slow
+@pytest.mark.promise("A node goes silent")
 def test_all_kinds_of_tasks_run_while_a_rabbitmq_node_is_frozen(cluster):
     fail_under_load(cluster, frozen, cluster.leader(QUEUE), SERVICE)
 
