@@ -87,7 +87,7 @@ def main() -> None:
         total.rows |= outcome.rows
         total.facts |= outcome.facts
     total.facts["time"] = time.time()
-    module.exit_json(changed=False, **asdict(total))
+    module.exit_json(changed=False, findings=[*map(asdict, total.findings)], rows=total.rows, facts=total.facts)
 
 
 if __name__ == "__main__":

@@ -145,6 +145,7 @@ def test_failed_probe_is_unknown_and_hides_no_other():
     outcomes = survey.run("a", {"broken": lambda: 1 / 0, "disks": lambda: Outcome([FULL])})
 
     assert [names(outcome.findings) for outcome in outcomes.values()] == ["CheckFailed?", "HostDiskFull"]
+    assert outcomes["broken"].findings[0].severity is not BLOCKING
 
 
 @pytest.mark.parametrize(
@@ -186,6 +187,7 @@ def test_healthy_summary_has_at_most_25_lines(hosts, queues):
         ("x.x.x..", "", "       "),
         ("xx.x.xx", "", " F     "),
         ("xx???..", "", " F    R"),
+        ("xx---..", "", " F    R"),
         ("xxxx..x", "0123456", "       "),
         ("xxxx...", "012456", "   F R "),
     ],
@@ -193,7 +195,7 @@ def test_healthy_summary_has_at_most_25_lines(hosts, queues):
 def test_finding_is_sent_once_when_it_begins_and_once_when_it_ends(runs, monitored, events):
     tracker, seen = Tracker(), ""
     for number, run in enumerate(runs):
-        tracker.observe({"disks": {"x": [FULL], ".": [], "?": [failed("app1", "disks", "")]}[run]})
+        tracker.observe({"disks": Outcome({"x": [FULL], "?": [failed("app1", "disks", "")]}.get(run, []), responded=run != "-")})
         tracker.notify("app1", (sent := []).append, announce=str(number) not in monitored)
         seen += "".join(re.findall(r"(?m)^(\w)\w+ HostDiskFull", "".join(sent))) or " "
 
@@ -203,7 +205,7 @@ def test_finding_is_sent_once_when_it_begins_and_once_when_it_ends(runs, monitor
 def test_many_findings_are_split_and_escaped():
     tracker, sent = Tracker(), []
     for _ in range(2):
-        tracker.observe({"disks": [Finding("HostDiskFull", "a", "<!channel>", str(number)) for number in range(50)]})
+        tracker.observe({"disks": Outcome([Finding("HostDiskFull", "a", "<!channel>", str(number)) for number in range(50)])})
     tracker.notify("a", sent.append, announce=True)
 
     assert "".join(sent).count("&lt;!channel&gt;") == 50

@@ -42,6 +42,18 @@ class Outcome:
     rows: dict[str, dict[str, Any]] = field(default_factory=dict)
     #: The input of the checks that compare hosts.
     facts: dict[str, Any] = field(default_factory=dict)
+    #: False if a service did not respond, so that its other faults could not be seen.
+    responded: bool = True
+
+    @property
+    def is_complete(self) -> bool:
+        """Whether the absence of a finding proves the absence of its fault."""
+        return self.responded and not any(finding.unknown for finding in self.findings)
+
+    def add_outage(self, name: str, host: str, row: str, error: Exception) -> None:
+        """Add the fault of a service that does not respond."""
+        self.add_fault(name, host, row, "not responding", str(error))
+        self.responded = False
 
     def add_fault(self, name: str, host: str, row: str, state: str, detail: str = "") -> None:
         """Add a finding, and mark a row with its state unless an earlier fault has done so."""

@@ -27,7 +27,7 @@ def check(expected: Expected) -> Outcome:
             if service == "prometheus" and _lacks_samples(expected.urls[service]):
                 outcome.add_fault("MonitoringDown", expected.host, row, "not storing metrics")
         except OSError as error:
-            outcome.add_fault("MonitoringDown", expected.host, row, "not responding", str(error))
+            outcome.add_outage("MonitoringDown", expected.host, row, error)
     outcome.facts["monitoring"] = {"serves": not outcome.findings}
     return outcome
 

@@ -7,9 +7,10 @@ import http.client
 import json
 import urllib.error
 import urllib.request
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 
+from .expected import Outcome
 from .findings import Finding
 from .web import TIMEOUT
 
@@ -37,11 +38,11 @@ class Tracker:
 
     entries: dict[str, Entry] = field(default_factory=dict)
 
-    def observe(self, findings: Mapping[str, Sequence[Finding]]) -> None:
-        """Record one run's findings, by probe."""
+    def observe(self, outcomes: Mapping[str, Outcome]) -> None:
+        """Record one run's outcomes, by probe."""
         seen: dict[str, tuple[str, Finding]] = {}
-        for probe, found in findings.items():
-            seen = {finding.key: (probe, finding) for finding in found} | seen
+        for probe, outcome in outcomes.items():
+            seen = {finding.key: (probe, finding) for finding in outcome.findings} | seen
         for key, (probe, finding) in seen.items():
             old = self.entries.get(key, Entry("", "", ""))
             title = f"{finding.name}{' (unknown)' * finding.unknown}: {finding.line}"
@@ -51,8 +52,7 @@ class Tracker:
             entry = self.entries[key]
             if not entry.announced:
                 del self.entries[key]
-            # A probe that could not see its subject does not prove that a fault has ended.
-            elif not any(one.unknown or one.text.endswith("not responding") for one in findings.get(entry.probe, ())):
+            elif outcomes.get(entry.probe, Outcome()).is_complete:
                 entry.streak = min(entry.streak, 0) - 1
 
     def notify(self, heading: str, send: Callable[[str], None], announce: bool) -> None:

@@ -72,7 +72,7 @@ def check(expected: Expected, read: Callable[[], Node]) -> Outcome:
     try:
         node = read()
     except OSError as error:
-        outcome.add_fault("RabbitmqNodeDown", host, ROW, "not responding", str(error))
+        outcome.add_outage("RabbitmqNodeDown", host, ROW, error)
         outcome.facts["rabbitmq"] = {"serves": False}
         return outcome
     outcome.rows[ROW] = {"what": str(node)}

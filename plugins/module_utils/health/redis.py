@@ -54,7 +54,7 @@ def check(expected: Expected, kind: str) -> Outcome:
         if kind == "sentinel":
             return _check_sentinel(expected, row, client)
     except (OSError, RedisError) as error:
-        outcome.add_fault("RedisDown", expected.host, row, "not responding", str(error))
+        outcome.add_outage("RedisDown", expected.host, row, error)
         outcome.facts[kind] = {"serves": False}
     return outcome
 

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from concurrent.futures import ThreadPoolExecutor
+from dataclasses import replace
 from functools import partial
 
 from . import certificates, monitoring, packages, redis, resources
 from .expected import Expected, Outcome
-from .findings import failed
+from .findings import PROBLEM, failed
 
 Probe = Callable[[], Outcome]
 
@@ -38,7 +39,8 @@ def run(host: str, probes: Mapping[str, Probe]) -> dict[str, Outcome]:
         try:
             return probes[subject]()
         except Exception as error:
-            return Outcome([failed(host, subject, f"{type(error).__name__}: {error}")])
+            # An upgrade has its own guards, and may be the cure, as it is for a damaged apt list.
+            return Outcome([replace(failed(host, subject, f"{type(error).__name__}: {error}"), rating=PROBLEM.value)])
 
     with ThreadPoolExecutor(len(probes)) as pool:
         return dict(zip(probes, pool.map(attempt, probes), strict=True))

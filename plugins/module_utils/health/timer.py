@@ -99,8 +99,9 @@ def run(settings: Settings, runtime: Path, state: Path) -> None:
     """
     host = settings.expected.host
     outcomes = survey.run(host, _probes(settings))
-    by_probe = {probe: [one for one in outcome.findings if one.name not in settings.ignored] for probe, outcome in outcomes.items()}
-    findings = distinct(finding for found in by_probe.values() for finding in found)
+    for outcome in outcomes.values():
+        outcome.findings = [finding for finding in outcome.findings if finding.name not in settings.ignored]
+    findings = distinct(finding for outcome in outcomes.values() for finding in outcome.findings)
     valid_until = time.time() + VALID_RUNS * settings.interval if _monitors(outcomes.get("state of monitoring")) else 0
     _write(runtime / "metrics.prom", _metrics(findings, valid_until), 0o644)
 
@@ -110,7 +111,7 @@ def run(settings: Settings, runtime: Path, state: Path) -> None:
     for finding in findings:
         if finding.key not in tracker.entries:
             print(f"{finding.name}: {finding.line}", flush=True)
-    tracker.observe(by_probe)
+    tracker.observe(outcomes)
     try:
         if settings.webhook:
             tracker.notify(f"{host} in {settings.site}", partial(post, settings.webhook), announce=unmonitored >= CONFIRMATIONS)

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from ...module_utils.health.findings import Finding
+from ...module_utils.health.findings import PROBLEM, Finding
 from .hosts import HostState
 
 
@@ -94,9 +94,9 @@ class Brokers:
         if len(masters) > 1:
             yield Finding("RedisTwoMasters", "", f"Redis has several masters: {', '.join(masters)}", command=f"ssh {masters[0]}")
         elif masters and (count := nodes[masters[0]]["replicas"]) < len(nodes) - 1:
-            yield Finding(
-                "RedisReplicationBroken", masters[0], f"the Redis master on {masters[0]} has {count} of {len(nodes) - 1} replicas"
-            )
+            text = f"the Redis master on {masters[0]} has {count} of {len(nodes) - 1} replicas"
+            # A deploy whose --limit excludes a dead replica must still succeed.
+            yield Finding("RedisReplicationBroken", masters[0], text, rating=PROBLEM.value)
         # A connected replica proves that a master exists, even if the controller cannot reach it.
         elif nodes and not masters and all(_serves(host, "redis") is False for host in self.redis):
             yield Finding("RedisWithoutMaster", "", "Redis has no reachable master")
