@@ -7,6 +7,7 @@ from pathlib import Path
 
 import yaml
 
+from support.host_checks import status
 from support.nodes import Node
 from support.targets import only_in_test_all
 
@@ -30,6 +31,7 @@ def test_beat_ends_where_the_inventory_no_longer_has_it(node: Node, tmp_path: Pa
         assert node.show("celery-orders-beat", "ActiveState", "LoadState") == {"ActiveState": "inactive", "LoadState": "not-found"}
         assert node.show("celery-orders-worker@default", "MainPID") == workers
         assert without.converge()["changed"] == []
+        assert "CeleryBeatMissing" in status(without)[1]
     finally:
         node.converge()
     assert node.host.service("celery-orders-beat").is_running
