@@ -154,5 +154,5 @@ class ActionModule(ActionBase):
                 if place and text and name.startswith("vault_") and plain_text_in_git(Path(place.file).resolve()):
                     yield (
                         Place(place.file, 0),
-                        f"This file has unencrypted secrets and is in Git. Run: .venv/bin/ansible-vault encrypt {place.file}",
+                        f"This file has unencrypted secrets and is in Git. Run: celery-stack vault encrypt {place.file}",
                     )
