@@ -166,7 +166,7 @@ def test_a_vault_in_plain_text_that_git_knows_stops_the_run(inventory: Path) -> 
     output = preflight(inventory)[1]
     assert message(output)[1:] == [
         "inventories/shop/group_vars/all/vault.yml",
-        "This file has unencrypted secrets and is in Git. Run: .venv/bin/ansible-vault encrypt inventories/shop/group_vars/all/vault.yml",
+        "This file has unencrypted secrets and is in Git. Run: celery-stack vault encrypt inventories/shop/group_vars/all/vault.yml",
     ]
 
     encrypt = [BIN / "ansible-vault", "encrypt", "--vault-password-file", inventory.parent / "password", vault]
