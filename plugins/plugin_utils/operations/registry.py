@@ -67,7 +67,7 @@ SET_UP = (
             Option("settings", "init_settings", "Django's settings module for production."),
             Option("requirements", "init_requirements", "The lock file or requirements file, relative to the source."),
             Option("env-file", "init_env_file", "A .env file whose variables are imported. Secrets go to the vault.", Kind.PATH),
-            Option("host", "init_host", "The address of the Debian host to deploy to."),
+            Option("host", "init_host", "The Debian host to deploy to, as ADDRESS or ACCOUNT@ADDRESS."),
             Option("login", "init_login", "The account on that host, which needs sudo access.", default="admin"),
             _switch("lab", "init_lab", "Deploy to a container on this machine instead, which requires root on Debian."),
             Option("directory", "init_inventory", "Where to create the inventory, relative to the project.", default="inventory"),
