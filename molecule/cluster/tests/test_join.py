@@ -1,9 +1,11 @@
 """A deploy completes a RabbitMQ join, wherever it was interrupted."""
 
+import json
+
 import pytest
 from ansible_collections.celery_platform.stack.plugins.module_utils.rabbitmq.joining import MARKER
 
-from support.rabbit import RabbitCluster
+from support.cluster import Cluster
 
 testinfra_hosts = ["ansible://data1"]
 
@@ -21,13 +23,16 @@ GROW_ONE = "rabbitmq-queues add_member --vhost=orders critical rabbit@data2"
         pytest.param(f"{LEAVE} && rabbitmqctl join_cluster rabbit@data1", id="before start_app", marks=pytest.mark.slow),
     ],
 )
-def test_interrupted_join_is_completed(node, tmp_path, commands):
-    cluster = RabbitCluster(node.inventory, tmp_path, data=node.variables["groups"]["rabbitmq"], workers=("data1",))
-    host = cluster.nodes["data2"].host
+def test_interrupted_join_is_completed(node, commands):
+    def replica_counts():
+        queues = json.loads(node.host.check_output("rabbitmqctl --silent list_queues --vhost=orders type members --formatter=json"))
+        return {len(queue["members"]) for queue in queues if queue["type"] == "quorum"}
+
+    host = Cluster.host(node.inventory, "data2").host
     host.check_output(commands)
-    assert any("rabbit@data2" not in queue["members"] for queue in cluster.queues("data1"))
+    assert 2 in replica_counts()
 
     node.converge(playbook="playbooks/rabbitmq.yml")
 
-    assert {len(queue["members"]) for queue in cluster.queues("data1")} == {3}
+    assert replica_counts() == {3}
     assert not host.file(MARKER).exists
