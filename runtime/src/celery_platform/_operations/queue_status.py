@@ -16,6 +16,7 @@ from celery import Celery
 from kombu.exceptions import OperationalError
 
 from celery_platform._brokers import connections, stats
+from celery_platform._brokers.errors import Unconfirmed
 from celery_platform._brokers.pauses.model import Pause
 from celery_platform._brokers.rabbitmq import delays
 from celery_platform._brokers.rabbitmq.alarms import Blocked
@@ -38,19 +39,20 @@ PAGE_SIZE = 1000
 class QueueStatus:
     """The numbers of a queue's waiting tasks, scheduled tasks (None on RabbitMQ) and consumers, and its pause.
 
-    The consumers of a paused queue are the workers that do not honour the pause.
+    The consumers of a paused queue are the workers that do not honour the pause. While Redis refuses writes, workers cannot be asked,
+    and `consumers` is None.
     """
 
     name: str
     waiting: int
     scheduled: int | None
-    consumers: int
+    consumers: int | None
     paused: Pause | None = None
 
     @property
     def stalled(self) -> bool:
         """Whether tasks are waiting and the queue has no consumer, although it is not paused."""
-        return self.waiting > 0 and not self.consumers and not self.paused
+        return self.waiting > 0 and self.consumers == 0 and not self.paused
 
 
 def read_status(app: Celery, settings: Settings) -> tuple[list[QueueStatus], int]:
@@ -63,10 +65,15 @@ def read_status(app: Celery, settings: Settings) -> tuple[list[QueueStatus], int
     snapshot, waiting = _poll(app, settings)
     names = [queue.name for queue in settings.queues]
     pauses = pausing.current_pauses(app, settings)
+    found = [QueueStatus(name, waiting[name], snapshot.scheduled.get(name), None, pauses.get(name)) for name in names]
     consumers = Counter(snapshot.consumers)
     # Redis does not know the consumers of a queue, so ask the workers.
     for timeout in REPLY_TIMEOUTS if settings.uses_redis_broker else ():
-        consumers = consumers_of(app, timeout)
+        try:
+            consumers = consumers_of(app, timeout)
+        except Unconfirmed as error:
+            logger.warning("The consumers are not counted: %s", error)
+            return found, snapshot.dead_letters
         if all(consumers[name] or name in pauses for name in names):
             break
     # RabbitMQ keeps counting a cancelled consumer until its running tasks have finished. During an alarm, workers cannot be asked.
@@ -75,8 +82,7 @@ def read_status(app: Celery, settings: Settings) -> tuple[list[QueueStatus], int
         counts |= pausing.count_ignoring_workers(app, pauses) if pauses else {}
     except Blocked as error:
         logger.warning("The consumers of paused queues are not counted: %s", error)
-    found = [QueueStatus(name, waiting[name], snapshot.scheduled.get(name), counts.get(name, 0), pauses.get(name)) for name in names]
-    return found, snapshot.dead_letters
+    return [replace(queue, consumers=counts.get(queue.name, 0)) for queue in found], snapshot.dead_letters
 
 
 def read_delays(app: Celery) -> delays.DelayStatus:

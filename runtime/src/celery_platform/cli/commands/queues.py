@@ -32,7 +32,8 @@ def queues(as_json: bool) -> None:
 
     On RabbitMQ, also counts the delayed tasks, and checks their delivery with a probe.
 
-    Exits with status 1 if tasks are waiting in a queue that has no consumer and is not paused, or if delayed delivery has stalled.
+    Exits with status 1 if tasks are waiting in a queue that has no consumer and is not paused, if the consumers cannot be counted, or
+    if delayed delivery has stalled.
     """
     from celery_platform._operations.health import read_health
 
@@ -51,5 +52,5 @@ def queues(as_json: bool) -> None:
         if delays:
             click.echo(_describe_delays(delays))
         click.echo(f"{dead} dead letters")
-    if any(queue.stalled for queue in found) or (delays and delays.stalled):
+    if any(queue.stalled or queue.consumers is None for queue in found) or (delays and delays.stalled):
         raise click.exceptions.Exit(1)
