@@ -83,7 +83,7 @@ def test_applications_that_are_not_kept_are_removed(tmp_path: Path, systemd: Sys
     assert gone(check=True) == ["shop"]
     assert systemd.calls == []
     assert gone(check=False) == ["shop"]
-    assert systemd.calls == [("remove", "celery-shop-worker@a.service")]
+    assert systemd.calls == [("remove", "celery-shop-worker@a.service"), ("stop", "celery-shop-exec@*.service")]
     assert sorted(os.listdir(tmp_path / "etc")) == ["billing", "orders"]
     left = ["celery-orders-.service.d", "celery-orders-worker@a.service", "celery-shop-worker@mail.service"]
     assert sorted(os.listdir(tmp_path / "units")) == left

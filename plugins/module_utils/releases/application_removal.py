@@ -31,6 +31,9 @@ def remove_others(top: str, keep: list[str], systemd: Systemd, check: bool) -> l
         timers.remove(systemd, name)
         for unit in linked_units(name):
             remove_unit(systemd, unit)
+        # An open console keeps a command running. Without `current`, celery-exec starts no further command.
+        systemd.discard(os.path.join(own, "current"))
+        systemd("stop", f"celery-{name}-exec@*.service")
         remove_drop_ins(systemd, own, *prefixes_of(name), f"celery-{name}-exec@", f"celery-{name}-exec.next@")
         home = os.path.dirname(os.path.dirname(os.path.realpath(os.path.join(own, "next", RELEASE))))
         links = [f"{home}/current", f"{own}/celery.env", f"{own}/credentials"]
@@ -42,7 +45,7 @@ def remove_others(top: str, keep: list[str], systemd: Systemd, check: bool) -> l
         systemd.discard(*(path for path, signature in files.items() if contains(path, signature)))
         systemd.discard(switch_record_file(systemd, name))
         # The proof comes last, so that the next run finishes an interrupted removal.
-        systemd.discard(*(os.path.join(own, part) for part in (PREVIOUS, "current", "revisions", "next")))
+        systemd.discard(*(os.path.join(own, part) for part in (PREVIOUS, "revisions", "next")))
         remove_if_empty(own)
     return gone
 
