@@ -2,14 +2,15 @@
 
 import json
 import time
-from contextlib import closing
 from datetime import UTC, datetime
 
 import pytest
 import redis
 
+from celery_platform._brokers.lanes import Lane
 from celery_platform._brokers.pauses.model import Pause
-from celery_platform._brokers.pauses.rabbitmq_store import RabbitPauses
+from celery_platform._brokers.pauses.rabbitmq_store import EXCHANGE
+from celery_platform._brokers.rabbitmq import browsing, held
 from celery_platform._dead_letters.rabbitmq_store import RabbitStore
 from support.shop import SHOP, letter, shop, store_of
 from support.sites import cli, wait_for
@@ -36,6 +37,10 @@ def documents(site, *commands):
     answers = batch(site, *(f"{command} --json" for command in commands))
     assert [answer["rc"] for answer in answers] == [0] * len(commands), answers
     return [json.loads(answer["stdout"]) for answer in answers]
+
+
+def schedule(site, *ids):
+    site.run("python", "-c", f"from celery_platform.worker import app\nfor id in {ids}: app.send_task('works', task_id=id, countdown=9000)")
 
 
 def iso(seconds):
@@ -79,7 +84,7 @@ def test_totals_have_the_oldest_wait_of_all_priorities(shop, redis_url):
     (key,) = server.scan_iter(_type="list")
     server.rpush(key, json.dumps(json.loads(server.lindex(key, 0)) | {"sent-at": time.time() - 5000}))
     app.send_task("works", priority=0)
-    store_of(app).send(letter().original, delay=9000)
+    schedule(shop, "later")
 
     (queue,) = documents(shop, "backlog totals")[0]["queues"]
 
@@ -87,29 +92,49 @@ def test_totals_have_the_oldest_wait_of_all_priorities(shop, redis_url):
 
 
 @pytest.mark.parametrize("shop", ["rabbitmq"], indirect=True)
-def test_totals_deliver_nothing_and_count_dead_letters_that_are_being_listed(shop):
+def test_totals_deliver_nothing_and_do_not_miscount_dead_letters_that_are_being_listed(shop):
     app = shop.producer()
     store = RabbitStore(app)
     for id in "abc":
         store.add(letter(id))
-    with closing(RabbitPauses(app)) as pauses:
-        pauses.add("default", Pause(1, "admin", "testing"))
+    # `pause` itself would deliver its message once.
+    store.publish(Pause(1).encode(), exchange=EXCHANGE.name, routing_key="default", content_type="application/json")
+    store.publish(held.name_of(Lane("default", "works")), exchange=held.EXCHANGE, routing_key=held.INDEX, content_type="text/plain")
 
-    found = documents(shop, "backlog totals")
+    found = documents(shop, *["backlog totals"] * 3)
     with app.connection_for_write() as connection:
+        with connection.channel() as channel:
+            assert channel.basic_get(held.INDEX).headers["x-delivery-count"] == 1
         messages = [connection.default_channel.basic_get(name) for name in ("paused:default", *["dead-letters"] * 3)]
         found += documents(shop, "backlog totals")
 
     assert [message.delivery_info["redelivered"] for message in messages] == [False] * 4
-    assert [(totals["dead_letters"], bool(totals["queues"][0]["paused"])) for totals in found] == [(3, True)] * 2
+    assert [(totals["dead_letters"], bool(totals["queues"][0]["paused"])) for totals in found] == [(3, True)] * 3 + [(None, True)]
+
+
+@pytest.mark.parametrize("shop", ["rabbitmq"], indirect=True)
+def test_listing_keeps_the_order_of_the_queue(shop, monkeypatch):
+    monkeypatch.setattr(browsing, "MIN_BATCH", 1)
+    store, ids = RabbitStore(shop.producer()), [*map(str, range(2 * browsing.MAX_CONSUMERS - 1))]
+    for id in ids:
+        store.add(letter(id))
+
+    assert [len(store.list()) for _ in range(2)] == [len(ids)] * 2
+
+    with store._held() as fetched:
+        assert [found.id for _, found in fetched] == ids
+        # The lock and the confirmation of removals rely on this.
+        with store.app.connection_for_read() as other:
+            assert other.default_channel.queue_declare("dead-letters", passive=True).consumer_count == browsing.MAX_CONSUMERS
+    assert store.remove([ids.pop(20), ids.pop(3)]) == 2
+    assert {found.id for found in store.list()} == {*ids}
 
 
 @on_redis
 def test_revoke_cancels_a_scheduled_task_without_a_worker(shop):
     app = shop.producer()
     cancelled, kept = app.AsyncResult("cancelled"), app.AsyncResult("kept")
-    for task in (cancelled, kept):
-        store_of(app).send(letter(task.id).original, delay=9000)
+    schedule(shop, cancelled.id, kept.id)
 
     documents(shop, f"revoke {cancelled.id}", f"revoke {kept.id} --dry-run")
 

@@ -54,6 +54,9 @@ STEPS = [
     on_both("round-trip", "default: "),
     on_both("stream --seconds=1 --rate=2", '"worker": "celery@'),
     on_both("dead-letters list", "2 dead letters"),
+    on_both("dead-letters groups", "2 dead letters"),
+    on_both("backlog totals", "2 dead letters"),
+    on_both("workers", "1 workers replied"),
     on_both("dead-letters show replayed --arguments", "s3cret"),
     on_both("task replayed", "dead letter"),
     on_both("dead-letters replay replayed", "1 replayed"),
@@ -74,7 +77,8 @@ STEPS = [
 ]
 #: Commands that need more than a command line, and so have a test of their own below.
 #: tests/e2e/adoption/test_migration.py runs return-tasks with the roles' users, and test_periodic.py runs the periodic commands.
-SEPARATE = {"exporter", "move-tasks", "return-tasks", "periodic list", "periodic run"}
+#: test_console_commands.py runs batch and revoke.
+SEPARATE = {"batch", "revoke", "exporter", "move-tasks", "return-tasks", "periodic list", "periodic run"}
 
 
 def commands(command: click.Command, *path: str) -> set[str]:

@@ -57,6 +57,8 @@ class BrokerStats:
     held_since: dict[str, float] = field(default_factory=dict)
     #: The length of each lane. RabbitMQ only.
     lanes: list[tuple[Lane, int]] = field(default_factory=list)
+    #: Whether a client is reading the dead letters, which `dead_letters` then omits. RabbitMQ only.
+    letters_in_use: bool = False
 
 
 class RedisPoller:
@@ -154,8 +156,7 @@ class RabbitMQPoller:
                         stats.errors[name] = str(error)
                     continue
                 if name == DEAD_LETTERS:
-                    # While a command lists the dead letters, RabbitMQ counts each fetched message as a consumer.
-                    stats.dead_letters = messages + consumers
+                    stats.dead_letters, stats.letters_in_use = messages, bool(consumers)
                 else:
                     stats.lengths[name, ""], stats.consumers[name] = messages, consumers
             self._add_held(channel, stats)

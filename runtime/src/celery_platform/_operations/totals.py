@@ -1,6 +1,6 @@
 """Counts the tasks of each queue cheaply enough for polling (`celery-platform backlog totals`).
 
-The cost does not depend on the backlog, no worker is asked, and RabbitMQ delivers no message.
+The cost does not depend on the backlog, no worker is asked, and RabbitMQ delivers no task, dead letter or pause.
 """
 
 from __future__ import annotations
@@ -9,6 +9,7 @@ import math
 import time
 from contextlib import closing
 from dataclasses import dataclass
+from functools import partial
 
 from celery import Celery
 from kombu.exceptions import OperationalError
@@ -16,8 +17,12 @@ from kombu.exceptions import OperationalError
 from celery_platform._brokers import stats
 from celery_platform._brokers.pauses.model import Pause, read_pauses
 from celery_platform._brokers.pauses.selection import pause_store
+from celery_platform._brokers.rabbitmq import held
 from celery_platform._brokers.redis.message import summarize
 from celery_platform.settings import Settings
+
+#: Reading RabbitMQ's index of held tasks delivers its entries, so a process and its children read them only once.
+_lanes = held.Index()
 
 
 @dataclass(frozen=True)
@@ -33,9 +38,11 @@ class QueueTotals:
     paused: Pause | None
 
 
-def read_totals(app: Celery, settings: Settings) -> tuple[list[QueueTotals], int]:
-    """Return the totals of all declared queues, and the number of dead letters. Raises the broker's errors."""
+def read_totals(app: Celery, settings: Settings) -> tuple[list[QueueTotals], int | None]:
+    """Return the totals of all declared queues, and the number of dead letters if it is known. Raises the broker's errors."""
     poller, names = stats.poller_for(app, settings, verify=True), [queue.name for queue in settings.queues]
+    if isinstance(poller, stats.RabbitMQPoller):
+        poller.list_lanes = partial(held.list_lanes, index=_lanes, verify=False)
     with closing(poller):
         found = poller.poll()
         ages = _ages(poller, found) if isinstance(poller, stats.RedisPoller) else {}
@@ -50,7 +57,7 @@ def read_totals(app: Celery, settings: Settings) -> tuple[list[QueueTotals], int
         waiting = sum(length for (queue, _), length in found.lengths.items() if queue == name)
         return QueueTotals(name, waiting, found.held.get(name, 0), found.scheduled.get(name), ages.get(name), pauses.get(name))
 
-    return [*map(totals, names)], found.dead_letters
+    return [*map(totals, names)], None if found.letters_in_use else found.dead_letters
 
 
 def _ages(poller: stats.RedisPoller, found: stats.BrokerStats) -> dict[str, int]:

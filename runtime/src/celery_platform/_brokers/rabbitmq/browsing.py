@@ -1,21 +1,31 @@
-"""Reads all messages of a quorum queue, which AMQP only allows by fetching them.
+"""Reads all messages of a quorum queue, which AMQP only allows by consuming them.
 
-A fetched message is hidden from other readers until its channel closes. RabbitMQ counts each such message as a consumer, so readers can
-detect whether they have missed any. This needs no lock, and also detects the readers of earlier releases.
+A delivered message is hidden from other readers until its channel closes. RabbitMQ counts a consumer, even a cancelled one, for as long as
+it holds a message, so readers can detect each other. This needs no lock, and also detects the readers of earlier releases.
+
+Messages are consumed in batches. Each `basic_get` would wait for a disk write, and count as a consumer of its own.
 """
 
 from __future__ import annotations
 
+import math
 import time
 from typing import Any
 
 from kombu.entity import Queue
 from kombu.exceptions import OperationalError
 
+from celery_platform._brokers.rabbitmq.held import verified_counts
 from celery_platform.exceptions import PlatformError
 
 #: Seconds to wait until RabbitMQ has applied acknowledgements, and between two checks.
 SETTLE_TIMEOUT, SETTLE_INTERVAL = 30, 0.02
+#: The consumers of a snapshot. RabbitMQ requeues in the order of their tags only up to 32, the size of an Erlang map that is still sorted.
+MAX_CONSUMERS = 30
+#: The range of a consumer's prefetch count. RabbitMQ loads that many messages into memory at once.
+MIN_BATCH, MAX_BATCH = 100, 65535
+#: Seconds without a delivery after which a reader assumes that another client has taken its messages.
+DELIVERY_TIMEOUT = 5
 
 
 class QueueInUse(OperationalError, PlatformError):
@@ -32,38 +42,57 @@ class Snapshot:
     def __init__(self, queue: Queue) -> None:
         self._queue = queue
         self.messages: list[Any] = []
+        self._channel: Any = queue.channel
         queue.declare()
-        ready, taken = self._counts()
-        expected = ready
-        while taken <= len(self.messages):
-            self._fetch()
-            ready, taken = self._counts()
-            if not ready:
-                break
-        if taken > len(self.messages) or expected > len(self.messages):
+        expected, readers = self._counts()
+        self._size = min(max(MIN_BATCH, math.ceil(expected / MAX_CONSUMERS)), MAX_BATCH)
+        self._batches = math.ceil(expected / self._size)
+        if readers or not all(self._consume(number, min(number * self._size, expected)) for number in range(1, self._batches + 1)):
             raise QueueInUse(f"Another client is reading the queue {queue.name}. Try again when it has finished")
 
     def _counts(self) -> tuple[int, int]:
-        _, ready, consumers = self._queue.queue_declare(passive=True)
+        _, ready, consumers = verified_counts(self._channel, self._queue.name)
         return ready, consumers
 
-    def _fetch(self) -> None:
-        while message := self._queue.get(no_ack=False):
-            self.messages.append(message)
+    def _consume(self, number: int, total: int) -> bool:
+        """Take a batch, until there are `total` messages. Return False if another client has interfered."""
+        channel, tag = self._channel, f"snapshot-{number:03}"
+        channel.basic_qos(0, total - len(self.messages), False)
+        channel.basic_consume(self._queue.name, tag, callback=lambda raw: self.messages.append(channel.message_to_python(raw)))
+        try:
+            while len(self.messages) < total:
+                channel.connection.drain_events(timeout=DELIVERY_TIMEOUT)
+        except TimeoutError:
+            return False
+        channel.basic_cancel(tag)
+        return self._counts()[1] <= number
 
     def confirm_removals(self) -> None:
-        """Wait until RabbitMQ has removed the acknowledged messages. It does not reply to an acknowledgement.
+        """Wait until RabbitMQ has removed the acknowledged messages. No message may be acknowledged afterwards.
+
+        RabbitMQ does not reply to an acknowledgement. So this requeues the other messages of their batches, and waits until the
+        consumers of those batches are gone.
 
         Raises:
             TimeoutError: if it has not within SETTLE_TIMEOUT.
         """
+        # Earlier batches are requeued too, so that they stay in front.
+        settled = max((index // self._size + 1 for index, message in enumerate(self.messages) if message.acknowledged), default=0)
+        for message in self.messages[: settled * self._size]:
+            if not message.acknowledged:
+                self._channel.basic_reject(message.delivery_tag, requeue=True)
         deadline = time.monotonic() + SETTLE_TIMEOUT
-        removed = sum(message.acknowledged for message in self.messages)
-        while removed:
-            # A fetch fails without a majority, whereas the counts would be zero.
-            self._fetch()
-            if self._counts()[1] <= len(self.messages) - removed:
-                return
+        while settled and not self._has_consumers(self._batches - settled):
             if time.monotonic() > deadline:
                 raise TimeoutError(f"The queue {self._queue.name} has not applied the acknowledgements")
             time.sleep(SETTLE_INTERVAL)
+
+    def _has_consumers(self, count: int) -> bool:
+        _, ready, consumers = self._queue.queue_declare(passive=True)
+        if not (ready or consumers):
+            # A fetch fails without a majority, whereas the counts are zero.
+            if message := self._channel.basic_get(self._queue.name):
+                self._channel.basic_reject(message.delivery_tag, requeue=True)
+                return False
+            consumers = self._queue.queue_declare(passive=True)[2]
+        return bool(consumers == count)

@@ -108,7 +108,7 @@ def totals(queue: str | None, as_json: bool) -> None:
         for row in rows
     ]
     print_table(("Queue", "Waiting", "Held", "Scheduled", "Oldest", ""), table)
-    click.echo(f"{dead} dead letters")
+    click.echo("The dead letters cannot be counted while another client reads them" if dead is None else f"{dead} dead letters")
 
 
 @backlog.command("set-aside")

@@ -12,21 +12,25 @@ import json
 import multiprocessing
 import sys
 import traceback
-from contextlib import redirect_stderr, redirect_stdout
+from contextlib import redirect_stderr, redirect_stdout, suppress
 from multiprocessing.synchronize import Lock
 from typing import Any
 
 import click
 
+from celery_platform._operations.totals import read_totals
 from celery_platform.cli._answers import print_answer
-from celery_platform.cli.console import open_deployment
+from celery_platform.cli.console import open_deployment, read_settings
 
 
 @click.command(hidden=True)
 @click.pass_context
 def batch(context: click.Context) -> None:
     """Run the commands on standard input until it ends."""
-    with open_deployment():
+    with open_deployment() as (app, _):
+        # The children inherit the index of held tasks and the imports. They report a broker's errors themselves.
+        with suppress(Exception):
+            read_totals(app, read_settings())
         # The children must not share a connection that the application has opened during its import.
         if database := sys.modules.get("django.db"):
             database.connections.close_all()
