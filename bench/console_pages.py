@@ -25,8 +25,9 @@ from support.console import console
 #: Runs on the host. The dead letters form 20 groups, and each has a traceback of 2 kB.
 FILL = """
 import sys, time
+from celery_platform._brokers.stats import RedisPoller
 from celery_platform._dead_letters.model import DeadLetter, Original
-from celery_platform.cli.console import open_deployment
+from celery_platform.cli.console import open_deployment, read_settings
 
 with open_deployment() as (app, store):
     pass
@@ -40,8 +41,14 @@ for number in range(int(sys.argv[1])):
         id=id, task=task, reason="failed", original=original, exception="KeyError", message=f"order {number}",
         traceback="  File tasks.py, line 1\\n" * 85, runs=1, retries=0, received=now, failed=now, hostname="bench",
     ))
-for _ in range(int(sys.argv[2])):
-    app.send_task("orders.tasks.batch_import", [0], ignore_result=True)
+waiting, settings = int(sys.argv[2]), read_settings()
+for _ in range(min(waiting, 1) if settings.uses_redis_broker else waiting):
+    app.send_task("orders.tasks.batch_import", [0], ignore_result=True, priority=0)
+if settings.uses_redis_broker:
+    # Copies are much faster than publishing.
+    client, key = RedisPoller(settings).client, settings.key_prefix + "batch"
+    for start in range(1, waiting, 100):
+        client.lpush(key, *client.lrange(key, 0, 0) * min(100, waiting - start))
 """
 
 

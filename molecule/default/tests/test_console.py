@@ -18,7 +18,8 @@ from support.nodes import Node, wait_for
 
 testinfra_hosts = ["ansible://celery_worker"]
 
-MARKUP = """"><img src=x onerror=alert(1)>{{ 7 * 7 }}"""
+RUN = uuid.uuid4().hex[:8]
+MARKUP = RUN + """"><img src=x onerror=alert(1)>{{ 7 * 7 }}"""
 FAILURES = """
 app.send_task("orders.tasks.load_prices", [f"/srv/{id}"], task_id=id)
 app.send_task(markup)
@@ -83,7 +84,7 @@ def test_failed_task_is_found_replayed_and_succeeds_and_markup_stays_text(browse
     see(browser, "#log", "FileNotFoundError")
     node.host.check_output("rm /srv/%s", task)
 
-    browser.open("/failures?q=onerror")
+    browser.open(f"/failures?q={RUN}")
     see_after_refresh(browser, "h1", "3 tasks in 2 groups")
     see(browser, "#groups a", MARKUP)
     press(browser, "#groups a", "decline_payment")
@@ -93,7 +94,7 @@ def test_failed_task_is_found_replayed_and_succeeds_and_markup_stays_text(browse
     press(browser, "a", "Show arguments")
     assert json.loads(see(browser, "[aria-label=Arguments]").text) == {"args": [MARKUP], "kwargs": {}}
 
-    browser.open("/failures?q=onerror")
+    browser.open(f"/failures?q={RUN}")
     press(browser, "button", "Delete all")
     press(browser, "#confirm", "Delete 3 tasks")
     see(browser, ".outcome.good", "3 deleted")

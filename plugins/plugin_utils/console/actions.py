@@ -26,6 +26,8 @@ class Action:
     is_destructive: bool = False
     #: The counted dead letters, in the groups of `failures.select`.
     groups: Sequence[Mapping[str, Any]] = ()
+    #: The Unix time at which they were read.
+    read_at: float = 0
     is_started: bool = False
     done: int = 0
     report: Report | None = None

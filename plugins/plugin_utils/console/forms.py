@@ -102,9 +102,9 @@ def one(verb: str) -> Response:
 @forms.post("/failures/<any(replay, delete):verb>")
 def many(verb: str) -> Response:
     """Count the selected dead letters, or all that match the filters, for a replay or a deletion."""
-    listed = console().readings.peek(dead_letters(application())).data
+    listed = console().readings.peek(dead_letters(application()))
     ids = {unquote(id_, errors="surrogatepass") for id_ in request.form.getlist("id")} if "selected" in request.form else None
-    groups = failures.select(listed["groups"] if listed else (), filters(), ids)
+    groups = failures.select(listed.data["groups"] if listed.data else (), filters(), ids)
     warning = REPLAY_WARNING if verb == "replay" else DELETE_WARNING
     if verb == "replay" and (finished := sum(group["count"] for group in groups if group["reason"] == failures.FINISHED)):
         if "group" in filters():
@@ -117,4 +117,5 @@ def many(verb: str) -> Response:
     counted_ids = [letter["id"] for group in groups for letter in reversed(group["letters"])]
     command = _letter_command(verb, counted_ids, max(group["last"] for group in groups))
     back = url_for("pages.failures", **filters() | ({} if ids else {"group": None}))
-    return _submit(Action(f"{verb.capitalize()} {counted(len(counted_ids), 'task')}", command, back, warning, verb == "delete", groups))
+    title = f"{verb.capitalize()} {counted(len(counted_ids), 'task')}"
+    return _submit(Action(title, command, back, warning, verb == "delete", groups, listed.time))

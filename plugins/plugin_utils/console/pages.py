@@ -37,7 +37,7 @@ def _on_request(seconds: float) -> float:
 
 def _has_changed(letters: Reading) -> bool:
     latest = counts()
-    return bool(letters.data and latest.time > letters.time and latest.data["dead_letters"] != letters.data["stored"])
+    return bool(letters.data and latest.time > letters.time and latest.data["dead_letters"] not in (None, letters.data["stored"]))
 
 
 @pages.get("/")
