@@ -8,9 +8,11 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 
 import pytest
+from kombu.exceptions import OperationalError
 
 from celery_platform._brokers.rabbitmq.browsing import QueueInUse
 from celery_platform._brokers.redis import changes
+from celery_platform._compat.queue_counts import verified_counts
 from celery_platform._dead_letters import rabbitmq_store
 from celery_platform.exceptions import OutcomeUnknown
 from support.outages import alarm, without_majority
@@ -228,3 +230,19 @@ def test_periodic_run_during_an_alarm_sends_nothing(shop, alarm):
     with alarm():
         assert "alarm" in run(shop, "periodic run daily", NOT_DONE).stderr
     assert_untouched(shop)
+
+
+@only_in_test_all
+@on_rabbitmq
+def test_counting_a_queue_with_a_slow_leader_delivers_nothing(shop, rabbitmq_node):
+    app = shop.producer()
+    app.send_task("works", ignore_result=True)
+    with app.connection_for_read() as connection:
+        leader = f"'{connection.virtual_host}_default'"
+        rabbitmq_node[1]("eval", f"sys:suspend({leader}).")
+        try:
+            with pytest.raises(OperationalError, match="its leader does not answer"):
+                verified_counts(connection.default_channel, "default")
+        finally:
+            rabbitmq_node[1]("eval", f"sys:resume({leader}).")
+        assert not connection.default_channel.basic_get("default").delivery_info["redelivered"]

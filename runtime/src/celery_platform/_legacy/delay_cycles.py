@@ -23,8 +23,8 @@ from uuid import uuid4
 
 import click
 
-from celery_platform._brokers.rabbitmq.held import verified_counts
 from celery_platform._compat.delayed_delivery import DELAY_PREFIX, MAX_LEVEL, level_name
+from celery_platform._compat.queue_counts import verified_counts
 
 if TYPE_CHECKING:
     from kombu.message import Message

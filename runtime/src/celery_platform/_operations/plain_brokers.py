@@ -23,9 +23,9 @@ from kombu.utils import json
 
 from celery_platform._brokers.errors import within_redis_limits
 from celery_platform._brokers.options import CONFIRM_TIMEOUT, CONNECT_TIMEOUT, RABBITMQ_TIMEOUT, SOCKET_TIMEOUT
-from celery_platform._brokers.rabbitmq.held import verified_counts
 from celery_platform._brokers.rabbitmq.transport import Transport
 from celery_platform._compat.delayed_delivery import DELAY_PREFIX, MAX_NUMBER_OF_BITS_TO_USE, level_name
+from celery_platform._compat.queue_counts import verified_counts
 from celery_platform._core.layout import UNACKED, UNACKED_INDEX
 from celery_platform._core.messages import MALFORMED_ERRORS
 from celery_platform._core.plain_layout import (

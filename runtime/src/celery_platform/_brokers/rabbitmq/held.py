@@ -14,12 +14,13 @@ from contextlib import suppress
 from fnmatch import fnmatchcase
 from typing import Any
 
-from amqp.exceptions import AccessRefused, AMQPError, NotFound, ResourceLocked
+from amqp.exceptions import AccessRefused, NotFound
 from celery import Celery
 from kombu.exceptions import OperationalError
-from kombu.transport import pyamqp
 
 from celery_platform._brokers.lanes import UNLIMITED, Lane
+from celery_platform._compat.queue_counts import declare_passively as declare_passively
+from celery_platform._compat.queue_counts import verified_counts as verified_counts
 from celery_platform._core import layout
 from celery_platform.settings import Settings
 
@@ -41,35 +42,6 @@ def name_of(lane: Lane) -> str:
 def lane_of(name: str) -> Lane | None:
     """Return the lane that a queue is, or None for any other queue."""
     return Lane(found[1], found[2]) if (found := layout.LANE.fullmatch(name)) else None
-
-
-def declare_passively(channel: Any, name: str) -> Any:
-    """Return RabbitMQ's own reply to a passive declaration. `Channel.queue_declare` adds the held tasks to its message count."""
-    return pyamqp.Channel.queue_declare(channel, name, passive=True)
-
-
-def verified_counts(channel: Any, name: str) -> Any:
-    """Return `declare_passively`, and verify an empty queue with a fetch if the user may read it.
-
-    RabbitMQ reports no messages and no consumers if the leader does not answer within 250 ms (rabbit_quorum_queue.erl, stat).
-
-    Raises:
-        kombu.exceptions.OperationalError: if the queue does not answer. The connection may then be closed.
-    """
-    counts = declare_passively(channel, name)
-    if counts.message_count or counts.consumer_count:
-        return counts
-    try:
-        message = channel.basic_get(name)
-    except (AccessRefused, ResourceLocked):
-        # The second is a queue with a single active consumer.
-        return counts
-    except (AMQPError, OSError) as error:
-        raise OperationalError(f"Cannot read the queue {name}, which may have no leader: {error}") from error
-    if message is None:
-        return counts
-    channel.basic_reject(message.delivery_tag, requeue=True)
-    return counts._replace(message_count=message.delivery_info["message_count"] + 1)
 
 
 def _inspect(channel: Any, name: str, verify: bool = False) -> tuple[int, int]:
