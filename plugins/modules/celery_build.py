@@ -26,6 +26,9 @@ options:
     description: The path of the archive on this host. The module deletes it.
     type: path
     required: true
+  src:
+    description: A file on the controller to upload to I(archive).
+    type: path
   group:
     description: Group of the directory.
     type: str
@@ -144,12 +147,20 @@ def choose(path: Path, link: Path, check: bool, warn: Callable[[str], None] = pr
     return differs or bool(stale)
 
 
+def copy_privately(source: Path, target: Path) -> None:
+    """Copy a file, and make it readable by this user alone: an archive may contain logins. Raises OSError."""
+    target.unlink(missing_ok=True)
+    with source.open("rb") as content, open(os.open(target, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "wb") as copy:
+        shutil.copyfileobj(content, copy)
+
+
 def main() -> None:
     """Run the module."""
     module = AnsibleModule(
         argument_spec={
             "path": {"type": "path", "required": True},
             "archive": {"type": "path", "required": True},
+            "src": {"type": "path"},
             "group": {"type": "str", "default": "root"},
             "mode": {"type": "str", "default": "0750"},
             "note": {"type": "str", "default": "", "no_log": False},
@@ -168,6 +179,8 @@ def main() -> None:
     changed = not (path / ".complete").exists()
     try:
         if changed and not module.check_mode:
+            if module.params["src"]:
+                copy_privately(Path(module.params["src"]), Path(module.params["archive"]))
             options = {name: module.params[name] for name in ("packages", "python", "uv", "group", "mode", "note")}
             for warning in build(path, Path(module.params["archive"]), environment=environment, warn=module.warn, **options):
                 module.warn(warning)

@@ -457,3 +457,12 @@ def test_uv_asks_no_index_where_pip_would_not(site: Site) -> None:
         assert site.build("queue==5.5\n", uv=UV, environment={"UV_DEFAULT_INDEX": server.url("/simple")}) == []
 
     assert server.given == []
+
+
+def test_uploaded_archive_is_private_and_replaces_a_leftover(tmp_path):
+    (tmp_path / "upload").write_text("new")
+    (tmp_path / "archive").write_text("left by an interrupted run")
+
+    celery_build.copy_privately(tmp_path / "upload", tmp_path / "archive")
+
+    assert ((tmp_path / "archive").read_text(), (tmp_path / "archive").stat().st_mode & 0o777) == ("new", 0o600)

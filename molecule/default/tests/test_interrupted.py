@@ -23,7 +23,7 @@ UNITS = ["celery-orders-beat", "celery-orders-worker@batch", "celery-orders-work
 #: When it is killed: so many seconds after a task has begun.
 MOMENTS = [
     ("Create the releases directory", 0.5),
-    ("Copy the release archive", 0.5),
+    ("Create the release", 0.2),
     ("Create the release", 1),
     ("Create the release", 10),
     ("Configure the new revision, log rotation and celery-exec", 0.5),

@@ -4,23 +4,23 @@
   celery_platform.stack.probe_host:
     paths: ["{{ common_release.path | dirname }}", "{{ common_release.path }}/.complete"]
   register: __common_release
-  when: common_release.path ~ '/.complete' not in __site_probe.host.paths | default([])
+  when: __site_probe.host is not defined
 
-- name: Copy the release to the host
+- name: Create the releases directory and the build account
   ansible.builtin.include_tasks:
-    file: upload_release.yml
+    file: prepare_build.yml
     apply:
       tags: [always]
-  when:
-    - __common_release is not skipped
-    - common_release.path ~ '/.complete' not in __common_release.paths
-    - not ansible_check_mode
+  vars: &release
+    __is_missing: "{{ common_release.path ~ '/.complete' not in __common_release.paths | default(__site_probe.host.paths) }}"
+  when: __is_missing and not ansible_check_mode
 
 # As the application pins it, or not at all: before anything is switched.
 - name: Create the release
   celery_platform.stack.celery_build:
     path: "{{ common_release.path }}"
     archive: "{{ common_release.path }}.tar.gz"
+    src: "{{ common_release.archive if __is_missing else omit }}"
     group: "{{ common_release.group }}"
     mode: "{{ common_release.mode }}"
     note: "{{ common_release.note }}"
@@ -32,5 +32,5 @@
   environment: "{{ __site.apt_environment }}"
   # Packages for one build must not be removed during another.
   throttle: "{{ __site.machine_throttle }}"
-  when: common_release.link is defined or (__common_release is not skipped
-    and common_release.path ~ '/.complete' not in __common_release.paths)
+  vars: *release
+  when: __is_missing or common_release.link is defined

@@ -4,7 +4,7 @@
   celery_platform.stack.config_files:
     files:
       - {path: "{{ common_release.path | dirname }}", state: directory}
-  when: common_release.path | dirname not in __common_release.paths
+  when: common_release.path | dirname not in __common_release.paths | default(__site_probe.host.paths)
 
 # Packages run code of their own when they are built (celery_build).
 - name: Create the account that builds releases
@@ -17,11 +17,3 @@
   vars:
     common_account: celery-build
   when: "'celery-build' not in __site.complete_accounts"
-
-- name: Copy the release archive
-  ansible.builtin.copy:
-    src: "{{ common_release.archive }}"
-    dest: "{{ common_release.path }}.tar.gz"
-    owner: root
-    group: root
-    mode: "0600"
