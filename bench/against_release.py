@@ -6,6 +6,7 @@ Both versions get a lab of their own, from the release's example inventory, and 
 from __future__ import annotations
 
 import io
+import json
 import os
 import re
 import shutil
@@ -47,9 +48,14 @@ class Lab:
     tree: Path
     inventory: Path
 
+    @property
+    def log(self) -> Path:
+        """The file with the output of the last playbook."""
+        return self.inventory.with_suffix(".log")
+
     def play(self, playbook: str, *arguments: str, unchanged: bool = False) -> Timing:
         """Run a playbook of this version. Raises SystemExit if it fails, or changes a host although `unchanged` is set."""
-        log = self.inventory.with_suffix(".log")
+        log = self.log
         command = [str(Path(sys.executable).with_name("ansible-playbook")), "-i", str(self.inventory), playbook, *arguments]
         environment = {name: value for name, value in os.environ.items() if not name.startswith("ANSIBLE_")}
         environment["ANSIBLE_CONFIG"] = str(self.tree / "ansible.cfg")
@@ -102,12 +108,26 @@ def medians(pair: Sequence[Lab], playbook: str, runs: int) -> list[Timing]:
     ]
 
 
+def _deploy_one_line(lab: Lab, application: Path) -> float:
+    """Deploy the application with a line that no earlier release had, and return the seconds. Raises SystemExit as `Lab.play` does."""
+    source = shutil.copytree(application, DIRECTORY / "edited", dirs_exist_ok=True)
+    with (source / "orders/tasks.py").open("a") as file:
+        file.write(f"EDITED = {time.time_ns()}\n")
+    seconds = lab.play(SITE, "-e", json.dumps({"celery_app_source": str(source)})).wall
+    if not re.search(r"Start the services with the new revision\] \*+\n(.+\n)*changed:", lab.log.read_text()):
+        sys.exit(f"The services were not switched. See {lab.log}")
+    return seconds
+
+
 def _one_host(release: Path, runs: int) -> Iterator[Row]:
     with labs(release, "one", partial(shutil.copytree, release / "inventories/quickstart")) as pair:
         for lab in pair:
             lab.play(SITE)
         before, after = medians(pair, SITE, runs)
         yield "Run without changes, one host", before.wall, after.wall
+        rounds = [[_deploy_one_line(lab, release / "examples/orders") for lab in pair] for _ in range(runs)]
+        released, current = map(statistics.median, zip(*rounds, strict=True))
+        yield "Deploy of one changed line, one host", released, current
 
 
 def _six_hosts(release: Path, runs: int) -> Iterator[Row]:

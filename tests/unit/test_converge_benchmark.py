@@ -18,6 +18,7 @@ def bench(monkeypatch, tmp_path):
     monkeypatch.setattr(module, "DIRECTORY", tmp_path)
     for name in ("quickstart", "lab"):
         shutil.copytree(REPOSITORY / "inventories" / name, tmp_path / "release/inventories" / name, ignore=shutil.ignore_patterns("pki"))
+    shutil.copytree(REPOSITORY / "examples/orders", tmp_path / "release/examples/orders")
     monkeypatch.setattr(module, "export", lambda commit: tmp_path / "release")
     return module
 
@@ -25,6 +26,7 @@ def bench(monkeypatch, tmp_path):
 def test_each_measurement_is_divided_by_that_of_the_release(bench, monkeypatch, capsys):
     def play(lab, playbook, *arguments, unchanged=False):
         workers = (lab.inventory / "hosts.yml").read_text().count("lab_host_number:")
+        lab.log.write_text("TASK [Start the services with the new revision] ***\nchanged: [quickstart]\n")
         wall = 10 if playbook == bench.STATUS else 100 if unchanged else 400
         return bench.Timing(wall / 2, 5 + workers) if lab.tree == REPOSITORY else bench.Timing(wall, 20 + 4 * workers)
 
@@ -33,6 +35,7 @@ def test_each_measurement_is_divided_by_that_of_the_release(bench, monkeypatch, 
 
     assert capsys.readouterr().out.splitlines()[2:] == [
         "| Run without changes, one host | 100.0 s | 50.0 s | 0.50 |",
+        "| Deploy of one changed line, one host | 400.0 s | 200.0 s | 0.50 |",
         "| First deployment, six hosts | 400.0 s | 200.0 s | 0.50 |",
         "| Run without changes, six hosts | 100.0 s | 50.0 s | 0.50 |",
         "| `make status`, six hosts | 10.0 s | 5.0 s | 0.50 |",
