@@ -63,6 +63,10 @@ options:
     type: list
     elements: str
     default: []
+  compare:
+    description: Whether to return C(revisions). I(check_command) must be C(celery-platform check).
+    type: bool
+    default: false
   try_command:
     description: >-
       For C(active), a command that tests the services after the revision has changed. Exit status 1 rolls the host back. Any other failure
@@ -157,6 +161,10 @@ new_revision:
   description: Whether the desired revision differs from the current one.
   returned: when state is checked or active
   type: bool
+revisions:
+  description: With I(compare) and a new revision, the result of M(celery_platform.stack.celery_deployed). Otherwise empty.
+  returned: when state is checked
+  type: dict
 removed:
   description: >-
     Obsolete entries that were removed from the desired revision. For C(absent), the removed applications, with a note on those that had
@@ -197,8 +205,9 @@ from ansible.module_utils.basic import AnsibleModule
 from ..module_utils.host import safe_paths
 from ..module_utils.host.ownership import UNITS
 from ..module_utils.host.systemd_units import DRAINED, Systemd, UnitError, remove_files, replace_link, result_of
-from ..module_utils.releases import deploy_commands, timers
+from ..module_utils.releases import comparison, deploy_commands, timers
 from ..module_utils.releases.application_removal import remove_others, remove_producers
+from ..module_utils.releases.application_script import ANSWER, ScriptError, answer_in
 from ..module_utils.releases.legacy_layout import LegacyLayout
 from ..module_utils.releases.release_history import FAILED_CHECK, FAILED_START, History
 from ..module_utils.releases.release_pruning import prune
@@ -321,6 +330,7 @@ class Site:
         self.wanted = identity(self._next, self._paths)
         self._goes_back = module.params.get("rollback") == "back"
         self._problem, self._untested_workers = "", False
+        self.revisions: dict[str, Any] = {}
 
     @cached_property
     def services(self) -> Services:
@@ -375,7 +385,19 @@ class Site:
         if not command or self.wanted == self.running():
             return
         timers.check_schedules(self._module, self._next)
-        code, out, error = self._module.run_command(["timeout", str(CHECK_TIME), *command])
+        if not self._module.params.get("compare"):
+            self._run_check(command)
+            return
+        try:
+            self.revisions = comparison.describe_revisions(self._module, self.application, lambda: self._run_check(command, "--answer"))
+        except ScriptError as error:
+            raise UnitError(comparison.FAILURE.format(error)) from error
+
+    def _run_check(self, command: list[str], *optional: str) -> Any:
+        """Run the check, without the `optional` options if the release lacks them. Return the answer that it prints, if any."""
+        code, out, error = self._module.run_command(["timeout", str(CHECK_TIME), *command, *optional])
+        if optional and code == 2 and "No such option" in error:
+            return self._run_check(command)
         # An older release cannot run the gevent pool, so its check must keep failing.
         older = [word for word in command if word.partition("=")[0] not in (*BROKER_OPTIONS, "--pool") or word == "--pool=gevent"]
         if code == 2 and "No such option" in error and older != command:
@@ -387,12 +409,13 @@ class Site:
             if line.startswith(WARNING):
                 self._module.warn(f"{self.application}: {line.removeprefix(WARNING)}")
         if code:
-            lines = [line for line in (out + error).strip().splitlines() if not line.startswith(WARNING)][-CHECK_LINES:]
+            lines = [line for line in (out + error).strip().splitlines() if not line.startswith((WARNING, ANSWER))][-CHECK_LINES:]
             lines += [WRITABLE] if any("Read-only file system" in line for line in lines) else []
             lines += other_python(os.path.join(self._next, RELEASE))
             raise UnitError(
                 "The application failed to start with the new settings. The running services were not changed.\n" + "\n".join(lines)
             )
+        return answer_in(out).get("celery-platform")
 
     def check_and_record(self) -> None:
         """Check the wanted revision, record the result for a new release, and prune, so that failed builds do not accumulate.
@@ -700,6 +723,7 @@ def work(module: AnsibleModule, systemd: Systemd) -> dict[str, Any]:
                 site.check()
             else:
                 site.check_and_record()
+        result["revisions"] = site.revisions
         return {"changed": bool(site.stale or systemd.removed), "removed": site.stale, "commands_due": site.commands_due(), **result}
     earlier = legacy.is_here()
     if module.check_mode:
@@ -759,6 +783,7 @@ def main() -> None:
             "overlap": {"type": "bool", "default": True},
             "wait": {"type": "bool", "default": True},
             "check_command": {"type": "list", "elements": "str", "default": []},
+            "compare": {"type": "bool", "default": False},
             "try_command": {"type": "list", "elements": "str", "default": []},
             "releases": {"type": "path"},
             "keep_releases": {"type": "int", "default": 3},

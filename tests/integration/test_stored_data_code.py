@@ -7,9 +7,11 @@ from types import SimpleNamespace
 
 import pytest
 import redis
+from ansible_collections.celery_platform.stack.plugins.module_utils.host.systemd_units import UnitError
+from ansible_collections.celery_platform.stack.plugins.module_utils.releases import comparison
 from ansible_collections.celery_platform.stack.plugins.module_utils.releases.application_script import ScriptError, query_release
 from ansible_collections.celery_platform.stack.plugins.module_utils.releases.deployed_revision import Revision
-from ansible_collections.celery_platform.stack.plugins.modules import celery_deployed, stored_data
+from ansible_collections.celery_platform.stack.plugins.modules import celery_revision, stored_data
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.filters.escape import environment_file
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.reports import stored_data as filters
 
@@ -46,6 +48,7 @@ class Releases:
             (directory / "platform.conf").touch()
             (directory / "celery.env").write_text("".join(f"{key}={environment_file(value)}\n" for key, value in site.environment.items()))
         self.current, self.next = self.sites.values()
+        self.warnings = []
 
     def roll_back_runtime(self):
         self.next.environment["PYTHONPATH"] = f"{self.next.folder}:{released_runtime(self.top)}"
@@ -71,9 +74,25 @@ class Releases:
     def query(self, *arguments):
         return query_release(SimpleNamespace(run_command=self._run_command), "shop", "current", *arguments)
 
+    def check(self, *options):
+        """Run a deploy's check, and return its description of the revisions."""
+
+        def run(command, **arguments):
+            if arguments:
+                return self._run_command(command, **arguments)
+            done = self.next.run(*command[2:], check=False)
+            return done.returncode, done.stdout, done.stderr
+
+        params = {"path": str(self.top), "application": "shop", "contents": [], "state": "checked", "compare": True}
+        params["check_command"] = ["python", "-m", "celery_platform.cli", "check", *options]
+        # Check mode keeps the module from removing the application's files, which share the revision's directory here.
+        site = celery_revision.Site(SimpleNamespace(params=params, check_mode=True, run_command=run, warn=self.warnings.append), None)
+        site.check()
+        return site.revisions
+
     def findings(self):
         module = SimpleNamespace(params={"path": str(self.top)}, run_command=self._run_command)
-        before, after = celery_deployed.compare(module, "shop", Revision(str(self.current.folder)))
+        before, after = comparison.compare(module, "shop", Revision(str(self.current.folder)))
         hostvars = {"app": {"celery_app_name": "shop", "found": {"applications": {"shop": before}, "wanted": {"shop": after}}}}
         plans = filters.storage_plans(hostvars, {"celery_worker": ["app"]}, ["app"], "found")
         answers = [stored_data.answer(module, survey) for plan in plans for survey in plan["surveys"]]
@@ -182,3 +201,28 @@ def test_failed_queue_discovery_does_not_count_as_empty(releases):
     server = {"address": "127.0.0.1", "port": releases.port, "user": getpass.getuser(), "passwords": ["secret"], "tls": {}}
     survey = {"id": 1, "broker": "redis", "managed": True, "data": "tasks", "application": "shop", "database": "0", "queues": []}
     assert "NOPERM" in stored_data.answer(SimpleNamespace(params={"redis": server}), survey)["error"]
+
+
+@pytest.mark.parametrize(("commit", "loads"), [(None, 1), pytest.param("0952e461", 2, marks=only_in_test_all)])
+def test_check_describes_both_revisions_and_loads_each_once_unless_its_runtime_is_older(releases, tmp_path, commit, loads):
+    for name, site in releases.sites.items():
+        site.write(APPLICATION.format(settings={}).replace("mail", name) + f"print({name!r}, file=open('{tmp_path}/loads', 'a'))")
+    if commit:
+        releases.next.environment["PYTHONPATH"] = f"{releases.next.folder}:{released_runtime(tmp_path, commit)}"
+
+    found = releases.check("--broker")
+
+    assert sorted((tmp_path / "loads").read_text().split()) == ["current", *["next"] * loads]
+    assert found["applications"]["shop"]["code"] == releases.query("code")
+    assert [name for name in found["wanted"]["shop"]["code"]["tasks"] if name.startswith("shop.")] == ["shop.next"]
+    assert not any("too old" in warning for warning in releases.warnings)
+
+
+@only_in_test_all
+def test_only_a_broken_next_revision_fails_the_check(releases):
+    releases.current.write("import missing")
+    assert "code" not in releases.check()["applications"]["shop"]
+
+    with pytest.raises(UnitError, match="cannot load the beat scheduler") as failure:
+        releases.check("--scheduler=missing:Scheduler")
+    assert "content_types" not in str(failure.value)

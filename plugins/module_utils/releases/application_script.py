@@ -13,10 +13,17 @@ from . import release_probe
 
 #: Seconds that a query may take, including the import of the application.
 TIMEOUT = 300
+#: The beginning of the line that holds an answer.
+ANSWER = '{"celery-platform": '
 
 
 class ScriptError(Exception):
     """The query failed. The text is the last line that it printed."""
+
+
+def answer_in(output: str) -> dict[str, Any]:
+    """Return the last `{"celery-platform": value}` among the application's own output; {} if there is none."""
+    return next((json.loads(line) for line in reversed(output.splitlines()) if line.startswith(ANSWER)), {})
 
 
 def query_release(module: AnsibleModule, application: str, revision: str, *arguments: str, timeout: int = TIMEOUT, stdin: str = "") -> Any:
@@ -34,8 +41,7 @@ def run_script(
     """Run Python source in a revision, and return the value that it prints as `{"celery-platform": value}`. See `query_release`."""
     command = ["timeout", str(timeout), "celery-exec", "--application", application, "python", "-c", script, *arguments]
     code, out, errors = module.run_command(command, data=stdin, environ_update={"CELERY_REVISION": revision}, expand_user_and_vars=False)
-    for line in reversed(out.splitlines()) if code == 0 else ():
-        if line.startswith('{"celery-platform": '):
-            return json.loads(line)["celery-platform"]
+    if code == 0 and (answer := answer_in(out)):
+        return answer["celery-platform"]
     last = (errors.strip().splitlines() or [f"exit status {code}"])[-1]
     raise ScriptError(printable(last, 300, replacement=""))

@@ -19,6 +19,8 @@ from celery_platform._core.masking import masker
 from celery_platform._dead_letters.model import UNKNOWN_TASK, UNREADABLE_LETTER
 from celery_platform._execution import strategies
 from celery_platform._operations import backlog, queue_status
+from celery_platform.cli._answers import answer_option
+from celery_platform.cli.commands.describe import print_code
 from celery_platform.cli.console import open_deployment, printable, read_settings
 from celery_platform.settings import PREFIX, Settings
 
@@ -94,6 +96,7 @@ def _worker_limits(_: click.Context, __: click.Parameter, values: tuple[str, ...
     help="A pool that workers are started with. An empty value, the default, is the application's choice, and `none` is for a host "
     "without workers. Can be repeated.",
 )
+@answer_option
 def check(
     scheduler: str | None,
     waiting: bool,
@@ -101,6 +104,7 @@ def check(
     allow_unchecked: tuple[str, ...],
     consumer_timeout: int | None,
     worker_limits: dict[str, int],
+    answer: bool,
 ) -> None:
     """Load the application as a worker does, check the broker and the result backend, and report any problem.
 
@@ -122,7 +126,11 @@ def check(
 
     with diagnostics.exit_on_error():
         tasks = preload.load_tasks(app)
-        if scheduler is not None:
+    # Before the scheduler, whose import may register tasks that workers lack.
+    if answer:
+        print_code(app)
+    if scheduler is not None:
+        with diagnostics.exit_on_error():
             preload.check_scheduler(app, scheduler)
     _report_differences(app, settings)
     for text in (*likely_mistakes(app), *patterns.unused_patterns(app.tasks, settings)):

@@ -34,6 +34,11 @@ def code() -> None:
     from celery_platform.worker import app
 
     load_tasks(app)
+    print_code(app)
+
+
+def print_code(app: Celery) -> None:
+    """Print the answer of `describe code` for an application whose tasks are loaded."""
     codecs = {app.conf.task_compression, *(getattr(task, "compression", None) for task in app.tasks.values())}
     backend = str(app.conf.result_backend or "")
     print_answer(

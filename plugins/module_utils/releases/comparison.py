@@ -1,0 +1,59 @@
+"""Describe the current and the next revision of an application, for the guard of stored data."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from typing import Any
+
+from ansible.module_utils.basic import AnsibleModule
+
+from .application_script import ScriptError, query_release
+from .deployed_revision import Revision, current_revisions
+
+FAILURE = "Cannot describe the revisions on this host. The running services were not changed. Cause: {}"
+
+#: Checks the next revision. Returns its answer to the query `code`, or None if the release is too old to include that in a check.
+Check = Callable[[], Any]
+
+
+def describe_revisions(module: AnsibleModule, name: str, check: Check = lambda: None) -> dict[str, Any]:
+    """Call `check` once, and return the results `applications` and `wanted` of the module `celery_deployed`. Raises as `compare` does."""
+    current = current_revisions(module.params["path"]).get(name)
+    if not current or not current.release():
+        check()
+        return {"applications": {}, "wanted": {}}
+    before, after = compare(module, name, current, check)
+    return {"applications": {name: before}, "wanted": {name: after}}
+
+
+def compare(module: AnsibleModule, name: str, current: Revision, check: Check = lambda: None) -> tuple[dict[str, Any], dict[str, Any]]:
+    """Call `check` once, and return the profiles of the current and the next revision. Both revisions load at the same time.
+
+    Raises:
+        ScriptError: if the next revision cannot load the application.
+        OSError: if a revision cannot be read.
+    """
+    wanted = Revision(os.path.join(module.params["path"], name, "next"))
+    before, after = current.profile(), wanted.profile()
+    same_code = before["release"] == after["release"] and all(
+        current.text(file) == wanted.text(file) for file in ("celery.env", "secret.env")
+    )
+    # Removing a key also affects a result backend that the application chooses itself.
+    if same_code and set(before.get("key_ids", [])) <= set(after.get("key_ids", [])):
+        check()
+        return before, after
+    with ThreadPoolExecutor() as pool:
+        current_code = pool.submit(query_release, module, name, "current", "code")
+        after["code"] = check() or query_release(module, name, "next", "code")
+    # A broken release must stay replaceable. Without its description, every waiting task is checked against the next release.
+    with suppress(ScriptError):
+        before["code"] = current_code.result()
+    if not after["code"]["pauses"]:
+        try:
+            before["pauses"] = {"queues": query_release(module, name, "current", "pauses")}
+        except ScriptError as error:
+            before["pauses"] = {"error": str(error)}
+    return before, after
