@@ -4,7 +4,7 @@
   import_playbook: ../_identity.yml
   vars: {__site_assigns_id: true}
 
-- name: Renew the certificates
+- name: Replace the certificates that are due, and load them
   hosts: ~^celery_platform$
   vars_files: "{{ lookup('celery_platform') }}"
   become: true
@@ -57,6 +57,11 @@
     __hosts: "{{ groups['pki'] | map('extract', hostvars) }}"
     __results: "{{ __hosts | map(attribute='__maintain_load', default={}) + __hosts | map(attribute='__maintain_sentinel', default={}) }}"
   tasks:
+    - name: Check that no earlier host became unreachable
+      ansible.builtin.import_role:
+        name: celery_platform.stack.common
+        tasks_from: turn.yml
+
     - name: Read the shared variables
       ansible.builtin.import_role:
         name: celery_platform.stack.site
