@@ -62,6 +62,7 @@ def test_expected_unit(properties, expected):
     ("changes", "expected"),
     [
         ({}, ""),
+        ({"consumers": None}, "CeleryBrokerDown"),
         ({"consumers": 1}, "CeleryConsumersMissing"),
         ({"consumers": 0, "oldest": {"mail": 999}}, "CeleryQueueStalled"),
         ({"oldest": {"mail": 600}}, ""),
@@ -110,6 +111,18 @@ def test_rabbitmq_cluster(view, expected, survives):
     brokers = Brokers(rabbitmq=[HostState(name, health={"facts": outcome.facts}) for name in "abc"])
 
     assert (names([*outcome.findings, *brokers.findings()]), brokers.groups()[-1].survives) == (expected, survives)
+
+
+@pytest.mark.parametrize(("consumers", "survives"), [(3, True), (2, True), (1, False), (None, None)])
+def test_running_worker_counts_only_if_it_consumes(consumers, survives):
+    assert Group("queue mail", [False, True, True]).with_consumers(2, consumers).survives is survives
+
+
+def test_mounts_of_one_device_are_relayed_once():
+    labels = {"alertname": "HostDiskFilling", "device": "/dev/vda"}
+    alerts = [{"labels": labels | {"mountpoint": path}, "state": "firing", "annotations": {}} for path in ("/srv", "/")]
+
+    assert [finding.subject for finding in distinct(monitoring.relayed("a", alerts, 0))] == ["/"]
 
 
 def test_hosts_that_the_limit_excludes_are_not_counted_as_down():

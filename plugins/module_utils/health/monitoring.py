@@ -54,7 +54,8 @@ def read_alerts(expected: Expected) -> Outcome:
 
 def relayed(host: str, alerts: Iterable[Mapping[str, Any]], now: float) -> Iterator[Finding]:
     """Yield the findings for alerts in the format of Prometheus's API. Only a firing page is a problem."""
-    for alert in alerts:
+    mounts: dict[tuple[str, str], str] = {}
+    for alert in sorted(alerts, key=lambda alert: (len(alert["labels"].get("mountpoint", "")), sorted(alert["labels"].items()))):
         labels, is_firing = alert["labels"], alert["state"] == "firing"
         name = labels["alertname"]
         if labels.get("severity") == "none" or (name in ALERTS and name not in PARTLY_CHECKED):
@@ -64,5 +65,7 @@ def relayed(host: str, alerts: Iterable[Mapping[str, Any]], now: float) -> Itera
             # Host and subject match those of a direct finding, which then replaces this one.
             queue = labels.get("queue") and ": ".join(filter(None, (labels.get("application"), labels["queue"])))
             where, subject = "" if queue else labels.get("instance", host), queue or labels.get("mountpoint") or text
+            if "mountpoint" in labels and labels.get("device", "").startswith("/"):
+                subject = mounts.setdefault((where, labels["device"]), subject)
             severity = PROBLEM if is_firing and labels.get("severity") == "page" else WARNING
             yield Finding(name, where, text, subject, f"the alert is {alert['state']}", rating=severity.value)

@@ -65,10 +65,10 @@ def _check_redis(host: str, row: str, state: Mapping[str, str]) -> Outcome:
         outcome.add_fault("RedisDiskFull", host, row, "refusing writes", "its disk is nearly full")
     if not is_master and state["master_link_status"] != "up":
         outcome.add_fault("RedisReplicationBroken", host, row, "disconnected", f"its master is {state['master_host']}")
-    outcome.facts["redis"] = {"master": is_master, "replicas": int(state["connected_slaves"]), "serves": not outcome.findings}
     needed = int(state["min-replicas-to-write"])
     if is_master and (good := int(state.get("min_slaves_good_slaves", needed))) < needed:
         outcome.add_fault("RedisRefusesWrites", host, row, "refusing writes", f"{good} replicas are in sync, and it needs {needed}")
+    outcome.facts["redis"] = {"master": is_master, "replicas": int(state["connected_slaves"]), "serves": not outcome.findings}
     used = int(state["used_memory"]) / int(state["maxmemory"]) if state["maxmemory"] not in ("0", PAUSED_MAXMEMORY) else 0
     if name := next((name for name, limit in MEMORY_LIMITS.items() if used > limit), ""):
         outcome.findings.append(Finding(name, host, f"{row} on {host} uses {used:.0%} of its memory limit", row))

@@ -34,27 +34,28 @@ def run(fleet: Fleet, options: Mapping[str, Any]) -> Report:
     """Return the status. `extra` has the `duties` of the application hosts, for an upgrade."""
     first, groups = fleet.host(), fleet.groups
     names = {host: {"celery_app_name": fleet.host(host).application} for host in fleet.members(*APPLICATION_GROUPS)}
-    readers = queue_readers(names, fleet.members("celery_worker"), fleet.hosts, fleet.reachable)
-    reading = [reader["host"] for reader in readers if reader["host"]]
-    answers = fleet.ask([*fleet.hosts, *reading], lambda host: dict(_first_calls(fleet, host, host.name in reading)))
+    answers = fleet.ask(fleet.hosts, lambda host: dict(_first_calls(fleet, host)))
     duties = {host: _duties(fleet.host(host), answers) for host in fleet.reachable if host in names}
     facts = names | {host: names.get(host, {}) | {"__stored_deployed": answers[host].get("revisions", {})} for host in fleet.reachable}
 
-    # The deployed revisions decide where tasks may be stored, so the brokers are surveyed in a second round.
+    # The deployed revisions decide where tasks may be stored, so the brokers are surveyed in a second round. All slow calls share it.
     surveys = unread_surveys(facts, groups, fleet.reachable, [user["name"] for user in first.settings.items("redis_users")])
-    for host, results in fleet.ask(fleet.hosts, lambda host: dict(_second_calls(host, surveys, answers))).items():
-        answers[host] |= results
+    readers = queue_readers(names, fleet.members("celery_worker"), fleet.hosts, fleet.reachable)
+    reading = [reader["host"] for reader in readers if reader["host"]]
+    second = fleet.ask([*fleet.hosts, *reading], lambda host: dict(_second_calls(fleet, host, host.name in reading, surveys, answers)))
+    for host, results in second.items():
+        answers.setdefault(host, {}).update(results)
     unread = unread_data(facts, groups, fleet.reachable, surveys, _all(answers, "stored tasks", "answers"))
 
     now, states = time.time(), [_state(fleet, host, answers.get(host, {})) for host in fleet.hosts]
     expectations, queues, backups = Expectations(fleet, {state.name: state for state in states}), [], _backups(fleet, answers)
     findings = [*(finding for state in states for finding in state.findings(now)), *expectations.brokers.findings()]
     for name, host in ((reader["application"], reader["host"]) for reader in readers):
-        result = answers[host]["queues"] if host in answers else outage(fleet.down.get(host, "no worker host is reachable"))
+        result = answers[host]["queues"] if host in second else outage(fleet.down.get(host, "no worker host is reachable"))
         rows, found = expectations.application(name).check(result, now)
         queues += rows
         findings += found
-    redundant = expectations.redundant_groups()
+    redundant = expectations.redundant_groups(queues)
     findings += [*check_releases(running_releases(states)), *_failures(answers), *check_redundancy(redundant)]
     if first.settings.flag("site_previous_secrets"):
         findings.append(Finding("RotationInterrupted", "", f"A secret rotation was interrupted. Run `{command('rotate')}` to finish it."))
@@ -90,17 +91,11 @@ def _brokers(host: Host) -> dict[str, Any]:
     return redis | ({"rabbitmq": host.model.rabbitmq.node} if host.settings.in_group("rabbitmq") else {})
 
 
-def _first_calls(fleet: Fleet, host: Host, reads_queues: bool) -> Iterator[tuple[str, Call]]:
+def _first_calls(fleet: Fleet, host: Host) -> Iterator[tuple[str, Call]]:
     model, settings = host.model, host.settings
-    if reads_queues:
-        yield "queues", Call("run", {"argv": ["timeout", "60", *in_application(host, "celery-platform", "queues", "--json")]})
-    if host.name not in fleet.hosts:
-        return
     if not settings.in_group("celery_alias"):
-        expected, node = as_data(model.host_checks.expected), model.rabbitmq.node if settings.in_group("rabbitmq") else None
-        yield "health", _module("_health", servers=json.dumps(expected.pop("servers")), expected=expected, node=node, sent=time.time())
         of_aliases = [unit for name in model.site.machine_names[1:] for unit in fleet.host(name).model.host_checks.application_units]
-        yield "services", _module("service_status", units=PATTERNS, expected=expected["units"] + of_aliases)
+        yield "services", _module("service_status", units=PATTERNS, expected=model.host_checks.units + of_aliases)
         yield "revisions", _module("celery_deployed")
     if any(map(settings.in_group, APPLICATION_GROUPS)):
         yield "releases", list_releases.request(host)
@@ -114,7 +109,17 @@ def _first_calls(fleet: Fleet, host: Host, reads_queues: bool) -> Iterator[tuple
             yield "addresses", Call("run", {"argv": ["hostname", "--all-ip-addresses"]})
 
 
-def _second_calls(host: Host, surveys: Sequence[Mapping[str, Any]], answers: Answers) -> Iterator[tuple[str, Call]]:
+def _second_calls(
+    fleet: Fleet, host: Host, reads_queues: bool, surveys: Sequence[Mapping[str, Any]], answers: Answers
+) -> Iterator[tuple[str, Call]]:
+    model, settings = host.model, host.settings
+    if reads_queues:
+        yield "queues", Call("run", {"argv": ["timeout", "60", *in_application(host, "celery-platform", "queues", "--json")]})
+    if host.name not in fleet.hosts:
+        return
+    if not settings.in_group("celery_alias"):
+        expected, node = as_data(model.host_checks.expected), model.rabbitmq.node if settings.in_group("rabbitmq") else None
+        yield "health", _module("_health", servers=json.dumps(expected.pop("servers")), expected=expected, node=node, sent=time.time())
     if own := [survey for survey in surveys if host.name in survey["hosts"]]:
         yield "stored tasks", _module("stored_data", surveys=own, mark=host.model.rabbitmq.mark, **_brokers(host))
     if host.settings.is_defined("migrate_broker_url") and host.model.migration.is_host:

@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property
 
 from ...module_utils.health.findings import Finding
 from ..model.inputs import Settings, as_number
 from ..queues import queue_list
-from ..status.applications import Application, Threshold
+from ..status.applications import Application, Row, Threshold
 from ..status.clusters import Brokers, Group
 from ..status.hosts import HostState
 from .fleet import Fleet
@@ -104,12 +104,16 @@ class Expectations:
             longest_set_aside=self._threshold("prometheus_longest_set_aside"),
         )
 
-    def redundant_groups(self) -> list[Group]:
-        """Return the parts of the deployment whose layout promises to survive the loss of a machine."""
-        groups = self.brokers.groups()
+    def redundant_groups(self, queues: Sequence[Row]) -> list[Group]:
+        """Return the parts of the deployment whose layout promises to survive the loss of a machine. `queues` have their consumers."""
+        groups, rows = self.brokers.groups(), {row["name"]: row for row in queues}
         for application in dict.fromkeys(duty.application for duty in self._duties):
+            expected = self.application(application)
+            prefix = expected.label and f"{expected.label}: "
             for queue, duties in self._by_queue(application).items():
                 machines = {duty.machine.name: duty.runs for duty in sorted(duties, key=lambda duty: bool(duty.runs))}
-                name = ": ".join(filter(None, (self._label(application), f"queue {queue}" if queue else "beat")))
-                groups.append(Group(name, list(machines.values())))
+                group = Group(prefix + (f"queue {queue}" if queue else "beat"), list(machines.values()))
+                if queue and not (row := rows.get(prefix + queue, {})).get("paused"):
+                    group = group.with_consumers(expected.consumers[queue], row.get("consumers"))
+                groups.append(group)
         return [group for group in groups if group.is_redundant]

@@ -67,6 +67,8 @@ class Application:
             text = self._named(f"the queues cannot be read: {printable(lines[-1], 500, replacement='')}")
             return [], [Finding("CeleryBrokerDown", "", text, self.label, unknown=not any(map(BROKER_ERROR.match, lines)))]
         findings = [finding for queue in queues for finding in self._check_queue(queue, now)]
+        if any(queue["consumers"] is None for queue in queues):
+            findings.append(self._finding("CeleryBrokerDown", "", "the broker refuses writes, so the consumers are unknown"))
         findings += self._check_health(answer.get("health"), queues)
         if delays := answer.get("delays"):
             queues.append({"name": "delayed tasks", "waiting": 0, "scheduled": delays["tasks"], "what": _delivery(delays["stalled"])})
@@ -95,7 +97,7 @@ class Application:
     def _remark(self, queue: Row) -> str:
         if queue.get("paused"):
             return describe_pause(queue["paused"], queue["consumers"])
-        if queue["consumers"] or not queue["waiting"]:
+        if queue["consumers"] != 0 or not queue["waiting"]:
             return ""
         return f"waiting for `{command('undrain')}`" if queue["name"] in self.drained else NO_CONSUMER
 
@@ -107,7 +109,7 @@ class Application:
                 yield self._finding("CeleryQueuePausedTooLong", name, text, f"resume {shlex.quote(name)}{self._option}")
         elif queue["what"] == NO_CONSUMER:
             yield self._finding("CeleryQueueStalled", name, f"queue {name} has {queue['waiting']} tasks and no consumer")
-        elif queue["consumers"] < (expected := self.consumers.get(name, 0)):
+        elif queue["consumers"] is not None and queue["consumers"] < (expected := self.consumers.get(name, 0)):
             yield self._finding("CeleryConsumersMissing", name, f"queue {name} has {queue['consumers']} of {expected} consumers")
 
     def _check_health(self, health: Mapping[str, Row] | None, queues: Sequence[Row]) -> Iterator[Finding]:

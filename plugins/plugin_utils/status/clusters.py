@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any
 
 from ...module_utils.health.findings import PROBLEM, Finding
@@ -39,6 +39,13 @@ class Group:
     def survives(self) -> bool | None:
         """Whether the group would still work after the loss of any one machine."""
         return self.is_replicated and self.has(self.needed + 1)
+
+    def with_consumers(self, expected: int, found: int | None) -> Group:
+        """Return a queue's group without one machine for each running worker that does not consume. `found` is None if unknown."""
+        if found is None:
+            return replace(self, members=[None if works else works for works in self.members])
+        lost = [index for index, works in enumerate(self.members) if works][: max(0, expected - found)]
+        return replace(self, members=[False if index in lost else works for index, works in enumerate(self.members)])
 
     def as_data(self) -> dict[str, Any]:
         """Return the fields for --json."""

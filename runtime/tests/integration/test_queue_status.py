@@ -102,7 +102,8 @@ def test_every_page_of_waiting_tasks_is_read(redis_url: str) -> None:
 def test_json_has_the_waiting_times_and_a_schedule_that_no_beat_reports(shop: Site) -> None:
     shop.write(SHOP + "\napp.on_after_finalize.connect(lambda **_: app.add_periodic_task(60, app.signature('tick')), weak=False)")
     app, before = shop.producer(), time.time()
-    app.send_task("oldest", priority=6)
+    # Unlike `app`, this uses the transport that records the time of publishing.
+    shop.run("python", "-c", "from celery_platform.worker import app; app.send_task('oldest', priority=6)")
     sent = time.time()
     app.send_task("flood")
     cli(shop, "backlog", "set-aside", "flood", "--yes")
