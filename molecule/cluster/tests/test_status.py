@@ -20,7 +20,7 @@ def test_hosts_notify_only_while_monitoring_is_down(node):
         with broken(data2, "systemctl stop redis-sentinel", "systemctl start redis-sentinel"):
             assert messages() == ""
             with broken(node, "systemctl disable --now prometheus-alertmanager", "systemctl enable --now prometheus-alertmanager"):
-                assert not monitoring_works()
+                wait_for("the outage", lambda: not monitoring_works(), seconds=60, every=1)
                 began = messages()
                 document, findings = status(node)
             wait_for("the metric", lambda: prometheus.query('celery_host_finding{instance="data2", name="RedisDown"}'), seconds=60, every=1)

@@ -4,6 +4,8 @@ import re
 
 from support.host_checks import broken, local_webhook, status
 
+testinfra_hosts = ["ansible://celery_worker"]
+
 GUARD = "redis-server-disk-guard"
 LIST = "/var/lib/apt/lists/test_dists_test-security_main_binary-all_Packages"
 FAULTS = (

@@ -47,7 +47,7 @@ class Tracker:
             old = self.entries.get(key, Entry("", "", ""))
             title = f"{finding.name}{' (unknown)' * finding.unknown}: {finding.line}"
             advice = f"Next: celery-stack {finding.next_command}. Runbook: {finding.runbook}"
-            self.entries[key] = Entry(probe, title, advice, max(old.streak, 0) + 1, old.announced)
+            self.entries[key] = Entry(probe, old.title if old.announced else title, advice, max(old.streak, 0) + 1, old.announced)
         for key in self.entries.keys() - seen.keys():
             entry = self.entries[key]
             if not entry.announced:
