@@ -48,12 +48,16 @@ def local_webhook(node: Node, **settings: Any) -> Iterator[Callable[[], str]]:
     def messages() -> str:
         return node.host.check_output("systemctl start host-checks && " * 3 + "cat /run/test-webhook/log && : >/run/test-webhook/log")
 
+    def configure(text: str) -> None:
+        # Node.write would make the file's secrets readable by all.
+        node.host.check_output("printf %%s %s >%s", text, SETTINGS)
+
     before = node.host.file(SETTINGS).content_string
     node.host.check_output("systemd-run --unit=test-webhook --property=RuntimeDirectory=test-webhook python3 -c %s", RECEIVER)
     try:
         wait_for("the webhook", lambda: node.host.file("/run/test-webhook/log").exists, seconds=60)
-        node.write(SETTINGS, json.dumps(json.loads(before) | {"webhook": "http://127.0.0.1:21080/"} | settings))
+        configure(json.dumps(json.loads(before) | {"webhook": "http://127.0.0.1:21080/"} | settings))
         yield messages
     finally:
-        node.write(SETTINGS, before)
+        configure(before)
         node.host.check_output("systemctl stop test-webhook")
