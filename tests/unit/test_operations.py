@@ -25,7 +25,7 @@ PLAYBOOKS = REPOSITORY / "playbooks"
 
 
 def text_with_imports(path):
-    text = path.read_text()
+    text = re.sub(r"(?m)^ *#.*", "", path.read_text())
     imported = re.findall(r"import_(?:playbook|tasks): (\S+\.yml)", text)
     return text + "".join(text_with_imports(path.parent / name) for name in imported)
 
