@@ -5,6 +5,7 @@ probes:
     arguments:
       # Without D-Bus, only root can query systemd.
       packages: [dbus]
+      running: [host-checks.timer]
 warnings:
   # With monitoring, the role alertmanager gives this warning.
   - that: (host_checks_webhook or groups['monitoring'] | default([]) or groups['lab'] | default([])) is truthy

@@ -42,5 +42,7 @@
     state: started
     enabled: true
     daemon_reload: "{{ __host_checks_written is changed }}"
-  when: not (ansible_check_mode and __host_checks_written is changed)
+  when:
+    - not (ansible_check_mode and __host_checks_written is changed)
+    - __host_checks_written is changed or 'host-checks.timer' not in __site_probe.host.running | default([])
   tags: [host_checks]
