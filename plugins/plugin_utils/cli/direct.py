@@ -93,12 +93,13 @@ def console(request: Request, **options: Any) -> int:
 
 
 def login(site: Site, host: str, arguments: list[str]) -> list[str]:
-    """Return the command that opens a shell on a host, by default the first worker host; nothing for a lab host. Raises UsageError."""
+    """Return the command that opens a shell on a host, by default the first worker host; [] for an absent lab. Raises UsageError."""
     try:
         inventory, route = _module("inventory").Inventory([*site.sources(), *arguments]), _module("route")
         host = host or next((name for name in inventory.groups.get("celery_worker", ()) if name in inventory.selected), "")
         if host not in inventory.selected:
             raise UsageError(f"Name one of the hosts in {site.inventory}: {', '.join(inventory.selected)}")
-        return [] if host in inventory.groups.get("lab", ()) else list(route.terminal_command(route.plugin_for(inventory.templar(host))))
+        is_absent = host in inventory.groups.get("lab", ()) and "ansible_host" not in inventory.variables_of(host)
+        return [] if is_absent else list(route.terminal_command(route.plugin_for(inventory.templar(host))))
     except _errors() as error:
         raise UsageError(str(error)) from None
