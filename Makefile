@@ -14,7 +14,7 @@ $(foreach name,ARGS $(filter-out ENV,$(OPTIONS)),$(eval override $(name) := $$(v
 
 .DEFAULT_GOAL := help
 .PHONY: help lab-hosts deploy demo status dead-letters pause resume backlog periodic limits history unlock discard releases rollback \
-  maintain drain undrain backup restore rotate create-ca replace-ca upgrade drill compose ssh environment secrets vendor destroy migrate clean
+  maintain drain undrain backup restore rotate create-ca replace-ca upgrade drill compose console ssh environment secrets vendor destroy migrate clean
 
 help: ## List the targets
 	@awk -F ':.*## ' '/^##@ / {print "\n" substr($$0, 5)} /^[a-z-]+:.*## / {printf "  make %-15s%s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -42,6 +42,9 @@ demo: $(VENV)/controller ## Send tasks through all queues and show their results
 	@$(STACK) $@ $(ARGS)
 
 compose: $(VENV)/controller ## Run an application and its broker in containers
+	@$(STACK) $@ $(ARGS)
+
+console: $(VENV)/controller ## Open queues, failed tasks and workers in a browser
 	@$(STACK) $@ $(ARGS)
 
 ssh: $(VENV)/controller ## Open a shell on a host (HOST=)

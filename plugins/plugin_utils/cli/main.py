@@ -16,8 +16,7 @@ from click.shell_completion import get_completion_class
 
 from ..operations.options import Kind, Operation, Option, Subcommand
 from ..operations.registry import OPERATIONS, SECTIONS
-from . import ansible_options, direct, project, runner, workflows
-from .passwords import asked_once
+from . import ansible_options, project, runner, workflows
 from .project import ROOT, Site, UsageError
 
 PROGRAM = "celery-stack"
@@ -113,10 +112,7 @@ def ssh(host: str, **given: Any) -> None:
 @click.option("--no-browser", is_flag=True, help="Only print the address.")
 def console(read_only: bool, port: int, no_browser: bool, **given: Any) -> None:
     """Open queues, failed tasks, workers and the schedule in a browser."""
-    site = _site_from(given)
-    workflows.require_inventory(site)
-    with asked_once(runner.Request(OPERATIONS["status"], site, arguments=ansible_options.words(given))) as request:
-        sys.exit(direct.console(request, port=port, read_only=read_only, browser=not no_browser))
+    sys.exit(workflows.console(_site_from(given), ansible_options.words(given), port=port, read_only=read_only, browser=not no_browser))
 
 
 @stack.command(context_settings={"ignore_unknown_options": True}, add_help_option=False)

@@ -39,6 +39,8 @@ def _run(target: str, arguments: Sequence[str]) -> int:
     if target == "clean":
         return _clean()
     site = _site(target)
+    if target == "console":
+        return workflows.console(site, arguments)
     if target == "ssh":
         return workflows.ssh(site, _variable("HOST"), arguments, from_make=True)
     operation = OPERATIONS[target]

@@ -202,7 +202,7 @@ def _deploy(request: Request) -> int:
             print()
         reports = [playbook("operations.web_pages"), playbook("operations.status"), "-e", "status_strict=false"]
         failed |= bool(play(untagged, *site.sources(), *reports, parts=False))
-    steps = {"deploy": f"redeploy after you edit {site.inventory}"}
+    steps = {"console": "see queues, workers and failed tasks in a browser", "deploy": f"redeploy after you edit {site.inventory}"}
     if site.ssh_config.exists():
         shell = "open a shell on a worker host, then try: celery-exec celery inspect active"
         steps = {"ssh": shell} | steps | {"destroy": "remove the lab hosts"}
@@ -248,6 +248,13 @@ def ssh(site: Site, host: str, arguments: Sequence[str] = (), *, from_make: bool
             return listed.returncode
         host = listed.stdout.split()[-1]
     return runner.call(["ssh", "-F", str(site.ssh_config), "--", host], runner.environment())
+
+
+def console(site: Site, arguments: Sequence[str], *, port: int = 0, read_only: bool = False, browser: bool = True) -> int:
+    """Serve the console until Ctrl-C, and return the exit status. `arguments` are Ansible's options."""
+    require_inventory(site)
+    with asked_once(Request(OPERATIONS["status"], site, arguments=list(arguments))) as request:
+        return direct.console(request, port=port, read_only=read_only, browser=browser)
 
 
 _WORKFLOWS: dict[str, Callable[[Request], int]] = {
