@@ -35,12 +35,18 @@ def facts_of(release: str) -> dict[str, Any]:
 def judge(folder: Path, monkeypatch: pytest.MonkeyPatch, release: str, groups: dict[str, list[str]], **main: Any) -> tuple[str, list[str]]:
     """Return what the preflight of a host with this release refuses, and its warnings."""
     monkeypatch.setattr(preflight, "FACTS", facts_of(release))
-    here = site(folder, groups, **main)
+    here = site(folder, groups, **{"alertmanager_webhook": "https://hooks.example/1"} | main)
     return "\n".join(here.judge_hosts()), here.warnings
 
 
 def test_debian_is_taken_without_a_word(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     assert judge(tmp_path, monkeypatch, "Debian 12", ONE_HOST) == ("", [])
+
+
+def test_deployment_without_a_receiver_for_alerts_gets_a_warning(tmp_path, monkeypatch):
+    _, (warning,) = judge(tmp_path, monkeypatch, "Debian 12", ONE_HOST, alertmanager_webhook="")
+
+    assert warning.startswith("No alert can reach anybody.")
 
 
 @pytest.mark.parametrize("release", ["Debian 11", "Ubuntu 24.04"])

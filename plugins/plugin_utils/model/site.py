@@ -89,7 +89,7 @@ class Site(Section):
     def machine_groups(self) -> list[str]:
         """The groups that an alias must not be in. It gets the certificate of its machine, so it may be in pki."""
         groups = [group for role, groups in self.role_groups.items() if role not in APPLICATION_ROLES for group in groups]
-        return [group for group in groups if group not in ("all", "pki", *GROUPS)]
+        return [group for group in dict.fromkeys(groups) if group not in ("all", "pki", *GROUPS)]
 
     @derived
     def reads_source(self) -> bool:
