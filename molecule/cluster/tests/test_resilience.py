@@ -45,7 +45,7 @@ def test_status_reports_a_disk_alarm(node):
     limit = node.host.check_output("rabbitmqctl eval 'rabbit_disk_monitor:get_disk_free_limit().'")
     node.host.check_output(f"rabbitmqctl set_disk_free_limit {10**18}")
     try:
-        shown, code = node.type_make("status ARGS=--all")
+        shown, code = node.type_make("status ARGS=--extra-vars=status_all=true")
     finally:
         node.host.check_output(f"rabbitmqctl set_disk_free_limit {limit}")
     wait_for("all workers", lambda: node.host.run("celery-exec celery inspect ping").stdout.count("pong") == 3, seconds=120, every=2)
@@ -112,7 +112,7 @@ def test_deploy_after_the_failovers_changes_nothing(cluster):
 
 
 def test_status_reports_no_problem_after_the_failovers(node):
-    shown, code = node.type_make("status ARGS=--all")
+    shown, code = node.type_make("status ARGS=--extra-vars=status_all=true")
 
     assert code == 0, shown
     assert len(re.findall(rf"^\S+ +{SERVICE} +running", shown, re.MULTILINE)) == 3, shown

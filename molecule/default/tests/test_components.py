@@ -15,4 +15,4 @@ def test_component_playbook_runs_alone(node, component):
     run = node.run_playbook(playbook=f"playbooks/{component}.yml")
 
     assert run.returncode == 0, run.stdout[-3000:] + run.stderr
-    assert "\nok: [" in run.stdout
+    assert "ok: [" in run.stdout

@@ -27,7 +27,7 @@ def test_the_demo_sends_tasks_through_all_queues(node: Node) -> None:
 
 
 def test_the_status_of_a_site_in_order(node: Node) -> None:
-    shown, code = node.type_make("status ARGS=--all")
+    shown, code = node.type_make("status ARGS=--extra-vars=status_all=true")
     assert code == 0, shown
     for name in (
         "celery-orders-beat",
@@ -73,7 +73,7 @@ def broken_worker(node: Node) -> Iterator[None]:
 @pytest.mark.usefixtures("broken_worker")
 def test_the_status_names_what_is_wrong_and_why(node: Node, orders: Celery) -> None:
     sent = [orders.send_task("orders.tasks.batch_report", ("2026-11-20", 3)) for _ in range(2)]
-    shown, code = node.type_make("status ARGS=--all")
+    shown, code = node.type_make("status ARGS=--extra-vars=status_all=true")
     assert code == 2, shown
     assert re.search(r"celery-orders-worker@batch +FAILED +restarted \d+ times; the disk is on fire", shown), shown
     assert re.search(r"^batch +2 +0 +0 +NO CONSUMER$", shown, re.MULTILINE), shown

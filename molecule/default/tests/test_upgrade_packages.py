@@ -65,7 +65,7 @@ def test_long_task_delays_no_other_queue(node, orders, foreign_service):
     revision = node.host.check_output("readlink /etc/celery/orders/current")
     old = node.host.package("libexpat1").version
     replace_libssl(node)
-    shown, code = node.type_make("status ARGS=--all")
+    shown, code = node.type_make("status ARGS=--extra-vars=status_all=true")
     print(shown)
     assert code != 0
     assert re.search(r"redis-server +OUTDATED +uses replaced libssl\.so\.3", shown), shown

@@ -13,7 +13,7 @@ testinfra_hosts = ["ansible://ops1"]
 
 
 def test_status_reports_no_problem(node):
-    shown, code = node.type_make("status ARGS=--all")
+    shown, code = node.type_make("status ARGS=--extra-vars=status_all=true")
 
     assert code == 0, shown
     assert re.search(rf"^\S+ +{SERVICE} +running", shown, re.MULTILINE), shown

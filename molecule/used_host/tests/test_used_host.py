@@ -143,7 +143,7 @@ def test_proxy_and_flower_run_beside_those_of_the_team(node, assert_unharmed):
     assert "/var/lib/prometheus/celery-platform" in get(node, 8443, "/prometheus/api/v1/status/flags")
     assert node.host.file(PROMETHEUS).contains("# of the team")
     assert node.converge()["changed"] == []
-    status, code = node.type_make("status ARGS=--all")
+    status, code = node.type_make("status ARGS=--extra-vars=status_all=true")
     assert code == 0, status
     assert "celery-platform-proxy" in status
     assert [unit for unit in UNITS if f" {unit} " in status] == []
