@@ -109,7 +109,8 @@ def test_execution_environment_has_the_controllers_packages_without_pins():
     pinned = set(re.findall(r"(?m)^([\w-]+)==", (REPOSITORY / "requirements.txt").read_text()))
 
     # Only celery-stack needs Click, Flask and Waitress, and a job runs the playbooks without it.
-    assert listed["python"] == pinned - {"ansible", "ansible-core", "click", "flask", "podman-compose", "waitress"}
+    names = {line.partition(">=")[0] for line in listed["python"]}
+    assert names == pinned - {"ansible", "ansible-core", "click", "flask", "podman-compose", "waitress"}
     assert "age" in listed["system"]
 
 
