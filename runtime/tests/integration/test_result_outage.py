@@ -96,8 +96,17 @@ def test_only_the_failed_task_is_replayed(site: Site, port: int, pool: str) -> N
     letters = json.loads(cli(site, "dead-letters", "list", "--json").stdout)
     assert [(letter["id"], letter["reason"]) for letter in letters] == [("returns", "result-not-stored"), ("fails", "failed")]
     assert letters[1]["error"] == "ValueError: no stock"
+    assert "has done its work" in cli(site, "task", "returns").stdout
     assert (site.folder / "runs").read_text().split() == ["retries", "returns", "fails"]
     with app.connection_for_read() as connection:
         assert "Skipped 1 finished" in cli(site, "dead-letters", "replay", "--all", "--yes").stdout
         cli(site, "dead-letters", "replay", "--all", "--yes", "--reason=result-not-stored")
         assert [connection.default_channel.basic_get("default").headers["id"] for _ in letters] == ["fails", "returns"]
+
+
+@pytest.mark.parametrize("port", ["redis"], indirect=True)
+def test_cancelled_task_is_reported_although_its_state_cannot_be_stored(site: Site, port: int) -> None:
+    site.run("python", "-c", "from celery_platform.worker import app; app.send_task('shop.run', task_id='later', countdown=9000)")
+
+    assert "was cancelled, but the result backend did not store" in cli(site, "revoke", "later").stdout
+    assert json.loads(cli(site, "scheduled", "list", "--json").stdout) == []

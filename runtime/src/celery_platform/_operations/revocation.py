@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from celery import Celery
 
 from celery_platform._brokers import writes
-from celery_platform._brokers.errors import OutcomeUnknown
+from celery_platform._brokers.errors import BROKER_ERRORS, OutcomeUnknown
 from celery_platform._brokers.redis import changes, search
 from celery_platform._control.scheduled_tasks import ScheduledTasks
 from celery_platform._operations import task_lookup
@@ -35,13 +35,17 @@ def revoke(app: Celery, task: Fields, terminate: bool) -> str:
     """Revoke a task that `look_up` has described, and return the outcome as a sentence. Raises NotRevoked or OutcomeUnknown."""
     id = task["id"]
     if task["state"] == search.SCHEDULED and _cancel(app, id, task["queue"]):
-        app.backend.mark_as_revoked(id, reason="revoked")
+        try:
+            app.backend.mark_as_revoked(id, reason="revoked")
+        # Each result backend has its own errors, and the task is already deleted.
+        except Exception as error:
+            return f"The scheduled task was cancelled, but the result backend did not store its state ({type(error).__name__})."
         return "The scheduled task was cancelled."
     workers = broadcast(app, [id], terminate)
     deadline = time.monotonic() + STOP_TIMEOUT
-    while (task_lookup.at_worker(app, id) or {}).get("state") == RUNNING:
+    while _is_running(app, id):
         if not terminate:
-            raise NotRevoked("The task started before the revoke arrived. Add --terminate to interrupt it.")
+            raise NotRevoked("The task was revoked, but had already started. Its retries are discarded. Add --terminate to interrupt it.")
         if time.monotonic() > deadline:
             raise NotRevoked(f"The task was revoked, but is still running after {STOP_TIMEOUT} s. Its pool may be unable to interrupt it.")
     if task["state"] == RUNNING:
@@ -62,6 +66,13 @@ def broadcast(app: Celery, ids: Sequence[str], terminate: bool = False) -> int:
     if failed := [f"{worker}: {reply}" for worker, reply in replies if not isinstance(reply, dict) or "ok" not in reply]:
         raise NotRevoked(f"The tasks may still run, because workers refused: {'; '.join(failed)}")
     return len(answers)
+
+
+def _is_running(app: Celery, id: str) -> bool:
+    try:
+        return (task_lookup.at_worker(app, id) or {}).get("state") == RUNNING
+    except BROKER_ERRORS as error:
+        raise OutcomeUnknown(f"The task was revoked, but may be running. The workers cannot be asked: {error}") from error
 
 
 def _cancel(app: Celery, id: str, queue: str) -> bool:
