@@ -53,15 +53,12 @@
   become: true
   gather_facts: false
   serial: 1
+  # The loss of a host in its turn would end the playbook before the backup.
+  ignore_unreachable: true
   vars:
     __hosts: "{{ groups['pki'] | map('extract', hostvars) }}"
     __results: "{{ __hosts | map(attribute='__maintain_load', default={}) + __hosts | map(attribute='__maintain_sentinel', default={}) }}"
   tasks:
-    - name: Check that no earlier host became unreachable
-      ansible.builtin.import_role:
-        name: celery_platform.stack.common
-        tasks_from: turn.yml
-
     - name: Read the shared variables
       ansible.builtin.import_role:
         name: celery_platform.stack.site
@@ -74,6 +71,7 @@
       when:
         - __maintain_load.sentinel | default('') == 'pending'
         - "'failed' not in __results | map(attribute='sentinel', default='')"
+        - __results | selectattr('unreachable', 'defined') | length == 0
 
 - name: Show the state of the certificates
   hosts: ~^celery_platform$

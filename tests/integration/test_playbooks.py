@@ -103,10 +103,11 @@ IN_TURNS = """
     - ansible.builtin.raw: echo changed
       vars: {ansible_connection: "{{ 'ssh' if inventory_hostname == 'one' else 'local' }}", ansible_host: 127.0.0.1, ansible_port: 1}
 """
+MAINTAIN = REPOSITORY / "playbooks/operations/maintain.yml"
 
 
 def test_no_host_is_changed_after_one_was_lost_in_its_turn(tmp_path: Path) -> None:
-    plays = [play for path in PLAYBOOKS for play in yaml.safe_load(path.read_text()) if "serial" in play]
+    plays = [play for path in PLAYBOOKS for play in yaml.safe_load(path.read_text()) if "serial" in play and path != MAINTAIN]
     turn = {"name": "celery_platform.stack.common", "tasks_from": "turn.yml"}
     assert len(plays) >= 4
     assert [play["tasks"][0]["ansible.builtin.import_role"] for play in plays] == [turn] * len(plays)
@@ -115,6 +116,22 @@ def test_no_host_is_changed_after_one_was_lost_in_its_turn(tmp_path: Path) -> No
     done = run([ANSIBLE_PLAYBOOK, "-i", "one,two,", "play.yml"], tmp_path, ANSIBLE_CONFIG=str(REPOSITORY / "ansible.cfg"))
     assert "one became unreachable during its update, so the remaining hosts were not updated." in done.stdout
     assert "changed: [two]" not in done.stdout
+
+
+def test_maintain_reaches_the_backup_after_a_host_is_lost_in_its_sentinel_restart(tmp_path: Path) -> None:
+    (play,) = [play for play in yaml.safe_load(MAINTAIN.read_text()) if "serial" in play]
+    restart = play["tasks"][-1]
+    del restart["celery_platform.stack._load_certificates"], play["vars_files"]
+    restart |= yaml.safe_load(IN_TURNS)[0]["tasks"][-1]
+    play |= {"hosts": "pki", "become": False, "tasks": [restart]}
+    backup = {"hosts": "two", "gather_facts": False, "tasks": [{"debug": {"msg": "backup"}}]}
+    (tmp_path / "play.yml").write_text(yaml.safe_dump([play, backup]))
+    (tmp_path / "hosts.yml").write_text("pki: {hosts: {one: , two: }, vars: {__maintain_load: {sentinel: pending}}}")
+
+    done = run([ANSIBLE_PLAYBOOK, "-i", "hosts.yml", "play.yml"], tmp_path, ANSIBLE_CONFIG=str(REPOSITORY / "ansible.cfg"))
+
+    assert "changed: [two]" not in done.stdout
+    assert "ok: [two]" in done.stdout
 
 
 def test_an_operation_that_needs_all_hosts_stops_if_a_limit_leaves_one_out(tmp_path: Path) -> None:

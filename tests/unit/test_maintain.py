@@ -85,8 +85,8 @@ def test_problems_are_grouped_and_do_not_prevent_the_backup():
     report = maintain.report(
         {},
         renewals={host: {"problem": "The CA expires."} for host in "ab"},
-        loads={"a": {"sentinel": "pending", "days_left": 9}},
-        sentinels={"a": {"skipped": True}},
+        loads={host: {"sentinel": "pending", "days_left": 9} for host in "ab"},
+        sentinels={"a": {"skipped": True}, "b": {"unreachable": True}},
         errors={"c": "No space\x1b"},
         recipients=[["age1"]],
         check=False,
@@ -95,5 +95,6 @@ def test_problems_are_grouped_and_do_not_prevent_the_backup():
     assert report["text"].splitlines() == [
         "PROBLEM on a, b: The CA expires.",
         "PROBLEM on a: Sentinel keeps its old certificate, because another Sentinel has a problem.",
+        "PROBLEM on b: The connection was lost during the restart of Sentinel.",
         "PROBLEM on c: No space\N{REPLACEMENT CHARACTER}",
     ]

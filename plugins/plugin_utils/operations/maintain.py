@@ -86,7 +86,9 @@ def report(
     for host in {**renewals, **loads, **errors}:
         renewal, first, second = renewals.get(host, {}), loads.get(host, {}), sentinels.get(host, {})
         problems = [renewal.get("problem"), errors.get(host), *first.get("problems", ()), *second.get("problems", ())]
-        if first.get("sentinel") == "pending" and "sentinel" not in second:
+        if second.get("unreachable"):
+            problems.append("The connection was lost during the restart of Sentinel.")
+        elif first.get("sentinel") == "pending" and "sentinel" not in second:
             problems.append("Sentinel keeps its old certificate, because another Sentinel has a problem.")
         problems = list(dict.fromkeys(filter(None, problems)))
         for problem in problems:
