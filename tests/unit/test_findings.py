@@ -73,6 +73,8 @@ def test_expected_unit(properties, expected):
         ({"overdue": {"daily": 301, "unwatched": 9999}}, "CeleryPeriodicTaskOverdue"),
         ({"report_age": 100, "overdue": {"daily": 301}}, "CeleryBeatStale"),
         ({"report_age": 100, "beats": [True]}, ""),
+        ({"tick_age": 690}, ""),
+        ({"tick_age": 691}, "CeleryBeatStale"),
         ({"report_age": None}, "CeleryBeatStale?"),
         ({"beats": []}, "CeleryBeatMissing"),
         ({"beats": [], "entries": 0, "report_age": None}, ""),
@@ -87,9 +89,11 @@ def test_application(changes, expected):
     def changed(**fields):
         return {name: changes.get(name, value) for name, value in fields.items()}
 
-    health = {"schedule": changed(entries=1, report_age=5, overdue={}), "waits": changed(oldest={}, expired_lease=0, set_aside=0)}
+    schedule = changed(entries=1, report_age=5, tick_age=None, overdue={})
+    health = {"schedule": schedule, "waits": changed(oldest={}, expired_lease=0, set_aside=0)}
     answer = changed(queues=[changed(name="mail", waiting=1, consumers=2, paused=None)], dead_letters=0, health=health, delays=None)
-    application = Application("", (), {"mail": 2}, changes.get("beats", [False]), *[Threshold(300, {"mail": 600, "unwatched": 0})] * 4)
+    thresholds = [Threshold(300, {"mail": 600, "unwatched": 0})] * 4
+    application = Application("", (), {"mail": 2}, changes.get("beats", [False]), *thresholds, beat_interval=300)
 
     assert names(application.check(changed(stdout=f"Loading\n{json.dumps(answer, indent=2)}", stderr=""), 1000)[1]) == expected
 

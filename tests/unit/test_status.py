@@ -293,3 +293,10 @@ def test_replaced_libraries_and_leftover_drains_do_not_block_an_upgrade():
         "app1 is drained for an upgrade, since noon. If that operation was interrupted, run it again.",
     ]
     assert "OUTDATED   uses replaced a.so, b.so and 1 more" in status_table(status)
+
+
+def test_schedule_is_read_on_the_host_of_beat_while_it_is_reachable():
+    hostvars = {host: {"celery_app_name": name} for host, name in {"worker": "a", "beat": "a", "other": "b"}.items()}
+
+    for answering, reader in ((list(hostvars), "beat"), (["worker"], "worker")):
+        assert queue_readers(hostvars, ["worker"], list(hostvars), answering, ["other", "beat"]) == [{"application": "a", "host": reader}]

@@ -40,7 +40,7 @@ def run(fleet: Fleet, options: Mapping[str, Any]) -> Report:
 
     # The deployed revisions decide where tasks may be stored, so the brokers are surveyed in a second round. All slow calls share it.
     surveys = unread_surveys(facts, groups, fleet.reachable, [user["name"] for user in first.settings.items("redis_users")])
-    readers = queue_readers(names, fleet.members("celery_worker"), fleet.hosts, fleet.reachable)
+    readers = queue_readers(names, fleet.members("celery_worker"), fleet.hosts, fleet.reachable, fleet.members("celery_beat"))
     reading = [reader["host"] for reader in readers if reader["host"]]
     second = fleet.ask([*fleet.hosts, *reading], lambda host: dict(_second_calls(fleet, host, host.name in reading, surveys, answers)))
     for host, results in second.items():

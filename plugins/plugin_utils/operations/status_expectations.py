@@ -102,6 +102,7 @@ class Expectations:
             periodic_grace=self._threshold("prometheus_periodic_grace", name, "entry"),
             longest_pause=self._threshold("prometheus_longest_pause"),
             longest_set_aside=self._threshold("prometheus_longest_set_aside"),
+            beat_interval=self.fleet.host().model.prometheus.beat_interval,
         )
 
     def redundant_groups(self, queues: Sequence[Row]) -> list[Group]:

@@ -55,6 +55,8 @@ class Application:
     periodic_grace: Threshold = Threshold()
     longest_pause: Threshold = Threshold()
     longest_set_aside: Threshold = Threshold()
+    #: The longest sleep of a beat, in seconds.
+    beat_interval: int = 0
 
     def check(self, result: Mapping[str, Any], now: float) -> tuple[list[Row], list[Finding]]:
         """Return the rows of the table of queues and the findings, from the result of `celery-platform queues --json`."""
@@ -134,6 +136,8 @@ class Application:
             yield unchecked("CeleryBeatStale", "", self._named("the schedule was not checked, because beat's report is not available"))
         elif age > BEAT_SILENCE:
             yield self._finding("CeleryBeatStale", "", f"no beat has reported for {_duration(age)}")
+        elif (idle := schedule.get("tick_age") or 0) > 2 * self.beat_interval + BEAT_SILENCE:
+            yield self._finding("CeleryBeatStale", "", f"beat has not checked its schedule for {_duration(idle)}")
         else:
             for entry, seconds in schedule["overdue"].items():
                 if self.periodic_grace.is_exceeded(seconds, entry):
@@ -174,9 +178,13 @@ def drained_queues(duties: Sequence[Mapping[str, Any]], application: str) -> set
 
 
 def queue_readers(
-    hostvars: Mapping[str, Mapping[str, Any]], workers: Sequence[str], hosts: Sequence[str], answering: Sequence[str]
+    hostvars: Mapping[str, Mapping[str, Any]],
+    workers: Sequence[str],
+    hosts: Sequence[str],
+    answering: Sequence[str],
+    beats: Sequence[str] = (),
 ) -> list[dict[str, str]]:
-    """Return each `application` with the worker `host` that is to read its queues, which is '' if all are unreachable.
+    """Return each `application` with the `host` that is to read its queues, which is '' if all are unreachable.
 
     A host that `--limit` excludes is chosen only if the run has no reachable worker host of the application.
 
@@ -185,10 +193,11 @@ def queue_readers(
         workers: the hosts of the group celery_worker.
         hosts: the hosts of this run.
         answering: the hosts of this run that are reachable.
+        beats: the hosts of the group celery_beat. They come first, because without Redis, beat's report is a file on its host.
     """
-    candidates = [host for host in workers if host in answering] + [host for host in workers if host not in hosts]
-    names = {host: hostvars[host].get("celery_app_name", "") for host in workers}
+    candidates = [host for host in (*beats, *workers) if host in answering] + [host for host in workers if host not in hosts]
+    names = {host: hostvars[host].get("celery_app_name", "") for host in (*beats, *workers)}
     return [
         {"application": name, "host": next((host for host in candidates if names[host] == name), "")}
-        for name in dict.fromkeys(names.values())
+        for name in dict.fromkeys(names[host] for host in workers)
     ]

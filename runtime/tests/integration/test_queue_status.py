@@ -112,6 +112,26 @@ def test_json_has_the_waiting_times_and_a_schedule_that_no_beat_reports(shop: Si
 
     health = json.loads(cli(shop, "queues", "--json", status=1).stdout)["health"]
 
-    assert health["schedule"] == {"entries": 1, "report_age": None, "overdue": {}}
+    assert health["schedule"] == {"entries": 1, "report_age": None, "tick_age": None, "overdue": {}}
     assert max(least, health["waits"]["set_aside"]) < health["waits"]["oldest"]["default"] < time.time() - before
     assert health["waits"]["set_aside"] > health["waits"]["expired_lease"] == 0
+
+
+HUNG_BEAT = """
+import time
+from celery_platform._beat.report_store import store_for
+from celery_platform._beat.tracking import Report, Tracker
+from celery_platform.cli.console import read_settings
+from celery_platform.worker import app
+settings = read_settings()
+Tracker(app, settings, store_for(app, settings), "file")._update(Report("file", time.time() - 5000), app.connection_for_write())
+"""
+
+
+@pytest.mark.parametrize("shop", ["redis"], indirect=True)
+def test_json_shows_a_beat_that_reports_without_ticking(shop: Site) -> None:
+    shop.run("python", "-c", HUNG_BEAT)
+
+    schedule = json.loads(cli(shop, "queues", "--json").stdout)["health"]["schedule"]
+
+    assert schedule["tick_age"] - schedule["report_age"] >= 5000

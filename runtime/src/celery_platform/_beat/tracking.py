@@ -158,7 +158,7 @@ class Tracker:
         records = {id: advance(old.records.get(id), record, now) for id, record in seen.records.items()}
         with self.store.take_successes(records, connection) as taken:
             found = self.early_successes | taken
-            report = replace(seen, time=now, records=records).with_successes(found, now)
+            report = replace(seen, time=now, records=records, tick=seen.time).with_successes(found, now)
             is_due = report.records != old.records or time.monotonic() - self.last_published >= REPEAT_INTERVAL
             if is_due:
                 self.store.save(report)

@@ -69,6 +69,8 @@ class Report:
     records: dict[str, Record] = field(default_factory=dict)
     #: The number of entries beyond MAX_ENTRIES.
     omitted: int = 0
+    #: When a tick last read the entries; 0 in reports of earlier versions. `time` advances even while the scheduler hangs.
+    tick: float = 0
 
     def with_successes(self, successes: Mapping[str, float | None], now: float) -> Report:
         """Return the report after successes, given by entry ID. Unknown IDs are ignored."""
@@ -87,7 +89,7 @@ class Report:
         """
         given = json.loads(text)
         records = {_text(id): _record(record) for id, record in list(given["records"].items())[:MAX_ENTRIES]}
-        return cls(_text(given["scheduler"]), _time(given["time"]), records, int(given["omitted"]))
+        return cls(_text(given["scheduler"]), _time(given["time"]), records, int(given["omitted"]), _time(given.get("tick", 0)))
 
 
 def parse_successes(text: str | bytes) -> dict[str, float]:

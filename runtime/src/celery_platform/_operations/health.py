@@ -43,6 +43,7 @@ def _schedule(app: Celery, settings: Settings) -> dict[str, Any]:
     return {
         "entries": len(app.conf.beat_schedule or ()),
         "report_age": now - report.time if report else None,
+        "tick_age": now - report.tick if report and report.tick else None,
         "overdue": {record.name: late for record in records if (record.enabled or record.pending) and (late := record.overdue(now))},
     }
 
