@@ -2,8 +2,8 @@
 
 import pytest
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.cli import init, project
-from ansible_collections.celery_platform.stack.plugins.plugin_utils.inspection import env_file, evidence, manifests
-from ansible_collections.celery_platform.stack.plugins.plugin_utils.inspection.questions import InspectionError
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.inspection import env_file, evidence, installation, manifests
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.inspection.questions import Answers, InspectionError
 
 from support.build_site import write
 
@@ -59,7 +59,50 @@ def test_workspace_member_uses_the_lock_file_above_the_source(tmp_path):
 )
 def test_dependencies_are_not_guessed(tmp_path, files, remedy):
     with pytest.raises(InspectionError, match=remedy):
-        manifests.check_sources(manifest(tmp_path, files), {"common"})
+        manifests.check_sources(manifest(tmp_path, files), tmp_path / "jobs/shop", {"common"})
+
+
+SIBLING = "celery-platform-test-sibling-7f3a9c"
+SOURCES = f"[tool.uv.sources]\n{SIBLING} = {{workspace = true}}\n"
+ROOT = "[tool.uv.workspace]\nmembers = ['services/*']\n"
+API = f"[project]\nname = 'api'\ndependencies = ['{SIBLING}']\n"
+SERVICES = {
+    "pyproject.toml": ROOT + SOURCES,
+    "uv.lock": "",
+    "pins.txt": f"{SIBLING}==1\n",
+    "services/api/pyproject.toml": API,
+    "services/api/pins.txt": f"{SIBLING}==1\n",
+    "services/api/shop.py": "from celery import Celery\napp = Celery()\n",
+    "services/sibling/pyproject.toml": f"[project]\nname = '{SIBLING}'\n",
+}
+
+
+@pytest.mark.parametrize("answer", ["services/api/pyproject.toml", "uv.lock"])
+def test_requirements_option_keeps_the_workspace(tmp_path, answer):
+    write(tmp_path, SERVICES)
+
+    found = manifests.governing(tmp_path / "services/api", tmp_path, [], [], answer)
+
+    assert (found.directory, found.file, found.member) == (tmp_path, "uv.lock", "api")
+
+
+@pytest.mark.parametrize(
+    ("source", "answer", "files"),
+    [
+        ("services/api", "pins.txt", {}),
+        (".", "pins.txt", {"pyproject.toml": ROOT, "services/api/pyproject.toml": API + SOURCES}),
+        (".", "pins.txt", {"pyproject.toml": ROOT}),
+        (".", "pins.txt", {"pyproject.toml": "", "services/api/pyproject.toml": f"{API}[tool.uv.sources]\n{SIBLING} = {{path = 'x'}}"}),
+        (".", "pins.txt", {"pyproject.toml": f"[tool.poetry.group.production.dependencies]\n{SIBLING} = {{path = 'x'}}"}),
+    ],
+    ids=["root's table", "member's table", "member without a source", "subproject's table", "Poetry group"],
+)
+def test_local_dependency_is_not_taken_from_an_index(tmp_path, monkeypatch, source, answer, files):
+    write(tmp_path / "repository", SERVICES | files)
+    monkeypatch.setattr(installation.Installation, "uv", lambda *_: "")
+
+    with pytest.raises(InspectionError, match=f"{SIBLING}, which only a lock file preserves"):
+        installation.install(str(tmp_path / "repository" / source), tmp_path / "work", Answers(requirements=answer))
 
 
 @pytest.mark.parametrize(("encoding", "newline"), [("utf-8", "\n"), ("utf-8-sig", "\r\n"), ("utf-16", "\r\n")])

@@ -296,7 +296,8 @@ def _pin(found: Installation, manifest: manifests.Manifest) -> str:
         lines = celery_release.required(manifest.directory / own, manifest.directory, *selection)
     found.lock_settings = {f"celery_app_lock_{name}": value for name, value in {**parts, "member": manifest.member}.items() if value}
     if own not in lock_file.TOOLS:
-        manifests.check_sources(manifest, {line.name for line in lines if line.requirement and not line.requirement.url})
+        module = manifest.directory / found.candidates[0].file.parent.relative_to(found.directory)
+        manifests.check_sources(manifest, module, {line.name for line in lines if line.requirement and not line.requirement.url})
     if unsupported := conflicts(lines, needs_of(RUNTIME, ())):
         found.undecided.append(f"Pins: the deploy refuses these versions. Upgrade them first: {'; '.join(unsupported)}.")
     (found.work / "constraints.txt").write_text("".join(f"{line.text}\n" for line in lines if line.is_constraint))

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import re
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -78,6 +78,8 @@ def governing(module: Path, source: Path, files: Sequence[Path], launchers: Sequ
         _refuse_format(path)
         if path.suffix == ".txt":
             return Manifest(source, os.path.relpath(path, source), source)
+        if path.name not in lock_file.TOOLS and (found := _in_workspace(path.parent)):
+            return found
     for directory in (one for one in (module, *module.parents) if one.is_relative_to(source)):
         if found := _in_workspace(directory) or _in_directory(directory):
             return found if not answer or found.directory / found.file == path else Manifest(path.parent, path.name, path.parent)
@@ -103,18 +105,25 @@ def _refuse_format(file: Path) -> None:
         raise _refusal(f"{file.name} is not supported", file.parent, EXPORTS[file.name])
 
 
+def _members(root: Path) -> set[Path]:
+    workspace = pyproject(root).get("tool", {}).get("uv", {}).get("workspace", {})
+    members, excluded = (
+        {path for pattern in workspace.get(key, ()) if Path(pattern).parts for path in root.glob(pattern)} for key in ("members", "exclude")
+    )
+    return {member for member in members - excluded if member.is_dir() and "name" in pyproject(member).get("project", {})}
+
+
+def _workspace_root(directory: Path) -> Path | None:
+    parents = directory.parents if "name" in pyproject(directory).get("project", {}) else ()
+    return next((root for root in parents if directory in _members(root)), None)
+
+
 def _in_workspace(directory: Path) -> Manifest | None:
-    for root in directory.parents if "name" in pyproject(directory).get("project", {}) else ():
-        workspace = pyproject(root).get("tool", {}).get("uv", {}).get("workspace", {})
-        members, excluded = (
-            {path for pattern in workspace.get(key, ()) if Path(pattern).parts for path in root.glob(pattern)}
-            for key in ("members", "exclude")
-        )
-        if directory in members - excluded:
-            if not (root / "uv.lock").is_file():
-                raise _refusal("The uv workspace has no lock file", root, "uv lock")
-            return Manifest(root, "uv.lock", directory)
-    return None
+    if not (root := _workspace_root(directory)):
+        return None
+    if not (root / "uv.lock").is_file():
+        raise _refusal("The uv workspace has no lock file", root, "uv lock")
+    return Manifest(root, "uv.lock", directory)
 
 
 def _in_directory(directory: Path) -> Manifest | None:
@@ -134,16 +143,30 @@ def _in_directory(directory: Path) -> Manifest | None:
     return None
 
 
-def check_sources(manifest: Manifest, from_index: set[str]) -> None:
-    """Raise InspectionError if one of these packages would come from an index, although pyproject.toml names another source."""
-    tools = pyproject(manifest.project).get("tool", {})
-    poetry = tools.get("poetry", {}).get("dependencies", {})
-    declared = {"uv": tools.get("uv", {}).get("sources", {}), "poetry": poetry}
-    for tool, table in declared.items():
+def _sources(directory: Path) -> Iterator[tuple[str, str, set[str]]]:
+    """Yield the tool, the package and the keys of each source that a directory's pyproject.toml declares."""
+    tools = pyproject(directory).get("tool", {})
+    poetry = tools.get("poetry", {})
+    tables = [("uv", tools.get("uv", {}).get("sources", {}))]
+    tables += [("poetry", group.get("dependencies", {})) for group in (poetry, *poetry.get("group", {}).values())]
+    for tool, table in tables:
         for name, sources in table.items():
-            keys = {key for one in (sources if isinstance(sources, list) else [sources]) if isinstance(one, dict) for key in one}
-            # A requirements file names its own indexes.
-            others = {"workspace", "path", "git", "url", *(() if manifest.file.endswith(".txt") else ("index", "source"))}
+            alternatives = sources if isinstance(sources, list) else [sources]
+            yield tool, name, {key for one in alternatives if isinstance(one, dict) for key in one}
+    yield from (("uv", pyproject(member)["project"]["name"], {"workspace"}) for member in sorted(_members(directory)))
+
+
+def check_sources(manifest: Manifest, module: Path, from_index: set[str]) -> None:
+    """Raise InspectionError if one of these packages would come from an index, although a pyproject.toml names another source.
+
+    This covers the manifest's project, the projects at or above the Celery module's directory `module`, and their workspaces.
+    """
+    # A requirements file names its own indexes.
+    others = {"workspace", "path", "git", "url", *(() if manifest.file.endswith(".txt") else ("index", "source"))}
+    projects = [manifest.project, *(one for one in (module, *module.parents) if one.is_relative_to(manifest.directory))]
+    for project in dict.fromkeys(projects):
+        root = _workspace_root(project) or project
+        for tool, name, keys in (*_sources(project), *_sources(root)):
             if keys & others and project_name(name) in from_index:
                 problem = f"pyproject.toml names a source for {name}, which only a lock file preserves"
-                raise _refusal(problem, manifest.directory, f"{tool} lock")
+                raise _refusal(problem, root, f"{tool} lock")
