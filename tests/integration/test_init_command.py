@@ -43,6 +43,16 @@ def test_project_gets_its_own_directory_and_the_imported_variables(tmp_path):
     assert json.loads(output.partition("=>")[2])["msg"] == VARIABLES
 
 
+def test_question_without_a_terminal_exits_with_status_2(tmp_path):
+    # This question precedes the installation, which keeps the test quick.
+    write(tmp_path, {"requirements.txt": "celery==5.7.0\n", "shop/__init__.py": ""})
+    before = set(tmp_path.rglob("*"))
+
+    status, output = init(tmp_path / "shop")
+
+    assert (status, "--application" in output, set(tmp_path.rglob("*"))) == (2, True, before), output
+
+
 @pytest.mark.slow
 def test_question_is_asked_once_and_a_repeat_only_compares(tmp_path):
     write(tmp_path, {"requirements.txt": "celery==5.7.0\n", "billing.py": APPLICATION, "shop.py": APPLICATION})

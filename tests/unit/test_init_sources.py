@@ -1,5 +1,7 @@
 """What `init` reads from a repository without running it."""
 
+import os
+
 import pytest
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.cli import init, project
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.inspection import env_file, evidence, installation, manifests
@@ -137,3 +139,43 @@ def test_project_is_found_from_a_subdirectory(tmp_path, monkeypatch, place):
     assert project.nearest() == tmp_path / place
     tmp_path.chmod(0o777)
     assert project.nearest() == tmp_path / "shop"
+
+
+GIT = {".git/HEAD": ""}
+SHOP = {"requirements.txt": "celery", "shop/__init__.py": ""}
+BACKEND = {"backend/requirements.txt": "celery", "backend/shop/__init__.py": ""}
+PROJECT = {"ansible.cfg": "celery_platform", "inventory/hosts.yml": ""}
+NESTED = {f"celery-stack/{name}": text for name, text in PROJECT.items()}
+
+
+@pytest.mark.parametrize(
+    ("files", "start", "source", "expected"),
+    [
+        (GIT | SHOP, "shop", "", ("celery-stack", ".")),
+        (GIT | SHOP, "shop", "..", ("celery-stack", ".")),
+        (SHOP, "shop", "", ("celery-stack", ".")),
+        (GIT | BACKEND, "backend", "", ("celery-stack", "backend")),
+        (GIT | BACKEND, "backend/shop", "", ("celery-stack", "backend")),
+        (GIT | BACKEND | NESTED, "backend", "", ("celery-stack", "backend")),
+        (GIT | BACKEND | NESTED, "celery-stack/inventory", "", ("celery-stack", ".")),
+        (GIT | SHOP | PROJECT, "shop", "", (".", ".")),
+        (GIT | BACKEND | PROJECT, "backend", "", (".", "backend")),
+        (PROJECT, "inventory", "", (".",)),
+        # Without a repository, a directory named celery-stack beside the application is unrelated.
+        (BACKEND | NESTED, "backend", "", ("backend/celery-stack", "backend")),
+        # The playbook's default is the current directory.
+        (GIT, "new", "", ()),
+        (GIT | SHOP, "new", "", ()),
+        (GIT | SHOP | NESTED, "new", "", ()),
+        (PROJECT | {"new/.venv/pyvenv.cfg": ""}, "new", "", ()),
+        (GIT | SHOP | {"deploy/README.md": ""}, "deploy", "..", ()),
+        (GIT | SHOP | {"deploy/ansible.cfg": ""}, "deploy", "", ()),
+        (SHOP | {"other/.git/HEAD": "", "other/README.md": ""}, "other", "", ()),
+    ],
+)
+def test_project_directory_and_inspected_directory(tmp_path, monkeypatch, files, start, source, expected):
+    write(tmp_path, files)
+    (tmp_path / start).mkdir(exist_ok=True)
+    monkeypatch.chdir(tmp_path / start)
+
+    assert tuple(os.path.relpath(path, tmp_path) for path in init.places(source).values()) == expected

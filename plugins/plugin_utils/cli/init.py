@@ -24,13 +24,25 @@ def is_application(folder: Path) -> bool:
 
 
 def places(source: str) -> dict[str, str]:
-    """Return the playbook's variables for the project's directory, and for the application that is inspected without --source."""
+    """Return the playbook's variables for the project's directory, and for the application that is inspected without --source.
+
+    Without these variables, the playbook creates the project in the current directory.
+    """
     here, nearest = Path.cwd(), project.nearest()
-    if nearest.name == project.NESTED and (nearest / "ansible.cfg").exists() and is_application(nearest.parent):
-        return {"__init_project": str(nearest), "__init_repository": str(nearest.parent)}
-    if is_application(here) or (source and Path(source).expanduser().resolve() == here):
-        return {"__init_project": str(here if project.is_project(here) else here / project.NESTED), "__init_repository": str(here)}
-    return {}
+    if not any(here.glob("[!.]*")):
+        return {}
+    folders = [*project.search_path()] or [here]
+    named = Path(source).expanduser().resolve() if source else None
+    is_nested = nearest.name == project.NESTED and (nearest / "ansible.cfg").exists() and is_application(nearest.parent)
+    application = next((one for one in (*folders, *[nearest.parent] * is_nested) if one == named or is_application(one)), None)
+    if is_nested or (nearest in folders and project.is_project(nearest)):
+        return {"__init_project": str(nearest)} | ({"__init_repository": str(application)} if application else {})
+    # With --source, a directory that holds no code, such as deploy/, was chosen for the project.
+    if not application or (source and application != here and not any(here.glob("*.py"))):
+        return {}
+    # Commands search only upwards, so a project in the root is found from the whole repository.
+    top = folders[-1] if (folders[-1] / ".git").exists() else application
+    return {"__init_project": str(top / project.NESTED), "__init_repository": str(application)}
 
 
 def run(request: Request) -> int:

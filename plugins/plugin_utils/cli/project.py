@@ -5,6 +5,7 @@ from __future__ import annotations
 import configparser
 import os
 import re
+from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -28,21 +29,27 @@ def is_project(folder: Path) -> bool:
     return any(os.access(file, os.R_OK) and re.search(rb"celery_(platform|app_)", file.read_bytes()) for file in files)
 
 
-def nearest() -> Path:
-    """Return the project in the current directory or in a parent within the same repository; by default, the current directory."""
+def search_path() -> Iterator[Path]:
+    """Yield the current directory and its parents, up to the repository's root or the first ansible.cfg."""
     here = Path.cwd()
     for folder in (here, *here.parents):
         status = folder.stat()
         # An ansible.cfg can run code, so one that another user may have placed is not trusted.
         if status.st_mode & 0o002 or (folder != here and status.st_uid not in (0, os.getuid(), here.stat().st_uid)):
-            break
+            return
+        yield folder
+        if (folder / ".git").exists() or (folder / "ansible.cfg").exists():
+            return
+
+
+def nearest() -> Path:
+    """Return the project in the current directory or in a parent within the same repository; by default, the current directory."""
+    for folder in search_path():
         if is_project(folder):
             return folder
         if (folder / NESTED / "ansible.cfg").is_file():
             return folder / NESTED
-        if (folder / ".git").exists() or (folder / "ansible.cfg").exists():
-            break
-    return here
+    return Path.cwd()
 
 
 def config_file() -> Path:
