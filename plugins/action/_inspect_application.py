@@ -16,6 +16,7 @@ from ansible_collections.celery_platform.stack.plugins.action import generate_se
 from ansible_collections.celery_platform.stack.plugins.module_utils.builds.requirements_file import BadRequirements
 from ansible_collections.celery_platform.stack.plugins.modules.celery_release import DOTENV
 from ansible_collections.celery_platform.stack.plugins.plugin_utils import paths
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.cli.project import NESTED
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.inspection import entry_points, env_file, installation, inventory
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.inspection.proposal import Proposal, propose
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.inspection.questions import (
@@ -47,14 +48,21 @@ def inspect(source: str, answers: Answers, earlier: dict[str, Any], *, single_ho
     return found
 
 
-def from_project(source: str, project: Path) -> str:
-    """Return a source that is relative to the current directory as the project's inventory must name it."""
-    if os.path.isabs(source) or not os.path.isdir(source):
+def source_setting(source: str, project: Path, folder: Path | None) -> str:
+    """Return `celery_app_source` for the inventory in `folder`. A relative `source` starts at the current directory."""
+    path = Path(source).expanduser()
+    if not path.is_dir():
         return source
-    relative = os.path.relpath(source, project)
-    # A clone looks for relative paths in its own directory first.
-    is_shadowed = not paths.INSTALLED and project != paths.ROOT and ((paths.ROOT / relative).exists() or project != Path.cwd())
-    return os.path.abspath(source) if is_shadowed else relative
+    # A workspace's root may be above the project's parent.
+    is_nested = project.name == NESTED and (path.resolve().is_relative_to(project.parent) or project.is_relative_to(path.resolve()))
+    if path.is_absolute() and not is_nested:
+        return source
+    relative = os.path.relpath(path.resolve() if is_nested else path, project)
+    # A clone looks for relative paths in its own directory first, and its command ignores the project's ansible.cfg.
+    is_shadowed = not paths.INSTALLED and project != paths.ROOT and ((paths.ROOT / relative).exists() or project != paths.user_directory())
+    if folder and folder.is_relative_to(project) and (is_nested or is_shadowed):
+        return "{{ inventory_dir }}/" + os.path.relpath(project / relative, folder)
+    return os.path.abspath(path) if is_shadowed else relative
 
 
 class ActionModule(ActionBase):
@@ -89,7 +97,8 @@ class ActionModule(ActionBase):
         for name in ("application", "settings"):
             if given[name] and not entry_points.APPLICATION.fullmatch(given[name]):
                 raise InspectionError(f"--{name} must name a Python module, not {given[name][:80]!r}.")
-        current = self._settings(Path(arguments["inventory"])) if arguments["inventory"] else {}
+        folder = Path(os.path.abspath(arguments["inventory"])) if arguments["inventory"] else None
+        current = self._settings(folder) if folder else {}
         environment = current.get("celery_app_environment")
         known = {name: str(value) for name, value in environment.items() if "{" not in str(value)} if isinstance(environment, dict) else {}
         earlier = {name: current.get(f"celery_app_{name}") for name in ANSWERS} | {"settings": known.pop(entry_points.SETTINGS, "")}
@@ -106,7 +115,7 @@ class ActionModule(ActionBase):
         # Releases omit only the usual names of such a file.
         if variables and (file := Path(arguments["env_file"]).resolve()).is_relative_to(top) and not any(map(file.match, DOTENV)):
             found.settings["celery_app_exclude"] = [f"/{file.relative_to(top)}"]
-        found.settings["celery_app_source"] = from_project(found.settings["celery_app_source"], project)
+        found.settings["celery_app_source"] = source_setting(found.settings["celery_app_source"], project, folder)
         shown = {"summary": found.summary, "undecided": found.undecided, "differences": list(inventory.differences(found, current))}
         return {"proposal": json.dumps(asdict(replace(found, questions=[]))), **shown}
 

@@ -3,6 +3,7 @@
 import json
 import os
 import pty
+import shutil
 import subprocess
 import sys
 from pathlib import Path
@@ -41,6 +42,20 @@ def test_project_gets_its_own_directory_and_the_imported_variables(tmp_path):
     shown.append("msg={{ celery_app_environment | combine(celery_app_secret_environment) }}")
     output = subprocess.check_output(shown, cwd=tmp_path, env={"LANG": "C.UTF-8"}, stdin=subprocess.DEVNULL, text=True)
     assert json.loads(output.partition("=>")[2])["msg"] == VARIABLES
+
+
+def test_second_checkout_deploys_its_own_code(tmp_path):
+    first = write(tmp_path / "first/shop", {"requirements.txt": "celery==5.7.0\n", "shop.py": APPLICATION})
+    status, output = init(first)
+    assert status == 0, output
+    second = shutil.copytree(first, tmp_path / "second/shop")
+
+    shown = [Path(sys.executable).with_name("ansible"), "app1", "-i", second / "celery-stack/inventory", "-m", "debug", "-a"]
+    shown.append("msg={{ celery_app_source | celery_platform.stack.project_path | realpath }}")
+    environment = {"LANG": "C.UTF-8", "ANSIBLE_CONFIG": str(REPOSITORY / "ansible.cfg")}
+    assert f"{second}\n" in subprocess.check_output(shown, cwd=second, env=environment, stdin=subprocess.DEVNULL, text=True)
+    status, output = init(second)
+    assert (status, "main.yml: none" in output) == (0, True), output
 
 
 def test_question_without_a_terminal_exits_with_status_2(tmp_path):
