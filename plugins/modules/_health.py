@@ -12,6 +12,7 @@ options:
   expected: {description: "The fields of C(Expected) in module_utils/health/expected.py, except C(servers).", type: dict, required: true}
   servers: {description: "The field C(servers) as JSON, because it holds passwords.", type: str, required: true}
   node: {description: The name of the host's RabbitMQ node., type: str}
+  firewall: {description: The family and name of the nftables table that must be loaded., type: str}
   sent: {description: The controller's Unix time before the call., type: float, required: true}
 author: Celery Platform
 """
@@ -55,6 +56,17 @@ def verify_certificates(expected: Expected) -> Outcome:
     return outcome
 
 
+def verify_firewall(module: AnsibleModule, host: str, table: str) -> Outcome:
+    """Check that the rules are loaded. Their unit stays active after `nft flush ruleset`."""
+    outcome = Outcome()
+    code, output, errors = module.run_command([module.get_bin_path("nft") or "nft", "list", "tables"], handle_exceptions=False)
+    if code:
+        raise OSError(errors)
+    if f"table {table}" not in output.splitlines():
+        outcome.add_fault("FirewallMissing", host, "firewall", "not loaded", f"nftables has no table {table}")
+    return outcome
+
+
 def deployed_release() -> str:
     """Return the system's codename at the last deploy; '' on a host without the timer."""
     with suppress(OSError, ValueError, KeyError):
@@ -69,6 +81,7 @@ def main() -> None:
             "expected": {"type": "dict", "required": True},
             "servers": {"type": "str", "required": True, "no_log": True},
             "node": {"type": "str"},
+            "firewall": {"type": "str"},
             "sent": {"type": "float", "required": True},
         },
         supports_check_mode=True,
@@ -78,6 +91,8 @@ def main() -> None:
     probes = survey.probes_of(expected, deployed_release())
     if node := module.params["node"]:
         probes["state of rabbitmq"] = partial(rabbitmq.check, expected, partial(broker_status.read_node, module, node))
+    if table := module.params["firewall"]:
+        probes["firewall"] = partial(verify_firewall, module, expected.host, table)
     if expected.pki:
         probes["keys"] = partial(verify_certificates, expected)
     if "prometheus" in expected.urls:

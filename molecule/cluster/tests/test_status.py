@@ -22,12 +22,14 @@ def test_hosts_notify_only_while_monitoring_is_down(node):
             with broken(node, "systemctl disable --now prometheus-alertmanager", "systemctl enable --now prometheus-alertmanager"):
                 wait_for("the outage", lambda: not monitoring_works(), seconds=60, every=1)
                 began = messages()
-                document, findings = status(node)
+                with broken(data2, "nft delete table inet celery_platform", "systemctl restart nftables-celery"):
+                    document, findings = status(node)
             wait_for("the metric", lambda: prometheus.query('celery_host_finding{instance="data2", name="RedisDown"}'), seconds=60, every=1)
         wait_for("monitoring", monitoring_works, seconds=60, every=1)
         ended = messages()
 
     assert findings >= {"RedisDown data2 redis-sentinel", "HostServiceFailing ops1 prometheus-alertmanager", "RedundancyLost"}
+    assert [finding for finding in findings if finding.startswith("Firewall")] == ["FirewallMissing data2 firewall"]
     survives = {group["name"]: group["survives"] for group in document["redundancy"]}
     assert survives.items() >= {"Redis": True, "Sentinel": False, "RabbitMQ": True}.items()
     for text in ("MonitoringDown: the monitoring host ops1", "RedisDown: redis-sentinel on data2 is stopped"):

@@ -91,6 +91,7 @@ PARTLY_CHECKED = ("CeleryQueueStalled", "CeleryQueueLate", "HostDiskFilling")
 CHECKS = ALERTS | {
     "CeleryUnacknowledgedTooOld": Check(WARNING, "restart", "CeleryLostTasksWait"),
     "ServiceMissing": Check(PROBLEM, REPAIR, "HostServiceFailing"),
+    "FirewallMissing": Check(PROBLEM, REPAIR, "HostServiceFailing"),
     "ServiceOutdated": Check(PROBLEM, "upgrade", "UpgradePackages"),
     "HostChecksFailing": Check(WARNING, REPAIR, "Watchdog"),
     "MonitoringDown": Check(PROBLEM, REPAIR, "Watchdog"),

@@ -37,6 +37,7 @@ class Target:
 class Firewall(Section):
     """The role firewall."""
 
+    table = "inet celery_platform"
     unit = "nftables-celery.service"
     #: The first of the role's files to be written, and the last to be removed.
     unit_file = f"/etc/systemd/system/{unit}"

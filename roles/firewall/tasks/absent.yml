@@ -1,7 +1,7 @@
 ---
 - name: Remove the rules
   celery_platform.stack.firewall_table:
-    table: "{{ __firewall_table_name }}"
+    table: "{{ __firewall.table }}"
     path: "{{ __firewall_file }}"
     state: absent
 

@@ -1,7 +1,7 @@
 ---
 - name: Install the rules with automatic rollback
   celery_platform.stack.firewall_table:
-    table: "{{ __firewall_table_name }}"
+    table: "{{ __firewall.table }}"
     path: "{{ __firewall_file }}"
     content: "{{ __firewall_content }}"
     rollback_seconds: "{{ firewall_rollback_seconds }}"

@@ -8,7 +8,7 @@
 
     - name: Install the rules permanently
       celery_platform.stack.firewall_table:
-        table: "{{ __firewall_table_name }}"
+        table: "{{ __firewall.table }}"
         path: "{{ __firewall_file }}"
         content: "{{ __firewall_content }}"
         state: kept

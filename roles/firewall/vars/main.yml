@@ -1,5 +1,4 @@
 ---
-__firewall_table_name: inet celery_platform
 __firewall_file: /etc/nftables.d/celery_platform.nft
 __firewall_resolved: "{{ __firewall.declared | celery_platform.stack.resolved_flows(inventory_hostname, hostvars, groups, site_groups) }}"
 __firewall_unknown_hosts: "{{ __firewall_resolved.problems | selectattr('variable', 'eq', 'ansible_host') }}"
