@@ -29,6 +29,8 @@ def _load_ansible() -> None:
     os.environ.update(runner.environment() | {"ANSIBLE_HOST_PATTERN_MISMATCH": "ignore"})
     # Imports create many objects, and no garbage.
     gc.set_threshold(50_000)
+    # The collection at exit would only delay the prompt.
+    atexit.register(gc.freeze)
     importlib.import_module("ansible.cli")
     importlib.import_module("ansible.plugins.loader").init_plugin_loader()
 

@@ -6,6 +6,7 @@ vault and its hosts. Any one of these can change between two runs.
 
 from __future__ import annotations
 
+import functools
 import hashlib
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
@@ -33,6 +34,12 @@ def _unmatched(sources: Iterable[Path], others: Sequence[Path]) -> list[Path]:
     return [source for source in sources if not any(source in (other, other.parent) or source.parent == other for other in others)]
 
 
+@functools.cache
+def _checksum(password: str, salt: str) -> str:
+    """Two bytes distinguish vaults, but cannot confirm a guessed password. The hash is slow, and all hosts have the same salt."""
+    return hashlib.pbkdf2_hmac("sha256", password.encode(), salt.encode(), 10_000, 2).hex()
+
+
 @dataclass(frozen=True)
 class Inventory:
     """The properties of a run's inventory that identify it."""
@@ -46,11 +53,7 @@ class Inventory:
     partial: bool = False
 
     def _checksums(self, salt: str) -> dict[str, str]:
-        # Two bytes distinguish vaults, but cannot confirm a guessed password.
-        return {
-            name: hashlib.pbkdf2_hmac("sha256", password.encode(), f"{salt} {name}".encode(), 10_000, 2).hex()
-            for name, password in self.passwords.items()
-        }
+        return {name: _checksum(password, f"{salt} {name}") for name, password in self.passwords.items()}
 
     def _has_vault(self, record: Record) -> bool:
         matches = [record.vault[name] == checksum for name, checksum in self._checksums(record.id).items() if name in record.vault]
