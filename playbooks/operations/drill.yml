@@ -39,9 +39,12 @@
       workers_killed: "systemctl kill --signal=KILL '{{ __drill_workers }}'"
       workers_restarted: "systemctl restart '{{ __drill_workers }}'"
     __drill_fault: "{{ drill_fault | default('workers_killed') }}"
-    # The master of Redis, a node of RabbitMQ, or the last host with workers; tasks are sent from the first one.
+    # The master of Redis, the leader of the default queue, or the last host with workers; tasks are sent from the first one.
     __drill_on: "{{ groups['celery_worker'] | last if __drill_fault.startswith('workers_')
-      else groups['rabbitmq'] | first if __celery_app.uses_rabbitmq else __drill_master }}"
+      else __drill_leader if __celery_app.uses_rabbitmq else __drill_master }}"
+    __drill_queue: "{{ hostvars[__drill_from].celery_app_default_queue | default('default', true) }}"
+    __drill_leader: "{{ groups['rabbitmq'] | map('extract', hostvars) | selectattr('__drill_led.stdout_lines', 'contains', __drill_queue)
+      | map(attribute='inventory_hostname') | first | default(groups['rabbitmq'] | first) }}"
     __drill_master: "{{ groups['redis'] | map('extract', hostvars) | selectattr('__drill_role.rank', 'eq', 1)
       | sort(attribute='__drill_role.replicas') | map(attribute='inventory_hostname') | last }}"
     __drill_from: "{{ groups['celery_worker'] | first }}"
@@ -89,6 +92,15 @@
         server: "{{ __redis.server }}"
       when: "'redis' in group_names"
       register: __drill_role
+
+    # The loss of a node that leads none of the stream's queues would test nothing.
+    - name: Read the queues that each RabbitMQ node leads
+      ansible.builtin.command:
+        argv: [rabbitmqctl, --silent, list_queues, --local, "--vhost={{ hostvars[__drill_from].celery_app_name }}", name]
+      changed_when: false
+      check_mode: false
+      when: __celery_app.uses_rabbitmq and 'rabbitmq' in group_names and __drill_fault.startswith('broker_')
+      register: __drill_led
 
     - name: Start the stream of test tasks
       ansible.builtin.command:
