@@ -42,9 +42,9 @@
     # The master of Redis, the leader of the default queue, or the last host with workers; tasks are sent from the first one.
     __drill_on: "{{ groups['celery_worker'] | last if __drill_fault.startswith('workers_')
       else __drill_leader if __celery_app.uses_rabbitmq else __drill_master }}"
-    __drill_queue: "{{ hostvars[__drill_from].celery_app_default_queue | default('default', true) }}"
-    __drill_leader: "{{ groups['rabbitmq'] | map('extract', hostvars) | selectattr('__drill_led.stdout_lines', 'contains', __drill_queue)
-      | map(attribute='inventory_hostname') | first | default(groups['rabbitmq'] | first) }}"
+    __drill_nodes: "{{ groups['rabbitmq'] | map('extract', hostvars) | selectattr('__drill_led.stdout_lines', 'defined') }}"
+    __drill_leader: "{{ __drill_nodes | selectattr('__drill_led.stdout_lines', 'contains', __drill_queue.stdout_lines | last)
+      | map(attribute='inventory_hostname') | first }}"
     __drill_master: "{{ groups['redis'] | map('extract', hostvars) | selectattr('__drill_role.rank', 'eq', 1)
       | sort(attribute='__drill_role.replicas') | map(attribute='inventory_hostname') | last }}"
     __drill_from: "{{ groups['celery_worker'] | first }}"
@@ -93,7 +93,17 @@
       when: "'redis' in group_names"
       register: __drill_role
 
-    # The loss of a node that leads none of the stream's queues would test nothing.
+    - name: Read the default queue
+      ansible.builtin.command:
+        argv: [celery-exec, --application, "{{ hostvars[__drill_from].celery_app_name }}", python, -c,
+               from celery_platform.worker import app; print(app.conf.task_default_queue)]
+      changed_when: false
+      check_mode: false
+      delegate_to: "{{ __drill_from }}"
+      run_once: true
+      register: __drill_queue
+
+    # The loss of a node that does not lead that queue would test no failover.
     - name: Read the queues that each RabbitMQ node leads
       ansible.builtin.command:
         argv: [rabbitmqctl, --silent, list_queues, --local, "--vhost={{ hostvars[__drill_from].celery_app_name }}", name]
