@@ -182,13 +182,14 @@ def urgent_wait(shop: Deployment) -> float:
 def mixed(deploy: Callable[[], Deployment], options: argparse.Namespace) -> Iterator[str]:
     """Measure urgent tasks beside slow, limited tasks, and short, limited tasks ahead of slow tasks. Both saturate two processes."""
     limited, control = deploy(), deploy()
-    limited.limit(rate="4/s")
+    limited.limit(rate="2/s")
     with limited.worker("prefork"), control.worker("prefork"):
-        for shop in (limited, control):
-            # The wait depends on the offset between the two processes, which the limit must not decide.
+        # The wait depends on the offset between the two processes. The limit holds the backlog until it is the control's 0.5 s.
+        for shop, offset in ((limited, 0), (control, 0.5)):
             shop.wait_for(shop.send(1, priority=9, kwargs={"seconds": 1}), "start")
-            time.sleep(max(0, shop.start_times()[0] + 0.5 - time.monotonic()))
+            time.sleep(max(0, shop.start_times()[0] + offset - time.monotonic()))
             shop.send(30 * options.pairs, priority=9, kwargs={"seconds": 1})
+        wait_for("held tasks", lambda: "Holding tasks" in limited.site.log())
         ratio = paired(partial(urgent_wait, limited), partial(urgent_wait, control), options.pairs)
     yield f"wait of urgent tasks, with a limit on bulk tasks against none: {ratio}"
     shop = deploy()
