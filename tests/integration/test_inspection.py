@@ -35,6 +35,7 @@ from pathlib import Path
 SECRET_KEY = os.environ["TALKS_SECRET_KEY"]
 PAYMENT_ACCOUNT = os.environ["PAYMENT_ACCOUNT"]
 MEDIA_ROOT = Path(__file__).parents[1] / "uploads"
+DATABASES = {"default": {"ENGINE": "django.db.backends.sqlite3", "NAME": ":memory:"}}
 STATIC_ROOT = os.getenv("TALKS_STATIC_ROOT", Path(__file__).parent / "static")
 CELERY_BROKER_URL = os.getenv("TALKS_BROKER")
 CELERY_RESULT_BACKEND = os.getenv("TALKS_CELERY_BACKEND")
@@ -88,9 +89,16 @@ def test_django_project_is_described(django):
     assert settings["celery_app_environment"]["TALKS_STATIC_ROOT"] == "/var/lib/celery/talks/static"
     assert list(settings["celery_app_secret_environment"]) == ["TALKS_SECRET_KEY", "TALKS_REDIS"]
     assert django.questions == []
-    assert "the deploy refuses talks.celery.report" in undecided
+    assert "workers refuse talks.celery.report" in undecided
     assert "does not start without PAYMENT_ACCOUNT." in undecided
     assert settings["celery_app_producer_control"]
+
+
+def test_django_project_without_a_database_is_not_migrated(tmp_path):
+    found = inspect(tmp_path, DEVELOPMENT | {"shop/settings/dev.py": "SECRET_KEY = 'key'"})
+
+    assert "celery_app_deploy_commands" not in found.settings
+    assert "Migrations: Django has no database" in " ".join(found.undecided)
 
 
 @pytest.mark.parametrize("example", ["quickstart", "production"])

@@ -235,7 +235,9 @@ def _missing_tasks(proposal: Proposal, installation: Installation, loaded: Loade
 
 
 def _migration(proposal: Proposal, installation: Installation, findings: Findings, loaded: Loaded) -> None:
-    if findings.settings_modules or loaded.settings_module or loaded.plain.is_django:
+    if loaded.marked.is_django and loaded.marked.database in ("", "dummy"):
+        proposal.undecided.append("Migrations: Django has no database. If it has one in production, set celery_app_deploy_commands.")
+    elif findings.settings_modules or loaded.settings_module or loaded.plain.is_django:
         proposal.settings["celery_app_deploy_commands"] = [f"{_management_command(installation, loaded)} migrate --noinput"]
     elif (installation.directory / "alembic.ini").exists():
         proposal.settings["celery_app_deploy_commands"] = ["alembic upgrade head"]
