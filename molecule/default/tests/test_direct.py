@@ -68,7 +68,7 @@ def log_failure(node: Node, id: str, depth: int = 200) -> None:
     node.host.check_output(shlex.join([*unit, "python3", "-c", FAILURE, id, str(depth)]) + " && journalctl --sync")
 
 
-@pytest.mark.parametrize("words", ["status", *slow_cases("history", "limits", "dead-letters", "task none", "resume batch")])
+@pytest.mark.parametrize("words", ["status", *slow_cases("history", "limits", "dead-letters", "task none", "resume batch", "backlog")])
 def test_both_paths_print_the_same_json(node: Node, words: str, monkeypatch: pytest.MonkeyPatch) -> None:
     def document() -> object:
         # Periodic tasks change the counters meanwhile.
@@ -154,6 +154,8 @@ def test_sudo_user_behind_a_jump_host(node: Node, operator: list[str]) -> None:
     # A playbook would refuse the input.
     assert subprocess.check_output(command(node, "exec", *operator, "cat"), input=b"\0data") == b"\0data"
     assert "celery-orders-worker@default" in node.celery_stack("status", "--all", *operator).stdout
+    for words in ("task none", "logs", "pause batch", "resume batch", "backlog", "periodic", "limits", "dead-letters", "releases"):
+        assert output(node, *words.split(), *operator), words
     assert "sudo password is incorrect" in node.celery_stack("history", *operator, "-e", "ansible_become_password=typo").stderr
 
     node.host.check_output("echo 'Defaults:oncall requiretty' >>/etc/sudoers.d/oncall")
