@@ -16,6 +16,7 @@ from ansible_collections.celery_platform.stack.plugins.plugin_utils.filters.stat
     site_status,
     status_table,
 )
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.status.applications import beats_first
 
 
 def unit(**properties: str) -> dict[str, str]:
@@ -298,5 +299,7 @@ def test_replaced_libraries_and_leftover_drains_do_not_block_an_upgrade():
 def test_schedule_is_read_on_the_host_of_beat_while_it_is_reachable():
     hostvars = {host: {"celery_app_name": name} for host, name in {"worker": "a", "beat": "a", "other": "b"}.items()}
 
+    candidates = beats_first(hostvars, ["worker"], ["other", "beat"])
+
     for answering, reader in ((list(hostvars), "beat"), (["worker"], "worker")):
-        assert queue_readers(hostvars, ["worker"], list(hostvars), answering, ["other", "beat"]) == [{"application": "a", "host": reader}]
+        assert queue_readers(hostvars, candidates, list(hostvars), answering) == [{"application": "a", "host": reader}]

@@ -19,7 +19,7 @@ from ..reports.stored_data import unread_data, unread_surveys
 from ..reports.unmigrated_tasks import unmigrated_tasks
 from ..role_variables import with_role_variables
 from ..status import output
-from ..status.applications import queue_readers
+from ..status.applications import beats_first, queue_readers
 from ..status.clusters import check_redundancy
 from ..status.hosts import HostState, check_releases, running_releases
 from . import list_releases
@@ -40,7 +40,8 @@ def run(fleet: Fleet, options: Mapping[str, Any]) -> Report:
 
     # The deployed revisions decide where tasks may be stored, so the brokers are surveyed in a second round. All slow calls share it.
     surveys = unread_surveys(facts, groups, fleet.reachable, [user["name"] for user in first.settings.items("redis_users")])
-    readers = queue_readers(names, fleet.members("celery_worker"), fleet.hosts, fleet.reachable, fleet.members("celery_beat"))
+    candidates = beats_first(names, fleet.members("celery_worker"), fleet.selected("celery_beat"))
+    readers = queue_readers(names, candidates, fleet.hosts, fleet.reachable)
     reading = [reader["host"] for reader in readers if reader["host"]]
     second = fleet.ask([*fleet.hosts, *reading], lambda host: dict(_second_calls(fleet, host, host.name in reading, surveys, answers)))
     for host, results in second.items():

@@ -177,14 +177,16 @@ def drained_queues(duties: Sequence[Mapping[str, Any]], application: str) -> set
     return {queue for duty in own for queue in duty["queues"]} - served
 
 
+def beats_first(hostvars: Mapping[str, Mapping[str, Any]], workers: Sequence[str], beats: Sequence[str]) -> list[str]:
+    """Return the hosts that can read the workers' queues. Without Redis, beat's report is a file, so its host is preferred."""
+    served = {hostvars[host]["celery_app_name"] for host in workers}
+    return [*(host for host in beats if hostvars[host]["celery_app_name"] in served), *workers]
+
+
 def queue_readers(
-    hostvars: Mapping[str, Mapping[str, Any]],
-    workers: Sequence[str],
-    hosts: Sequence[str],
-    answering: Sequence[str],
-    beats: Sequence[str] = (),
+    hostvars: Mapping[str, Mapping[str, Any]], workers: Sequence[str], hosts: Sequence[str], answering: Sequence[str]
 ) -> list[dict[str, str]]:
-    """Return each `application` with the `host` that is to read its queues, which is '' if all are unreachable.
+    """Return each `application` with the worker `host` that is to read its queues, which is '' if all are unreachable.
 
     A host that `--limit` excludes is chosen only if the run has no reachable worker host of the application.
 
@@ -193,11 +195,10 @@ def queue_readers(
         workers: the hosts of the group celery_worker.
         hosts: the hosts of this run.
         answering: the hosts of this run that are reachable.
-        beats: the hosts of the group celery_beat. They come first, because without Redis, beat's report is a file on its host.
     """
-    candidates = [host for host in (*beats, *workers) if host in answering] + [host for host in workers if host not in hosts]
-    names = {host: hostvars[host].get("celery_app_name", "") for host in (*beats, *workers)}
+    candidates = [host for host in workers if host in answering] + [host for host in workers if host not in hosts]
+    names = {host: hostvars[host].get("celery_app_name", "") for host in workers}
     return [
         {"application": name, "host": next((host for host in candidates if names[host] == name), "")}
-        for name in dict.fromkeys(names[host] for host in workers)
+        for name in dict.fromkeys(names.values())
     ]
