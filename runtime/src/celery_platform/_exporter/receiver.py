@@ -117,12 +117,15 @@ def _consumer(channel: Any, queue: Any, callback: Callback) -> Consumer:
 def _drain(connection: Connection, stop: threading.Event, before_read: Callable[[], None], on_idle: Callable[[float], None]) -> None:
     """Consume messages until `stop` is set, or until none has arrived for IDLE_TIMEOUT seconds."""
     last_heartbeat = last_message = time.monotonic()
-    while not stop.is_set() and time.monotonic() - last_message < IDLE_TIMEOUT:
+    while not stop.is_set():
         before_read()
         try:
             connection.drain_events(timeout=0)
             last_message = time.monotonic()
         except TimeoutError:
+            # Only after an empty read, because events may have arrived while this process was stalled.
+            if time.monotonic() - last_message >= IDLE_TIMEOUT:
+                return
             time.sleep(READ_INTERVAL)
             on_idle(READ_INTERVAL)
         # Also while events keep arriving, or RabbitMQ would consider this client dead.
