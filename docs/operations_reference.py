@@ -43,8 +43,9 @@ A [lock](../explanation/safe-operations.md#one-run-at-a-time) excludes other run
 
 def _typed(operation: Any, option: Any) -> str:
     if option in operation.typed_options:
-        negated = f"--no-{option.name}" if option.default is True else f"--{option.name}"
-        return ", ".join(f"`{name}`" for name in (option.name.upper() if option.positional else negated, *option.aliases))
+        negation = [f"--no-{option.name}"] if option.default is True else []
+        first = option.name.upper() if option.positional else f"--{option.name}"
+        return ", ".join(f"`{name}`" for name in (first, *negation, *option.aliases))
     return {"do": "the subcommand", "format": "`--json`", "sure": "`--yes`"}.get(option.name, "")
 
 

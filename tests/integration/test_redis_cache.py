@@ -30,6 +30,7 @@ def url(tmp_path: Path) -> Iterator[str]:
     port, authority = free_port(), Authority()
     issued = authority.issue(["127.0.0.1"])
     files = {"pki_ca_file": authority.certificate, "pki_certificate_file": issued.certificate, "pki_key_file": issued.key}
+    files |= {"pki_client_certificate_file": issued.certificate, "pki_client_key_file": issued.key}
     for name, content in files.items():
         (tmp_path / name).write_bytes(content)
     given: dict[str, Any] = {name: str(tmp_path / name) for name in files} | {"redis_tls": True, "redis_bind": ["127.0.0.1"]}

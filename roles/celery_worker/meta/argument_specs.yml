@@ -81,6 +81,6 @@ argument_specs:
         type: int
         default: 30
       celery_worker_watchdog:
-        description: Seconds without a heartbeat before systemd considers a worker stuck and restarts it.
+        description: Seconds without a heartbeat before systemd considers a worker stuck and restarts it. 0 disables the watchdog.
         type: int
         default: 60
