@@ -1,4 +1,4 @@
-"""The conditions under which the contenders are measured. Together they fit in 14 minutes on two cores."""
+"""The conditions under which the contenders are measured."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ SCENARIOS = {
     "rabbitmq": Scenario("throughput", "RabbitMQ", 2, 16, rounds=3, once=("celery-events", "celery-shipped")),
     "redis-loopback": Scenario("throughput", "Redis", 0, 4),
     "sentinel": Scenario("throughput", "Sentinel", 0, 4),
-    "redis-50ms": Scenario("throughput", "Redis", 1, 16, duration=50),
+    "redis-50ms": Scenario("throughput", "Redis", 1, 16, rounds=3, duration=50),
     "redis-1mb": Scenario("throughput", "Redis", 0, 2, rounds=2, payload=10**6),
     "redis-1-worker": Scenario("throughput", "Redis", 1, 4, _ALONE, baseline=None),
     "redis-2-workers": Scenario("throughput", "Redis", 1, 4, _ALONE, baseline=None, workers=2),
