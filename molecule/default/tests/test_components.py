@@ -1,16 +1,30 @@
-"""The component playbooks run alone on a deployed host."""
+"""The component playbooks run alone on a deployed host. In CI, molecule/cluster/tests/test_join.py runs one of them."""
 
 from __future__ import annotations
 
 import pytest
 
-from support.targets import slow_cases
+from support.targets import only_in_test_all
 
 testinfra_hosts = ["ansible://celery_worker"]
-OTHERS = ["cleanup", "firewall", "flower", "monitoring", "packages", "pki", "prepare", "producers", "rabbitmq", "redis", "retire"]
+PLAYBOOKS = [
+    "celery",
+    "cleanup",
+    "firewall",
+    "flower",
+    "monitoring",
+    "packages",
+    "pki",
+    "prepare",
+    "producers",
+    "rabbitmq",
+    "redis",
+    "retire",
+]
 
 
-@pytest.mark.parametrize("component", ["celery", *slow_cases(*OTHERS)])
+@only_in_test_all
+@pytest.mark.parametrize("component", PLAYBOOKS)
 def test_component_playbook_runs_alone(node, component):
     run = node.run_playbook(playbook=f"playbooks/{component}.yml")
 

@@ -81,6 +81,7 @@ def test_nobody_is_restarted_while_the_broker_is_away(node: Node) -> None:
     assert [node.show(unit, "MainPID", "NRestarts") for unit in units] == before
 
 
+@only_in_test_all
 @pytest.mark.promise("It crashes its process every time")
 def test_a_task_that_kills_its_process_is_kept_and_succeeds_once_when_it_is_fixed(node: Node) -> None:
     def runs(line: str) -> int:

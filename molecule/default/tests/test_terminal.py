@@ -9,6 +9,7 @@ import pytest
 from celery import Celery
 
 from support.nodes import Node, wait_for
+from support.targets import only_in_test_all
 
 testinfra_hosts = ["ansible://celery_worker"]
 
@@ -20,6 +21,7 @@ def test_a_shell_on_a_host_has_a_terminal(node: Node) -> None:
     assert "Error 7" in shown
 
 
+@only_in_test_all
 def test_the_demo_sends_tasks_through_all_queues(node: Node) -> None:
     shown, code = node.type_make("demo")
     assert code == 0, shown
@@ -41,6 +43,7 @@ def test_the_status_of_a_site_in_order(node: Node) -> None:
     assert re.search(r"^dead letters +\d+", shown, re.MULTILINE)
 
 
+@only_in_test_all
 def test_tasks_that_failed_are_listed_and_replayed(node: Node, orders: Celery) -> None:
     failed = orders.send_task("orders.tasks.decline_payment", (7,)).id
     node.host.run_expect([0], f"timeout 60 sh -c 'until celery-exec celery-platform dead-letters show {failed}; do sleep 1; done'")

@@ -68,6 +68,7 @@ def test_the_oldest_go_before_they_fill_redis(shop: Site) -> None:
 
 
 @pytest.mark.promise("It fails permanently")
+@pytest.mark.promise("It crashes its process every time")
 def test_every_kind_of_failure_is_kept_and_replayed_once(shop: Site) -> None:
     app = shop.producer()
     store = store_of(app)
