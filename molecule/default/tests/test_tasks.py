@@ -49,8 +49,8 @@ def test_a_task_is_run_again_when_its_worker_is_killed(node: Node, orders: Celer
     unit = "celery-orders-worker@batch.service"
     log = node.host.file("/var/log/celery/orders/batch.log")
     before = node.show(unit, "MainPID", "NRestarts")
-    # Long enough for a busy machine to find its process.
-    result = orders.send_task("orders.tasks.batch_import", (8,))
+    # Long enough for a busy machine to find its process, which needs more than the scenario's soft limit of 8 s.
+    result = orders.send_task("orders.tasks.batch_import", (8,), soft_time_limit=20, time_limit=30)
     runs = re.compile(rf"{result.id} #\d[^\]]*\] import started")
     wait_for("the first run", lambda: runs.search(log.content_string))
     node.host.check_output("kill -KILL %s", node.process(unit))
