@@ -1,30 +1,16 @@
-"""The component playbooks run alone on a deployed host. In CI, molecule/cluster/tests/test_join.py runs one of them."""
+"""The component playbooks run alone on a deployed host."""
 
 from __future__ import annotations
 
 import pytest
 
-from support.targets import only_in_test_all
+from support.targets import slow_cases
 
 testinfra_hosts = ["ansible://celery_worker"]
-PLAYBOOKS = [
-    "celery",
-    "cleanup",
-    "firewall",
-    "flower",
-    "monitoring",
-    "packages",
-    "pki",
-    "prepare",
-    "producers",
-    "rabbitmq",
-    "redis",
-    "retire",
-]
+OTHERS = ["cleanup", "firewall", "flower", "monitoring", "packages", "pki", "prepare", "producers", "rabbitmq", "redis", "retire"]
 
 
-@only_in_test_all
-@pytest.mark.parametrize("component", PLAYBOOKS)
+@pytest.mark.parametrize("component", ["celery", *slow_cases(*OTHERS)])
 def test_component_playbook_runs_alone(node, component):
     run = node.run_playbook(playbook=f"playbooks/{component}.yml")
 

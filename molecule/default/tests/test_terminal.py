@@ -43,7 +43,6 @@ def test_the_status_of_a_site_in_order(node: Node) -> None:
     assert re.search(r"^dead letters +\d+", shown, re.MULTILINE)
 
 
-@only_in_test_all
 def test_tasks_that_failed_are_listed_and_replayed(node: Node, orders: Celery) -> None:
     failed = orders.send_task("orders.tasks.decline_payment", (7,)).id
     node.host.run_expect([0], f"timeout 60 sh -c 'until celery-exec celery-platform dead-letters show {failed}; do sleep 1; done'")
