@@ -2,19 +2,34 @@
 
 from __future__ import annotations
 
+import errno
 import json
 import os
+import socket
 import subprocess
 from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
+import pyseccomp
 from selenium import webdriver
 from selenium.common.exceptions import StaleElementReferenceException
 from selenium.webdriver.common.by import By
 from selenium.webdriver.remote.webelement import WebElement
 
 from support.nodes import wait_for
+
+
+def _hide_network_changes() -> None:
+    """Deny this process and its children the socket that reports changes of network interfaces.
+
+    Chromium aborts all requests when an address of this machine changes, which happens whenever another test starts or
+    stops a lab host. It has no option against that, but assumes a stable network if it cannot open the socket.
+    """
+    rules = pyseccomp.SyscallFilter(pyseccomp.ALLOW)
+    routing = (pyseccomp.Arg(0, pyseccomp.EQ, socket.AF_NETLINK), pyseccomp.Arg(2, pyseccomp.EQ, socket.NETLINK_ROUTE))
+    rules.add_rule(pyseccomp.ERRNO(errno.EAFNOSUPPORT), "socket", *routing)
+    rules.load()
 
 
 class Browser:
@@ -39,7 +54,9 @@ class Browser:
         # The default start page loads a search engine, and that request would count as a page's fault.
         options.add_experimental_option("prefs", {"session.restore_on_startup": 4, "session.startup_urls": ["about:blank"]})
         options.set_capability("goog:loggingPrefs", {"browser": "ALL", "performance": "ALL"})
-        service = webdriver.ChromeService("/usr/bin/chromedriver", env=os.environ | {"HOME": str(home)})
+        service = webdriver.ChromeService(
+            "/usr/bin/chromedriver", env=os.environ | {"HOME": str(home)}, popen_kw={"preexec_fn": _hide_network_changes}
+        )
         self.driver = webdriver.Chrome(options, service)
         self.address = f"https://{address}" if authority else address
         if authority:
