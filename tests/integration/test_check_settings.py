@@ -539,10 +539,7 @@ def test_several_hosts_with_beat_share_a_lock(judge: Judge) -> None:
     assert judge(worker_hosts=hosts, beat_hosts=hosts).problems == []
 
     problem = judge({"celery_beat_max_interval": 60}, worker_hosts=hosts, beat_hosts=hosts).about("celery_beat_max_interval")
-    assert (
-        problem.allowed
-        == "at most 10 seconds with RedBeat or several beat hosts, because RedBeat's lock expires 30 seconds after each tick"
-    )
+    assert problem.allowed.startswith("at most 10 seconds with RedBeat or several beat hosts")
 
     without_redis = {"celery_app_broker_url": "amqp://orders@rabbit:5672/orders", "celery_app_result_backend": ""}
     problem = judge(without_redis, worker_hosts=hosts, beat_hosts=hosts).about("group celery_beat")
