@@ -120,7 +120,9 @@ def test_failed_deploys_and_rollbacks_on_two_hosts(tmp_path):
     assert site.state() == ("cb", ["next migrate up"])
     (tmp_path / "two/broken").unlink()
 
-    code, shown = site.operate("releases")
+    # The operation needs the result of the identity check, which `run` omits. It bypasses module_defaults, so it finds no current release.
+    identified = {"__site_deployment": {"id": "", "unchecked": []}, "ansible_become": False}
+    code, shown = site.operate("releases", "-e", json.dumps(identified))
     assert code == 0, shown
     assert "never ran; failed to start" in shown.partition("shop on two:")[2]
 
