@@ -41,6 +41,6 @@ def test_a_site_of_one_host_grows_to_three(tmp_path: Path) -> None:
         controller.type("deploy")
         controller.see_their_results(ids, "ssh HOST=second")
         controller.type("undrain HOST=quickstart")
-        assert "master of 2 replicas" in controller.type("status", "ARGS=--extra-vars=status_all=true")
+        assert "master of 2 replicas" in controller.type("status ARGS=--extra-vars=status_all=true")
     finally:
         controller.type("destroy")
