@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+
 from support.incidents import runbook
 from support.incidents.lab import Lab
 from support.waiting import wait_for
@@ -10,6 +12,10 @@ from support.waiting import wait_for
 OPTIONAL = ("nft ", "celery-stack -e production backup", "timedatectl timesync-status")
 #: These pages are about the monitoring host, and contact external services.
 MONITORING = {"AlertmanagerNotificationsFailing", "Watchdog"}
+#: This serves until it is interrupted. molecule/default/tests/test_console.py covers it.
+CONSOLE = "celery-stack -e production console"
+#: journalctl exits with 1 if no entry matches, which is normal on a healthy host.
+JOURNAL_FILTER = re.compile(r"^(journalctl .*) --grep '[^']*'")
 
 
 def test_diagnostic_commands_work(lab: Lab) -> None:
@@ -18,10 +24,10 @@ def test_diagnostic_commands_work(lab: Lab) -> None:
     task_id = lab.type("celery-exec celery call shop.mail.send").split()[-1]
     wait_for("a dead letter", lambda: task_id in lab.type("celery-exec celery-platform dead-letters list"))
     commands = {
-        command.replace(" ID", f" {task_id}").replace("-e staging", "-e production")
+        JOURNAL_FILTER.sub(r"\1", command).replace(" ID", f" {task_id}").replace("-e staging", "-e production")
         for page in set(runbook.pages()) - MONITORING
         for command in runbook.commands(page, "Diagnosis")
-        if not command.startswith(OPTIONAL)
+        if not command.startswith((*OPTIONAL, CONSOLE))
     }
     assert len(commands) > 60
 
