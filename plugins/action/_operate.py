@@ -119,7 +119,8 @@ class ActionModule(ActionBase):
 
         hosts, down, check = self._state["hosts"], dict(self._state["down"]), variables["ansible_check_mode"]
         coloured = constants.DEFAULT_STDOUT_CALLBACK.endswith("progress")
-        fleet = Fleet(operation, hosts, down, variables["__site_deployment"], check, self._loader, of_host, exchange, coloured)
+        # An inventory without hosts has no identity.
+        fleet = Fleet(operation, hosts, down, variables.get("__site_deployment", {}), check, self._loader, of_host, exchange, coloured)
         options = options_of(operation, self._loader, fleet.host().variables)
         report = fleet.run(options | {"attach": "__exec_session" in variables})
         for warning in report.warnings:

@@ -74,7 +74,7 @@ def test_listing_dead_letters_is_not_recorded(tmp_path):
         ("purge --all", [], SITE, "add --yes"),
         ("list", ["--limit=broker"], SITE, "one: excluded by --limit"),
         ("list", ["--limit=one"], SITE, "No host of mail can run the command"),
-        ("list", [], {"all": {"hosts": {}}}, "no host in celery_worker"),
+        ("list", [], {"all": {"hosts": {}}}, "no host of the deployment"),
     ],
 )
 def test_dead_letter_command_is_refused(tmp_path, do, options, inventory, message):
