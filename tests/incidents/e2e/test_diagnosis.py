@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import re
-
 from support.incidents import runbook
 from support.incidents.lab import Lab
 from support.waiting import wait_for
@@ -14,8 +12,6 @@ OPTIONAL = ("nft ", "celery-stack -e production backup", "timedatectl timesync-s
 MONITORING = {"AlertmanagerNotificationsFailing", "Watchdog"}
 #: This serves until it is interrupted. molecule/default/tests/test_console.py covers it.
 CONSOLE = "celery-stack -e production console"
-#: journalctl exits with 1 if no entry matches, which is normal on a healthy host.
-JOURNAL_FILTER = re.compile(r"^(journalctl .*) --grep '[^']*'")
 
 
 def test_diagnostic_commands_work(lab: Lab) -> None:
@@ -24,7 +20,7 @@ def test_diagnostic_commands_work(lab: Lab) -> None:
     task_id = lab.type("celery-exec celery call shop.mail.send").split()[-1]
     wait_for("a dead letter", lambda: task_id in lab.type("celery-exec celery-platform dead-letters list"))
     commands = {
-        JOURNAL_FILTER.sub(r"\1", command).replace(" ID", f" {task_id}").replace("-e staging", "-e production")
+        command.replace(" ID", f" {task_id}").replace("-e staging", "-e production")
         for page in set(runbook.pages()) - MONITORING
         for command in runbook.commands(page, "Diagnosis")
         if not command.startswith((*OPTIONAL, CONSOLE))
