@@ -40,6 +40,8 @@ OTHER_DEFAULTS = {
     "test_task_success": "arguments are not logged",
     "test_task_failed": "arguments are not logged",
     "test_task_sent_event_respects_publish_retry_limit": "publishing has a limit of time, not of tries",
+    "test_asyncresult_forget_cancels_subscription": "a result is subscribed to only when it is awaited",
+    "test_asyncresult_get_cancels_subscription": "a result is subscribed to only when it is awaited",
     "test_concurrency_auto_sizes_prefork_pool": "starts a worker of its own, which has no certificate",
 }
 #: Tests that expect of the worker to get a task later than its sender goes on, which here waits for the confirmation.
