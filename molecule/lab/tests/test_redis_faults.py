@@ -15,7 +15,7 @@ import pytest
 
 from celery_platform.settings import Settings
 from support.cluster import Cluster
-from support.drills import BROKERS_KILLED, RECOVERY, Report, cut_off, drill, frozen, kill_workers
+from support.drills import BROKERS_KILLED, RECOVERY, Report, Stream, cut_off, drill, frozen, kill_workers, record
 from support.targets import FULL, only_in_drills, only_in_test_all
 
 testinfra_hosts = ["ansible://app1"]
@@ -136,7 +136,15 @@ def test_a_site_changes_its_transport_while_tasks_flow(cluster: Cluster) -> None
         return lambda cluster: str(cluster.application.converge(*arguments))
 
     try:
-        assert redis_drill(cluster, to(redis_transport="kombu"), "workers change to kombu's transport").lost == []
+        cluster.replicas_follow()
+        # Not a drill, whose countdowns would stop the deploy: kombu's transport does not read scheduled tasks.
+        with Stream(cluster.application, cluster.workers) as stream:
+            to(redis_transport="kombu")(cluster)
+            stream.goes_on()
+            report = stream.report()
+        record("Redis, workers change to kombu's transport", report)
+        assert report.acknowledged > 200, report.refused
+        assert report.lost == []
         redis_drill(cluster, workers_killed, "workers killed, with kombu's transport")
     finally:
         report = redis_drill(cluster, to(), "workers change to the atomic transport")
