@@ -124,7 +124,7 @@
 
             # Otherwise celery.yml, which deploys the other applications, would repeat the deploy commands.
             - name: Read the active revision
-              ansible.builtin.import_role: {name: celery_platform.stack.celery_app, tasks_from: check.yml}
+              ansible.builtin.include_role: {name: celery_platform.stack.celery_app, tasks_from: check.yml}
 
         - name: Check that the new workers run a test task
           ansible.builtin.command:

@@ -151,10 +151,11 @@
   tasks:
     # prepare.yml has checked the other hosts.
     - name: Check that the application starts on new hosts
-      ansible.builtin.import_role:
+      ansible.builtin.include_role:
         name: celery_platform.stack.celery_app
         tasks_from: check.yml
-      become: true
+        apply:
+          become: true
       when: __migrate.deploys and not __common_probe.ownership.deployed
 
 - name: Replace the old workers

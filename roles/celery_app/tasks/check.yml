@@ -1,4 +1,7 @@
 ---
+# If this file has already run, include it instead of importing it. A skipped import would overwrite `__celery_app_checked`, which decides
+# whether the deploy commands run.
+
 # They need the revision's environment and secrets, so they cannot run when the release is installed.
 - name: Run the build commands
   celery_platform.stack._build_commands:

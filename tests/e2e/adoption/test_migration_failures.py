@@ -161,6 +161,10 @@ def test_failures_leave_celery_multi_or_the_new_workers_running(site: Migration)
     site.ssh("rm /run/systemd/system/redis-server.service.d/zz-fault.conf; systemctl daemon-reload")
     fail_after_stop(site, "two: Start the services.*celery-shop-worker@all")
 
+    # Unlike in the first attempts, the hosts now have a current revision.
+    site.edit(celery_app_deploy_commands=["false"])
+    fail_after_stop(site, "A deploy command failed")
+
     # The move copies results with MGET, which the checks before it do not use.
     site.ssh("redis-cli", stdin=f"AUTH {PASSWORD}\nACL SETUSER limited on >{PASSWORD} ~* &* +@all -mget\n")
     site.edit(migrate_result_backend=site.backend.replace("default@", "limited@"))
