@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 import redis
 from celery import Celery, chord, signals
+from celery.exceptions import ChordError
 
 from celery_platform._results import redis_backend, retries
 from celery_platform.settings import Settings
@@ -179,3 +180,18 @@ def test_result_that_the_subscription_missed_is_read(reader: Celery) -> None:
     result, backend = reader.send_task("one"), reader.backend
     stored = backend.encode({"task_id": result.id, "status": "SUCCESS", "result": 7})
     assert result.get(timeout=30, on_interval=lambda: backend.client.set(backend.get_key_for_task(result.id), stored)) == 7
+
+
+def test_header_error_is_raised_if_the_chord_fails_during_the_subscription(reader, monkeypatch):
+    header, body, backend = reader.send_task("one"), reader.send_task("two"), reader.backend
+    body.parent = header
+    subscribe = backend.client.pubsub
+
+    def fail_first(**options):
+        backend.store_result(header.id, KeyError("header"), "FAILURE")
+        backend.store_result(body.id, ChordError("body"), "FAILURE")
+        return subscribe(**options)
+
+    monkeypatch.setattr(backend.client, "pubsub", fail_first)
+    with pytest.raises(KeyError):
+        body.get(timeout=30)

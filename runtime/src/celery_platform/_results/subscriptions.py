@@ -51,12 +51,15 @@ class LazyResultConsumer(ResultConsumer):
 
     def _wait_for_pending(self, *args: Any, on_message: OnMessage | None = None, **kwargs: Any) -> Iterator[None]:
         try:
-            self._catch_up(on_message)
+            is_any_ready = self._catch_up(on_message)
         except RuntimeError as error:
             # Celery's message asks for a restart, which is not needed.
             if isinstance(error.__cause__, self._connection_errors):
                 raise error.__cause__ from None
             raise
+        # Celery calls this after each message. It raises a parent's error, which takes precedence over the ChordError of the body.
+        if is_any_ready and (on_interval := kwargs.get("on_interval")):
+            on_interval()
         yield from super()._wait_for_pending(*args, on_message=on_message, **kwargs)
 
     def drain_events(self, timeout: float | None = None) -> None:
