@@ -195,3 +195,11 @@ def test_header_error_is_raised_if_the_chord_fails_during_the_subscription(reade
     monkeypatch.setattr(backend.client, "pubsub", fail_first)
     with pytest.raises(KeyError):
         body.get(timeout=30)
+
+
+def test_stored_result_is_returned_without_calling_on_interval(reader):
+    result, calls = reader.send_task("two"), []
+    result.parent = reader.send_task("one")
+    Celery(backend=reader.backend.url, set_as_current=False).backend.store_result(result.id, 7, "SUCCESS")
+    assert result.get(timeout=30, on_interval=lambda: calls.append(1)) == 7
+    assert calls == []

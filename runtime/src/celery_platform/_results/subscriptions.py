@@ -14,6 +14,7 @@ from typing import Any
 from celery import states
 from celery.backends.asynchronous import greenletDrainer
 from celery.backends.redis import RedisBackend, ResultConsumer
+from celery.result import AsyncResult
 
 logger = logging.getLogger("celery_platform.results")
 
@@ -49,7 +50,7 @@ class LazyResultConsumer(ResultConsumer):
         self._rereads.pop(task_id, None)
         super().cancel_for(task_id)
 
-    def _wait_for_pending(self, *args: Any, on_message: OnMessage | None = None, **kwargs: Any) -> Iterator[None]:
+    def _wait_for_pending(self, result: Any, *args: Any, on_message: OnMessage | None = None, **kwargs: Any) -> Iterator[None]:
         try:
             is_any_ready = self._catch_up(on_message)
         except RuntimeError as error:
@@ -58,9 +59,10 @@ class LazyResultConsumer(ResultConsumer):
                 raise error.__cause__ from None
             raise
         # Celery calls this after each message. It raises a parent's error, which takes precedence over the ChordError of the body.
-        if is_any_ready and (on_interval := kwargs.get("on_interval")):
+        on_interval = kwargs.get("on_interval")
+        if on_interval and is_any_ready and isinstance(result, AsyncResult) and result.parent is not None and result.failed():
             on_interval()
-        yield from super()._wait_for_pending(*args, on_message=on_message, **kwargs)
+        yield from super()._wait_for_pending(result, *args, on_message=on_message, **kwargs)
 
     def drain_events(self, timeout: float | None = None) -> None:
         """Wait for results. Under gevent, a background greenlet calls this for the callbacks of `then()`."""
