@@ -14,22 +14,22 @@ PLUGINS = ["celery", "click", "order", "rerunfailures", "subtests", "timeout"]
 TOOLS = ["pytest", *(f"pytest-{name}" for name in PLUGINS), "django", "pydantic", "sqlalchemy"]
 
 
-def install() -> Path:
-    """Return the Python of an environment with the runtime package. The tests of the Celery in it are in FOLDER."""
-    python = FOLDER / "venv/bin/python"
+def install(folder: Path = FOLDER) -> Path:
+    """Return the Python of an environment with the runtime package. The tests of the Celery in it are copied to `folder`."""
+    python = folder / "venv/bin/python"
     if not python.exists():
-        subprocess.run([sys.executable, "-m", "venv", FOLDER / "venv"], check=True)
+        subprocess.run([sys.executable, "-m", "venv", folder / "venv"], check=True)
     pip = [python, "-m", "pip", "--quiet", "--disable-pip-version-check"]
     runtime = REPOSITORY / "runtime"
     subprocess.run([*pip, "install", "--constraint", runtime / "constraints.txt", runtime, *TOOLS], check=True)
     version = subprocess.check_output([python, "-c", "import celery; print(celery.__version__)"], text=True).strip()
-    source = FOLDER / f"celery-{version}"
+    source = folder / f"celery-{version}"
     if not source.exists():
-        subprocess.run([*pip, "download", "--no-deps", "--no-binary=celery", f"--dest={FOLDER}", f"celery=={version}"], check=True)
-        subprocess.run(["tar", "-C", FOLDER, "-xf", f"{source}.tar.gz"], check=True)
+        subprocess.run([*pip, "download", "--no-deps", "--no-binary=celery", f"--dest={folder}", f"celery=={version}"], check=True)
+        subprocess.run(["tar", "-C", folder, "-xf", f"{source}.tar.gz"], check=True)
     # Not where Celery's own source would be found before the installed one.
-    subprocess.run(["rm", "-rf", FOLDER / "t"], check=True)
-    subprocess.run(["cp", "-r", source / "t", source / "pyproject.toml", FOLDER], check=True)
+    subprocess.run(["rm", "-rf", folder / "t"], check=True)
+    subprocess.run(["cp", "-r", source / "t", source / "pyproject.toml", folder], check=True)
     return python
 
 

@@ -30,15 +30,10 @@ EXPECTED = {
 }
 
 
-@pytest.fixture(scope="module")
-def python():
-    return celery_source.install()
-
-
 def run_suite(python, report, broker_url, redis_port, *, runtime):
     results = f"redis://127.0.0.1:{redis_port}/0"
     environment = {"TEST_BROKER": broker_url, "TEST_BACKEND": results, "REDIS_HOST": "127.0.0.1", "REDIS_PORT": str(redis_port)}
-    environment["PYTHONPATH"] = f"{celery_source.FOLDER}:{REPOSITORY}/tests"
+    environment["PYTHONPATH"] = f"{report.parent}:{REPOSITORY}/tests"
     if runtime:
         settings = {"APPLICATION": "t:app", "BROKER_URL": broker_url, "RESULT_BACKEND": results}
         settings |= {"QUEUES": '["celery"]', "DEFAULT_QUEUE": "celery"}
@@ -46,12 +41,15 @@ def run_suite(python, report, broker_url, redis_port, *, runtime):
     plugin = ["-p", "support.celery_suite"] if runtime else []
     command = [python, "-m", "pytest", *plugin, "-p", "no:cacheprovider", "--tb=short", "-v", f"--junitxml={report}", *FILES]
     with report.with_suffix(".txt").open("w") as log:
-        subprocess.run(command, cwd=celery_source.FOLDER, env=os.environ | environment, stdout=log, stderr=log, timeout=TIMEOUT)
+        subprocess.run(command, cwd=report.parent, env=os.environ | environment, stdout=log, stderr=log, timeout=TIMEOUT)
     return celery_source.outcomes(report)
 
 
 @pytest.mark.parametrize("broker", ["redis", "rabbitmq"])
-def test_results_match_plain_celery(python, broker, tmp_path, request):
+def test_results_match_plain_celery(broker, tmp_path, request):
+    # The two cases run at the same time, so they cannot share an installation.
+    folder = celery_source.FOLDER / broker
+    python = celery_source.install(folder)
     with Servers(tmp_path) as servers, ExitStack() as stack, ThreadPoolExecutor() as pool:
         runs = []
         for side in ("plain", "runtime"):
@@ -59,7 +57,7 @@ def test_results_match_plain_celery(python, broker, tmp_path, request):
             url = f"redis://127.0.0.1:{port}/0"
             if broker == "rabbitmq":
                 url = stack.enter_context(virtual_host(*request.getfixturevalue("rabbitmq_node")))[0]
-            report = celery_source.FOLDER / f"{broker}-{side}.xml"
+            report = folder / f"{side}.xml"
             runs.append(pool.submit(run_suite, python, report, url, port, runtime=side == "runtime"))
         plain, runtime = (run.result() for run in runs)
 
