@@ -314,7 +314,7 @@ def test_tasks_are_held_while_redis_is_unavailable(shop: Site, tmp_path: Path, p
         sender = shop.producer()
         sender.conf.result_backend = None
         sender.send_task("one.sleeps", task_id="waiter")
-        wait_for("the suspension of other limits", lambda: "are suspended" in shop.log() or ids(shop, "start"), seconds=60)
+        wait_for("the fallback of other limits", lambda: "apply per worker" in shop.log() or ids(shop, "start"), seconds=60)
         assert ids(shop, "start") == []
         with lasting_redis(port, tmp_path):
             wait_for("the task", lambda: app.backend.get_state("waiter") == "SUCCESS")

@@ -18,6 +18,7 @@ from click.testing import CliRunner
 from celery_platform._brokers.pauses.model import Pause, PauseStore
 from celery_platform._brokers.pauses.rabbitmq_store import RabbitPauses
 from celery_platform._brokers.pauses.redis_store import RedisPauses
+from celery_platform._brokers.rabbitmq import transport
 from celery_platform._execution.pausing import MAX_AGE
 from celery_platform.cli import main
 from celery_platform.settings import Settings
@@ -66,6 +67,8 @@ class Shop:
         self.url = site.environment["CELERY_PLATFORM_BROKER_URL"]
         self.is_redis = self.url.startswith("redis")
         settings = Settings(application="shop:app", broker_url=self.url, key_prefix="shop:")
+        # The store needs the transport, which the worker and the commands install.
+        transport.use_transport()
         self.store: PauseStore = RedisPauses(settings) if self.is_redis else RabbitPauses(self.app)
 
     def send(self, queue: str, name: str, task: str = "note", **options: Any) -> None:
@@ -284,6 +287,7 @@ def test_failed_countdown_task_keeps_its_queue_after_a_pause(shop: Shop) -> None
 def test_worker_waits_until_it_can_read_the_pauses(shop: Shop) -> None:
     failing = """
 from celery_platform._brokers.pauses.redis_store import RedisPauses
+from celery_platform._brokers.rabbitmq import transport
 def flagged(self, queues, original=RedisPauses.flagged):
     if not Path("unblock").exists():
         raise TimeoutError
