@@ -41,6 +41,7 @@ def test_tasks_without_a_consumer_stand_out_and_end_with_1(shop: Site) -> None:
         assert [line.split() for line in shown[1:]] == [
             ["default", "0", scheduled, "1"],
             ["urgent", "3", scheduled, "0", "no", "consumer"],
+            *([["0", "delayed", "tasks"]] if scheduled == "-" else []),
             ["1", "dead", "letters"],
         ]
 
