@@ -91,7 +91,7 @@ def test_change_is_not_repeated_after_a_lost_connection(site):
 
 @slow
 def test_unconfirmed_write_is_recorded_as_unknown(site):
-    site.program("celery-platform", "exit 3")
+    site.program("celery-platform", "echo Error: The outcome is unknown. >&2; exit 1")
 
     assert (site.run("pause", "default").returncode, site.outcomes()) == (2, ["unknown", "unknown"])
 
