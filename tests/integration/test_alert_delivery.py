@@ -45,6 +45,10 @@ class Handler(BaseHTTPRequestHandler):
 
     def do_GET(self) -> None:
         excess = 10_000 * self.server.faulty
+        if self.path == "/node":
+            # A sample with its own timestamp survives a scrape that times out on a busy machine.
+            self.reply(f"node_time_seconds {time.time() + excess} {int(time.time() * 1000)}\n")
+            return
         samples = {
             'celery_queue_wait_seconds{queue="default"}': excess,
             'celery_queue_wait_seconds{queue="paused"}': excess,
@@ -54,8 +58,7 @@ class Handler(BaseHTTPRequestHandler):
         }
         gauges = "" if self.server.restarting else "".join(f"{series} {value}\n" for series, value in samples.items())
         self.server.scrapes += 1
-        # A sample with its own timestamp survives a scrape that times out on a busy machine.
-        self.reply(f"{gauges}node_time_seconds {time.time() + excess} {int(time.time() * 1000)}\n")
+        self.reply(gauges)
 
     def do_POST(self) -> None:
         alerts = json.loads(self.rfile.read(int(self.headers["Content-Length"])))["alerts"]
@@ -111,7 +114,9 @@ def test_each_alert_reaches_a_webhook_once_and_resolves_once(tmp_path: Path, mon
             "global": {"scrape_interval": "1s", "evaluation_interval": "1s", "external_labels": {"site": "test"}},
             "rule_files": ["celery.yml", "hosts.yml"],
             "alerting": {"alertmanagers": [{"static_configs": [{"targets": [f"127.0.0.1:{alertmanager_port}"]}]}]},
-            "scrape_configs": [{"job_name": "celery", "static_configs": [{"targets": [address]}]}],
+            "scrape_configs": [
+                {"job_name": job, "metrics_path": f"/{job}", "static_configs": [{"targets": [address]}]} for job in ("celery", "node")
+            ],
         }
         (tmp_path / "prometheus.yml").write_text(yaml.safe_dump(config))
         with (
