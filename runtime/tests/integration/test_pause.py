@@ -287,7 +287,6 @@ def test_failed_countdown_task_keeps_its_queue_after_a_pause(shop: Shop) -> None
 def test_worker_waits_until_it_can_read_the_pauses(shop: Shop) -> None:
     failing = """
 from celery_platform._brokers.pauses.redis_store import RedisPauses
-from celery_platform._brokers.rabbitmq import transport
 def flagged(self, queues, original=RedisPauses.flagged):
     if not Path("unblock").exists():
         raise TimeoutError
