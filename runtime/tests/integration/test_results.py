@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import signal
+from contextlib import suppress
 from pathlib import Path
 
 import pytest
@@ -197,9 +198,22 @@ def test_header_error_is_raised_if_the_chord_fails_during_the_subscription(reade
         body.get(timeout=30)
 
 
-def test_stored_result_is_returned_without_calling_on_interval(reader):
+@pytest.mark.parametrize(("value", "state"), [(7, "SUCCESS"), (KeyError(7), "FAILURE")])
+def test_stored_result_is_returned_without_calling_on_interval(reader, value, state):
     result, calls = reader.send_task("two"), []
     result.parent = reader.send_task("one")
-    Celery(backend=reader.backend.url, set_as_current=False).backend.store_result(result.id, 7, "SUCCESS")
-    assert result.get(timeout=30, on_interval=lambda: calls.append(1)) == 7
-    assert calls == []
+    Celery(backend=reader.backend.url, set_as_current=False).backend.store_result(result.id, value, state)
+    with suppress(KeyError):
+        result.get(timeout=30, on_interval=lambda: calls.append(1))
+    assert (repr(result.result), calls) == (repr(value), [])
+
+
+@pytest.mark.parametrize("option", ["propagate", "follow_parents"])
+def test_parent_error_is_not_raised_if_the_caller_opts_out(reader, option):
+    result = reader.send_task("two")
+    result.parent = reader.send_task("one")
+    backend = Celery(backend=reader.backend.url, set_as_current=False).backend
+    backend.store_result(result.parent.id, KeyError("header"), "FAILURE")
+    backend.store_result(result.id, ChordError("body"), "FAILURE")
+    with pytest.raises(ChordError):
+        raise result.get(timeout=30, **{option: False})

@@ -58,10 +58,11 @@ class LazyResultConsumer(ResultConsumer):
             if isinstance(error.__cause__, self._connection_errors):
                 raise error.__cause__ from None
             raise
-        # Celery calls this after each message. It raises a parent's error, which takes precedence over the ChordError of the body.
-        on_interval = kwargs.get("on_interval")
-        if on_interval and is_any_ready and isinstance(result, AsyncResult) and result.parent is not None and result.failed():
-            on_interval()
+        # A parent's error takes precedence over the ChordError of the body. Celery looks for it after each message, with the function
+        # of the promise `on_interval`, unless the caller opts out. Calling the promise would also run the caller's callback.
+        follows_parents = isinstance(result, AsyncResult) and getattr(kwargs.get("on_interval"), "fun", None) is not None
+        if is_any_ready and follows_parents and result.failed():
+            result._maybe_reraise_parent_error()
         yield from super()._wait_for_pending(result, *args, on_message=on_message, **kwargs)
 
     def drain_events(self, timeout: float | None = None) -> None:
