@@ -61,6 +61,7 @@
         - name: Stop the switch
           ansible.builtin.import_tasks: tasks/migration_failure.yml
 
+# Without a takeover, these three roles have already run. A skipped import would overwrite the results that they registered.
 - name: Configure the existing Redis
   hosts: "{{ '!all' if '_migrate_failed' in groups else groups | celery_platform.stack._hosts('redis') }}"
   vars_files: "{{ lookup('celery_platform') }}"
@@ -71,7 +72,7 @@
       when: __migrate.deploys and __migrate_switch.takes_redis
       block:
         - name: Configure Redis
-          ansible.builtin.import_role: {name: celery_platform.stack.redis, rolespec_validate: false}
+          ansible.builtin.include_role: {name: celery_platform.stack.redis, rolespec_validate: false}
       rescue: *rescue
 
 - name: Configure the existing Sentinel
@@ -84,7 +85,7 @@
       when: __migrate.deploys and __migrate_switch.takes_redis
       block:
         - name: Configure Sentinel
-          ansible.builtin.import_role: {name: celery_platform.stack.redis_sentinel, rolespec_validate: false}
+          ansible.builtin.include_role: {name: celery_platform.stack.redis_sentinel, rolespec_validate: false}
       rescue: *rescue
 
 - name: Configure the existing RabbitMQ
@@ -97,7 +98,7 @@
       when: __migrate.deploys and __migrate_switch.takes_rabbitmq
       block:
         - name: Configure RabbitMQ
-          ansible.builtin.import_role: {name: celery_platform.stack.rabbitmq, rolespec_validate: false}
+          ansible.builtin.include_role: {name: celery_platform.stack.rabbitmq, rolespec_validate: false}
       rescue: *rescue
 
 - name: Start the new workers

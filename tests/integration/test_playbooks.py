@@ -194,6 +194,22 @@ def test_migration_runs_every_step_of_a_deploy():
     assert set(migration) == {*site, "hosts.yml", "_cutover.yml", "_firewall.yml"}
 
 
+def test_migration_without_a_takeover_keeps_the_retired_servers_for_the_cleanup(tmp_path):
+    cutover = yaml.safe_load((REPOSITORY / "playbooks/operations/_cutover.yml").read_text())
+    (takeover,) = [play for play in cutover if play["name"] == "Configure the existing Sentinel"]
+    del takeover["vars_files"], takeover["tasks"][0]["rescue"]
+    takeover["vars"] = {"__migrate": {"deploys": True}, "__migrate_switch": {"takes_redis": False}}
+    takeover["pre_tasks"] = [{"set_fact": {"__redis_sentinel_live": {"strangers": ["retired:6379"]}}}]
+    takeover["post_tasks"] = [{"debug": {"var": "__redis_sentinel_live"}}]
+    (tmp_path / "play.yml").write_text(yaml.safe_dump([takeover]))
+    (tmp_path / "hosts.yml").write_text("redis_sentinel: {hosts: {one: {ansible_connection: local}}}")
+
+    done = run([ANSIBLE_PLAYBOOK, "-i", "hosts.yml", "play.yml"], tmp_path, ANSIBLE_CONFIG=str(REPOSITORY / "ansible.cfg"))
+
+    assert done.returncode == 0, done.stdout + done.stderr
+    assert "retired:6379" in done.stdout
+
+
 @only_in_test_all
 def test_lab_playbook_prints_no_warning_for_an_inventory_without_a_lab(tmp_path):
     done = run([ANSIBLE_PLAYBOOK, "-i", cloned("staging", tmp_path), "playbooks/lab.yml"], REPOSITORY)
