@@ -205,3 +205,15 @@ def test_session_serves_several_threads_and_reconnects(site):
     subprocess.run([sys.executable, "-c", SESSION], cwd=site.folder, env=environment, stdin=subprocess.DEVNULL, check=True, timeout=300)
 
     assert site.outcomes().count("succeeded") == 5
+
+
+@pytest.mark.parametrize("entries", [0, pytest.param(1, marks=slow)])
+def test_status_without_a_beat_host_reports_only_an_unsent_schedule(site, entries):
+    answer = {"queues": [], "dead_letters": 0, "health": {"schedule": {"entries": entries, "report_age": None}}}
+    site.program("celery-platform", f"echo '{json.dumps(answer)}'")
+
+    done = site.run("status", "--json")
+
+    assert b"Traceback" not in done.stderr
+    names = [finding["name"] for finding in json.loads(done.stdout)["findings"]]
+    assert [name for name in names if name.startswith("CeleryBeat")] == ["CeleryBeatMissing"] * entries

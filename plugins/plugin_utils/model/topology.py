@@ -98,7 +98,7 @@ def queue_names(queues: str | Iterable[Any]) -> list[str]:
 
 
 def longest_beat_interval(beats: Iterable[Mapping[str, Any]], scheduler: str, intervals: Mapping[str, int], others: int) -> int:
-    """Return the longest time in seconds that a beat sleeps before it reads its schedule again.
+    """Return the longest time in seconds that a beat sleeps before it reads its schedule again, or 0 if there is no beat.
 
     Args:
         beats: the variables of each host with beat.
@@ -106,9 +106,8 @@ def longest_beat_interval(beats: Iterable[Mapping[str, Any]], scheduler: str, in
         intervals: the default interval by scheduler.
         others: the default interval of other schedulers.
     """
-    return max(
-        int(beat.get("celery_beat_max_interval") or intervals.get(beat.get("celery_beat_scheduler", scheduler), others)) for beat in beats
-    )
+    sleeps = (beat.get("celery_beat_max_interval") or intervals.get(beat.get("celery_beat_scheduler", scheduler), others) for beat in beats)
+    return max(map(int, sleeps), default=0)
 
 
 def runs_companion(companion: Mapping[str, Any], names: Sequence[str], first_host: str) -> bool:
