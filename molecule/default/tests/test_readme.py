@@ -33,7 +33,8 @@ def test_what_a_host_is_asked_at_night(node: Node) -> None:
 @pytest.fixture
 def shop(node: Node) -> Iterator[Path]:
     """Return an environment of one's own for the host under test."""
-    folder = REPOSITORY / ".lab/readme/shop"
+    # The host's checks store the environment's name, so another name would change the host.
+    folder = REPOSITORY / ".lab/readme" / node.inventory.parent.name
     shutil.rmtree(folder, ignore_errors=True)
     shutil.copytree(node.inventory, folder)
     (folder / "group_vars/all/deployment.yml").write_text(f"site_confirm_deployment: {node.deployment_id()}\n")
