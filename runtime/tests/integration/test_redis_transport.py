@@ -694,6 +694,39 @@ def test_a_half_open_connection_is_dropped(
         assert taker.take(1) == ["task"]
 
 
+@pytest.mark.parametrize("loop", [True, False])
+@pytest.mark.parametrize(("exchange", "client"), [("direct", "client"), ("fanout", "subclient")])
+def test_dropped_connection_is_not_polled_while_a_child_holds_its_socket(servers, loop, exchange, client):
+    with connect(f"redis://127.0.0.1:{servers.redis()}") as connection:
+        # kombu remembers the names of fanout queues for the whole process.
+        name = f"polled-{exchange}"
+        connection.Consumer(kombu.Queue(name, kombu.Exchange(name, exchange)), no_ack=True).consume()
+        if loop:
+            connection.register_with_event_loop(Hub())
+        cycle = connection.transport.cycle
+        cycle.on_poll_start()
+        polled = getattr(connection.default_channel, client).connection
+        assert cycle.poller.poll(10)
+
+        with subprocess.Popen(["cat"], stdin=subprocess.PIPE, pass_fds=[polled._sock.fileno()]):
+            polled.disconnect()
+            assert not cycle.poller.poll(0)
+
+
+def test_disconnect_in_a_forked_child_leaves_the_parent_polling(servers):
+    with connect(f"redis://127.0.0.1:{servers.redis()}") as connection:
+        taker, cycle = Taker(connection), connection.transport.cycle
+        cycle.on_poll_start()
+        disconnect = taker.channel.client.connection.disconnect
+        if not (child := os.fork()):
+            try:
+                disconnect()
+            finally:
+                os._exit(0)
+        os.waitpid(child, 0)
+        assert cycle.poller.poll(10)
+
+
 def test_a_connection_that_waits_is_not_taken_for_half_open(
     redis_url: str, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
 ) -> None:

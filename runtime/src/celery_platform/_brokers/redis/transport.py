@@ -20,6 +20,7 @@ from celery_platform._brokers.redis import deadlines
 from celery_platform._brokers.redis.consuming import ConsumingChannel
 from celery_platform._brokers.redis.control import Mailbox
 from celery_platform._brokers.redis.message import unreadable_payload
+from celery_platform._brokers.redis.polling import PollingChannel
 from celery_platform._brokers.redis.producing import PublishingChannel
 from celery_platform._brokers.redis.scheduling import ReleaseDue
 from celery_platform._brokers.redis.subscriptions import SubscribingChannel
@@ -39,13 +40,13 @@ SUPPORTED_KOMBU = ("5.4.0", "5.4.1", "5.4.2", "5.5.0", "5.5.1", "5.5.2", "5.5.3"
 OPTIONS = ("confirm_replicas", "confirm_timeout", "lease", "schedules")
 
 
-class Channel(ConsumingChannel, PublishingChannel, SubscribingChannel, kombu_redis.Channel):
+class Channel(ConsumingChannel, PollingChannel, PublishingChannel, SubscribingChannel, kombu_redis.Channel):
     """A channel to a single Redis server."""
 
     from_transport_options = kombu_redis.Channel.from_transport_options + OPTIONS
 
 
-class SentinelChannel(ConsumingChannel, PublishingChannel, SubscribingChannel, kombu_redis.SentinelChannel):
+class SentinelChannel(ConsumingChannel, PollingChannel, PublishingChannel, SubscribingChannel, kombu_redis.SentinelChannel):
     """A channel to the master that Sentinel reports."""
 
     from_transport_options = kombu_redis.SentinelChannel.from_transport_options + OPTIONS
