@@ -77,7 +77,7 @@ class Report:
     #: Tasks without a result, and with an error as their result, if results were asked for.
     without_result: list[str]
     failed: list[str]
-    #: Seconds: the longest publish, and the longest time in which no task ended.
+    #: Seconds: the longest publish, and the longest time in which no plain task ended.
     longest_publish: float
     longest_pause: float
     #: Seconds from when each task was due to its first end, in order.
