@@ -33,6 +33,11 @@ def test_first_deploy_spreads_queue_leaders(node):
     assert sum(leaders.values()) >= 32
 
 
+def test_rabbitmq_has_the_setting_that_keeps_its_log_on_a_full_disk(node):
+    # tests/incidents/e2e/test_outages.py fills the disk.
+    assert node.host.check_output("rabbitmqctl eval 'application:get_env(ra, segment_max_pending).'") == "{ok,8}"
+
+
 @pytest.mark.promise("All Prometheus targets are up")
 def test_every_prometheus_target_is_up(node):
     prometheus = Prometheus(node)

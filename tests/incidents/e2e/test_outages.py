@@ -15,6 +15,9 @@ from support.released_site import run
 from support.waiting import wait_for
 
 SECOND_HOST = "app2"
+#: Purges an empty queue until the write-ahead log needs another block. Acknowledgements and new consumers write to that log, too.
+GROW_WAL = """{ok, Queue} = rabbit_amqqueue:lookup(rabbit_misc:r(<<"depot">>, queue, <<"batch">>)),
+    [ra:pipeline_command(amqqueue:get_pid(Queue), rabbit_fifo:make_purge()) || _ <- lists:seq(1, 200)], ok."""
 
 
 def current_releases(lab: Lab) -> str:
@@ -80,13 +83,15 @@ def fill_disk(lab: Lab) -> None:
     lab.ssh("fallocate -l $(df --output=avail -B1 /srv/disk | tail -1) /srv/disk/archives/large.deb")
     wait_for_alarm(lab, "disk")
     assert all(map(lab.send, lab.brokers))
+    lab.ssh(f"rabbitmqctl eval '{GROW_WAL}'")
+    wait_for("a failed write", lambda: "enospc" in lab.ssh("journalctl -u rabbitmq-server"), every=2)
 
 
 def free_space(lab: Lab) -> None:
     lab.follow("HostDiskFull", "--vacuum-size")
     lab.follow("HostDiskFull", "apt-get clean")
-    if "enospc" in lab.ssh("journalctl -u rabbitmq-server"):
-        lab.follow("HostDiskFull", "systemctl restart")
+    assert "RabbitmqQuorumMemberMissing" in lab.type("celery-stack -e production status", fails=True)
+    lab.follow("HostDiskFull", "systemctl restart")
 
 
 def crash_release(lab: Lab) -> None:
@@ -158,7 +163,7 @@ INCIDENTS = [
     Incident("Redis memory full, limit raised", "RedisMemoryFull", fill_redis, raise_maxmemory, brokers=("redis",)),
     # The producer retries its blocked task, and RabbitMQ delivers each attempt after the alarm.
     Incident("RabbitMQ memory full", "RabbitmqAlarm", fill_rabbitmq, raise_watermark, brokers=("rabbitmq",), duplicates=1),
-    # In addition, the two running tasks are redelivered if RabbitMQ restarts.
+    # In addition, the two running tasks are redelivered when RabbitMQ restarts.
     Incident("Disk full", "HostDiskFull", fill_disk, free_space, failing="celery-stack -e production status", duplicates=3),
     Incident("Release crashes", "CeleryWorkerDown", crash_release, roll_back, failing="systemctl status|celery inspect"),
     Incident("Hung task", "CeleryQueueStalled", hang_tasks, kill_worker),
@@ -169,5 +174,6 @@ INCIDENTS = [
 
 @pytest.mark.parametrize("incident", INCIDENTS, ids=str)
 @pytest.mark.promise("A release is deployed or rolled back while the memory is full")
+@pytest.mark.promise("Another program fills the disk of a single node")
 def test_runbook_resolves_incident(incident: Incident, lab: Lab, record_property: Callable[[str, object], None]) -> None:
     incident.run(lab, record_property)
