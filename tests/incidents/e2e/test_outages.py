@@ -16,8 +16,7 @@ from support.waiting import wait_for
 
 SECOND_HOST = "app2"
 #: Purges an empty queue until the write-ahead log needs another block. Acknowledgements and new consumers write to that log, too.
-GROW_WAL = """{ok, Queue} = rabbit_amqqueue:lookup(rabbit_misc:r(<<"depot">>, queue, <<"batch">>)),
-    [ra:pipeline_command(amqqueue:get_pid(Queue), rabbit_fifo:make_purge()) || _ <- lists:seq(1, 200)], ok."""
+GROW_WAL = "[ra:pipeline_command({depot_batch, node()}, rabbit_fifo:make_purge()) || _ <- lists:seq(1, 200)], ok."
 
 
 def current_releases(lab: Lab) -> str:
@@ -80,17 +79,20 @@ def fill_disk(lab: Lab) -> None:
         for folder in /var/lib/redis /var/lib/rabbitmq /var/cache/apt/archives; do mount --bind "/srv/disk/${folder##*/}" $folder; done
         systemctl start redis-server redis-server-disk-guard rabbitmq-server""")
     lab.backlog()
-    lab.ssh("fallocate -l $(df --output=avail -B1 /srv/disk | tail -1) /srv/disk/archives/large.deb")
+    # The brokers write meanwhile, so allocating exactly the free space can fail.
+    lab.ssh("""cd /srv/disk/archives && fallocate -l $(($(df --output=avail -B1 . | tail -1) - 1000000)) large.deb &&
+        ! cat /dev/zero >> large.deb""")
+    lab.ssh(f"rabbitmqctl eval '{GROW_WAL}'")
     wait_for_alarm(lab, "disk")
     assert all(map(lab.send, lab.brokers))
-    lab.ssh(f"rabbitmqctl eval '{GROW_WAL}'")
     wait_for("a failed write", lambda: "enospc" in lab.ssh("journalctl -u rabbitmq-server"), every=2)
 
 
 def free_space(lab: Lab) -> None:
     lab.follow("HostDiskFull", "--vacuum-size")
     lab.follow("HostDiskFull", "apt-get clean")
-    assert "RabbitmqQuorumMemberMissing" in lab.type("celery-stack -e production status", fails=True)
+    # The queues have stopped. After some minutes, so has Mnesia.
+    assert re.search("RabbitmqQuorumMemberMissing|RabbitmqNodeDown", lab.type("celery-stack -e production status", fails=True))
     lab.follow("HostDiskFull", "systemctl restart")
 
 
