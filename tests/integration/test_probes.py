@@ -56,5 +56,8 @@ def test_status_of_rabbitmq_names_an_alarm_and_a_stopped_application(tmp_path, m
         probe = ("broker_status", {"rabbitmq": control("eval", "atom_to_list(node()).").strip('"')})
         line = json.loads(run(status=probe))["found"]["status"]["rabbitmq"]
         assert re.fullmatch(r"\d+\.\d+\.\d+, 1 of 1 nodes running, leads 0 of 0 queues, disk ALARM", line)
+        # As after a fatal error on a full disk.
+        control("eval", "ets:delete(rabbit_queue).")
+        assert re.search("Error: .*rabbit_queue", json.loads(run(status=probe))["found"]["status"]["rabbitmq"])
         control("eval", "rabbit:stop().")
         assert json.loads(run(status=probe))["found"]["status"]["rabbitmq"].startswith("not responding: RabbitMQ is stopped")

@@ -33,7 +33,8 @@ def read_node(module: AnsibleModule, node: str) -> rabbitmq.Node:
         # Each command starts an Erlang VM, so one program collects everything.
         summary = json.loads(Rabbit(module, node)("eval", script(programs.NODE_SUMMARY)).splitlines()[0])
     except RabbitError as error:
-        raise ConnectionError(str(error).splitlines()[0]) from error
+        # rabbitmqctl prints an exception on the line after "Error:".
+        raise ConnectionError(str(error).replace("Error:\n", "Error: ").splitlines()[0]) from error
     if not summary:
         raise ConnectionError(f"RabbitMQ is stopped in the node {node}")
     return rabbitmq.Node(summary.pop("alarms"), summary.pop("memory"), rabbitmq.Cluster(**summary))
