@@ -41,14 +41,17 @@ def lasting_redis(port: int, folder: Path) -> Iterator[None]:
 
 
 @contextmanager
-def running_rabbitmq(folder: Path, settings: str) -> Iterator[Callable[..., str]]:
-    """Run RabbitMQ with the settings of a rabbitmq.conf until the block ends; return a function that runs rabbitmqctl."""
+def running_rabbitmq(folder: Path, settings: str, name: str = "") -> Iterator[Callable[..., str]]:
+    """Run RabbitMQ with the settings of a rabbitmq.conf until the block ends; return a function that runs rabbitmqctl.
+
+    A node with the same folder and name as an earlier node gets its data.
+    """
     distribution = free_port()
     (folder / "rabbitmq.conf").write_text(f"{settings}log.console = true\n")
     (folder / "enabled_plugins").write_text("[].\n")
     environment = os.environ | {
         "HOME": str(folder),
-        "RABBITMQ_NODENAME": f"test{distribution}@localhost",
+        "RABBITMQ_NODENAME": (name or f"test{distribution}") + "@localhost",
         "RABBITMQ_DIST_PORT": str(distribution),
         "RABBITMQ_CONFIG_FILE": str(folder / "rabbitmq.conf"),
         "RABBITMQ_MNESIA_BASE": str(folder / "mnesia"),

@@ -33,9 +33,10 @@ def test_first_deploy_spreads_queue_leaders(node):
     assert sum(leaders.values()) >= 32
 
 
-def test_rabbitmq_has_the_setting_that_keeps_its_log_on_a_full_disk(node):
-    # tests/incidents/e2e/test_outages.py fills the disk.
-    assert node.host.check_output("rabbitmqctl eval 'application:get_env(ra, segment_max_pending).'") == "{ok,8}"
+def test_rabbitmq_has_its_disk_guard(node):
+    # tests/integration/test_rabbitmq_disk_guard.py fills the disk.
+    assert "celery_platform_disk_guard" in node.host.check_output("rabbitmqctl eval 'logger:get_primary_config().'")
+    assert "check_free_space.py /var/lib/rabbitmq/mnesia" in node.show("rabbitmq-server", "ExecStartPre")["ExecStartPre"]
 
 
 @pytest.mark.promise("All Prometheus targets are up")

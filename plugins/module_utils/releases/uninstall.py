@@ -70,6 +70,7 @@ DATA = {
         *("/var/lib/rabbitmq/mnesia", "/var/lib/rabbitmq/.erlang.cookie"),
         *(f"/etc/rabbitmq/{name}" for name in ("rabbitmq.conf", "rabbitmq-env.conf", "inter_node_tls.config", "enabled_plugins")),
         *(f"/etc/rabbitmq/{name}" for name in ("no-definitions.json", "forwarding-watchdog.erl", "inetrc", "conf.d/nodes.conf")),
+        *("/etc/rabbitmq/disk-guard.erl", "/etc/rabbitmq/check_free_space.py"),
     ),
     "prometheus.service": ("/var/lib/prometheus/metrics2",),
     "prometheus-alertmanager.service": ("/var/lib/prometheus/alertmanager",),

@@ -26,6 +26,8 @@ OWN_FILES = (
     "enabled_plugins",
     "no-definitions.json",
     "forwarding-watchdog.erl",
+    "disk-guard.erl",
+    "check_free_space.py",
 )
 
 

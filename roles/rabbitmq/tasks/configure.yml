@@ -55,6 +55,8 @@
       - {path: /etc/rabbitmq/enabled_plugins, template: enabled_plugins.j2, owner: rabbitmq, group: rabbitmq}
       - {path: /etc/rabbitmq/no-definitions.json, template: no-definitions.json.j2}
       - {path: /etc/rabbitmq/forwarding-watchdog.erl, template: forwarding-watchdog.erl.j2}
+      - {path: /etc/rabbitmq/disk-guard.erl, template: disk-guard.erl.j2}
+      - {path: /etc/rabbitmq/check_free_space.py, source: check_free_space.py}
       # What the nodes know of each other; they need no restart for it.
       - {path: "{{ __rabbitmq_inetrc }}", template: inetrc.j2}
       - {path: "{{ __rabbitmq_nodes_file }}", template: nodes.conf.j2}

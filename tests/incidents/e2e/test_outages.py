@@ -82,18 +82,16 @@ def fill_disk(lab: Lab) -> None:
     # The brokers write meanwhile, so allocating exactly the free space can fail.
     lab.ssh("""cd /srv/disk/archives && fallocate -l $(($(df --output=avail -B1 . | tail -1) - 1000000)) large.deb &&
         ! cat /dev/zero >> large.deb""")
-    lab.ssh(f"rabbitmqctl eval '{GROW_WAL}'")
-    wait_for_alarm(lab, "disk")
+    # The node halts before or during this command.
+    lab.ssh(f"rabbitmqctl eval '{GROW_WAL}' || true")
+    wait_for("a refused start", lambda: "to start safely" in lab.ssh("journalctl -u rabbitmq-server"), every=2)
     assert all(map(lab.send, lab.brokers))
-    wait_for("a failed write", lambda: "enospc" in lab.ssh("journalctl -u rabbitmq-server"), every=2)
+    assert "RabbitmqNodeDown" in lab.type("celery-stack -e production status", fails=True)
 
 
 def free_space(lab: Lab) -> None:
     lab.follow("HostDiskFull", "--vacuum-size")
     lab.follow("HostDiskFull", "apt-get clean")
-    # The queues have stopped. After some minutes, so has Mnesia.
-    assert re.search("RabbitmqQuorumMemberMissing|RabbitmqNodeDown", lab.type("celery-stack -e production status", fails=True))
-    lab.follow("HostDiskFull", "systemctl restart")
 
 
 def crash_release(lab: Lab) -> None:
@@ -166,7 +164,7 @@ INCIDENTS = [
     # The producer retries its blocked task, and RabbitMQ delivers each attempt after the alarm.
     Incident("RabbitMQ memory full", "RabbitmqAlarm", fill_rabbitmq, raise_watermark, brokers=("rabbitmq",), duplicates=1),
     # In addition, the two running tasks are redelivered when RabbitMQ restarts.
-    Incident("Disk full", "HostDiskFull", fill_disk, free_space, failing="celery-stack -e production status", duplicates=3),
+    Incident("Disk full", "HostDiskFull", fill_disk, free_space, failing="production status|rabbitmq-diagnostics", duplicates=3),
     Incident("Release crashes", "CeleryWorkerDown", crash_release, roll_back, failing="systemctl status|celery inspect"),
     Incident("Hung task", "CeleryQueueStalled", hang_tasks, kill_worker),
     Incident("Only host dead", "HostDown", kill_only_host, start_only_host, failing="celery-stack -e production status"),
