@@ -58,26 +58,25 @@ def leader_alone_with_a_producer(cluster: RabbitCluster) -> None:
 
 
 def disk_full(cluster: RabbitCluster) -> None:
-    """Fill a node's disk to its last byte for fifteen seconds, after a while in which it says that it is nearly full."""
+    """Raise a node's disk alarm, and then fill the disk until the node halts."""
     node = cluster.nodes["data1"].host
     folder, copy = "/var/lib/rabbitmq", "/var/lib/rabbitmq-copy"
-    move = f"systemctl stop {SERVICE} && {{}} && systemctl start {SERVICE}"
-    node.check_output(
-        move.format(f"cp -a {folder} {copy} && mount -t tmpfs -o size=2g tmpfs {folder} && cp -aT {copy} {folder} && rm -r {copy}")
-    )
+    # The folder is emptied before each move. Otherwise the node would later replay the outdated write-ahead log below the mount.
+    move = f"""systemctl stop {SERVICE} && rm -f {folder}/filled && cp -a {folder} {copy} && find {folder} -mindepth 1 -delete &&
+        {{}} {folder} && cp -aT {copy} {folder} && rm -r {copy} && systemctl start {SERVICE}"""
+    node.check_output(move.format("mount -t tmpfs -o size=2g tmpfs"))
     try:
         cluster.whole()
         node.check_output(f"fallocate -l $(($(df --output=avail -B1 {folder} | tail -1) - 500000000)) {folder}/filled")
         wait_for("the alarm", lambda: "disk" in str(cluster.ask("data2", "cluster_status")["alarms"]), seconds=60)
         time.sleep(5)
         node.run(f"head -c 600M /dev/zero >> {folder}/filled")
-        time.sleep(15)
+        for text in ("Halting RabbitMQ", "to start safely"):
+            wait_for(text, lambda text=text: text in node.check_output(f"journalctl -u {SERVICE} --since=-30s"), seconds=90, every=2)
         node.check_output(f"rm {folder}/filled")
         cluster.whole()
     finally:
-        node.check_output(
-            move.format(f"rm -f {folder}/filled && cp -a {folder} {copy} && umount {folder} && cp -aT {copy} {folder} && rm -r {copy}")
-        )
+        node.check_output(move.format("umount"))
 
 
 def nodes_restarted(cluster: RabbitCluster) -> None:
