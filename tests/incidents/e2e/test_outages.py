@@ -92,6 +92,10 @@ def fill_disk(lab: Lab) -> None:
 def free_space(lab: Lab) -> None:
     lab.follow("HostDiskFull", "--vacuum-size")
     lab.follow("HostDiskFull", "apt-get clean")
+    lab.release()
+    # After the refused starts, the node counts as restarting until it has stayed up for a while.
+    status = lab.localize("celery-stack -e production status", "rabbitmq")
+    wait_for("a healthy status", lambda: lab.execute(status)[0] == 0, seconds=300, every=10)
 
 
 def crash_release(lab: Lab) -> None:
