@@ -61,6 +61,7 @@ from ..module_utils.host.service_health import earlier_fault
 from ..module_utils.host.systemd_units import DROP_IN, UNITS, Systemd, UnitError, digest_of
 from ..module_utils.host.transactions import Transaction
 from ..module_utils.rabbitmq.cli import APPLICATION_STOPPED, Rabbit, RabbitError, registered_names
+from ..module_utils.rabbitmq.free_space import space_shortage
 from ..module_utils.rabbitmq.health import diagnose
 
 PORT_MAPPER = "epmd.socket"
@@ -99,7 +100,8 @@ def bring_up(module: AnsibleModule, verb: str) -> None:
     except RabbitError as error:
         command = ["journalctl", "--unit", service, since, "--lines", str(JOURNAL_LINES), "--output=cat", "--no-pager"]
         _, found, reason = " ".join(DECORATION.sub("", module.run_command(command)[1]).split()).rpartition("BOOT FAILED")
-        raise StartError(f"{module.params['node']} failed to start: {error}\n{reason[:SHOWN] if found else ''}".strip()) from error
+        reason = reason if found else space_shortage(module, service)
+        raise StartError(f"{module.params['node']} failed to start: {error}\n{reason[:SHOWN]}".strip()) from error
 
 
 def peers_can_spare(rabbit: Rabbit, members: list[str], patience: int, faulty: bool) -> bool:
@@ -153,7 +155,7 @@ def restart(module: AnsibleModule, transaction: Transaction, upgrade: bool, port
     """Restart the node. While it is stopped, optionally upgrade its packages or restart its port mapper.
 
     Raises:
-        RabbitError: if queues need the node or cannot be checked, or if it or its queues do not come back.
+        RabbitError: if the disk is too full, if queues need the node or cannot be checked, or if it or its queues do not come back.
     """
     service = module.params["service"]
     if upgrade:
@@ -165,6 +167,8 @@ def restart(module: AnsibleModule, transaction: Transaction, upgrade: bool, port
         time.sleep(1)
     faulty = bool(module.params.get("fault"))
     try:
+        if shortage := space_shortage(module, service):
+            raise RabbitError(f"{rabbit.node} was not restarted. {shortage[-SHOWN:]}")
         can_do_without = check_quorum(rabbit, module.params["cluster"], module.params["patience"], faulty)
     except RabbitError:
         # The next boot must not use untested files, unless they may be the remedy for a fault or an alarm.

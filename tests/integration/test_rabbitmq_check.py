@@ -15,6 +15,7 @@ from ansible_collections.celery_platform.stack.plugins.module_utils.probes.rabbi
     check_data,
     check_ports,
     check_takeover,
+    data_directories,
 )
 from ansible_collections.celery_platform.stack.plugins.module_utils.rabbitmq.host import Installation, unit_environment
 
@@ -105,6 +106,10 @@ def test_port_of_another_program_is_refused() -> None:
 def test_unknown_plugin_is_refused(root: Path) -> None:
     with pytest.raises(Problem, match="not installed: rabbitmq_managment'"):
         Settings(installation(root, {}), SETTINGS, {"rabbitmq_shovel", "rabbitmq_managment"}, []).check_plugins()
+
+
+def test_custom_raft_directory_is_a_data_directory(root: Path) -> None:
+    assert data_directories(installation(root, {}), f"{SETTINGS}raft.data_dir = {root}/raft\n") == [f"{root}/data", f"{root}/raft"]
 
 
 def test_moved_quorum_queues_are_refused(root: Path) -> None:

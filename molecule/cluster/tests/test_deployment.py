@@ -36,7 +36,21 @@ def test_first_deploy_spreads_queue_leaders(node):
 def test_rabbitmq_has_its_disk_guard(node):
     # tests/integration/test_rabbitmq_disk_guard.py fills the disk.
     assert "celery_platform_disk_guard" in node.host.check_output("rabbitmqctl eval 'logger:get_primary_config().'")
-    assert "check_free_space.py /var/lib/rabbitmq/mnesia" in node.show("rabbitmq-server", "ExecStartPre")["ExecStartPre"]
+
+
+def test_rabbitmq_is_not_restarted_without_the_space_to_start(node):
+    before = node.show("rabbitmq-server", "InvocationID")
+    # A sparse file takes no space. Because it is newer than the process, it also makes a restart due.
+    log = "/var/lib/rabbitmq/mnesia/test.wal"
+    node.host.check_output(f"truncate --size=15T {log}")
+    try:
+        arguments = f"service=rabbitmq-server.service node=rabbit@ops1 files={log}"
+        result = node.host.ansible("celery_platform.stack.rabbitmq_restart", arguments, check=False, become=True)
+    finally:
+        node.host.check_output(f"rm {log}")
+
+    assert re.search(r"was not restarted. RabbitMQ needs \d+ MB free in /var/lib/rabbitmq/mnesia", result["msg"])
+    assert node.show("rabbitmq-server", "InvocationID") == before
 
 
 @pytest.mark.promise("All Prometheus targets are up")

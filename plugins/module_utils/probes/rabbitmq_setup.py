@@ -274,18 +274,25 @@ def epmd_is_shared(node: str) -> bool:
     return bool(others or configured) or is_managed(SERVICE)
 
 
+def data_directories(host: Installation, settings: str) -> list[str]:
+    """Return the node's data directories with this rabbitmq.conf, including the targets of symbolic links."""
+    directories = {host.base, *([host.directory] if host.variable("MNESIA_DIR") else [])}
+    directories |= {host.variable(name, host.base) for name in ("QUORUM_DIR", "STREAM_DIR")}
+    if os.path.isabs(raft := parse(settings).get("raft.data_dir", "")):
+        directories.add(raft)
+    return sorted(directories | set(map(os.path.realpath, directories)))
+
+
 def check(module: AnsibleModule, host: Installation) -> dict[str, Any]:
     """Return the module's result."""
     node, plugins = module.params["node"], module.params["plugins"]
     adopted, configured, installed = host.is_adopted(), is_managed(SERVICE), bool(plugin_directory())
-    directories = {host.base, *([host.directory] if host.variable("MNESIA_DIR") else [])}
-    directories |= {host.variable(name, host.base) for name in ("QUORUM_DIR", "STREAM_DIR")}
     result: dict[str, Any] = {
         "problems": {},
         "complete": installed,
         "adopted": adopted,
         "configured": configured,
-        "directories": sorted(directories | set(map(os.path.realpath, directories))),
+        "directories": data_directories(host, module.params["settings"]),
         "cluster": host.stored_cluster(),
         "members": sorted(set(NODE_NAME.findall(read(f"{host.etc}/conf.d/nodes.conf")))) if not adopted else [],
         "shared_epmd": adopted or epmd_is_shared(node),

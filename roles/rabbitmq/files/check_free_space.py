@@ -7,8 +7,10 @@ Usage: check_free_space.py DATA_DIRECTORY
 
 from __future__ import annotations
 
+import os
 import shutil
 import sys
+from contextlib import suppress
 from pathlib import Path
 
 MB = 1024**2
@@ -18,8 +20,12 @@ MARGIN_MB = 32
 
 def main(directory: Path) -> None:
     """Exit with a message if a directory's write-ahead logs do not fit on their file system a second time."""
-    logs = list(directory.rglob("*.wal"))
-    needed = sum(log.stat().st_size for log in logs) // MB + MARGIN_MB
+    logs = {}
+    # The check also precedes a restart, while the running node deletes files and directories.
+    for log in (Path(parent, name) for parent, _, names in os.walk(directory) for name in names if name.endswith(".wal")):
+        with suppress(FileNotFoundError):
+            logs[log] = log.stat().st_size
+    needed = sum(logs.values()) // MB + MARGIN_MB
     for folder in sorted({log.parent for log in logs}):
         free = shutil.disk_usage(folder).free // MB
         if free < needed:
