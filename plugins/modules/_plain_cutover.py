@@ -58,6 +58,7 @@ from ansible.module_utils.basic import AnsibleModule
 
 from ..module_utils.host import audit_log
 from ..module_utils.host.systemd_units import Systemd
+from ..module_utils.host.unlogged_module import UnloggedModule
 from ..module_utils.migration.plain_celery import SOURCE
 from ..module_utils.migration.plain_control import FAILURES
 from ..module_utils.migration.plain_cutover import Cutover
@@ -88,7 +89,7 @@ def run_step(module: AnsibleModule) -> dict[str, Any]:
 
 def main() -> None:
     """Run the module."""
-    module = AnsibleModule(
+    module = UnloggedModule(
         {
             "step": {"type": "str", "choices": ["begin", "stop", "commit", "rollback", "verify"], "required": True},
             "application": {"type": "str", "required": True},

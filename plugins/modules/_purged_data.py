@@ -39,6 +39,7 @@ from typing import Any
 from ansible.module_utils.basic import AnsibleModule
 
 from ..module_utils.host.text import printable
+from ..module_utils.host.unlogged_module import UnloggedModule
 from ..module_utils.rabbitmq import programs
 from ..module_utils.rabbitmq import survey as rabbitmq_survey
 from ..module_utils.rabbitmq.cli import Rabbit, RabbitError
@@ -105,7 +106,7 @@ def answers(module: AnsibleModule) -> Iterator[dict[str, Any]]:
 def main() -> None:
     """Run the module."""
     options = {"rabbitmq": {"type": "str"}, "redis_unit": {"type": "str", "default": "redis-server.service"}}
-    module = AnsibleModule(options | {"redis": SERVER | {"required": False}}, supports_check_mode=True)
+    module = UnloggedModule(options | {"redis": SERVER | {"required": False}}, supports_check_mode=True)
     module.exit_json(changed=False, answers=list(answers(module)))
 
 

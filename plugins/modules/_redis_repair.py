@@ -36,18 +36,17 @@ RETURN = r"""
 done: {description: "One of resumed, reloaded, restarted, stopped and deferred, or an empty string.", returned: success, type: str}
 """
 
-from ansible.module_utils.basic import AnsibleModule
-
 from ..module_utils.host.service_health import repair_warning
 from ..module_utils.host.systemd_units import Systemd, UnitError
 from ..module_utils.host.transactions import Transaction
+from ..module_utils.host.unlogged_module import UnloggedModule
 from ..module_utils.redis.client import SERVER, RedisError
 from ..module_utils.redis.repair import Replication, repair
 
 
 def main() -> None:
     """Run the module."""
-    module = AnsibleModule(
+    module = UnloggedModule(
         argument_spec={
             "server": SERVER,
             "fault": {"type": "str", "required": True},

@@ -39,9 +39,8 @@ from collections import defaultdict
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-from ansible.module_utils.basic import AnsibleModule
-
 from ..module_utils.host.systemd_units import Systemd
+from ..module_utils.host.unlogged_module import UnloggedModule
 from ..module_utils.migration.plain_celery import MOST_NAMES, counted, listed, shown
 from ..module_utils.migration.plain_processes import endpoint
 from ..module_utils.migration.plain_redis import other_clients
@@ -125,7 +124,7 @@ class Preview:
 
 def main() -> None:
     """Run the module."""
-    module = AnsibleModule(
+    module = UnloggedModule(
         {
             "server": SERVER,
             "base": {"type": "path", "required": True},

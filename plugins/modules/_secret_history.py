@@ -32,7 +32,7 @@ import os
 import tempfile
 from pathlib import Path
 
-from ansible.module_utils.basic import AnsibleModule
+from ..module_utils.host.unlogged_module import UnloggedModule
 
 
 def read(path: Path) -> object:
@@ -58,7 +58,7 @@ def main() -> None:
     """Run the module."""
     options = {"directory": {"type": "path", "required": True}, "updates": {"type": "dict", "default": {}}}
     # The journal is not restricted to root.
-    module = AnsibleModule(options, supports_check_mode=True, no_log=True)
+    module = UnloggedModule(options, supports_check_mode=True)
     directory = Path(module.params["directory"])
     try:
         for name, record in module.params["updates"].items():

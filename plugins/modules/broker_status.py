@@ -35,14 +35,13 @@ rabbitmq:
   type: str
 """
 
-from ansible.module_utils.basic import AnsibleModule
-
+from ..module_utils.host.unlogged_module import UnloggedModule
 from ..module_utils.probes import broker_status
 
 
 def main() -> None:
     """Run the module."""
-    module = AnsibleModule(broker_status.ARGUMENTS, supports_check_mode=True)
+    module = UnloggedModule(broker_status.ARGUMENTS, supports_check_mode=True)
     module.exit_json(changed=False, **broker_status.probe(module))
 
 

@@ -110,6 +110,7 @@ from typing import Any
 from ansible.module_utils.basic import AnsibleModule
 
 from ..module_utils.host.text import printable
+from ..module_utils.host.unlogged_module import UnloggedModule
 from ..module_utils.migration import plain_control, plain_rabbitmq
 from ..module_utils.migration.plain_celery import MOST_NAMES, SOURCE, Contents, Source, counted, listed, shown
 from ..module_utils.migration.plain_redis import PlainRedis, client_uses, log_in, other_clients
@@ -326,7 +327,7 @@ def argument_spec() -> dict[str, Any]:
 
 def main() -> None:
     """Run the module."""
-    module = AnsibleModule(argument_spec(), supports_check_mode=True)
+    module = UnloggedModule(argument_spec(), supports_check_mode=True)
     module.exit_json(changed=False, **Inspection(module).run())
 
 

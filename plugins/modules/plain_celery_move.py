@@ -58,6 +58,7 @@ import re
 from ansible.module_utils.basic import AnsibleModule
 
 from ..module_utils.host.text import printable
+from ..module_utils.host.unlogged_module import UnloggedModule
 from ..module_utils.migration import plain_control, revoke_program
 from ..module_utils.migration.plain_celery import SOURCE
 
@@ -79,7 +80,7 @@ def run(module: AnsibleModule, command: list[str], stdin: str, moved: list[str])
 
 def main() -> None:
     """Run the module."""
-    module = AnsibleModule(
+    module = UnloggedModule(
         {
             "application": {"type": "str", "required": True},
             "broker": SOURCE,

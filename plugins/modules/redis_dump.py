@@ -59,8 +59,7 @@ import subprocess
 from contextlib import suppress
 from typing import Any
 
-from ansible.module_utils.basic import AnsibleModule
-
+from ..module_utils.host.unlogged_module import UnloggedModule
 from ..module_utils.redis.client import SERVER, Client, RedisError, connect, locked
 from ..module_utils.redis.contents import counts
 
@@ -106,7 +105,7 @@ def dump(server: dict[str, Any], client: Client, dest: str, recipients: list[str
 
 def main() -> None:
     """Run the module."""
-    module = AnsibleModule(
+    module = UnloggedModule(
         {"server": SERVER, "dest": {"type": "path"}, "recipients": {"type": "list", "elements": "str"}},
         required_by={"dest": ["recipients"]},
         supports_check_mode=True,

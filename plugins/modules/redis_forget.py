@@ -39,8 +39,7 @@ left:
 
 import time
 
-from ansible.module_utils.basic import AnsibleModule
-
+from ..module_utils.host.unlogged_module import UnloggedModule
 from ..module_utils.redis.client import SERVER, Client, RedisError, connect, strangers, wait_for
 
 #: Seconds after which a server that was just stopped counts as down (redis_sentinel_down_after is 15 at most).
@@ -77,7 +76,7 @@ def forget(sentinel: Client, master_name: str, known: list[str]) -> tuple[bool, 
 
 def main() -> None:
     """Run the module."""
-    module = AnsibleModule(
+    module = UnloggedModule(
         argument_spec={
             "server": SERVER,
             "known": {"type": "list", "elements": "str", "required": True},

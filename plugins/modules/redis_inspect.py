@@ -52,14 +52,13 @@ overcommit: {description: "Values of vm.overcommit_memory in sysctl's files, by 
 obstacles: {description: "Reasons to refuse the run, each with C(found) and C(fix).", returned: always, type: list}
 """
 
-from ansible.module_utils.basic import AnsibleModule
-
+from ..module_utils.host.unlogged_module import UnloggedModule
 from ..module_utils.probes import redis_setup
 
 
 def main() -> None:
     """Run the module."""
-    module = AnsibleModule(redis_setup.ARGUMENTS, supports_check_mode=True)
+    module = UnloggedModule(redis_setup.ARGUMENTS, supports_check_mode=True)
     module.exit_json(changed=False, **redis_setup.probe(module))
 
 

@@ -74,6 +74,7 @@ from ansible.module_utils.basic import AnsibleModule
 from ..module_utils.host import safe_paths, systemctl
 from ..module_utils.host.systemd_units import Systemd, UnitError
 from ..module_utils.host.transactions import Transaction
+from ..module_utils.host.unlogged_module import UnloggedModule
 from ..module_utils.redis.acl import Record, users_in
 from ..module_utils.redis.client import SERVER, Client, RedisError, connect, lines_of, plain, speaks_tls, strangers, wait_for
 from ..module_utils.redis.health import explain
@@ -255,7 +256,7 @@ def start(module: AnsibleModule) -> list[str]:
 
 def main() -> None:
     """Run the module."""
-    module = AnsibleModule(
+    module = UnloggedModule(
         argument_spec={
             "server": SERVER,
             "unit_files": {"type": "list", "elements": "path", "default": []},

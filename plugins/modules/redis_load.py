@@ -59,8 +59,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any
 
-from ansible.module_utils.basic import AnsibleModule
-
+from ..module_utils.host.unlogged_module import UnloggedModule
 from ..module_utils.redis.client import SERVER, Client, RedisError, connect, locked
 from ..module_utils.redis.contents import counts, stores
 from ..module_utils.redis.merge import HISTORY, LOADING, Merge
@@ -180,7 +179,7 @@ def main() -> None:
         "merge": {"type": "bool", "default": False},
         "again": {"type": "bool", "default": False},
     }
-    module = AnsibleModule(arguments, supports_check_mode=True)
+    module = UnloggedModule(arguments, supports_check_mode=True)
     try:
         with locked(os.path.dirname(module.params["path"])):
             result = work(**module.params, check=module.check_mode)

@@ -58,6 +58,7 @@ from ansible.module_utils.basic import AnsibleModule
 
 from ..module_utils.host import safe_paths
 from ..module_utils.host.systemd_units import Systemd
+from ..module_utils.host.unlogged_module import UnloggedModule
 from ..module_utils.redis.acl import Record, Users, divide, generated, is_own, live_users, parse_users, render, users_in
 from ..module_utils.redis.client import SERVER, Client, RedisError, aof_manifest, configuration, connect, settings_of, words_of, write_file
 from ..module_utils.redis.health import LOCKED_OUT, Health, degradation, diagnose
@@ -326,7 +327,7 @@ ARGUMENTS: dict[str, Any] = {
 
 def main() -> None:
     """Run the module."""
-    module = AnsibleModule(ARGUMENTS, supports_check_mode=True)
+    module = UnloggedModule(ARGUMENTS, supports_check_mode=True)
     service = module.params["server"]["service"]
     try:
         preparation = Preparation(module, Systemd(module))

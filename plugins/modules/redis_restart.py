@@ -51,12 +51,11 @@ from collections.abc import Iterator
 from contextlib import suppress
 from typing import Any
 
-from ansible.module_utils.basic import AnsibleModule
-
 from ..module_utils.host import systemctl
 from ..module_utils.host.apt_packages import has_newer, upgrade
 from ..module_utils.host.replaced_libraries import outdated_services
 from ..module_utils.host.transactions import Transaction
+from ..module_utils.host.unlogged_module import UnloggedModule
 from ..module_utils.redis.client import SERVER, Client, RedisError, connect, endpoint, joined, wait_for
 
 #: Seconds that a failover may take, and loading and synchronizing all data.
@@ -179,7 +178,7 @@ def _serves(arguments: dict[str, Any]) -> bool:
 
 def main() -> None:
     """Run the module."""
-    module = AnsibleModule(
+    module = UnloggedModule(
         argument_spec={
             "server": SERVER,
             "sentinels": {"type": "list", "elements": "str", "default": []},

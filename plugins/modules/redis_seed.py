@@ -53,8 +53,7 @@ import os
 from collections.abc import Iterator
 from typing import Any
 
-from ansible.module_utils.basic import AnsibleModule
-
+from ..module_utils.host.unlogged_module import UnloggedModule
 from ..module_utils.redis.client import SERVER, Client, RedisError, endpoint, joined, write_file
 
 
@@ -107,7 +106,7 @@ def find_master(arguments: dict[str, Any]) -> str:
 
 def main() -> None:
     """Run the module."""
-    module = AnsibleModule(
+    module = UnloggedModule(
         argument_spec={
             "server": SERVER,
             "path": {"type": "path", "required": True},

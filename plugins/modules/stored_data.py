@@ -56,6 +56,7 @@ from typing import Any
 from ansible.module_utils.basic import AnsibleModule
 
 from ..module_utils.host.text import printable
+from ..module_utils.host.unlogged_module import UnloggedModule
 from ..module_utils.rabbitmq import survey as rabbitmq_survey
 from ..module_utils.rabbitmq.cli import Rabbit, RabbitError
 from ..module_utils.redis.client import SERVER, Client, RedisError, connect
@@ -151,7 +152,7 @@ def discard(module: AnsibleModule, rows: list[dict[str, Any]]) -> bool:
 
 def main() -> None:
     """Run the module."""
-    module = AnsibleModule(
+    module = UnloggedModule(
         {
             "surveys": {"type": "list", "elements": "dict", "default": []},
             "discard": {"type": "list", "elements": "dict", "default": []},

@@ -39,8 +39,7 @@ found:
 
 from typing import Any
 
-from ansible.module_utils.basic import AnsibleModule
-
+from ..module_utils.host.unlogged_module import UnloggedModule
 from ..module_utils.migration.plain_celery import Contents, shown
 from ..module_utils.migration.plain_redis import PlainRedis
 from ..module_utils.redis.client import SERVER, Client, RedisError, connect
@@ -64,7 +63,7 @@ def find(client: Client, queues: list[str]) -> list[dict[str, Any]]:
 
 def main() -> None:
     """Run the module."""
-    module = AnsibleModule({"server": SERVER, "queues": {"type": "list", "elements": "str", "required": True}}, supports_check_mode=True)
+    module = UnloggedModule({"server": SERVER, "queues": {"type": "list", "elements": "str", "required": True}}, supports_check_mode=True)
     try:
         client = connect(module.params["server"], timeout=TIMEOUT)
         is_master = client.role() == "master"

@@ -12,13 +12,13 @@ import sys
 from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any
-from unittest import mock
 
 import pytest
 import yaml
 from ansible.module_utils.common.arg_spec import ArgumentSpecValidator
 
 from support import REPOSITORY
+from support.module_definitions import module_definition
 from support.targets import only_in_test_all
 
 COLLECTION = "celery_platform.stack"
@@ -60,11 +60,7 @@ def documented(kind: str) -> dict[str, Any]:
 
 
 def argument_spec(name: str) -> Any:
-    """Return the specification that a module passes to AnsibleModule. The module is stopped at that call."""
-    module = load("modules", name)
-    with mock.patch.object(module, "AnsibleModule", side_effect=SystemExit) as constructor, pytest.raises(SystemExit):
-        module.main()
-    return constructor.call_args.kwargs.get("argument_spec") or constructor.call_args.args[0]
+    return module_definition(name)[1]
 
 
 def comparable(options: Mapping[str, Any]) -> dict[str, Any]:

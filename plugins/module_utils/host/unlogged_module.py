@@ -1,0 +1,17 @@
+"""A module class that keeps its arguments out of the host's journal."""
+
+from __future__ import annotations
+
+from ansible.module_utils.basic import AnsibleModule
+
+
+class UnloggedModule(AnsibleModule):
+    """For modules with a secret inside a dictionary argument.
+
+    Ansible formats such an argument before it masks `no_log` values, and so misses passwords with `@`, backslashes or quotes. `no_log` on
+    the whole argument would also mask addresses and ports in results, and the task overrides the constructor's `no_log`.
+    """
+
+    def log(self, msg: str, log_args: dict[str, str] | None = None) -> None:
+        """Log a message. Of the invocation, which is the message with `log_args`, log only that it happened."""
+        super().log("Invoked" if log_args else msg)
