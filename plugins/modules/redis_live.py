@@ -13,6 +13,7 @@ description:
     changed.
   - Changes that require a restart are returned in C(restart), a list of reasons. The server is restarted immediately only if TLS is enabled
     or disabled, because clients and replicas could not connect otherwise.
+  - A Sentinel reconnects to servers that have rejected its login, unless this call has changed its login for other Sentinels.
   - A Sentinel also returns C(strangers), the servers that it knows but that are not in C(sentinel.known).
 options:
   unit_files: {description: Files that require a restart if they are newer than the process., type: list, elements: path, default: []}
@@ -78,6 +79,7 @@ from ..module_utils.host.unlogged_module import UnloggedModule
 from ..module_utils.redis.acl import Record, users_in
 from ..module_utils.redis.client import SERVER, Client, RedisError, connect, lines_of, plain, speaks_tls, strangers, wait_for
 from ..module_utils.redis.health import explain
+from ..module_utils.redis.sentinel_links import DETECTION_TIME, log_in_again, rejecting_servers
 
 END = "-----END CERTIFICATE-----"
 #: Seconds that a server may take to load its data.
@@ -173,6 +175,14 @@ class Live:
                 self.changed.append(option)
                 if not self.check:
                     self.client(*command)
+        if {"sentinel-user", "sentinel-pass"} & set(self.changed):
+            # The peers may not accept the new login yet. The role runs this module again once they all do.
+            time.sleep(0 if self.check else DETECTION_TIME)
+        elif rejecting := rejecting_servers(self.client, name, self.arguments["sentinel"]["known"]):
+            remaining = [] if self.check else log_in_again(self.client, name, wanted, rejecting)
+            self.changed += [f"login to {server}" for server in rejecting if server not in remaining]
+            if remaining:
+                self._module.warn(f"Sentinel gets errors from {', '.join(remaining)}, probably for its password. Deploy to all hosts.")
 
     def listed_users(self) -> dict[str, str]:
         """Return the rules of all users by name."""
@@ -287,10 +297,12 @@ def main() -> None:
         live = Live(client, module)
         live.changed += started
         if arguments["sentinel"]:
+            # First, because the other Sentinels are switching to the new password at the same time.
+            live.users()
             live.sentinel()
         else:
             live.settings()
-        live.users()
+            live.users()
         live.restart += [f"{path} is newer" for path in arguments["unit_files"] if live.is_newer(path)]
         role = client.role()
         if role == "slave" and not module.check_mode:

@@ -16,6 +16,7 @@ from ansible_collections.celery_platform.stack.plugins.module_utils.redis import
 from ansible_collections.celery_platform.stack.plugins.module_utils.redis.acl import Record
 from ansible_collections.celery_platform.stack.plugins.module_utils.redis.client import RedisError, connect, wait_for
 from ansible_collections.celery_platform.stack.plugins.module_utils.redis.repair import Replication, repair
+from ansible_collections.celery_platform.stack.plugins.modules.redis_live import Live
 from ansible_collections.celery_platform.stack.plugins.modules.redis_prepare import Preparation, Refused
 
 from support.authority import Authority
@@ -298,6 +299,33 @@ def test_frozen_master_acknowledges_nothing_after_it_was_replaced(site):
 
     with pytest.raises(ConnectionError):
         producer._reply()
+
+
+def test_sentinel_logs_in_again_once_the_other_servers_accept_its_new_password(site):
+    site.replicate()
+    early, late, excluded = site.sentinels
+    early.config.write_text(early.settings.replace("secret", "rotated"))
+    warnings = []
+
+    def apply(check=False):
+        sentinel = {"master": "celery", "quorum": 2, "state": str(early.state), "known": [node.address for node in site.nodes]}
+        params = {"server": early.server, "settings": [str(early.config)], "sentinel": sentinel}
+        live = Live(early.client(), SimpleNamespace(params=params, check_mode=check, warn=warnings.append))
+        live.sentinel()
+        return set(live.changed)
+
+    assert apply() == {"auth-pass", "sentinel-pass"}
+    wait_for("five rejected logins", lambda: len(apply(check=True)) == 5, 30)
+    for node in (*site.servers, late):
+        node.client()("ACL", "SETUSER", "default", ">rotated")
+
+    assert apply() == {f"login to {node.address}" for node in (*site.servers, late)}
+    assert early.client()("SENTINEL", "CKQUORUM", "celery").startswith("OK 2 usable")
+    assert len(warnings) == 1
+    assert f"errors from {excluded.address}," in warnings[0]
+    assert apply(check=True) == {f"login to {excluded.address}"}
+    excluded.stop()
+    wait_for("the stopped Sentinel to be ignored", lambda: not apply(check=True), 30)
 
 
 def load(node, *, sentinel=False, check=False, passwords=("secret",)):

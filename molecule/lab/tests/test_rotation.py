@@ -11,7 +11,7 @@ import pytest
 import yaml
 from amqp.exceptions import AccessRefused
 
-from support.cluster import PASSWORDS, Cluster
+from support.cluster import PASSWORDS, SENTINEL, Cluster
 from support.drills import restarted_senders
 from support.nodes import texts, wait_for
 from support.rabbit import RabbitCluster
@@ -23,6 +23,11 @@ pytestmark = pytest.mark.broker("rabbitmq")
 #: Secrets that no rotation replaces.
 KEPT = {"vault_pki_ca_passphrase", "vault_rabbitmq_cookie"}
 PRINTABLE = "".join(map(chr, range(0x20, 0x7F)))
+
+
+def assert_sentinels_are_connected(cluster):
+    for name in cluster.nodes:
+        assert [peer["flags"] for peer in cluster.client(name, SENTINEL).sentinel_sentinels("celery")] == ["sentinel"] * 2, name
 
 
 @only_in_test_all
@@ -40,8 +45,13 @@ def test_passwords_of_any_characters_work(cluster: Cluster) -> None:
     # As a rotation writes them, which the next one finishes.
     previous = {"site_previous_secrets": {after[name]: before[name] for name in after}}
     vault.write_text(yaml.safe_dump(before | after | previous))
+    started = int(time.time())
     node.converge(playbook="playbooks/operations/rotate_secrets.yml")
     cluster.log_in()
+    assert_sentinels_are_connected(cluster)
+    for host in (*cluster.nodes.values(), node):
+        # Escaping or partial masking would hide a whole password from this search.
+        assert not re.findall(r".*(?:ABCDEFGH|stuvwxyz).*", host.host.check_output(f"journalctl --since=@{started}"))
     node.host.check_output("celery-exec python -m orders.demo")
     shown, code = node.type_make("status")
     assert code == 0, shown
@@ -64,6 +74,7 @@ def test_all_secrets_are_rotated(cluster: RabbitCluster) -> None:
         rotated = node.run_playbook(playbook="playbooks/operations/rotate_secrets.yml")
     assert rotated.returncode == 0, rotated.stdout[-3000:]
     cluster.log_in()
+    assert_sentinels_are_connected(cluster)
     assert "Resuming the interrupted rotation" in rotated.stdout
     after = yaml.safe_load(vault.read_text())
     assert after.keys() == before.keys()

@@ -22,7 +22,7 @@
     - not __redis_sentinel_prepared.locked_out or 'redis_sentinel' in __common_secrets.unchanged | default([])
 
 - name: Start Sentinel and apply its configuration
-  celery_platform.stack.redis_live:
+  celery_platform.stack.redis_live: &live
     transaction: redis-sentinel
     server: "{{ __redis_sentinel.server }}"
     settings: ["{{ __redis_sentinel.config }}", "{{ __redis_sentinel.secrets }}"]
@@ -35,6 +35,14 @@
       state: "{{ __redis_sentinel.state }}"
       known: "{{ redis_endpoints + redis_sentinel_endpoints }}"
   register: __redis_sentinel_live
+
+# A Sentinel that has tried its new login before a peer accepted it never tries again.
+- name: Configure the connections between Sentinels after a change of login
+  celery_platform.stack.redis_live: *live
+  when:
+    - not ansible_check_mode
+    - ansible_play_hosts | map('extract', hostvars) | map(attribute='__redis_sentinel_live.settings', default=[]) | flatten
+      | select('in', ['sentinel-user', 'sentinel-pass']) | length > 0
 
 - name: Restart Sentinels whose changes require a restart
   celery_platform.stack.redis_restart:
