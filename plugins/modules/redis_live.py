@@ -177,6 +177,7 @@ class Live:
                     self.client(*command)
         if {"sentinel-user", "sentinel-pass"} & set(self.changed):
             # The peers may not accept the new login yet. The role runs this module again once they all do.
+            # That call can detect a rejected login only after a PING has failed, so wait for the next PING.
             time.sleep(0 if self.check else DETECTION_TIME)
         elif rejecting := rejecting_servers(self.client, name, self.arguments["sentinel"]["known"]):
             remaining = [] if self.check else log_in_again(self.client, name, wanted, rejecting)

@@ -21,7 +21,7 @@ _TOLERANCE = 500
 
 def rejecting_servers(sentinel: Client, master_name: str, known: Collection[str]) -> list[str]:
     """Return the `known` servers, as `address:port`, that answer PING with an error. Raises OSError or RedisError."""
-    # The flag `disconnected` cannot tell whether a Redis is running: a rejected subscription also sets it.
+    # A recent reply shows that a server is running. The `disconnected` flag is unsuitable, because a rejected subscription also sets it.
     return sorted(
         name
         for name, server in _servers(sentinel, master_name).items()
