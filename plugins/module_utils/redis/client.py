@@ -272,13 +272,17 @@ def joined(address: str, port: str) -> str:
     return f"[{address}]:{port}" if ":" in address else f"{address}:{port}"
 
 
+def monitored_servers(sentinel: Client, master_name: str) -> dict[str, dict[str, str]]:
+    """Return a Sentinel's view of the master, its replicas and the other Sentinels, by `address:port`. Raises OSError or RedisError."""
+    master, replicas, peers = (sentinel("SENTINEL", kind, master_name) for kind in ("MASTER", "REPLICAS", "SENTINELS"))
+    servers = [dict(zip(reply[::2], reply[1::2], strict=True)) for reply in (master, *replicas, *peers)]
+    return {joined(server["ip"], server["port"]): server for server in servers}
+
+
 def strangers(sentinel: Client, master_name: str, known: list[str]) -> dict[str, bool]:
     """Return the Redis and Sentinels that a Sentinel knows besides these, as `address:port`, and whether it finds them down."""
-    master = sentinel.pairs("SENTINEL", "MASTER", master_name)
-    listed = [sentinel("SENTINEL", what, master_name) for what in ("REPLICAS", "SENTINELS")]
-    others = [dict(zip(reply[::2], reply[1::2], strict=True)) for replies in listed for reply in replies]
-    found = {joined(one["ip"], one["port"]): "s_down" in one["flags"].split(",") for one in [master, *others]}
-    return {address: down for address, down in found.items() if address not in known}
+    servers = monitored_servers(sentinel, master_name)
+    return {address: "s_down" in server["flags"].split(",") for address, server in servers.items() if address not in known}
 
 
 #: How Redis reads a line of redis.conf (sdssplitargs in its sds.c): words between blanks, of plain text, or in quotes to their end.

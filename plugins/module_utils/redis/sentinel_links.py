@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Sequence
 from contextlib import suppress
 
-from .client import Client, joined, wait_for
+from .client import Client, monitored_servers, wait_for
 
 #: Seconds after which a rejected login is detectable. Sentinel sends a PING at least once per second.
 DETECTION_TIME = 2
@@ -24,7 +24,7 @@ def rejecting_servers(sentinel: Client, master_name: str, known: Collection[str]
     # A recent reply shows that a server is running. The `disconnected` flag is unsuitable, because a rejected subscription also sets it.
     return sorted(
         name
-        for name, server in _servers(sentinel, master_name).items()
+        for name, server in monitored_servers(sentinel, master_name).items()
         if name in known and _rejects(server) and int(server["last-ping-reply"]) < DETECTION_TIME * 1000
     )
 
@@ -39,17 +39,11 @@ def log_in_again(sentinel: Client, master_name: str, directives: Iterable[Sequen
             sentinel("SENTINEL", "SET", master_name, option, arguments[-1])
 
     def remaining() -> list[str]:
-        return sorted(name for name, server in _servers(sentinel, master_name).items() if name in rejecting and _rejects(server))
+        return sorted(name for name, server in monitored_servers(sentinel, master_name).items() if name in rejecting and _rejects(server))
 
     with suppress(TimeoutError):
         wait_for("the new logins", lambda: not remaining(), _RECONNECT_TIME)
     return remaining()
-
-
-def _servers(sentinel: Client, master_name: str) -> dict[str, dict[str, str]]:
-    master, replicas, peers = (sentinel("SENTINEL", kind, master_name) for kind in ("MASTER", "REPLICAS", "SENTINELS"))
-    servers = [dict(zip(reply[::2], reply[1::2], strict=True)) for reply in (master, *replicas, *peers)]
-    return {joined(server["ip"], server["port"]): server for server in servers}
 
 
 def _rejects(server: dict[str, str]) -> bool:
