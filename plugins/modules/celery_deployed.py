@@ -39,6 +39,7 @@ from ansible.module_utils.basic import AnsibleModule
 
 from ..module_utils.releases.application_script import ScriptError
 from ..module_utils.releases.comparison import FAILURE, describe_revisions
+from ..module_utils.releases.comparison import compare as compare
 from ..module_utils.releases.deployed_revision import APPLICATIONS, current_revisions
 
 

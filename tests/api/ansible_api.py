@@ -238,7 +238,7 @@ def names() -> Iterator[tuple[str, str]]:
 
 def has_host_metric(name: str) -> bool:
     """Return whether a role or module writes the metric for the node exporter. An alert rule that reads it does not count."""
-    return any(f"{name} " in file.read_text() for file in _files("plugins/module*/*.py", "roles/*/tasks/*.yml"))
+    return any(re.search(f"{name}[ {{]", file.read_text()) for file in _files("plugins/module*/**/*.py", "roles/*/tasks/*.yml"))
 
 
 loader.init_plugin_loader()

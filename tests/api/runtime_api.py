@@ -185,7 +185,8 @@ def _signature(value: Any) -> str:
 
 def _python_names() -> Iterator[str]:
     package = importlib.import_module(PACKAGE)
-    for module in (PACKAGE, *(f"{PACKAGE}.{found.name}" for found in pkgutil.iter_modules(package.__path__) if found.name[0] != "_")):
+    modules = [found.name for found in pkgutil.walk_packages(package.__path__, f"{PACKAGE}.") if "._" not in found.name]
+    for module in (PACKAGE, *modules):
         loaded = importlib.import_module(module)
         yield module
         defined = dict(defined_names(ast.parse(inspect.getsource(loaded)).body))

@@ -104,6 +104,16 @@ def test_plugins_with_a_leading_underscore_are_not_recorded(tmp_path):
     assert shown.strip() == str([("filter", "public"), ("lookup", "public"), ("module", "public")])
 
 
+def test_new_python_names_in_plugins_and_commands_are_private():
+    code = "import snapshot; *_, runtime, plugins, _ = snapshot.enter(snapshot.ROOT)\n"
+    code += "print(*runtime._python_names(), *(name for _, name in plugins.names()), sep='\\n')"
+    command = [sys.executable, "-c", f"import sys; sys.path.insert(0, {str(API)!r}); {code}"]
+    current = {line.partition("(")[0] for line in subprocess.check_output(command, text=True).splitlines()}
+    new = current - {entry.split()[1].partition("(")[0] for entry in NAMES}
+    # Users need new settings, exceptions and entry points.
+    assert not [name for name in new if not re.match(r"celery_platform(?!\.cli)", name)], "Begin these names with an underscore"
+
+
 def released_module_utils(version):
     files = SNAPSHOTS[: SNAPSHOTS.index(API / "releases" / f"{version}.txt") + 1]
     paths = {entry.split()[1] for entry in entries(*files) if kind_of(entry) == "plugin-code"}

@@ -63,6 +63,8 @@ MOVED: dict[str, dict[str, str]] = {
         "cli.commands.move_tasks": "move_tasks",
         "cli.commands.round_trip": "Unavailable round_trip",
     },
+    "cli.commands.backlog": {"cli.console": "PROGRESS_INTERVAL"},
+    "cli.commands.scheduled": {"_operations.revocation": "REPLY_TIMEOUT"},
     "compression": {
         "_serialization.compression": "MOST=MAX_MESSAGE_SIZE MOST_OF_CODEC=MAX_CODEC_MEMORY MOST_RESULT=MAX_RESULT_SIZE "
         "UNPACKERS=DECOMPRESSORS bound_results=limit_result_size install unpack=decompress",
@@ -330,7 +332,7 @@ MOVED_ATTRIBUTES: dict[str, dict[str, str]] = {
 #: Names in stored results and pickles. They are still written, so they are not deprecated.
 STORED = frozenset({"guards.TaskExited", "redis_transport.Unconfirmed", "serialization._unpickled"})
 #: Released modules that still have a file, which calls `forward`.
-PUBLIC = frozenset({"cli", "monitor", "producer", "settings", "worker"})
+PUBLIC = frozenset({"cli", "cli.commands.backlog", "cli.commands.scheduled", "monitor", "producer", "settings", "worker"})
 
 
 def install() -> None:

@@ -10,7 +10,7 @@ import pytest
 from support.released_site import ReleasedSite
 from support.waiting import wait_for
 
-LAST_RELEASE = "0952e46"
+LAST_RELEASE = "4213a17"
 HOST = "host1"
 GROUPS = {group: [HOST] for group in ("redis", "celery_worker", "celery_beat")}
 #: Two workers and one process for each, because every operation restarts them.

@@ -54,6 +54,8 @@ CASES = {
     "601b4d3-sentinel-rabbitmq": Case("601b4d3", "celery-orders-worker@batch", "lab", THREE_HOSTS, "rabbitmq", redbeat=True),
     "0952e46-redis": Case("0952e46", "celery-orders-worker@batch"),
     "0952e46-sentinel-rabbitmq": Case("0952e46", "celery-orders-worker@batch", "lab", THREE_HOSTS, "rabbitmq", redbeat=True),
+    "4213a17-redis": Case("4213a17", "celery-orders-worker@batch"),
+    "4213a17-sentinel-rabbitmq": Case("4213a17", "celery-orders-worker@batch", "lab", THREE_HOSTS, "rabbitmq", redbeat=True),
 }
 
 

@@ -16,6 +16,7 @@ from typing import Any
 import click
 from celery import Celery
 
+from celery_platform import _moved
 from celery_platform._brokers.redis import changes
 from celery_platform._brokers.redis.transport import is_installed
 from celery_platform._control.scheduled_tasks import ScheduledTask, ScheduledTasks
@@ -31,6 +32,8 @@ from celery_platform.cli.console import (
     report,
     validate_selection,
 )
+
+_moved.forward(__name__)
 
 
 @contextmanager
