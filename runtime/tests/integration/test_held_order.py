@@ -79,17 +79,20 @@ def test_rabbitmq_starts_at_most_one_task_of_each_name_early(limited, seed, pool
     assert {job.queue for job in started[:6]} == set(QUEUES)
 
 
-def test_later_tasks_leave_a_process_to_a_rate_limit(limited):
-    limited.limit(rate="5/s")
-    held = limited.send(20)
-    later = [id for number in range(3) for id in block(limited, f"later{number}")]
+def test_limited_backlog_leaves_the_last_process_to_later_tasks(limited):
+    limited.limit(rate="1/s")
     with limited.worker("prefork"):
         try:
-            limited.wait_for(held)
+            limited.wait_for(block(limited, "export"), "start")
+            held = limited.send(40)
+            limited.wait_for(held[:2])
+            limited.wait_for(later := limited.send(20, "free"))
+            started = len(limited.started(held))
+            assert started < 20
+            limited.wait_for(held[: started + 1])
         finally:
             unblock(limited)
-        limited.wait_for(later)
-    assert len(limited.started(held + later)) == 23
+    assert limited.started(later) == later
 
 
 @only_in_test_all

@@ -57,7 +57,7 @@ class Worker(NoLanes):
     def take_capacity(self, gate, holder, queue):
         if not (wait := self.wait(holder.task)):
             return Permit(gate)
-        return Refusal(holder.task, wait, True, wait) if gate.rate else Refusal(holder.task, CIRCUIT_CLOSES - self.now % CIRCUIT_CLOSES)
+        return Refusal(holder.task, wait, True) if gate.rate else Refusal(holder.task, CIRCUIT_CLOSES - self.now % CIRCUIT_CLOSES)
 
     def take(self, lane):
         return self.lanes[lane][0]
@@ -70,7 +70,7 @@ class Worker(NoLanes):
             else:
                 tasks.append(Candidate(job, job.queue, position(job)))
         self.occupied = {lane: position(jobs[0]).since for lane, jobs in self.lanes.items()}
-        task = choose([*tasks, *map(self.admission.front, self.lanes)], Order(self.queues, self.rotates), self.free, self.size)
+        task = choose([*tasks, *self.admission.ready(self.lanes)], Order(self.queues, self.rotates))
         if not task:
             self.check(self, None)
         elif isinstance(task.source, Job):
@@ -93,7 +93,7 @@ class Worker(NoLanes):
         for job in [job for job, end in self.running.items() if end <= self.now]:
             del self.running[job]
             if job.limit:
-                self.admission.task_ended(job.limit, job.duration)
+                self.admission.task_ended()
 
     def is_earlier(self, job, other):
         return all(next_job([job, other], queues) != other for queues in (self.queues, self.queues[:: -1 if self.rotates else 1]))
@@ -116,34 +116,30 @@ def test_limits_with_room_change_no_start(jobs, size):
 def test_free_process_takes_the_first_task_that_may_start(jobs, size, interval, rotates):
     def check(worker, started):
         ready = [job for job in worker.waiting() if not worker.wait(job.limit)]
-        awaited = [job for job in worker.waiting() if 0 < worker.wait(job.limit) <= 1 and worker.free == 1 and size > 1]
-        entitled = [job for job in ready if not any(worker.is_earlier(earlier, job) for earlier in awaited)]
+        # A due task hides the priorities in its queue, as it does without limits, until its limit has refused it.
+        untried = [lane[0] for key, lane in worker.lanes.items() if key.priority == DUE and worker.admission.due_at(key) <= worker.now]
         if not started:
-            assert not entitled, "a process is idle"
-        elif entitled != ready:
-            assert not [job for job in entitled if job.queue == started.queue and worker.is_earlier(job, started)]
-            assert started in entitled or started.limit, "a later task took the last process"
-        elif started != (first := next_job(ready, worker.queues)):
+            assert not ready, "a process is idle"
+        elif started not in (first := next_job(ready, worker.queues), next_job(ready + untried, worker.queues)):
             assert (first.limit or None, worker.is_earlier(first, started)) == (started.limit, False), "it is no turn at a shared limit"
 
     assert len(Worker(jobs, size, interval, rotates, check).starts) == len(jobs)
 
 
 @seeded
-@given(workloads(["", "slots", "breaker"], [4, 60]), strategies.integers(2, 4), intervals)
-def test_later_tasks_do_not_decide_the_rate(later, size, interval):
-    limited = bursts((20, "default", 0, INSTANT, "rate"))
-    later = [job._replace(number=job.number + 20, countdown=0, priority=job.priority if job.queue == "default" else 3) for job in later]
-    starts = Worker(limited + later, size, interval).starts
-    assert [starts[job] for job in limited] == [number * interval for number in range(20)]
+@given(sizes, intervals, strategies.sampled_from([INSTANT, 0.25, 4]), strategies.sampled_from(["", "slots"]))
+def test_limited_backlog_leaves_the_last_process_to_later_tasks(size, interval, duration, limit):
+    jobs = bursts((size - 1, "default", 0, 600, ""), (100, "default", 0, INSTANT, "rate"), (20, "default", 0, duration, limit))
+    starts = Worker(jobs, size, interval).starts
+    assert starts[jobs[-1]] <= 20 * (duration + INSTANT)
 
 
 @seeded
-@given(strategies.integers(2, 4), intervals)
-def test_two_limits_share_the_process_that_is_kept_free(size, interval):
-    jobs = bursts((20, "default", 0, INSTANT, "rate"), (20, "default", 0, INSTANT, "rate2"), (9, "default", 0, 60, ""))
+@given(sizes, intervals)
+def test_short_tasks_do_not_lower_the_rate(size, interval):
+    jobs = bursts((20, "default", 0, INSTANT, "rate"), (100, "default", 0, INSTANT, ""))
     starts = Worker(jobs, size, interval).starts
-    assert max(starts[job] for job in jobs if job.limit) < 20 * interval
+    assert [starts[job] for job in jobs[:20]] == [number * interval for number in range(20)]
 
 
 @seeded

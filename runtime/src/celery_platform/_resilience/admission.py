@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, NamedTuple
 
 from celery.worker import state
@@ -31,10 +31,9 @@ class Released(NamedTuple):
 
 
 class _Blocked(NamedTuple):
-    """A gate's latest refusal, and the times (time.monotonic) of that attempt and of the next."""
+    """A gate's latest refusal, and the time (time.monotonic) of the next attempt."""
 
     refusal: Refusal
-    at: float
     until: float
 
 
@@ -45,9 +44,8 @@ class Admission:
         self.lanes, self._gates, self._capacity, self._worker = lanes, gates, capacity, worker
         self._names = {lanes.key(name): name for name in gates}
         self._blocked: dict[Gate, _Blocked] = {}
-        #: When each limit last admitted a task of each queue (time.monotonic), and the seconds of each limited name's last run.
+        #: When each limit last admitted a task of each queue (time.monotonic).
         self._served: dict[tuple[str, str], float] = {}
-        self._durations: dict[str, float] = {}
         #: The lanes whose first task has expired or is revoked.
         self._obsolete: set[Lane] = set()
 
@@ -82,30 +80,23 @@ class Admission:
         blocked = self._blocked.get(self._gate_of(lane))
         return blocked.until if blocked and lane not in self._obsolete else -math.inf
 
-    def wait(self, lane: Lane) -> float:
-        """Return a lane's `Candidate.wait`. A task is assumed to be ready until it is refused."""
-        if self.due_at(lane) <= (now := time.monotonic()):
-            return 0
-        refusal, at, until = self._blocked[self._gate_of(lane)]
-        return max(until, at + refusal.token_in) - now
-
-    def candidate(self, source: object, task: str, queue: str, position: Position, wait: float = 0) -> Candidate:
+    def candidate(self, source: object, task: str, queue: str, position: Position) -> Candidate:
         """Describe a task of any name for `choose`."""
         limits = self._gates[task].shared() if task in self._gates else frozenset()
         served = max((self._served.get((limit, queue), -math.inf) for limit in limits), default=-math.inf)
-        return Candidate(source, queue, position, wait, limits, served, self._durations.get(task, math.inf))
+        return Candidate(source, queue, position, limits, served)
 
-    def front(self, lane: Lane) -> Candidate:
-        """Describe the first task of an occupied lane."""
-        return self.candidate(lane, self.task_of(lane), lane.queue, self.lanes.front(lane), self.wait(lane))
+    def ready(self, lanes: Iterable[Lane]) -> list[Candidate]:
+        """Describe the first task of each occupied lane, if it may start. A task is assumed to be ready until it is refused."""
+        due = (lane for lane in lanes if self.due_at(lane) <= time.monotonic())
+        return [self.candidate(lane, self.task_of(lane), lane.queue, self.lanes.front(lane)) for lane in due]
 
     def slots_filled(self, gate: Gate) -> None:
         """Skip the next attempt, which would fail because this worker's tasks occupy all slots."""
         self._block(gate, self._capacity.no_slot(gate))
 
-    def task_ended(self, task: str, seconds: float) -> None:
+    def task_ended(self) -> None:
         """Try again at once, because a limited task may have freed a slot or closed a circuit."""
-        self._durations[task] = seconds
         for gate, blocked in self._blocked.items():
             if not blocked.refusal.is_timed:
                 self._blocked[gate] = blocked._replace(until=-math.inf)
@@ -138,5 +129,5 @@ class Admission:
 
     def _block(self, gate: Gate, refusal: Refusal) -> None:
         # The gates that wait for the same limit become ready together, so that the order decides between them, and not their timers.
-        now, others = time.monotonic(), [other for other, blocked in self._blocked.items() if blocked.refusal.reason == refusal.reason]
-        self._blocked |= dict.fromkeys([gate, *others], _Blocked(refusal, now, now + refusal.wait))
+        others = [other for other, blocked in self._blocked.items() if blocked.refusal.reason == refusal.reason]
+        self._blocked |= dict.fromkeys([gate, *others], _Blocked(refusal, time.monotonic() + refusal.wait))

@@ -20,7 +20,6 @@ from celery_platform._brokers.redis.lua import COUNT_FAILURE, FORGET_FAILURES, S
 from celery_platform._core.outcomes import Outcome
 from celery_platform._resilience.circuit_breaker import CLOSED, HALF_OPEN, OPEN, WorkerCircuit, circuit_keys, log_state
 from celery_platform._resilience.gates import Gate
-from celery_platform._resilience.order import HORIZON
 from celery_platform._resilience.slot_files import SlotDirectory
 from celery_platform._resilience.slot_store import Holder, SlotStore
 from celery_platform.exceptions import SlotsUnavailable
@@ -47,8 +46,6 @@ class Refusal(NamedTuple):
     wait: float = MAX_INTERVAL
     #: Whether the end of a task cannot shorten the wait.
     is_timed: bool = False
-    #: Seconds until the token, if it is due within HORIZON and nothing else is lacking.
-    token_in: float = math.inf
 
 
 @dataclass
@@ -183,7 +180,7 @@ class Capacity:
             ask |= {"failures": settings.breakers[gate.breaker].failures, "reset": settings.breakers[gate.breaker].reset}
         claim = None
         if gate.concurrency:
-            ask |= {"slots": settings.concurrency_limits[gate.concurrency], "lease": settings.lease, "horizon": HORIZON}
+            ask |= {"slots": settings.concurrency_limits[gate.concurrency], "lease": settings.lease}
             if not (self._directory and self._directory.has_keeper()):
                 raise ProcessLookupError("this worker's slot keeper is not running")
             claim = permit.lock.enter_context(self._directory.claim(gate.concurrency, holder)) if holder else None
@@ -204,9 +201,7 @@ class Capacity:
             return Refusal(f"the circuit breaker for {gate.breaker} is open")
         if verdict == "rate":
             reason = f"the rate limit for {gate.rate} is {settings.rate_limits[str(gate.rate)]}"
-            if wait > HORIZON:
-                return Refusal(reason, min(max(wait - HORIZON, SLACK), MAX_INTERVAL), True)
-            return Refusal(reason, min(wait, MAX_INTERVAL), True, wait)
+            return Refusal(reason, min(wait, MAX_INTERVAL), True)
         if verdict == "concurrency":
             return self.no_slot(gate)
         if gate.rate and permit.holder:

@@ -15,7 +15,7 @@ from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
 from datetime import datetime
 from functools import partial
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import TYPE_CHECKING, Any
 
 from celery.concurrency import solo
 from celery.worker import state
@@ -34,7 +34,7 @@ from celery_platform._resilience.capacity import SLACK, Capacity, Permit, Refusa
 from celery_platform._resilience.gates import Gate
 from celery_platform._resilience.hold_writer import HoldWriter
 from celery_platform._resilience.intake import Head, Intake, Load
-from celery_platform._resilience.order import HORIZON, Candidate, choose, may_keep
+from celery_platform._resilience.order import Candidate, choose
 from celery_platform._resilience.runs import TICKET, ticket_for
 from celery_platform.settings import Settings
 
@@ -49,12 +49,6 @@ TICK, REFRESH_INTERVAL, REPORT_INTERVAL = 0.1, 1, 5
 #: Seconds for which tasks are started without a break, and seconds of a break, in which the event loop acknowledges and fetches tasks.
 SLICE, BREAK = 0.02, 0.0003
 NO_PROCESS = Refusal("earlier tasks occupy this worker")
-
-
-class _Run(NamedTuple):
-    permit: Permit | None
-    #: By time.monotonic.
-    started: float
 
 
 def _is_pending(request: Request) -> bool:
@@ -97,15 +91,15 @@ class Dispatcher:
         self._waiting: deque[Request] = deque()
         #: Refused tasks that no lane can hold, such as broadcasts.
         self._parked: deque[Request] = deque()
-        self._running: dict[Request, _Run] = {}
+        self._running: dict[Request, Permit | None] = {}
         #: While a released message is being delivered, the requests that Celery has submitted.
         self._delivered: list[Request] | None = None
         #: The tasks that have a token and may not have started, each with the time (time.monotonic) at which it took the token.
         self._starting: deque[tuple[Request, float]] = deque()
         #: The number of urgent tasks that the consumer may fetch ahead of the held tasks, and the first of them.
         self._expected, self._urgent = 0, list[Head]()
-        #: When a held task may next be ready (time.monotonic), and whether any waits for a token that is due soon.
-        self._ready_at, self._awaits_token = math.inf, False
+        #: When a held task may next be ready (time.monotonic).
+        self._ready_at = math.inf
         #: Whether the event loop must complete a turn before the next start, as after each task of the solo pool.
         self._owes_poll = self._is_dispatching = False
         self._ticks: Entry | None = None
@@ -183,12 +177,9 @@ class Dispatcher:
 
     def room(self) -> float:
         """Return the number of tasks that the consumer may fetch without taking a process from a held task."""
-        is_ready = time.monotonic() >= self._ready_at
-        if not (is_ready or self._awaits_token):
+        if time.monotonic() < self._ready_at:
             return math.inf
-        size = _pool_size(self._consumer)
-        unused = size - len(self._running) - len(self._waiting)
-        return min(self._expected, unused) if is_ready or self._expected else unused - (size > 1)
+        return min(self._expected, _pool_size(self._consumer) - len(self._running) - len(self._waiting))
 
     # --- Timers ---
 
@@ -201,16 +192,16 @@ class Dispatcher:
         # A stopping worker calls this after its pool has gone. An exception would make kombu skip the pending acknowledgements.
         if self._is_active():
             self._plan()
-            if self._waiting or self._awaits_token or self._intake.unsubscribed:
+            if self._waiting or self._intake.unsubscribed:
                 self._wake(0)
 
     def _forget(self, request: Request) -> None:
-        if run := self._running.pop(request, None):
+        if request in self._running:
             self._intake.task_ended(queue_of(request.message))
-            if run.permit:
-                run.permit.lock.close()
-                self._capacity.record(run.permit, outcome_of(request))
-                self._admission.task_ended(request.task.name, time.monotonic() - run.started)
+            if permit := self._running.pop(request):
+                permit.lock.close()
+                self._capacity.record(permit, outcome_of(request))
+                self._admission.task_ended()
 
     def _is_active(self) -> bool:
         return self._ticks is not None and state.should_stop is state.should_terminate is None
@@ -294,15 +285,13 @@ class Dispatcher:
         ]
 
     def _load(self) -> Load:
-        size, waiting = _pool_size(self._consumer), [request.message for request in self._waiting if request in state.reserved_requests]
-        keeps = self._awaits_token and may_keep(size - len(self._running), size)
-        return Load([request.message for request in self._running], waiting, keeps)
+        waiting = [request.message for request in self._waiting if request in state.reserved_requests]
+        return Load([request.message for request in self._running], waiting)
 
     def _plan(self) -> None:
         """Update the inputs of `room`, and schedule the next attempt."""
         lanes = self._lanes()
         self._ready_at = min(map(self._admission.due_at, lanes), default=math.inf)
-        self._awaits_token = any(0 < self._admission.wait(lane) <= HORIZON for lane in lanes)
         if self._writer.is_behind:
             self._wake(BREAK)
         if not self._is_dispatching:
@@ -333,9 +322,7 @@ class Dispatcher:
 
     def _advance(self, may_fetch: bool) -> bool:
         """Try to give a task to a free process. Return False if there is nothing more to try."""
-        admission, intake, size = self._admission, self._intake, _pool_size(self._consumer)
-        free = size - len(self._running)
-        held = [admission.front(lane) for lane in self._lanes() if admission.wait(lane) <= HORIZON * may_keep(free, size)]
+        intake, held = self._intake, self._admission.ready(self._lanes())
         if not (held or intake.unsubscribed):
             # The broker has delivered these in order.
             if has_task := bool(self._waiting):
@@ -346,7 +333,7 @@ class Dispatcher:
             return False
         heads = self._urgent if self._expected else self._from_broker(intake.heads, len(self._waiting)) or []
         tasks = [*held, *self._received(), *(Candidate(head, head.queue, head.position) for head in heads)]
-        if not (task := choose(tasks, order := intake.order(self._load), free, size)):
+        if not (task := choose(tasks, order := intake.order(self._load))):
             return False
         if isinstance(task.source, Request):
             self._waiting.remove(task.source)
@@ -361,7 +348,7 @@ class Dispatcher:
                 # The consumer is faster, because it fetches in batches and does not block. Other workers may take the other half.
                 self._expected, self._urgent = head.length // 2, [head]
                 return False
-            return self._start_queued(head.queue, is_saturated=may_keep(free, size))
+            return self._start_queued(head.queue)
         return True
 
     def _received(self) -> Iterator[Candidate]:
@@ -405,8 +392,9 @@ class Dispatcher:
             self._waiting.remove(request)
             self._hold(request, refusal)
 
-    def _start_queued(self, queue: str, *, is_saturated: bool) -> bool:
+    def _start_queued(self, queue: str) -> bool:
         """Fetch and start a queue's first task. Return False if it needs the event loop first."""
+        is_saturated = 0 < len(self._running) == _pool_size(self._consumer) - 1
         if message := self._from_broker(self._intake.fetch, queue, is_saturated=is_saturated):
             before = len(self._waiting)
             self._consumer.task_consumer._receive_callback(message)
@@ -460,11 +448,11 @@ class Dispatcher:
         self._waiting.extend(requests)
 
     def _has_all_slots(self, limit: str) -> bool:
-        used = sum(permit.gate.concurrency == limit for permit, _ in self._running.values() if permit)
+        used = sum(permit.gate.concurrency == limit for permit in self._running.values() if permit)
         return used >= self._settings.concurrency_limits[limit]
 
     def _run(self, request: Request, permit: Permit | None) -> None:
-        self._running[request] = _Run(permit, time.monotonic())
+        self._running[request] = permit
         self._owes_poll = bool(self._consumer.hub) and isinstance(self._consumer.pool, solo.TaskPool)
         if permit:
             request.request_dict[TICKET] = ticket_for(permit)

@@ -37,16 +37,15 @@ class Head(NamedTuple):
 
 
 class Load(NamedTuple):
-    """The messages of a worker's running and waiting tasks, and whether it keeps a process free."""
+    """The messages of a worker's running and waiting tasks."""
 
     running: Sequence[Any]
     waiting: Sequence[Any]
-    keeps: bool = False
 
     def of(self, queue: str) -> Load:
         """Return the part that belongs to a queue."""
         running, waiting = ([message for message in part if queue_of(message) == queue] for part in (self.running, self.waiting))
-        return Load(running, waiting, self.keeps)
+        return Load(running, waiting)
 
     def waited(self) -> float:
         """Return the seconds for which the first task has waited."""
@@ -54,7 +53,7 @@ class Load(NamedTuple):
 
     def exceeds(self, limit: int) -> bool:
         """Return whether a task has waited too long beyond a prefetch limit."""
-        used = sum(not message.acknowledged for message in self.running) + len(self.waiting) + self.keeps
+        used = sum(not message.acknowledged for message in self.running) + len(self.waiting)
         return 0 < limit < used and self.waited() > EXCESS_WAIT
 
 

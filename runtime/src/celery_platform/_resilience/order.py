@@ -8,11 +8,6 @@ from typing import NamedTuple
 
 from celery_platform._brokers.lanes import DUE, Position
 
-#: The most seconds until a token for which a process is kept free.
-HORIZON = 1
-#: Seconds for which a task may borrow that process, however soon the token is due.
-BRIEF = 0.1
-
 
 class Candidate(NamedTuple):
     """A task that a worker has received, or the first task of a lane or of a queue. `source` is not interpreted."""
@@ -20,13 +15,9 @@ class Candidate(NamedTuple):
     source: object
     queue: str
     position: Position
-    #: Seconds until its token is due: 0 if it may start, and infinity if it waits for a slot or a circuit.
-    wait: float = 0
     #: Its rate and concurrency limits, and the time at which its queue last used one of them.
     limits: frozenset[str] = frozenset()
     served: float = -math.inf
-    #: Its expected seconds, if they are known.
-    duration: float = math.inf
 
 
 def _heads(tasks: Sequence[Candidate]) -> list[Candidate]:
@@ -52,20 +43,9 @@ class Order(NamedTuple):
         return all(order.first([task, other]) is task for order in orders)
 
 
-def may_keep(free: int, size: int) -> bool:
-    """Return whether a pool may keep its next process free."""
-    return free == 1 < size
-
-
-def choose(tasks: Sequence[Candidate], order: Order, free: int, size: int) -> Candidate | None:
-    """Return the task to start in a pool that has `free` of `size` processes free, or None to start none."""
-    awaited = [task for task in tasks if 0 < task.wait <= HORIZON and may_keep(free, size)]
-
-    def delays_earlier_task(task: Candidate) -> bool:
-        return any(task.duration > max(earlier.wait, BRIEF) and order.precedes(earlier, task) for earlier in awaited)
-
-    ready = [task for task in tasks if not task.wait and not delays_earlier_task(task)]
-    if not (ready and free):
+def choose(ready: Sequence[Candidate], order: Order) -> Candidate | None:
+    """Return the first of the tasks that may start, if there is any. No process is kept free for a task that may not start yet."""
+    if not ready:
         return None
     first = order.first(ready)
     # Other tasks use up a queue's turns at the pool, so turns at a limit are counted separately.

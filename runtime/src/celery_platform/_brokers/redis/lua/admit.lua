@@ -8,7 +8,6 @@
 --   slots, lease      the number of slots, and the seconds of their leases
 --   failures, reset   the failures that open the circuit, and the seconds for which it stays open
 --   queue, worker     the task's queue, and the caller
---   horizon           the seconds until a token within which a lack of slots is reported instead
 -- ARGV[2]: the holder. Without it, nothing is taken.
 -- Returns 'admitted', 'trial', or the limit that refuses ('breaker', 'rate', 'concurrency'); the seconds until the next token or trial;
 -- and the evicted holders.
@@ -125,7 +124,7 @@ if ask.slots then
     end
     if 2 * count >= ask.slots then left = left - 1 end
   end
-  if used + left >= ask.slots and tonumber(reply[2]) <= ask.horizon then refusing, line.is_unused = line, used == 0 end
+  if used + left >= ask.slots and not refusing then refusing, line.is_unused = line, used == 0 end
 end
 
 for _, line in ipairs(holder and lines or {}) do
