@@ -528,7 +528,7 @@ class Site:
             self._wait_until_serving()
             # Before the test, which skips these workers.
             deferred = self.services.deferred(self.services.read())
-            obstacle = self._try() if before and history.untested and not drained else ""
+            obstacle = self._try() if history.untested and not drained else ""
         except UnitError as error:
             if self._is_earlier_fault(error, self.wanted != before):
                 self._keep(history, error)

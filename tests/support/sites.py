@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import os
+import signal
 import socket
 import subprocess
 import sys
 import urllib.request
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any, ClassVar
 
@@ -109,6 +110,19 @@ class Site:
                 except subprocess.TimeoutExpired:
                     worker.kill()
                     worker.wait()
+
+    @contextmanager
+    def background(self, *command: str, **variables: str) -> Iterator[subprocess.Popen[bytes]]:
+        """Run a command until the block ends, and then kill its processes. Its output goes to `self.log()`."""
+        program, environment = Path(sys.executable).parent / command[0], os.environ | self.environment | variables
+        with (self.folder / "worker.log").open("ab") as log:
+            process = subprocess.Popen([program, *command[1:]], env=environment, cwd=self.folder, stdout=log, stderr=log, process_group=0)
+        try:
+            yield process
+        finally:
+            with suppress(ProcessLookupError):
+                os.killpg(process.pid, signal.SIGKILL)
+            process.wait()
 
     @contextmanager
     def flower(self, *arguments: str) -> Iterator[Callable[[str], str]]:

@@ -12,4 +12,5 @@ _moved.forward(__name__)
 
 # The systemd units do not restart a service that exits with EX_CONFIG.
 with diagnostics.exit_on_error():
-    app = worker.load_worker()
+    # A Django app may import `app` from this module while Django is being set up.
+    app = worker.load_worker(lambda configured: globals().update(app=configured))

@@ -37,7 +37,7 @@ def work():
 def packages(tmp_path_factory):
     folder = tmp_path_factory.mktemp("packages")
     install = [Path(sys.executable).with_name("uv"), "pip", "install", "--quiet", f"--python={sys.executable}", f"--target={folder}"]
-    subprocess.run([*install, "--no-deps", "django-celery-results", "sqlalchemy", "psycopg", "psycopg-binary"], check=True)
+    subprocess.run([*install, "--no-deps", "sqlalchemy", "psycopg", "psycopg-binary"], check=True)
     return folder
 
 

@@ -1,19 +1,16 @@
-"""Every `celery-platform` command works as the restricted user that the roles create, on each broker that it supports.
+"""The restricted users that the roles create can monitor a broker and move its tasks. test_commands.py has the other commands.
 
 The fixtures fail a test if a broker denies anything, even if the command ignores the error (tests/support/permissions.py).
 """
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from typing import Any
 
-import click
 import pytest
 import redis
 from amqp.exceptions import AccessRefused
 
-from celery_platform.cli import main
 from support import permissions
 from support.shop import letter, shop, store_of
 from support.sites import Site, cli, wait_for
@@ -24,91 +21,6 @@ __all__ = ["shop"]
 
 BROKERS = ("redis", "rabbitmq")
 on_each_broker = pytest.mark.parametrize(("shop", "broker"), [(name, name) for name in BROKERS], indirect=["shop"], ids=BROKERS)
-
-
-@dataclass
-class Step:
-    """A command line, and a text that its output contains on each broker. None: the command must refuse that broker."""
-
-    line: str
-    redis: str | None
-    rabbitmq: str | None
-
-
-def on_both(line: str, output: str) -> Step:
-    return Step(line, output, output)
-
-
-STEPS = [
-    on_both("config", "CELERY_PLATFORM_QUEUES"),
-    on_both("generate-key", ""),
-    on_both("check --waiting --broker", "ok: "),
-    on_both("queues", "2 dead letters"),
-    on_both("limits", "0/1"),
-    on_both("pause default --reason=test", "Confirmed by celery@"),
-    on_both("describe pauses", '["default"]'),
-    on_both("describe code", "works"),
-    on_both("describe workers", '"broker_error": ""'),
-    Step("describe counts dead-letters", None, '{"dead-letters": 2}'),
-    on_both("resume default", "is resumed"),
-    on_both("round-trip", "default: "),
-    on_both("stream --seconds=1 --rate=2", '"worker": "celery@'),
-    on_both("dead-letters list", "2 dead letters"),
-    on_both("dead-letters groups", "2 dead letters"),
-    on_both("backlog totals", "2 dead letters"),
-    on_both("workers", "1 workers replied"),
-    on_both("dead-letters show replayed --arguments", "s3cret"),
-    on_both("task replayed", "dead letter"),
-    on_both("dead-letters replay replayed", "1 replayed"),
-    on_both("dead-letters purge purged --yes", "1 deleted"),
-    Step("scheduled list", "2 scheduled tasks", None),
-    Step("scheduled show early", "works", None),
-    Step("scheduled run-now early", "1 due now", None),
-    on_both("scheduled cancel cancelled", "1 cancelled"),
-    on_both("backlog count", "waiting tasks"),
-    Step("backlog set-aside absent --yes", "0 tasks named absent were set aside", None),
-    on_both("backlog list", "tasks are set aside"),
-    Step("backlog replay absent --dry-run", "0 tasks named absent would be replayed", None),
-    Step("backlog delete absent --yes", "0 tasks named absent were deleted", None),
-    on_both("requeue-legacy", "0 tasks requeued"),
-    # docs/how-to/upgrading.md prescribes the administrator. The repaired tasks are published as the application's user.
-    Step(f"repair-delays start --user={permissions.ADMINISTRATOR}", None, "0 tasks repaired"),
-    Step(f"repair-delays finish --retry-interval=1 --user={permissions.ADMINISTRATOR}", None, "0 tasks repaired"),
-]
-#: Commands that need more than a command line, and so have a test of their own below.
-#: tests/e2e/adoption/test_migration.py runs return-tasks with the roles' users, and test_periodic.py runs the periodic commands.
-#: test_console_commands.py runs batch and revoke.
-SEPARATE = {"batch", "revoke", "exporter", "move-tasks", "return-tasks", "periodic list", "periodic run"}
-
-
-def commands(command: click.Command, *path: str) -> set[str]:
-    if not isinstance(command, click.Group):
-        return {" ".join(path)}
-    return {name for word, child in command.commands.items() for name in commands(child, *path, word)}
-
-
-def test_every_command_has_a_step():
-    untested = {name for name in commands(main) if not any(f"{step.line} ".startswith(f"{name} ") for step in STEPS)}
-    assert untested == SEPARATE
-
-
-@only_in_test_all
-@on_each_broker
-def test_commands_work_as_the_application_user(shop: Site, broker: str):
-    assert f"//{permissions.APPLICATION}@" in shop.environment["CELERY_PLATFORM_BROKER_URL"]
-    (shop.folder / "fixed").touch()
-    shop.set(concurrency_limits='{"fails": 1}')
-    app = shop.producer()
-    for id in ("replayed", "purged"):
-        store_of(app).add(letter(id))
-    sender = "from celery_platform.worker import app\nfor id in ('early', 'cancelled'): app.send_task('works', task_id=id, countdown=3000)"
-    shop.run("python", "-c", sender)
-    with shop.worker("--queues=default"):
-        for step in STEPS:
-            expected = getattr(step, broker)
-            run = cli(shop, *step.line.split(), status=int(expected is None), input=f"{permissions.PASSWORD}\n")
-            assert "RabbitMQ" in run.stderr if expected is None else expected in run.stdout, (step.line, run.stdout, run.stderr)
-        assert app.AsyncResult("replayed").get(timeout=20) is None
 
 
 @only_in_test_all

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import os
+from collections.abc import Callable
 
 from celery import Celery
 
 from celery_platform._beat import daylight_saving, ticks, tracking
 from celery_platform._beat import service as beat_service
-from celery_platform._bootstrap import configuration, discovery, duplicate_apps, overrides, pools, startup
+from celery_platform._bootstrap import configuration, discovery, django_setup, duplicate_apps, overrides, pools, startup
 from celery_platform._brokers import options, outages
 from celery_platform._brokers.redis import admission, batching
 from celery_platform._compat import backports
@@ -39,8 +40,10 @@ from celery_platform._serialization import compression
 from celery_platform.settings import Settings, load_settings
 
 
-def load_worker() -> Celery:
-    """Import, configure and return the user's application as workers and beat run it.
+def load_worker(on_configured: Callable[[Celery], object] = lambda _: None) -> Celery:
+    """Import, configure and return the user's application, for workers, beat and every command.
+
+    `on_configured` receives it before Django imports the installed apps.
 
     Raises:
         BadSettings: if the settings are invalid.
@@ -57,8 +60,10 @@ def load_worker() -> Celery:
     settings = configuration.with_application_values(app, given)
     overrides.log_overrides_at_start(configuration.apply(app, given))
     install(app, settings)
-    # Last, because the duplicates take over the finished application's attributes.
+    # After install, because the duplicates take over the finished application's attributes.
     duplicate_apps.merge_duplicate_apps(app, own_broker)
+    on_configured(app)
+    django_setup.install(app)
     return app
 
 

@@ -108,8 +108,8 @@ def ping_workers(
     """Send pings until each worker has run one, and yield a PingResult with the worker's name in place of the queue's.
 
     Other workers may consume the same queues and always receive the ping first; Redis prefers the consumer that has waited longest. Each
-    batch is therefore larger than the previous one. A worker that is busy, or whose queue is long, passes if it has started any task. Its
-    PingResult has neither seconds nor an error.
+    batch is therefore larger than the previous one. A worker that is busy, or whose queue is long, passes if it has started any other
+    task. Its PingResult has neither seconds nor an error.
 
     Args:
         app: The application.
@@ -151,7 +151,7 @@ def ping_workers(
                 yield PingResult(worker, time.monotonic() - started)
     stats = (app.control.inspect(destination=list(queues), timeout=1).stats() or {}) if queues else {}
     for worker in sorted(silent | queues.keys()):
-        has_run_tasks = any(stats.get(worker, {}).get("total", {}).values())
+        has_run_tasks = any(count for name, count in stats.get(worker, {}).get("total", {}).items() if name != PING)
         yield PingResult(worker, None, "" if has_run_tasks else f"no reply within {timeout:g} s")
     deadline = time.monotonic() + CLEANUP_TIMEOUT
     while results and time.monotonic() < deadline:

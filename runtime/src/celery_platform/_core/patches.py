@@ -33,6 +33,16 @@ BACKEND_CLASS = Patch(
     "celery.app.backends:by_name",
     "Extends whichever result backend class the application uses. `override_backends` can only replace a class by another.",
 )
+DJANGO_SETUP = Patch(
+    "celery.fixups.django:DjangoWorkerFixup.django_setup",
+    "Django is set up earlier, so that commands can read results. A second call would reset the loggers, or hide the first call's error.",
+    per_instance=True,
+)
+NEW_BACKEND = Patch(
+    "celery.app.base:Celery._get_backend",
+    "Each thread or greenlet gets a result backend, whose Redis connections outlast it. The next thread takes over that backend.",
+    per_instance=True,
+)
 
 # --- Publishing ---
 
@@ -44,7 +54,8 @@ SEND_TASK = Patch(
 )
 ACQUIRE_PRODUCER = Patch(
     "celery.app.base:Celery.producer_or_acquire",
-    "A group takes its producer before it calls `send_task`, and would wait for a pooled connection beyond the publish timeout.",
+    "A group takes its producer before it calls `send_task`, and would wait for a pooled connection beyond the publish timeout. "
+    "A large group would also keep that connection from other senders.",
     per_instance=True,
 )
 BROKER_CONNECTION = Patch(
@@ -199,6 +210,11 @@ MINGLE_SYNC = Patch(
 SCHEDULER_TICK = Patch(
     "celery.beat:Scheduler.tick",
     "Adds a layer each for outages, the watchdog, the `beat-tick` event and beat's report. Beat has no signal for a tick.",
+    per_instance=True,
+)
+PERIODIC_TASK_SAVE = Patch(
+    "django.db.models:Model.save",
+    "django-celery-beat disables an expired or one-off entry by saving its own copy of the whole row, which undoes an edit or a deletion.",
     per_instance=True,
 )
 CRONTAB_ESTIMATE = Patch(

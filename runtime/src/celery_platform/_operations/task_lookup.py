@@ -162,9 +162,9 @@ def _dead_letter(letters: Store, settings: Settings, id: str) -> Fields | None:
 
 def _result(app: Celery, settings: Settings, id: str) -> Fields:
     """Return what the result backend has stored, except for the return value, which may be confidential."""
-    if isinstance(app.backend, DisabledBackend):
-        return {}
     try:
+        if isinstance(app.backend, DisabledBackend):
+            return {}
         meta = app.backend.get_task_meta(id, cache=False)
     # Each backend has its own errors. The broker can still tell where the task is.
     except Exception as error:

@@ -56,12 +56,17 @@ def enable_retries(backend: Backend) -> None:
 def _is_unavailable(backend: Backend, is_safe_to_retry: Callable[[Exception], bool], error: Exception) -> bool:
     """Return whether to retry. A primary without its replicas may have been demoted, so this disconnects to ask Sentinel again."""
     if not isinstance(backend, RedisBackend):
-        return _django_lost_connection(backend, error) or _sqlalchemy_lost_connection(error) or is_safe_to_retry(error)
+        return has_lost_database(backend, error) or is_safe_to_retry(error)
     if not is_transient_write_error(error):
         # Celery 5.4 treats no Redis error as temporary.
         return isinstance(error, backend.connection_errors) or is_safe_to_retry(error)
     backend.client.connection_pool.disconnect()
     return True
+
+
+def has_lost_database(backend: Backend, error: Exception) -> bool:
+    """Return whether an error means that a backend cannot reach its database."""
+    return _django_lost_connection(backend, error) or _sqlalchemy_lost_connection(error)
 
 
 def _django_lost_connection(backend: Backend, error: Exception) -> bool:

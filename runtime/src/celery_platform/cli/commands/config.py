@@ -8,7 +8,8 @@ from functools import partial
 
 import click
 
-from celery_platform._bootstrap import configuration, diagnostics, discovery, overrides
+from celery_platform._bootstrap import configuration, overrides
+from celery_platform._brokers.app_routing import settings_of
 from celery_platform._core.masking import masker, without_secrets
 from celery_platform.cli.console import format_cell, print_table, read_settings
 from celery_platform.settings import FIELDS, MASK, PREFIX, Settings, as_written, is_secret
@@ -19,14 +20,12 @@ from celery_platform.settings import FIELDS, MASK, PREFIX, Settings, as_written,
 def config(as_json: bool) -> None:
     """Print the effective configuration, without secrets, and where each value comes from."""
     settings = read_settings()
-    with diagnostics.exit_on_error():
-        app = discovery.find(settings.application, settings.setup)
-        effective = configuration.with_application_values(app, settings)
-        choices = configuration.apply(app, settings)
+    from celery_platform.worker import app
+
     hide = partial(without_secrets, mask=masker(settings))
     platform_settings = [(PREFIX + name.upper(), hide(_displayed_value(settings, name)), _source(name)) for name in FIELDS]
     rows = [{"name": name, "value": value, "source": source} for name, value, source in platform_settings]
-    for choice in overrides.effective_choices(choices, effective):
+    for choice in overrides.effective_choices(configuration.choices_of(app), settings_of(app)):
         row = {"name": choice.name, "value": hide(choice.value), "source": choice.source}
         rows.append(row | ({"overridden": hide(choice.overridden), "reason": hide(choice.reason)} if choice.reason else {}))
     if as_json:

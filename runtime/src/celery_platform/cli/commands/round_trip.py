@@ -37,6 +37,7 @@ def round_trip(timeout: float, workers: tuple[str, ...]) -> None:
     settings = read_settings()
     from redis import RedisError
 
+    from celery_platform._results.retries import has_lost_database
     from celery_platform.worker import app
 
     targets = list(workers) or [queue.name for queue in settings.queues]
@@ -46,8 +47,13 @@ def round_trip(timeout: float, workers: tuple[str, ...]) -> None:
         # A queue may have been paused in the meantime.
         if missing and (latest := known_pauses(app, settings)).keys() - pauses.keys():
             missing = _ping(app, settings, missing, bool(workers), timeout, latest)
-    except (KombuError, RedisError, BackendError, OSError) as error:
-        raise Unavailable(f"The broker or the result backend cannot be reached: {masker(settings)(str(error))}") from error
+    except Unavailable:
+        raise
+    except Exception as error:
+        cause = printable(masker(settings)(str(error)))
+        if isinstance(error, KombuError | RedisError | BackendError | OSError) or has_lost_database(app._backend, error):
+            raise Unavailable(f"The broker or the result backend cannot be reached: {cause}") from error
+        raise click.ClickException(f"Cannot send the test task or read its result: {type(error).__name__}: {cause}") from error
     if missing:
         raise click.ClickException(f"No reply from {', '.join(missing)}")
 
