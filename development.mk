@@ -50,7 +50,7 @@ lint: check-python ## Run linters and type checks
 # promtool for alert rules, and a browser that trusts the lab's CA (certutil). Installed with SYSTEMD_OFFLINE, so that
 # the packages' own services do not start.
 PACKAGES := age redis-server rabbitmq-server openssl prometheus prometheus-alertmanager nginx logrotate openssh-client \
-            chromium chromium-driver libjs-chart.js libnss3-tools supervisor postgresql
+            chromium chromium-driver libjs-chart.js libnss3-tools supervisor postgresql uwsgi-plugin-python3
 VM_PACKAGES := qemu-system-x86 qemu-utils e2fsprogs
 install = dpkg-query --show $(1) >/dev/null 2>&1 || { echo "Installing the Debian packages that the tests need …"; apt-get update -qq && \
   SYSTEMD_OFFLINE=1 DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends $(1) >/dev/null; }

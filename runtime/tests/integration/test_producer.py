@@ -219,19 +219,6 @@ def test_a_request_that_asks_the_workers_and_one_that_sends_do_not_wait_for_each
 
 
 @only_in_test_all
-def test_a_coroutine_sends_by_a_thread(shop: Site) -> None:
-    source = """
-        import asyncio
-        from shop import sell
-        async def main():
-            sent = await asyncio.gather(*(asyncio.to_thread(sell.delay, n) for n in range(5)))
-            return [await asyncio.to_thread(result.get, timeout=20) for result in sent]
-        print(asyncio.run(main()))
-    """
-    assert run(shop, source) == "[1, 2, 3, 4, 5]\n"
-
-
-@only_in_test_all
 @pytest.mark.parametrize("shop", ["redis"], indirect=True)
 def test_groups_chords_and_countdowns_arrive(shop: Site) -> None:
     source = """

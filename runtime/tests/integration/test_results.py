@@ -217,3 +217,14 @@ def test_parent_error_is_not_raised_if_the_caller_opts_out(reader, option):
     backend.store_result(result.id, ChordError("body"), "FAILURE")
     with pytest.raises(ChordError):
         raise result.get(timeout=30, **{option: False})
+
+
+def test_group_member_that_is_read_during_the_wait_has_its_value(reader):
+    group = reader.GroupResult("group", [reader.AsyncResult("first"), reader.AsyncResult("second")])
+
+    def show_progress():
+        for member in group:
+            reader.backend.store_result(member.id, member.id, "SUCCESS")
+        assert group.completed_count() == 2
+
+    assert group.get(30, on_interval=show_progress) == ["first", "second"]

@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import logging
 import os
+import sys
 import threading
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import replace
+from importlib import import_module
 from typing import Any
 from weakref import WeakSet
 
@@ -170,7 +172,24 @@ def reset_after_fork() -> None:
         app._after_fork()
 
 
+def _register_with_uwsgi(uwsgi: Any) -> None:
+    """Add to the single hook of uWSGI, which by default forks without calling Python's hooks."""
+    # A later import of this module would replace the hook. It raises a plain Exception if uWSGI has no master process.
+    with suppress(Exception):
+        import_module("uwsgidecorators")
+    earlier = getattr(uwsgi, "post_fork_hook", None)
+
+    def after_fork() -> None:
+        reset_after_fork()
+        if earlier:
+            earlier()
+
+    uwsgi.post_fork_hook = after_fork
+
+
 os.register_at_fork(after_in_child=reset_after_fork)
+if "uwsgi" in sys.modules:
+    _register_with_uwsgi(sys.modules["uwsgi"])
 
 
 def load_producer() -> Celery:

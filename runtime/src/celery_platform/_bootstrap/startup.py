@@ -10,7 +10,7 @@ from celery_platform._brokers.redis import failover
 from celery_platform._brokers.redis import transport as redis_transport
 from celery_platform._compat import backports
 from celery_platform._execution import coroutines
-from celery_platform._results import chords, redis_backend
+from celery_platform._results import chords, redis_backend, reuse
 from celery_platform._serialization import encryption, other_serializers
 from celery_platform.settings import Settings
 
@@ -39,3 +39,4 @@ def install_client(app: Celery, settings: Settings) -> None:
     encryption.install(app, settings)
     chords.install(app, settings)
     redis_backend.install(app, settings)
+    reuse.install(app, settings)

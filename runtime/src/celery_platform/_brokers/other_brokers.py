@@ -14,6 +14,7 @@ from celery import Celery, _state
 from celery.app.defaults import DEFAULTS
 from kombu.utils.url import parse_url
 
+from celery_platform._brokers.publishing import given_producer
 from celery_platform._compat import conf
 from celery_platform._core import patches
 from celery_platform.settings import Settings
@@ -71,7 +72,7 @@ def install(app: Celery, settings: Settings) -> None:
 
     @functools.wraps(send)
     def send_task(*args: Any, **options: Any) -> Any:
-        producer = options.get("producer") or options.get("publisher")
+        producer = given_producer(options)
         if not is_foreign(options.get("connection") or getattr(producer, "connection", None)):
             return send(*args, **options)
         if options.get("serializer") == app.conf.task_serializer:

@@ -9,13 +9,15 @@ import functools
 import logging
 import math
 import threading
+import time
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager, nullcontext
+from contextlib import ExitStack, contextmanager, nullcontext
 from datetime import UTC, datetime
 from typing import Any
 
 from celery import Celery, signals
 from celery.exceptions import QueueNotFound
+from celery.local import PromiseProxy
 from celery.utils.time import maybe_make_aware
 from kombu.exceptions import LimitExceeded, OperationalError
 from kombu.messaging import Producer
@@ -35,6 +37,7 @@ logger = logging.getLogger("celery_platform.publishing")
 
 #: The keys of a retry policy that control how long to wait for the broker.
 RETRY_OPTIONS = frozenset({"max_retries", "interval_start", "interval_step", "interval_max"})
+PRODUCER_OPTIONS = ("producer", "publisher")
 
 
 def install(app: Celery, settings: Settings) -> None:
@@ -75,7 +78,8 @@ def limit_publish_time(app: Celery, seconds: float) -> None:
             # A seventh positional argument is the caller's producer.
             if len(args) > 6 or options.get("connection"):
                 return send(*args, retry_policy=policy, **options)
-            given = options.pop("producer", None) or options.pop("publisher", None)
+            given = given_producer(options)
+            options = {name: value for name, value in options.items() if name not in PRODUCER_OPTIONS}
             with nullcontext(given) if given else pooled_producer(app) as producer:
                 if limit < math.inf and not producer.connection.connected:
                     _connect(producer.connection, policy, options.get("retry", app.conf.task_publish_retry))
@@ -84,7 +88,7 @@ def limit_publish_time(app: Celery, seconds: float) -> None:
     @functools.wraps(acquire)
     def producer_or_acquire(producer: Any = None) -> Any:
         if producer is None and seconds and app.conf.task_publish_retry_policy == default_policy:
-            return pooled_producer(app, seconds)
+            return _producer_on_demand(app, seconds)
         return acquire(producer)
 
     class TrackedSender(extensions.Wrapper):
@@ -153,7 +157,27 @@ def pooled_producer(app: Celery, timeout: float = threading.TIMEOUT_MAX) -> Iter
             connection.collect()
         raise
     finally:
+        was_exhausted = pool.limit and pool.connections._resource.empty()
         connection.release()
+        if was_exhausted:
+            # Otherwise a sender in a loop takes the connection again before a waiting greenlet or thread can run.
+            time.sleep(0)
+
+
+class _OnDemand(PromiseProxy):
+    """A producer that is acquired only if its holder uses it. Until then, each of its tasks borrows a connection."""
+
+
+@contextmanager
+def _producer_on_demand(app: Celery, timeout: float) -> Iterator[Any]:
+    with ExitStack() as stack:
+        yield _OnDemand(lambda: stack.enter_context(pooled_producer(app, timeout)))
+
+
+def given_producer(options: dict[str, Any]) -> Any:
+    """Return the producer that the options of `send_task` prescribe, or None if any pooled producer will do."""
+    given = next((options[name] for name in PRODUCER_OPTIONS if options.get(name) is not None), None)
+    return None if type(given) is _OnDemand and not given.__evaluated__() else given
 
 
 def fix_delayed_delivery(app: Celery, declares: bool = True) -> None:
