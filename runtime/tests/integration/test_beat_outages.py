@@ -311,9 +311,18 @@ def test_lost_confirmation_repeats_the_task_id(shop):
     assert ids == ids[:1] * 2
 
 
-@pytest.mark.slow
+DELETE_WHILE_RECORDING = """
+advance = beat.ScheduleEntry._next_instance
+def delete_and_advance(entry, **options):
+    if entry.name == "daily":
+        entry.delete()
+    return advance(entry, **options)
+beat.ScheduleEntry._next_instance = delete_and_advance
+"""
+
+
 def test_redbeat_entry_that_its_task_deletes_stays_deleted(shop):
-    shop.use("redbeat", AFTER_PUBLISH.format("import redbeat; redbeat.RedBeatSchedulerEntry('daily', app=app).delete()"))
+    shop.use("redbeat", DELETE_WHILE_RECORDING)
     shop.beat()
     shop.fall_due()
     assert len(shop.settled()) == 1
@@ -385,8 +394,87 @@ def test_django_crontab_survives_a_long_outage_before_its_first_run(shop):
     assert not shop.ids("nightly")
     with contextlib.closing(sqlite3.connect(shop.site.folder / "db.sqlite3")) as database, database:
         database.execute("UPDATE django_celery_beat_periodictask SET date_changed = datetime('now', '-9 hours')")
+    shop.redis.delete("shop:beat:report")
     shop.beat(alone=True)
     assert len(shop.settled("nightly")) == 1
+
+
+ROWS = """
+from datetime import UTC, datetime, timedelta
+from django_celery_beat.models import *
+rows, now, hour = PeriodicTask.objects, datetime.now(UTC), timedelta(hours=1)
+def daily(shift):
+    return CrontabSchedule.objects.create(minute=0, hour=(now + shift * hour).hour)
+def add(name, **fields):
+    rows.create(name=name, task=name, **fields)
+"""
+BEFORE_EDITS = """
+for name in ("moved", "moved-nearby", "crontab-edited", "missed", "missed-and-saved"):
+    add(name, crontab=daily(-9), last_run_at=now - 8 * hour)
+add("enabled-again", crontab=daily(-6), enabled=False)
+rows.update(date_changed=now - 99 * hour)
+"""
+EDITS = """
+for name, shift in {"moved": -6, "moved-nearby": -1}.items():
+    rows.update_or_create(name=name, defaults={"crontab": daily(shift)})
+CrontabSchedule.objects.filter(periodictask__name="crontab-edited").update(hour=daily(-6).hour)
+rows.filter(name="enabled-again").update(enabled=True)
+add("new", crontab=daily(6), start_time=now)
+add("new-nearby", crontab=daily(2), start_time=now)
+"""
+OUTAGE = 'rows.filter(name__startswith="missed").update(last_run_at=now - 32 * hour); rows.get(name="missed-and-saved").save()'
+
+
+def in_django(shop, code):
+    return shop.site.run("python", "-c", f"import django; django.setup(){ROWS}{code}").stdout
+
+
+def test_django_catches_up_on_missed_runs_but_not_on_edits(shop):
+    shop.use("django", "from celery_platform._beat import tracking; tracking.READ_INTERVAL = tracking.UPDATE_INTERVAL = 1")
+    in_django(shop, BEFORE_EDITS)
+    first = shop.beat(alone=True)
+    shop.wait("a report", lambda: shop.redis.exists("shop:beat:report"))
+    in_django(shop, EDITS)
+    shop.wait("a report of the edits", lambda: b"new-nearby" in shop.redis.get("shop:beat:report"))
+    first.terminate()
+    first.wait(60)
+    records = json.loads(shop.redis.get("shop:beat:report"))["records"].values()
+    assert {record["name"] for record in records if record["next_run"] < time.time()} <= {"often", "daily", "celery.backend_cleanup"}
+    in_django(shop, OUTAGE)
+    shop.beat(alone=True)
+    shop.settled("missed")
+    sent = [headers["task"] for headers in shop.received if headers["task"] not in ("often", "celery.backend_cleanup")]
+    assert sorted(sent) == ["missed", "missed-and-saved"]
+
+
+EDIT_BEFORE_SAVE = """
+from django.db.models.signals import pre_save
+def edit(sender, instance, **_):
+    if getattr(instance, "name", "") in ("recorded", "expired"):
+        sender.objects.filter(pk=instance.pk).update(description="edited")
+pre_save.connect(edit)
+
+@signals.after_task_publish.connect(sender="postponed")
+def postpone(**_):
+    from django_celery_beat.models import ClockedSchedule
+    ClockedSchedule.objects.update_or_create(defaults={"clocked_time": datetime.now(UTC) + timedelta(days=1)})
+"""
+EDITED_ROWS = """
+often = IntervalSchedule.objects.create(every=2, period="seconds")
+add("recorded", interval=often)
+add("expired", interval=often, expires=now)
+add("postponed", clocked=ClockedSchedule.objects.create(clocked_time=now), one_off=True)
+"""
+
+
+def test_django_keeps_edits_that_coincide_with_a_run(shop):
+    shop.use("django", EDIT_BEFORE_SAVE)
+    in_django(shop, EDITED_ROWS)
+    shop.beat(alone=True)
+    shop.settled("recorded")
+    read = "for row in rows.order_by('pk')[:3]: print(row.name, row.enabled, row.total_run_count > 0, row.description or '-')"
+    assert in_django(shop, read).splitlines() == ["recorded True True edited", "expired False False edited", "postponed True False -"]
+    assert len(shop.ids("postponed")) == 1
 
 
 @pytest.mark.slow

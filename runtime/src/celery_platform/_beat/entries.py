@@ -25,7 +25,7 @@ from kombu.utils.json import loads
 
 from celery_platform._core.masking import masker
 from celery_platform._core.messages import MALFORMED_ERRORS, storable
-from celery_platform._observability.periodic_report import MAX_ENTRIES, MAX_TEXT_LENGTH, MAX_TIME, Record, displayable
+from celery_platform._observability.periodic_report import MAX_ENTRIES, MAX_TEXT_LENGTH, MAX_TIME, Record, Report, displayable
 from celery_platform.settings import Settings
 
 logger = logging.getLogger("celery_platform.periodic")
@@ -35,6 +35,9 @@ FILE, REDBEAT, DJANGO, OTHER = "file", "redbeat", "django", "other"
 PREDICTABLE = ("celery", "redbeat", "django_celery_beat")
 #: The most seconds by which a report is expected to lag behind the runs of a beat that then dies.
 REPORT_DELAY = 30
+#: Seconds before a row's last change in which a due time still counts, unless the schedule is known to have changed. Many applications
+#: save their rows in each deploy, and django-celery-beat catches up for as long.
+SAVE_GRACE = 7200
 
 
 def entry_id(name: str) -> str:
@@ -69,6 +72,25 @@ class Entry:
     one_off: bool = False
     starts: float = 0
     expires: float = math.inf
+    #: Only for a recurring crontab of django-celery-beat: when its row was last saved, and since when its due times count.
+    saved: float | None = None
+    since: float | None = None
+
+    def compare(self, report: Report | None) -> None:
+        """Set `since` from beat's previous report. A row is also saved without a change, and the admin changes it without saving it."""
+        if self.saved is None:
+            return
+        if not (report and (known := report.records.get(entry_id(self.name)))):
+            self.since = self.saved - SAVE_GRACE
+        elif known.enabled and known.schedule == displayable(_describe_schedule(self.schedule)):
+            self.since = known.since
+        else:
+            self.since = max(self.saved, report.tick)
+
+    def earliest(self) -> float:
+        """Return the time after which a due time counts, even if the last run is older."""
+        # A crontab may be due in the minute of its start time.
+        return 0 if self.saved is None else max(self.since or 0, self.starts // 60 * 60 - 1)
 
     def describe(self, label: str, sent: float | None) -> Record:
         """Return the entry's current state. `sent` is when this process last sent it, which the scheduler may not have stored yet."""
@@ -79,11 +101,11 @@ class Entry:
         if enabled:
             # A schedule may fail in any way, such as a solar event that does not occur. Beat logs that itself.
             with contextlib.suppress(Exception):
-                next_run = self._next_run(latest)
+                next_run = self._next_run(None if latest is None else max(latest, self.earliest()))
                 if next_run is not None and not self.one_off:
                     later_run = self._next_run(max(next_run + 1, time.time() + REPORT_DELAY))
         texts = label, displayable(self.task), displayable(_describe_schedule(self.schedule))
-        return Record(*texts, enabled, self.one_off, latest if self.has_run else sent, next_run, later_run, sent=sent)
+        return Record(*texts, enabled, self.one_off, latest if self.has_run else sent, next_run, later_run, sent=sent, since=self.since)
 
     def _next_run(self, after: float | None) -> float | None:
         if type(self.schedule).is_due.__module__.partition(".")[0] not in PREDICTABLE:
@@ -143,7 +165,7 @@ def read_entries(app: Celery, kind: str, scheduler: Scheduler | None = None) -> 
     """
     if kind == DJANGO:
         rows = _django_rows().order_by("-enabled", "one_off", "-pk")
-        return [_from_row(row) for row in rows[:MAX_ENTRIES]], max(0, rows.count() - MAX_ENTRIES)
+        return [from_row(row) for row in rows[:MAX_ENTRIES]], max(0, rows.count() - MAX_ENTRIES)
     if kind == REDBEAT:
         from redbeat.schedulers import ensure_conf, get_redis
 
@@ -179,29 +201,14 @@ def find_entry(app: Celery, kind: str, name: str) -> ScheduleEntry | None:
 
 
 def overrides(scheduler: type, *methods: str) -> bool:
-    """Return whether the application or an unknown add-on defines any of these methods of a scheduler class."""
+    """Return whether the application or an unknown add-on defines any of these methods of a scheduler or entry class."""
     packages = {base.__module__.partition(".")[0] for base in scheduler.__mro__ if vars(base).keys() & methods}
     return bool(packages - {"celery", "redbeat", "django_celery_beat", "celery_platform"})
 
 
-def recordable(scheduler: Scheduler, entry: ScheduleEntry) -> ScheduleEntry | None:
-    """Return the current version of an entry that was just sent, or None if its task has already deleted or rescheduled it in RedBeat.
-
-    Raises:
-        redis.RedisError: if RedBeat's entry cannot be read.
-    """
-    if kind_of(type(scheduler)) != REDBEAT:
-        return entry
-    try:
-        stored = scheduler.Entry.from_key(entry.key, app=scheduler.app)
-    except KeyError:
-        return None
-    return stored if stored.last_run_at == entry.last_run_at else None
-
-
 def has_expired(entry: ScheduleEntry, seconds: float, outage_at: float) -> bool:
     """Return whether an entry was due at the Unix time `outage_at`, and has not become due again within the last `seconds`."""
-    timing = _from_row(entry.model) if type(entry).__module__ == "django_celery_beat.schedulers" else _from_entries([entry])[0]
+    timing = from_row(entry.model) if type(entry).__module__ == "django_celery_beat.schedulers" else _from_entries([entry])[0]
     due, now = timing._next_run(timing.counts_from), time.time()
     if due is None or due > min(outage_at, now - seconds):
         return False
@@ -252,7 +259,8 @@ def _django_rows() -> Any:
     return PeriodicTask.objects.select_related("interval", "crontab", "solar", "clocked")
 
 
-def _from_row(row: Any) -> Entry:
+def from_row(row: Any) -> Entry:
+    """Return the entry of a `PeriodicTask`."""
     try:
         timing = row.schedule
     except MALFORMED_ERRORS:
@@ -261,9 +269,11 @@ def _from_row(row: Any) -> Entry:
     expires = _timestamp(row.expires) if row.expires else math.inf
     counts_from = _timestamp(row.last_run_at or row.date_changed)
     if starts and not row.last_run_at:
-        # An interval first runs at its start time, and a crontab at its first match after that.
-        counts_from = max(counts_from, starts) if row.crontab else 0
+        # An interval first runs at its start time, and a crontab at its first match after that (`Entry.earliest`).
+        counts_from = max(counts_from, starts) if row.crontab and row.one_off else 0
     enabled = row.enabled and expires > time.time()
     # A one-off entry that is enabled again keeps its last run time, but runs again if its count is 0.
     has_run = bool(row.last_run_at) and (not row.one_off or row.total_run_count > 0)
-    return Entry(row.name, row.task, timing, counts_from, has_run, enabled, row.one_off, starts, expires)
+    # Without USE_TZ, this field is in local time, unlike those that the scheduler writes.
+    saved = row.date_changed.timestamp() if row.crontab and not row.one_off else None
+    return Entry(row.name, row.task, timing, counts_from, has_run, enabled, row.one_off, starts, expires, saved)

@@ -115,8 +115,8 @@ class Sender:
 
     def _record(self, name: str) -> None:
         scheduler, entry = self.scheduler, self.reserved.pop(name, None)
-        if entry is not None and (stored := entries.recordable(scheduler, entry)) is not None:
-            advanced = scheduler._reserve_now(stored)
+        if entry is not None:
+            advanced = scheduler._reserve_now(entry)
             # The scheduler has taken `entry` for the result of `reserve`.
             vars(entry).update(getattr(advanced, "__dict__", {}))
         if scheduler.should_sync():

@@ -19,7 +19,7 @@ import redis
 from celery import Celery
 from celery.beat import PersistentScheduler, Scheduler
 
-from celery_platform._beat import django_schedule, redbeat_config, redbeat_errors, runs, schedule_file, scheduler_mixins
+from celery_platform._beat import django_schedule, redbeat_config, redbeat_schedule, runs, schedule_file, scheduler_mixins
 from celery_platform._beat.broker_probe import BrokerProbe, disconnect
 from celery_platform._beat.embedded import EmbeddedBeat
 from celery_platform._beat.entries import DJANGO, FILE, REDBEAT, kind_of
@@ -183,6 +183,6 @@ def install(app: Celery, settings: Settings) -> None:
     schedule_file.install(app)
     scheduler_mixins.add(app, ConfirmingScheduler)
     scheduler_mixins.add(app, django_schedule.CatchingUpScheduler, DJANGO)
-    scheduler_mixins.add(app, redbeat_errors.TolerantScheduler, REDBEAT)
+    scheduler_mixins.add(app, redbeat_schedule.TolerantScheduler, REDBEAT)
     app.Beat.Service = _service_class(app.Beat.Service, settings)
     app.steps["worker"].add(EmbeddedBeat)

@@ -23,7 +23,7 @@ from celery.beat import ScheduleEntry, Scheduler
 from kombu.connection import Connection
 
 from celery_platform._beat import runs, scheduler_mixins, successes
-from celery_platform._beat.entries import Entry, entry_id, kind_of, labeler, read_entries
+from celery_platform._beat.entries import DJANGO, Entry, entry_id, kind_of, labeler, read_entries
 from celery_platform._beat.report_store import ReportStore, publish_event, store_for
 from celery_platform._beat.ticks import event_producer
 from celery_platform._compat import extensions
@@ -47,7 +47,7 @@ def advance(old: Record | None, seen: Record, now: float) -> Record:
     if old.task != seen.task:
         old = replace(old, enabled=False, pending=())
     unchanged = old.enabled and old.schedule == seen.schedule
-    since = old.since if unchanged and old.since else now
+    since = old.since if unchanged and old.since else seen.since or now
     # A new, changed or re-enabled entry cannot be late for an earlier time, however old its last run is.
     next_run = None if seen.next_run is None else max(seen.next_run, since)
     if next_run and old.next_run and abs(next_run - old.next_run) < 0.5:
@@ -108,10 +108,19 @@ class Tracker:
         with self._tolerating_errors("read the periodic tasks"):
             self._read(scheduler)
 
+    def latest_report(self) -> Report | None:
+        """Return the latest report of this beat or of its predecessor, or None if there is none or it cannot be read."""
+        with self._tolerating_errors("read the report on periodic tasks"):
+            return self.report or self.store.load()
+        return None
+
     def _read(self, scheduler: Scheduler) -> None:
         entries, omitted = read_entries(self.app, self.kind, scheduler)
         if omitted and not (self.seen and self.seen.omitted):
             logger.warning("Only %d periodic tasks are monitored; the schedule has %d more", MAX_ENTRIES, omitted)
+        previous = self.latest_report() if self.kind == DJANGO else None
+        for entry in entries:
+            entry.compare(previous)
         self.entries = {entry_id(entry.name): entry for entry in entries}
         self.sent = {id: sent for id, sent in self.sent.items() if id in self.entries}
         records = {id: entry.describe(self.label(entry), self.sent.get(id)) for id, entry in self.entries.items()}
