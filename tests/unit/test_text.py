@@ -16,3 +16,7 @@ def test_notes_and_short_rows_do_not_disturb_the_columns():
     rows = [["QUEUE", "TASKS", "NOTE"], ["A note that spans the table"], ["critical", "7"], [""]]
     assert table(rows, right_aligned=[1]) == "QUEUE     TASKS  NOTE\nA note that spans the table\ncritical      7\n"
     assert table([["Only a note"]]) == "Only a note"
+
+
+def test_colour_codes_are_removed():
+    assert printable("\x1b[2m12:00\x1b[0m \x1b[38;5;9merror\x1b[m", 11) == "12:00 error"

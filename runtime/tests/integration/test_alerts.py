@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import os
 import signal
-import subprocess
-import sys
 import time
 from collections.abc import Callable
 from pathlib import Path
@@ -129,19 +127,28 @@ def test_a_hanging_webhook_holds_up_neither_tasks_nor_the_end(shop: Site, webhoo
     assert shop.log().count(timed_out) == (how == "silent")
 
 
-def test_beat_tells_that_it_stops(shop: Site, webhook: Webhook) -> None:
-    program = Path(sys.executable).with_name("celery")
-    command = [program, "-A", "celery_platform.worker:app", "beat", "--loglevel=INFO"]
-    with subprocess.Popen(command, env=os.environ | shop.environment, cwd=shop.folder, stderr=subprocess.PIPE, text=True) as beat:
-        assert beat.stderr is not None
-        assert any("beat: Starting" in line for line in beat.stderr)
-        time.sleep(0.3)
-        beat.terminate()
-        beat.communicate(timeout=20)
+@pytest.mark.parametrize(
+    ("end", "posted"), [("os.kill(os.getpid(), signal.SIGTERM)", []), ("1 / 0", ["• Stopped unexpectedly: ZeroDivisionError"])]
+)
+def test_beat_posts_only_a_crash(shop, webhook, end, posted):
+    shop.write(f"{SHOP}\nfrom celery import beat\nclass Ending(beat.Scheduler):\n    def tick(self): {end}")
+    done = shop.run("celery", "-A", "celery_platform.worker:app", "beat", "--scheduler=shop:Ending", check=False, timeout=90)
+    assert (done.returncode, [text.splitlines()[-1] for text in webhook.texts]) == (len(posted), posted)
 
-    (text,) = webhook.texts
-    assert text.startswith("*beat@")
-    assert text.endswith("• Stopped unexpectedly")
+
+@pytest.mark.parametrize(
+    ("cause", "posted"), [("deploy", []), ("shutdown", ["• Stopped on request (remote control)"]), ("crash", ["• Stopped unexpectedly"])]
+)
+def test_worker_posts_its_shutdown_except_in_a_deploy(shop, webhook, cause, posted):
+    shop.write(f"{SHOP}\nfrom celery.worker import control\n@control.control_command()\ndef crash(state): raise SystemExit(3)")
+    shop.environment["WORKER_SWITCH_MARKER"] = __file__
+    with shop.worker("--without-mingle") as worker:
+        control = shop.producer().control
+        wait_for("remote control", lambda: control.ping(limit=1))
+        if cause != "deploy":
+            control.broadcast(cause)
+            worker.wait(60)
+    assert [text.splitlines()[-1] for text in webhook.texts] == posted
 
 
 @pytest.fixture

@@ -134,7 +134,11 @@ def test_outcome_table(site: Site, redis_url: str, webhook: Webhook, pool: str) 
 
     failed = sorted(name for name, (outcome, reason) in table.items() if outcome == FAILURE and reason)
     assert counted("failed") == dict.fromkeys(failed, 1)
-    assert counted("neutral") == {"throws": 1}
+    assert counted("neutral") == dict.fromkeys(("throws", "ignores", "requeues", "requeues_error"), 1)
+    assert counted("succeeded") == {"returns": 2, "replaces": 1, "last": 1}
+    assert counted("rejected") == {"rejects": 1, "requeues": 1, "requeues_error": 1}
+    assert not metrics._unended
+    assert metrics.longest_running() == 0
     assert sorted(re.findall(r"(\w+) failed with", webhook.all())) == failed
     letters = {letter["task"]: letter["reason"] for letter in json.loads(cli(site, "dead-letters", "list", "--json").stdout)}
     assert {name: (int(client.get(keys[name]) or 0), letters.get(name)) for name in table} == table

@@ -68,8 +68,9 @@ def test_producer_has_only_the_granted_commands(shop, redis_url, request):
         assert worker.poll() is None
         assert redis_denials(redis.Redis.from_url(redis_url)) == []
 
-        error = in_web_server(shop, "from shop import app; app.control.revoke('one')", producer_commands='["ping"]')
-        assert "may not send the remote control command revoke. To allow inspect and revoke, set celery_app_producer_control" in error
+        for command, call in {"revoke": "revoke('one')", "stats": "inspect().stats()"}.items():
+            error = in_web_server(shop, f"from shop import app; app.control.{call}", producer_commands='["ping"]')
+            assert f"remote control command {command}. To allow inspect and revoke, set celery_app_producer_control" in error
     is_rabbitmq = "rabbitmq_log" in request.fixturenames
     assert request.getfixturevalue("rabbitmq_log").denials() if is_rabbitmq else redis_denials(redis.Redis.from_url(redis_url))
 

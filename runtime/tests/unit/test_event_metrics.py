@@ -185,3 +185,19 @@ def test_expected_exception_is_not_counted_as_a_failure_after_validation(events,
 def test_buckets_are_narrow_and_keep_the_released_bounds():
     assert set(event_metrics.BUCKETS) >= {0.01, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30, 60, 300, 900, 3600}
     assert all(upper <= 1.5 * lower for lower, upper in pairwise(event_metrics.BUCKETS) if lower >= 10)
+
+
+def test_run_of_a_killed_worker_ends_as_unknown(events, registry):
+    for kind in ("started", "started", "succeeded"):
+        events.record(event(f"task-{kind}", uuid="1", name="works", queue="default", runtime=1))
+    labels = {"task": "works", "queue": "default", "state": "unknown"}
+    for time_limit, count in ((100, None), (0, 1), (0, 1)):
+        events.longest = time_limit
+        events.record(event("worker-heartbeat"))
+        assert registry.get_sample_value("celery_tasks_total", labels) == count
+
+
+def test_replacement_keeps_running_if_it_starts_before_the_event_of_its_predecessor(events):
+    for kind, name in (("started", "plan"), ("started", "step"), ("replaced", "plan")):
+        events.record(event(f"task-{kind}", uuid="1", name=name, queue="default", runtime=1, timestamp=time.time()))
+    assert events.still_running() == {"default": 1}

@@ -15,3 +15,8 @@ def test_nobody_writes_a_line_of_another() -> None:
     assert "succeeded" in first
     assert others
     assert all(line.startswith("  ") and line.isprintable() for line in others)
+
+
+def test_colour_codes_are_removed_before_secrets_are_masked():
+    record = logging.makeLogRecord({"msg": "\x1b[2mpassword\x1b[0m=s3\x1b[1;31mcret"})
+    assert formatters.TextFormatter(lambda text: text.replace("s3cret", "***")).format(record).endswith(" password=***")

@@ -74,6 +74,12 @@ def is_unacceptable(error: BaseException) -> bool:
     ) or is_too_large(error)
 
 
+def is_denied(error: BaseException) -> bool:
+    """Return whether an error is a refusal by Redis' ACL. Within a script, it lacks the code NOPERM."""
+    in_script = ("The user executing the script", "ACL failure in script")
+    return isinstance(error, exceptions.NoPermissionError) or (is_redis_refusal(error) and any(text in str(error) for text in in_script))
+
+
 def is_permanent(error: BaseException) -> bool:
     """Return whether republishing the message will fail too: it is too large or malformed, or a permission or a queue is missing."""
     # TLS errors, such as an expired certificate, are ValueErrors as well as OSErrors.

@@ -14,8 +14,9 @@ from amqp.exceptions import AccessRefused
 from celery import Celery
 from kombu import pidbox
 from kombu.exceptions import OperationalError
-from redis.exceptions import NoPermissionError
+from redis.exceptions import ResponseError
 
+from celery_platform._brokers.errors import is_denied
 from celery_platform._brokers.redis import control as redis_control
 from celery_platform._brokers.redis import transport as redis_transport
 from celery_platform._compat import mailbox
@@ -64,9 +65,9 @@ def _without_housekeeping(channel: Any) -> Iterator[None]:
 def _explaining_refusal(command: str, is_granted: bool) -> Iterator[None]:
     try:
         yield
-    except (AccessRefused, NoPermissionError, OperationalError) as error:
+    except (AccessRefused, ResponseError, OperationalError) as error:
         cause: BaseException | None = error
-        while cause and not isinstance(cause, AccessRefused | NoPermissionError):
+        while cause and not (isinstance(cause, AccessRefused) or is_denied(cause)):
             cause = cause.__cause__
         if cause is None or is_granted:
             raise

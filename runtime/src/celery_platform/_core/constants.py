@@ -11,6 +11,8 @@ BUILT_IN_PREFIXES = ("celery.", "celery_platform.")
 SLOT_USAGE_EVENT = "limit-usage"
 #: The events in which a worker reports whether its rate limits and breakers are active, and a lane of held tasks in RabbitMQ.
 LIMITS_STATE_EVENT, HELD_LANE_EVENT = "limit-state", "limit-lane"
+#: The events that end a run for which Celery sends none.
+IGNORED_EVENT, REPLACED_EVENT = "task-ignored", "task-replaced"
 
 NO_PICKLE = "pickle is not supported, because anyone who can write to the broker could run arbitrary code"
 

@@ -280,10 +280,12 @@ class CountedRequest(Request):
             # The task asked to be requeued, which does not count as a run.
             self.runs = self.earlier_runs
             self._republish()
+            self.send_event("task-rejected", requeue=True)
         elif self.is_broadcast or self.runs >= self.consumer.max_runs:
             self._give_up(self.failure.exception)
         else:
             self._republish(keep_place=self.failure.reason == WORKER_LOST)
+            self.send_event("task-rejected", requeue=True)
 
     def _republish(self, keep_place: bool = False) -> None:
         """Replace the message with a copy that records its runs. Only the atomic Redis transport can put it ahead of the backlog."""

@@ -18,6 +18,7 @@ from celery.worker.consumer import Consumer
 
 from celery_platform._brokers.errors import is_permanent, is_too_large
 from celery_platform._brokers.redis import overdraft
+from celery_platform._core.text import printable
 from celery_platform._dead_letters.model import EXPECTED, DeadLetter, Original
 from celery_platform._dead_letters.store import Store
 from celery_platform._execution import attempts
@@ -34,7 +35,7 @@ MAX_LOGGED_LENGTH = 200
 
 def _one_line(text: str) -> str:
     """Truncate a value from a message and replace its control characters, so that it is safe to log."""
-    return "".join(character if character.isprintable() else "\N{REPLACEMENT CHARACTER}" for character in text[:MAX_LOGGED_LENGTH])
+    return printable(text[:MAX_LOGGED_LENGTH])
 
 
 class SettlingConsumer(Consumer):

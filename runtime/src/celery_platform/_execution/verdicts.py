@@ -2,23 +2,25 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Callable
 from typing import Any
 
 from billiard.einfo import ExceptionInfo
 from celery import Celery, Task, signals
-from celery.exceptions import Retry, TimeLimitExceeded
+from celery.exceptions import Ignore, Retry, TimeLimitExceeded
 from celery.worker import state
 from celery.worker.request import Request
 
 from celery_platform._compat import extensions
 from celery_platform._core import outcomes
+from celery_platform._core.constants import IGNORED_EVENT, REPLACED_EVENT
 from celery_platform._core.outcomes import Outcome, Verdict
 from celery_platform.settings import Settings
 
 
 def install(app: Celery, settings: Settings) -> None:
-    """Make the workers of this process record verdicts, and add the outcome to their `task-failed` events."""
+    """Make the workers of this process record verdicts, and report them in events."""
     extensions.add("request", _JudgedRequest)
     signals.task_retry.connect(_on_retry, weak=False)
 
@@ -52,6 +54,9 @@ class _JudgedRequest(Request):
         result = super().on_failure(exc_info, *args, **kwargs)
         if verdict.reason == outcomes.REJECTED:
             self._announce_failure(exc_info.traceback)
+        elif isinstance(outcomes.exception_of(exc_info), Ignore):
+            runtime = max(0, time.time() - self.time_start) if self.time_start else 0
+            self.send_event(REPLACED_EVENT if verdict.outcome is Outcome.SUCCESS else IGNORED_EVENT, runtime=runtime)
         return result
 
     def on_timeout(self, soft: bool, timeout: float) -> Any:

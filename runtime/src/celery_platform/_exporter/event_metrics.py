@@ -17,6 +17,7 @@ from typing import Any
 from prometheus_client import CollectorRegistry, Counter, Gauge, Histogram
 
 from celery_platform._compat.delayed_delivery import DELAY_PREFIX
+from celery_platform._core.constants import IGNORED_EVENT, REPLACED_EVENT
 from celery_platform._core.messages import MALFORMED_ERRORS, storable
 from celery_platform._core.outcomes import Outcome
 from celery_platform._dead_letters.model import REASONS
@@ -34,6 +35,9 @@ MAX_LABELS, MAX_LABEL_LENGTH = 300, 200
 #: The label for names beyond the limit, and for queues that the deployment does not declare.
 OTHER = "other"
 STATES = {f"task-{state}": state for state in ("sent", "received", "started", "succeeded", "failed", "rejected", "revoked", "retried")}
+STATES |= {"task-cancelled": "cancelled", IGNORED_EVENT: Outcome.NEUTRAL.value, REPLACED_EVENT: "succeeded"}
+#: The events after which the task's ID runs again, possibly before the event arrives.
+CONTINUED = frozenset({"task-retried", "task-rejected", REPLACED_EVENT})
 #: A percentile is only as precise as its bucket. Never remove a bound, because users' queries name them.
 BUCKETS = (0.01, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 15, 20, 30, 45, 60, 90, 120, 150, 200, 300, 450, 600, 900, 1200, 1800, 2400, 3600)
 
@@ -97,6 +101,8 @@ class EventMetrics:
         self.tasks: OrderedDict[str, Task] = OrderedDict()
         #: The queue, start time and worker of each running task, by task ID, oldest first.
         self.running: dict[str, tuple[str, float, str]] = {}
+        #: The runs without a final event, by task ID: their number, and the latest run's name, queue and start by this host's clock.
+        self._unended: OrderedDict[str, tuple[int, str, str, float]] = OrderedDict()
         self.workers = {name: Worker(time.monotonic(), stopped=True) for name in self.expected}
         self.ticks: dict[str, float] = {}
         # Initialised to now. Otherwise, the age of something that has not happened yet would be measured from the epoch.
@@ -137,6 +143,7 @@ class EventMetrics:
             elif kind in ("worker-online", "worker-heartbeat", "worker-offline"):
                 self._record_worker(label(event["hostname"]), kind != "worker-offline", int(event.get("active") or 0))
                 self.lag.set(max(0, self.last - event["timestamp"]))
+                self._end_lost_runs()
             elif kind == "beat-tick" and ((name := label(event["hostname"])) in self.ticks or len(self.ticks) < MAX_LABELS):
                 self.ticks[name] = self.last
         except MALFORMED_ERRORS as error:
@@ -182,17 +189,36 @@ class EventMetrics:
             task.started = when
             self.last_start[task.queue] = self.last
             self.running[id] = (task.queue, when, label(event["hostname"]))
+            self._unended[id] = self._unended.pop(id, (0,))[0] + 1, task.name, task.queue, self.last
+            self._end_lost_runs()
             if len(self.running) > self.most_tasks:
                 del self.running[next(iter(self.running))]
             if task.sent:
                 self._wait_of(task.name).observe(max(0, when - task.sent))
         elif state != "received":
-            self.running.pop(id, None)
+            self._end_run(id, is_continued=event["type"] in CONTINUED)
             if state == "succeeded":
-                self._runtime_of(task.name).observe(float(event["runtime"]))
                 self.last_success[task.queue] = self.last
-            if state != "retried" and task.sent and task.started:
+                self._runtime_of(task.name).observe(float(event["runtime"]))
+            if event["type"] not in CONTINUED and task.sent and task.started:
                 del self.tasks[id]
+
+    def _end_run(self, id: str, *, is_continued: bool) -> None:
+        if (runs := self._unended.get(id)) and runs[0] > 1:
+            self._unended[id] = runs[0] - 1, *runs[1:]
+        else:
+            self._unended.pop(id, None)
+        if not (is_continued and id in self._unended):
+            self.running.pop(id, None)
+
+    def _end_lost_runs(self) -> None:
+        """Count the runs whose final event can no longer arrive, because their worker was killed or the event was lost."""
+        while self._unended:
+            count, name, queue, start = next(iter(self._unended.values()))
+            if self.last - start < self.longest and len(self._unended) <= self.most_tasks:
+                return
+            self._unended.popitem(last=False)
+            self._counter_of(name, queue, "unknown").inc(count)
 
     def _record_worker(self, name: str, up: bool, active: int) -> None:
         if name in self.workers or len(self.workers) < MAX_LABELS:

@@ -10,9 +10,11 @@ from __future__ import annotations
 import atexit
 import functools
 import logging
+import os
 import socket
 import sys
 from collections.abc import Callable
+from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from billiard.common import human_status
@@ -32,10 +34,14 @@ from celery_platform.settings import Settings
 if TYPE_CHECKING:
     from billiard.pool import Pool
     from billiard.process import BaseProcess
+    from celery.worker import WorkController
     from celery.worker.consumer import Consumer
     from kombu.asynchronous.hub import Hub
 
 logger = logging.getLogger("celery_platform.alerts")
+
+#: The variable in which a worker's unit names a file that exists while a deploy or a rollback replaces the worker.
+SWITCH_MARKER = "WORKER_SWITCH_MARKER"
 
 
 class AlertHooks:
@@ -44,6 +50,8 @@ class AlertHooks:
     def __init__(self, alerts: Webhook) -> None:
         self.alerts = alerts
         self.stopping = ""
+        self._worker: WorkController | None = None
+        self._is_replaced = False
         self.killed: set[int] = set()
         #: The request that each lost process was running, by process ID. Celery fails the task before it reports the process.
         self.lost: dict[int, Request] = {}
@@ -103,7 +111,7 @@ class AlertHooks:
 
     def ready(self, sender: Consumer, **_: object) -> None:
         """Start posting a worker's alerts."""
-        self.alerts.source = sender.hostname
+        self.alerts.source, self._worker = sender.hostname, sender.controller
         self._start_posting()
 
     def watch_pool(self, pool: Pool | None) -> None:
@@ -130,12 +138,18 @@ class AlertHooks:
             atexit.register(self._post_shutdown)
 
     def _post_shutdown(self) -> None:
-        self.alerts.add(f"Stopped {self.stopping or 'unexpectedly'}")
+        if self._worker and not self._is_replaced:
+            # The command `shutdown` sends no signal.
+            reason = "on request (remote control)" if self._worker.exitcode == EX_OK else "unexpectedly"
+            self.alerts.add(f"Stopped {self.stopping or reason}")
         self.alerts.close()
 
     def shutting_down(self, sig: str, how: str, **_: object) -> None:
         """Record why a worker is stopping. This runs in a signal handler."""
         self.stopping = f"on request ({how.lower()} shutdown on {sig})"
+        if marker := os.environ.get(SWITCH_MARKER):
+            # A container cannot see systemd's directory, and so assumes a deploy.
+            self._is_replaced = os.path.exists(marker) or not os.path.exists(Path(marker).parent.parent)
 
     def _process_down(self, process: BaseProcess) -> None:
         code, pid = process.exitcode, process.pid
@@ -181,6 +195,18 @@ def _handled_error() -> str:
     return type(error).__name__ if error else ""
 
 
+def _alerting_service(base: Any, alerts: Webhook) -> type:
+    class Service(base):
+        def start(self, *args: Any, **kwargs: Any) -> Any:
+            try:
+                return super().start(*args, **kwargs)
+            except Exception:
+                alerts.add("Stopped unexpectedly", _handled_error())
+                raise
+
+    return Service
+
+
 def install(app: Celery, settings: Settings) -> None:
     """Set up alerts for a worker or beat, if a webhook is configured."""
     if settings.alert_webhook is None:
@@ -188,6 +214,7 @@ def install(app: Celery, settings: Settings) -> None:
     hooks = AlertHooks(Webhook(settings, settings.alert_webhook, masker(settings)))
     patches.PROCESS_DOWN.require()
     hooks.failures()
+    app.Beat.Service = _alerting_service(app.Beat.Service, hooks.alerts)
     app.steps["consumer"].add(hooks.connection_step())
     signals.task_unknown.connect(hooks.unknown_task, weak=False)
     signals.task_rejected.connect(hooks.bad_message, weak=False)

@@ -11,6 +11,7 @@ from dataclasses import asdict, dataclass, field, fields, replace
 from typing import Any
 
 from celery_platform._core.messages import is_number
+from celery_platform._core.text import printable
 
 #: The event with beat's report, and the event in which a worker lists successes. Both carry JSON in the field EVENT_FIELD.
 REPORT_EVENT, SUCCESS_EVENT, EVENT_FIELD = "periodic-report", "periodic-succeeded", "periodic"
@@ -99,7 +100,7 @@ def parse_successes(text: str | bytes) -> dict[str, float]:
 
 def displayable(text: str) -> str:
     """Return a string as one line of at most MAX_TEXT_LENGTH printable characters."""
-    return "".join(character if character.isprintable() else "\N{REPLACEMENT CHARACTER}" for character in text[:MAX_TEXT_LENGTH])
+    return printable(text[:MAX_TEXT_LENGTH])
 
 
 def _record(given: dict[str, Any]) -> Record:

@@ -20,6 +20,7 @@ from kombu import serialization
 from celery_platform._brokers import writes
 from celery_platform._brokers.errors import BROKER_ERRORS, OutcomeUnknown
 from celery_platform._brokers.rabbitmq.alarms import no_wait
+from celery_platform._core import text as _text
 from celery_platform._core.masking import Mask, masked, masker
 from celery_platform._dead_letters.model import Original
 from celery_platform._dead_letters.selection import store_for
@@ -116,7 +117,7 @@ def read_password(prompt: str) -> str:
 
 def printable(text: str) -> str:
     """Replace the characters that a terminal would interpret. The string may come from anyone who can send a task."""
-    return "".join(character if character.isprintable() or character == "\n" else "\N{REPLACEMENT CHARACTER}" for character in text)
+    return _text.printable(text, keep="\n")
 
 
 def print_table(columns: Sequence[str], rows: Iterable[Sequence[str]]) -> None:

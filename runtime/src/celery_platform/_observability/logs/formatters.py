@@ -13,6 +13,7 @@ from datetime import UTC, datetime
 from celery.app.task import Context
 
 from celery_platform._core.masking import Mask
+from celery_platform._core.text import without_colours
 from celery_platform._observability.logs.records import EXTRA, Record, task_fields
 
 #: Characters that terminals interpret, or that some readers treat as a line break. Tabs and newlines are excluded.
@@ -62,7 +63,8 @@ class TextFormatter(logging.Formatter):
 
     def format(self, record: logging.LogRecord) -> str:
         """Return the full text of a record. Further lines are indented, so that a crafted task name cannot forge log lines."""
-        text = self.mask(super().format(record))
+        # Masked after the colours are removed, because a highlighter may have split a secret.
+        text = self.mask(without_colours(super().format(record)))
         return text if text.isprintable() else text.translate(CONTROL_CHARACTERS).replace("\n", "\n  ")
 
 
