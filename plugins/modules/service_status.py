@@ -66,8 +66,11 @@ from ..module_utils.releases.service_state import LOOP_SECONDS as LOOP_SECONDS
 from ..module_utils.releases.service_state import SwitchRecord, read_services
 
 # Names of version 0.4.0.
-judge, describe = units.judge, units.describe
-AT_BOOT, LONGEST_TEXT, PROPERTIES = units.AT_BOOT, findings.DETAIL_LENGTH, tuple(units.PROPERTIES.split(","))
+judge = units.judge
+describe = units.describe
+AT_BOOT = units.AT_BOOT
+LONGEST_TEXT = findings.DETAIL_LENGTH
+PROPERTIES = tuple(units.PROPERTIES.split(","))
 
 
 def add_releases(systemd: Systemd, top: str, rows: dict[str, dict[str, Any]]) -> None:

@@ -474,10 +474,19 @@ def test_inconclusive_test_fails_without_a_rollback_until_it_passes(host, status
         message = host.fail_to_deploy("b", status)
         assert "the test task could not be run" in message
         assert "celery-stack rollback" in message
-    assert (host.letter(), host.tests_run) == ("b", 2 * attempts)
+    assert (host.letter(), host.tests_run) == ("b", 2 * attempts + 1)
     host.faults.clear()
     deploy("bb", host)
-    assert host.tests_run == 2 * attempts + 1
+    assert host.tests_run == 2 * attempts + 2
+
+
+def test_first_deploy_fails_until_its_test_task_passes(host):
+    for _ in range(2):
+        assert "did not run a test task" in host.fail_to_deploy("a", 1)
+    host.faults.clear()
+    deploy("aa", host)
+    assert host.tests_run == 3
+    assert "failed" not in host.row("a")
 
 
 def test_automatic_rollback_includes_the_note(host):
@@ -500,7 +509,7 @@ def test_revision_is_kept_if_the_worker_had_already_failed(host):
     assert "failed" not in host.row("b")
     host.faults.clear()
     deploy("b", host)
-    assert host.tests_run == 1
+    assert host.tests_run == 2
     assert roll_back(host) == "a!"
 
 
@@ -561,7 +570,7 @@ def test_worker_without_a_copy_starts_after_its_task(busy, concurrency, overlap)
     assert (busy.deploy("b", overlap=overlap)["pending"], busy.releases_in("active")) == ("now", "")
     busy.finish_tasks()
     busy.revision("active", overlap=overlap)
-    assert (busy.releases_in("active"), busy.tests_run) == ("b", 1)
+    assert (busy.releases_in("active"), busy.tests_run) == ("b", 2)
 
 
 def test_wait_of_an_interrupted_deploy_yields_to_a_rollback(busy, monkeypatch):

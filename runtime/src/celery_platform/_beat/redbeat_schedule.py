@@ -6,13 +6,17 @@ import json
 import logging
 from typing import Any
 
+import redis
 from celery.beat import ScheduleEntry
 
 from celery_platform._beat import entries
+from celery_platform._brokers.redis.lua import Script
 from celery_platform._compat import extensions
 from celery_platform._core.messages import MALFORMED_ERRORS
 
 logger = logging.getLogger("celery_platform.beat")
+
+RECORD_RUN = Script("record_run")
 
 
 class _ValidatedEntry(extensions.Wrapper):
@@ -43,26 +47,21 @@ class TolerantScheduler(extensions.Wrapper):
         from redbeat.decoder import RedBeatJSONEncoder
         from redbeat.schedulers import get_redis
 
-        def read() -> Any:
+        if entries.overrides(type(self), "reserve"):
+            return super().reserve(entry)
+        while True:
+            retrying = get_redis(self.app)
+            before = [retrying.hget(entry.key, field) or "" for field in ("definition", "meta")]
             try:
                 stored = self.Entry.from_key(entry.key, app=self.app)
             except KeyError:
-                return None
-            return stored if stored.last_run_at == entry.last_run_at else None
-
-        def record(pipe: Any) -> Any:
-            if (stored := read()) is None:
-                return None
-            # The writes of RedBeat's own method, which cannot join a transaction.
+                return entry
+            if stored.last_run_at != entry.last_run_at:
+                return entry
+            client = getattr(retrying, "wrapped_connection", retrying)
+            if not isinstance(client, redis.Redis) or entries.overrides(self.Entry, "from_key", "__next__", "_next_instance"):
+                return super().reserve(stored)
             advanced = ScheduleEntry._next_instance(stored)
-            meta = {"last_run_at": advanced.last_run_at, "total_run_count": advanced.total_run_count}
-            pipe.multi()
-            pipe.hset(entry.key, "meta", json.dumps(meta, cls=RedBeatJSONEncoder))
-            pipe.zadd(self.app.redbeat_conf.schedule_key, {entry.key: advanced.score})
-            return advanced
-
-        if entries.overrides(type(self), "reserve"):
-            return super().reserve(entry)
-        if entries.overrides(self.Entry, "__next__", "_next_instance"):
-            return super().reserve(stored) if (stored := read()) else entry
-        return get_redis(self.app).transaction(record, entry.key, value_from_callable=True) or entry
+            meta = json.dumps({"last_run_at": advanced.last_run_at, "total_run_count": advanced.total_run_count}, cls=RedBeatJSONEncoder)
+            if RECORD_RUN.run(client, [entry.key, self.app.redbeat_conf.schedule_key], *before, meta, advanced.score):
+                return advanced
