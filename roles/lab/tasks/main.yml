@@ -32,6 +32,10 @@
     - lab_state != 'absent'
     - __lab_hosts | length > 0
   block:
+    - name: Check that this machine can create namespaces
+      ansible.builtin.include_tasks: require.yml
+      vars:
+        __lab_probe: [unshare, --mount, --net, "true"]
     - name: Install the lab prerequisites
       ansible.builtin.include_tasks: install.yml
     - name: Read this machine's container capabilities
