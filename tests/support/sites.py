@@ -20,6 +20,7 @@ import celery_platform
 from celery_platform._bootstrap import configuration
 from celery_platform._brokers.rabbitmq import transport
 from celery_platform.settings import load_settings
+from support import fork_server
 from support.waiting import wait_for as wait_for
 
 
@@ -169,6 +170,9 @@ class Site:
 
 def cli(site: Site, *arguments: str, status: int = 0, **options: Any) -> subprocess.CompletedProcess[str]:
     """Run the command `celery-platform` as an operator does; raise AssertionError if it ends with another status."""
-    run = site.run("python", "-m", "celery_platform.cli", *arguments, check=False, **options)
+    if options.keys() <= {"input", "timeout"} and fork_server.can_run(site.folder, site.environment):
+        run = fork_server.run(arguments, site.folder, os.environ | site.environment, **options)
+    else:
+        run = site.run("python", "-m", "celery_platform.cli", *arguments, check=False, **options)
     assert run.returncode == status, run.stdout + run.stderr
     return run

@@ -114,7 +114,8 @@ def test_json_has_the_waiting_times_and_a_schedule_that_no_beat_reports(shop: Si
     health = json.loads(cli(shop, "queues", "--json", status=1).stdout)["health"]
 
     assert health["schedule"] == {"entries": 1, "report_age": None, "tick_age": None, "overdue": {}}
-    assert max(least, health["waits"]["set_aside"]) < health["waits"]["oldest"]["default"] < time.time() - before
+    # The time of setting aside is stored in whole seconds.
+    assert max(least, health["waits"]["set_aside"] - 1) < health["waits"]["oldest"]["default"] < time.time() - before
     assert health["waits"]["set_aside"] > health["waits"]["expired_lease"] == 0
 
 
