@@ -3,7 +3,7 @@
 import os
 import signal
 import ssl
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 
 import amqp
 import pytest
@@ -35,10 +35,16 @@ def node(tmp_path_factory):
 
 def test_connection_limit_is_reported(node):
     settings, _, _ = node
+
+    def connect():
+        # The node may still count the probe's connection.
+        with suppress(amqp.NotAllowed):
+            return connections.enter_context(amqp.Connection(settings["listeners.ssl.1"], ssl={"cert_reqs": ssl.CERT_NONE}))
+
     with ExitStack() as connections:
         for _ in range(3):
             wait_for("a healthy node", lambda: not listener_fault(settings))
-            connections.enter_context(amqp.Connection(settings["listeners.ssl.1"], ssl={"cert_reqs": ssl.CERT_NONE}))
+            wait_for("a connection", connect)
 
         assert "connection_max of 3" in listener_fault(settings)
     wait_for("a healthy node", lambda: not listener_fault(settings))

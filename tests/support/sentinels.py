@@ -9,6 +9,7 @@ from typing import Any, Self
 
 import redis
 
+from support.authority import Authority
 from support.sites import free_port, wait_for
 
 MASTER = "mymaster"
@@ -119,10 +120,7 @@ class Servers:
             return False
 
     def _make_certificates(self) -> None:
-        def openssl(*arguments: str) -> None:
-            subprocess.run(["openssl", *arguments], check=True, capture_output=True, cwd=self.folder)
-
-        key = ["-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1", "-noenc"]
-        openssl("req", "-x509", *key, "-keyout", "ca.key", "-out", "ca.crt", "-days", "2", "-subj", "/CN=test CA")
-        issuer = ["-CA", "ca.crt", "-CAkey", "ca.key", "-addext", f"subjectAltName=IP:{self.address}"]
-        openssl("req", "-x509", *key, *issuer, "-keyout", "server.key", "-out", "server.crt", "-days", "2", "-subj", "/CN=server")
+        authority = Authority()
+        certificate, key = authority.issue([self.address])
+        for name, content in {"ca.crt": authority.certificate, "server.crt": certificate, "server.key": key}.items():
+            (self.folder / name).write_bytes(content)

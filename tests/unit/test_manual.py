@@ -70,8 +70,8 @@ def test_index_links_to_every_page() -> None:
 
 def test_messages_and_comments_name_existing_pages() -> None:
     sources = ["plugins", "playbooks", "roles", "runtime/src", "inventories", "examples", "docs/runbooks"]
-    named = subprocess.check_output(["git", "grep", "-ohE", r"docs/[A-Za-z/-]+\.md", *sources], cwd=REPOSITORY, text=True)
-    pages = set(named.split())
+    files = (file for source in sources for file in (REPOSITORY / source).rglob("*") if file.is_file() and file.suffix != ".pyc")
+    pages = {page for file in files for page in re.findall(r"docs/[A-Za-z/-]+\.md", file.read_text(errors="replace"))}
     assert len(pages) > 15
 
     assert pages - {str(page.relative_to(REPOSITORY)) for page in DOCS.glob("*/*.md")} == set()

@@ -55,7 +55,7 @@ import json, sys
 from pip._internal.network.session import PipSession
 from pip._internal.req.req_file import RequirementsFileParser, get_line_parser
 lines = RequirementsFileParser(PipSession(), get_line_parser(None)).parse(sys.argv[1], False)
-print(json.dumps([[l.filename, l.lineno, getattr(l, "requirement", ""), l.constraint] for l in lines]))
+print(json.dumps([[l.filename, l.lineno, getattr(l, "requirement", "") or "", l.constraint] for l in lines]))
 """
 
 

@@ -439,7 +439,9 @@ def certificates(tmp_path: Path) -> Path:
         subprocess.run(["openssl", *arguments], check=True, capture_output=True, cwd=folder)
 
     key = ["-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1", "-noenc"]
-    openssl("req", "-x509", *key, "-keyout", "ca.key", "-out", "ca.crt", "-days", "2", "-subj", "/CN=test CA")
+    openssl(
+        "req", "-x509", "-addext=keyUsage=keyCertSign", *key, "-keyout", "ca.key", "-out", "ca.crt", "-days", "2", "-subj", "/CN=test CA"
+    )
     for serial, name in enumerate(("server", "renewed", "client"), 1):
         openssl("req", *key, "-keyout", f"{name}.key", "-out", f"{name}.csr", "-subj", f"/CN={name}")
         (folder / "extensions").write_text("subjectAltName = IP:127.0.0.1\n")

@@ -93,9 +93,9 @@ class _Run:
         if tasks := [task for task in self.tasks if task.cancel()]:
             await asyncio.wait(tasks, timeout=CANCEL_TIMEOUT)
         for task in list(self.tasks):
-            if task.cancel():
+            if task.cancel() and (coroutine := task.get_coro()) is not None:
                 with suppress(Exception):
-                    task.get_coro().close()
+                    coroutine.close()
 
     def result(self) -> Any:
         if self.main.cancelled():
