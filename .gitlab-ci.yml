@@ -9,7 +9,11 @@ include:
 
 test:
   extends: .job
-  script: [.ci/run]
+  script: [.ci/run test]
+
+cluster:
+  extends: .job
+  script: [.ci/run test-cluster]
 
 lab:
   extends: .job

@@ -3,14 +3,15 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Iterator
+from collections.abc import Generator, Iterator
 
 import pytest
 from ansible.plugins.loader import init_plugin_loader
 from celery import _state
 
+import prerequisites
 from support import REPOSITORY
-from support.targets import default_selection
+from support.targets import default_selection, require
 
 # Lets tests import plugins as Ansible does, from ansible_collections.celery_platform.stack.
 init_plugin_loader([str(REPOSITORY / "collections")])
@@ -28,6 +29,7 @@ def _restore_current_app() -> Iterator[None]:
 
 
 def pytest_configure(config: pytest.Config) -> None:
+    os.environ["PATH"] = prerequisites.PATH
     config.option.markexpr = config.option.markexpr or default_selection()
     # The plugin loader must be initialised before this import.
     from ansible_collections.celery_platform.stack.plugins.plugin_utils.controller import DISPOSABLE_MACHINES, JOB_MARKERS
@@ -47,3 +49,18 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
             raise pytest.UsageError(f"{path} belongs to no tier. Move it to a directory named {', '.join(TIERS)}.")
         for marker in markers:
             item.add_marker(marker)
+        for reason in filter(None, (prerequisites.obstacle(need) for marker in item.iter_markers("needs") for need in marker.args)):
+            item.add_marker(pytest.mark.skip(reason=reason))
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_call() -> Generator[None, None, None]:
+    """Skip a test that starts a program of a missing package."""
+    try:
+        return (yield)
+    except FileNotFoundError as error:
+        require(*(package for package, programs in prerequisites.PACKAGES.items() if str(error.filename) in programs))
+        raise
+
+
+pytest_runtest_setup = pytest_runtest_call

@@ -1,5 +1,5 @@
 # Targets for developers of Celery Platform. The Makefile includes this file.
-.PHONY: lab-snapshot lab-restore check check-unit check-python test suites parts test-lab test-vm redises packages debian-packages lint unit _untimed _timed _lifecycle coverage molecule test-all drills bench bench-converge bench-scale docs docs-site collection
+.PHONY: lab-snapshot lab-restore check check-unit check-python test suites parts test-lab test-vm redises packages debian-packages lint _lint-yaml _lint-ansible unit test-cluster coverage molecule test-all drills bench bench-converge bench-scale docs docs-site collection
 
 ##@ Develop
 lab-snapshot: $(VENV)/controller ## Take a snapshot of the lab hosts
@@ -8,26 +8,17 @@ lab-snapshot: $(VENV)/controller ## Take a snapshot of the lab hosts
 lab-restore: $(VENV)/controller ## Restore that snapshot, in seconds
 	@$(STACK) $@ $(ARGS)
 
-check: $(VENV)/test ## Run the unit tests and the Python linters (no root, about a minute)
-	@$(TWO_AT_A_TIME) check-unit check-python
+check: $(VENV)/test ## Run the unit tests and the Python linters (needs no root)
+	@$(MAKE) --no-print-directory --jobs=2 --output-sync=target --keep-going check-unit check-python
 
-# Each job spends much of its time waiting for a server.
-TWO_AT_A_TIME = $(MAKE) --no-print-directory --jobs=2 --output-sync=target --old-file=packages
-# The cluster's services use CPU for as long as they exist, so the many processes of `_timed` must not slow that scenario down.
-TEST_JOBS := scenario-cluster-trixie scenario-default-bookworm _lifecycle _timed
-test: ## Run what CI runs
-	@$(MAKE) --no-print-directory --jobs=2 packages
-# Jobs without timeouts can run at the lowest priority, while the others wait.
-	@nice -n 19 $(MAKE) --no-print-directory --jobs=2 --output-sync=target --old-file=packages _stage-lint _stage-_untimed & trap 'kill $$!' INT; \
-	  $(TWO_AT_A_TIME) $(TEST_JOBS:%=_stage-%); tests=$$?; wait $$! && exit $$tests
+test: ## Run the linters, the unit and integration tests and one deployment, as far as this machine allows
+	@$(PYTHON) tests/run_suite.py test
 
-# --output-sync holds back a job's output until it ends, except for a line that calls $(MAKE).
-_stage-%:
-	@say() { echo "== $$(date +%T) $(*:_%=% tests): $$1"; }; say started; \
-	  if $(MAKE) --old-file=packages $*; then say passed; else say FAILED; exit 1; fi
+test-cluster: ## Run ansible-lint, the failovers of three hosts and the upgrade from the last release
+	@$(PYTHON) tests/run_suite.py cluster
 
 # Tests start Python thousands of times. Many CI images set this variable, which would recompile the sources each time.
-check test unit _untimed _timed _lifecycle coverage molecule drills: export PYTHONDONTWRITEBYTECODE :=
+check test unit coverage molecule drills: export PYTHONDONTWRITEBYTECODE :=
 test-%: export PYTHONDONTWRITEBYTECODE :=
 scenario-%: export PYTHONDONTWRITEBYTECODE :=
 
@@ -38,44 +29,27 @@ check-python: $(VENV)/test
 	$(BIN)/ruff check . && $(BIN)/ruff format --check .
 	$(BIN)/mypy
 	$(BIN)/lint-imports --no-cache
-	MYPYPATH=bench:bench/comparison/apps:tests $(BIN)/mypy bench/against_release.py bench/peers.py bench/limits.py bench/comparison
+	MYPYPATH=bench:bench/comparison/apps:tests $(BIN)/mypy bench/against_release.py bench/peers.py bench/limits.py bench/comparison \
+	  tests/prerequisites.py tests/run_suite.py tests/stages.py
 	cd runtime && ../$(BIN)/mypy && PYTHONPATH=src ../$(BIN)/lint-imports --no-cache
 
-lint: check-python ## Run linters and type checks
-	$(BIN)/yamllint --strict .
+lint: check-python _lint-yaml _lint-ansible ## Run linters and type checks
+
+_lint-ansible: $(VENV)/test
 	$(BIN)/ansible-lint --offline
+
+_lint-yaml: $(VENV)/test
+	$(BIN)/yamllint --strict .
 	@if command -v actionlint >/dev/null; then actionlint; else echo "The GitHub workflows were not linted: actionlint is not installed."; fi
 
-# Debian's packages that tests need on this machine: servers and tools that they start, among them openssl for certificates and
-# promtool for alert rules, and a browser that trusts the lab's CA (certutil). Installed with SYSTEMD_OFFLINE, so that
-# the packages' own services do not start.
-PACKAGES := age redis-server rabbitmq-server openssl prometheus prometheus-alertmanager nginx logrotate openssh-client \
-            chromium chromium-driver libjs-chart.js libnss3-tools supervisor postgresql uwsgi-plugin-python3
-VM_PACKAGES := qemu-system-x86 qemu-utils e2fsprogs
-install = dpkg-query --show $(1) >/dev/null 2>&1 || { echo "Installing the Debian packages that the tests need …"; apt-get update -qq && \
-  SYSTEMD_OFFLINE=1 DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends $(1) >/dev/null; }
 packages: debian-packages $(VENV)/test
 
 debian-packages:
-	@$(call install,$(PACKAGES))
+	@$(PYTHON) tests/prerequisites.py
 
 # Four on two cores: half of the time they wait, for a server or for time to pass.
-PARALLEL_PYTEST = $(BIN)/pytest -q --numprocesses=4 --dist=loadfile
 unit: packages ## Run the unit and integration tests
-	$(PARALLEL_PYTEST)
-
-# `make test` runs the tests of `unit` in two parts. These tests use only CPU time, and have no timeouts.
-UNTIMED_TESTS := $(filter-out %/test_systemd_units.py,$(wildcard tests/unit/test_*.py)) tests/integration/test_alert_rules.py
-_untimed: packages
-# Collection caches the test modules' bytecode. Otherwise each process of `_timed` would compile them all.
-	@$(BIN)/pytest --collect-only >/dev/null
-	@$(BIN)/pytest -q $(UNTIMED_TESTS)
-
-_timed: packages
-	@$(PARALLEL_PYTEST) $(addprefix --ignore=,$(UNTIMED_TESTS))
-
-_lifecycle: packages
-	$(BIN)/pytest -q -m e2e tests/e2e/operations/test_lifecycle.py
+	$(BIN)/pytest -q --numprocesses=4 --dist=loadfile
 
 coverage: packages ## Report the test coverage of the runtime package
 	@mkdir -p .lab/coverage
@@ -99,11 +73,11 @@ suites: ## List the suites of test-all; run one with make test-<suite>
 
 parts: suites
 
-test-%: packages
-	@$(BIN)/python tests/run_suite.py $*
+test-%:
+	@$(PYTHON) tests/run_suite.py $*
 
 test-vm: packages ## Boot a deployed host under QEMU, and cut its power
-	@$(call install,$(VM_PACKAGES))
+	@$(PYTHON) tests/prerequisites.py qemu-system-x86 qemu-utils e2fsprogs
 	@$(BIN)/python tests/run_suite.py vm
 
 redises: packages

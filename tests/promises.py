@@ -21,12 +21,8 @@ PAGE = CHECKOUT / "docs/reference/promises.md"
 #: The most frequent first.
 RUNS = ("CI", "Lab", "Extended", "Drills")
 ROWS = re.compile(r"(?m)(?<=\| Tested in \|\n)(\|[-|]+\n)((?:\|.*\n)+)")
-MAKEFILE = (CHECKOUT / "development.mk").read_text()
-#: The scenarios and end-to-end files that `make test` runs.
-IN_CI = {
-    *(f"molecule/{name}" for name in re.findall(r"scenario-(\w+)-", re.findall(r"(?m)^TEST_JOBS :=.*", MAKEFILE)[0])),
-    *re.findall(r"tests/e2e/\S+\.py", MAKEFILE),
-}
+#: The scenarios that `make test` and `make test-cluster` run.
+IN_CI = {f"molecule/{name}" for name in re.findall(r"molecule/run (\w+):", (CHECKOUT / "tests/targets.toml").read_text())}
 
 
 def run_of(path: Path, markers: Collection[str]) -> str:
@@ -34,8 +30,6 @@ def run_of(path: Path, markers: Collection[str]) -> str:
     scenario = "/".join(path.parts[:2]) if path.parts[0] == "molecule" else ""
     if "drill" in markers:
         return "Drills"
-    if str(path) in IN_CI:
-        return "CI"
     if "slow" in markers:
         return "Extended"
     if not scenario or scenario in IN_CI:

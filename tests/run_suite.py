@@ -1,19 +1,22 @@
-"""Run a suite of tests/suites.toml. Without an argument, list the suites."""
+"""Run a target of tests/targets.toml or a suite of tests/suites.toml. Without an argument, list the suites.
+
+Tests whose prerequisites are missing are reported as not run. That is a failure for a suite, and with TEST_STRICT=yes.
+"""
 
 from __future__ import annotations
 
-import itertools
 import os
 import shlex
-import subprocess
 import sys
 import time
 import tomllib
-from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
-CHECKOUT = Path(__file__).resolve().parents[1]
+from prerequisites import CHECKOUT, PACKAGES, can_install, obstacle
+from stages import FAILED, NOT_RUN, PASSED, Stage, run_all
+
+TARGETS: dict[str, dict[str, Any]] = tomllib.loads((CHECKOUT / "tests/targets.toml").read_text())
 SUITES: dict[str, dict[str, Any]] = tomllib.loads((CHECKOUT / "tests/suites.toml").read_text())
 
 
@@ -29,45 +32,57 @@ def selection(name: str) -> list[str]:
     return [*own, *(f"--ignore={other}" for other in others if any(map(Path(other).is_relative_to, own)))]
 
 
-def commands(name: str) -> list[list[str]]:
-    """Return the commands of a suite."""
-    suite = SUITES[name]
-    found = [["pytest", "-q", *shlex.split(suite.get("options", "")), *selection(name)]] if "directories" in suite else []
+def plan(name: str) -> tuple[list[Stage], int]:
+    """Return the stages of a target or a suite, and how many run at a time."""
+    if name in TARGETS:
+        return [Stage(stage, **fields) for stage, fields in TARGETS[name].items()], len(TARGETS[name])
+    suite, stages = SUITES[name], []
+    if "directories" in suite:
+        stages.append(Stage(name, f"TEST_ALL=yes pytest -q {suite.get('options', '')} {shlex.join(selection(name))}"))
     for *variables, scenario in map(str.split, suite.get("scenarios", ())):
-        found.append(["env", *variables, "molecule/run", scenario])
-    return found
+        stages.append(Stage(scenario.replace(":", "-"), " ".join(["TEST_ALL=yes", *variables, "molecule/run", scenario]), ["lab"]))
+    return stages, suite.get("jobs", 1)
 
 
-def passes(command: list[str], log: Path) -> bool:
-    """Run a command, and print its output when it has ended. Until then, the output is in the log."""
-    environment = os.environ | {"TEST_ALL": "yes", "PATH": f"{CHECKOUT / '.venv/bin'}:{os.environ['PATH']}"}
-    log.parent.mkdir(parents=True, exist_ok=True)
-    print(f"== Running {shlex.join(command)} > {log.relative_to(CHECKOUT)}\n", end="", flush=True)
-    with log.open("wb") as output:
-        done = subprocess.run(command, cwd=CHECKOUT, env=environment, stdin=subprocess.DEVNULL, stdout=output, stderr=output)
-    print(log.read_text(errors="replace"), end="", flush=True)
-    return done.returncode == 0
+def limitations(*needs: str) -> list[str]:
+    """Return the distinct reasons for which this machine cannot run tests with these needs."""
+    obstacle.cache_clear()
+    return list(dict.fromkeys(filter(None, map(obstacle, needs))))
 
 
-def run(name: str) -> bool:
-    """Run all commands of a suite, even after one has failed. Return whether all passed."""
-    started, planned = time.monotonic(), commands(name)
-    logs = (CHECKOUT / f".lab/suites/{name}-{number}.log" for number in itertools.count(1))
-    with ThreadPoolExecutor(SUITES[name].get("jobs", 1)) as pool:
-        failed = [command for command, passed in zip(planned, pool.map(passes, planned, logs), strict=True) if not passed]
-    print(f"== Suite {name} {'failed' if failed else 'passed'} in {(time.monotonic() - started) / 60:.1f} min")
-    for command in failed:
-        print(f"== Failed: TEST_ALL=yes {shlex.join(command)}")
-    return not failed
+def run(names: list[str], *, is_strict: bool) -> bool:
+    """Install the tools, run the stages and print the summary. Return whether the run has passed."""
+    started, plans = time.monotonic(), [plan(name) for name in names]
+    for reason in limitations("mounts", "history"):
+        print(f"== Part of this run is impossible here, because it {reason}", flush=True)
+    if not can_install() and (missing := ", ".join(filter(obstacle, PACKAGES))):
+        print(f"== Tests that need {missing} will not run. On Debian, install these with: sudo make debian-packages", flush=True)
+    tools = Stage("python-packages", "make .venv/test")
+    stages = [tools, *([Stage("debian-packages", "make debian-packages")] if can_install() else [])]
+    run_all(stages, 2)
+    lacking = limitations("lab", "history", *PACKAGES)
+    for planned, jobs in plans:
+        stages += planned
+        if tools.outcome == PASSED:
+            run_all(planned, jobs)
+    print("\n== Summary", *(line for stage in stages for line in stage.summary()), sep="\n")
+    outcomes = {stage.outcome for stage in stages}
+    is_partial = bool(lacking) or NOT_RUN in outcomes
+    if is_strict and is_partial:
+        print("This run requires every prerequisite:", *lacking, sep="\n  ")
+    has_passed = FAILED not in outcomes and not (is_strict and is_partial)
+    verdict = "FAILED" if not has_passed else "Passed only the tests that this machine can run" if is_partial else "Passed"
+    print(f"== {verdict}, in {(time.monotonic() - started) / 60:.1f} min")
+    return has_passed
 
 
 def main(arguments: list[str]) -> None:
-    """Exit with a failure if the suite is unknown, or if one of its commands fails."""
+    """Exit with a failure if the name is unknown, or if the run fails."""
     if not arguments:
         print(*SUITES, sep="\n")
-    elif not (names := resolve(arguments[0])):
+    elif not (names := arguments[:1] if arguments[0] in TARGETS else resolve(arguments[0])):
         sys.exit(f"There is no suite {arguments[0]!r} in tests/suites.toml. Choose one of: {', '.join(SUITES)}.")
-    elif [name for name in names if not run(name)]:
+    elif not run(names, is_strict=arguments[0] not in TARGETS or os.environ.get("TEST_STRICT") == "yes"):
         sys.exit(1)
 
 

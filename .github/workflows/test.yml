@@ -8,7 +8,11 @@ jobs:
   test:
     uses: ./.github/workflows/job.yml
     with:
-      command: .ci/run
+      command: .ci/run test
+  cluster:
+    uses: ./.github/workflows/job.yml
+    with:
+      command: .ci/run test-cluster
   lab:
     if: vars.EXTENDED_TESTS == 'true'
     uses: ./.github/workflows/job.yml

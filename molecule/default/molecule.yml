@@ -1,8 +1,8 @@
 ---
-# The quickstart inventory itself, with short limits: see inventory/group_vars/all/test.yml.
-# The steps `idempotence` and `check` test these rows of docs/reference/promises.md:
-# promise: `site.yml` runs a second time
-# promise: `site.yml` runs with `--check`
+# The quickstart inventory itself, with short limits: see inventory/group_vars/all/test.yml. The last release deploys it first.
 ansible:
   playbooks:
+    prepare: ${MOLECULE_SCENARIO_DIRECTORY}/prepare.yml
     converge: ${MOLECULE_SCENARIO_DIRECTORY}/converge.yml
+scenario:
+  test_sequence: [destroy, create, prepare, converge, idempotence, verify, destroy]

@@ -324,7 +324,7 @@ def test_a_program_that_a_repository_names_is_not_run(tmp_path: Path, source: Pa
     assert not (tmp_path / "ran").exists()
 
 
-@pytest.mark.skipif(os.getuid() != 0, reason="only root can give a folder to another user")
+@pytest.mark.needs("root")
 def test_a_repository_of_another_user(source: Path, runtime: Path) -> None:
     write(source, {".gitignore": "*.sql\n", "dump.sql": "x"})
     commit(source)

@@ -63,7 +63,7 @@ def test_the_wanted_revision_is_the_current_one_with_another_release(host: Path,
     assert (host / "etc/shop/current/release").readlink() == host / "releases/b"
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="only root can give files away")
+@pytest.mark.needs("root")
 def test_a_release_of_a_former_user_is_opened_to_that_of_today(host: Path) -> None:
     os.chown(host / "releases/b", 0, 4242)
     work(host, "a")

@@ -16,7 +16,7 @@ from ansible_collections.celery_platform.stack.plugins.modules import celery_rev
 
 from support import preflight
 
-pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="only root can give files away")
+pytestmark = pytest.mark.needs("root")
 
 
 class Systemd(systemd_units.Systemd):

@@ -150,7 +150,7 @@ def test_a_key_that_everyone_can_read_is_told(files: Files) -> None:
     assert files.check() == ({"key": f"{files.key} is accessible to all users of the host"}, 30)
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="only root can try what another group can read")
+@pytest.mark.needs("root")
 def test_a_key_that_the_group_cannot_read_is_told(open_files: Files) -> None:
     files = open_files
     os.chown(files.key, 0, 0)
@@ -170,7 +170,7 @@ def test_a_group_that_does_not_exist_is_told(files: Files) -> None:
     assert problems == {"key": "the group no-such-group does not exist on the host"}
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="only root can give files away")
+@pytest.mark.needs("root")
 def test_whose_the_key_is_is_told(files: Files) -> None:
     os.chown(files.key, 1, 4242)
     files.key.chmod(0o4640)

@@ -186,5 +186,6 @@ def test_a_vault_in_plain_text_that_git_knows_stops_the_run(inventory: Path) -> 
         ("inventories/shop/pki/ca.key", False),
     ],
 )
+@pytest.mark.needs("clone")
 def test_git_takes_the_vaults_of_environments_that_are_no_labs(path: str, ignored: bool) -> None:
     assert (subprocess.run(["git", "check-ignore", "--quiet", path], cwd=REPOSITORY).returncode == 0) is ignored

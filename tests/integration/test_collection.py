@@ -16,7 +16,7 @@ import yaml
 import celery_platform
 from support import REPOSITORY
 from support.collection import Project
-from support.targets import only_in_test_all
+from support.targets import only_in_test_all, require
 
 #: Files that an operator may keep in a checkout, and that galaxy.yml excludes.
 PRIVATE = [
@@ -60,6 +60,7 @@ def files_in(tarball):
 @pytest.fixture(scope="module")
 def checkout(tmp_path_factory):
     """A repository in which the working tree's files are committed, and the operator's files are untracked."""
+    require("clone")
     folder = tmp_path_factory.mktemp("checkout")
     for name in git(REPOSITORY, "ls-files", "--cached", "--others", "--exclude-standard"):
         (folder / name).parent.mkdir(parents=True, exist_ok=True)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import shutil
 import subprocess
 from types import SimpleNamespace
 
@@ -90,7 +89,7 @@ def test_timers_follow_the_revision_and_spare_foreign_units(tmp_path, monkeypatc
     assert [path.name for path in units.rglob("celery-*")] == ["celery-shop-timer@foreign.timer"]
 
 
-@pytest.mark.skipif(not shutil.which("systemd-analyze"), reason="needs systemd-analyze")
+@pytest.mark.needs("systemd")
 def test_systemd_validates_the_schedule(tmp_path):
     def run_command(command, **_):
         done = subprocess.run(command, capture_output=True, text=True)

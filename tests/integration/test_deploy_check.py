@@ -73,7 +73,7 @@ def test_release_without_the_broker_options_is_checked_without_them(tmp_path):
 
 
 @pytest.mark.slow
-@pytest.mark.skipif(os.geteuid() != 0, reason="the module locks a file in /run")
+@pytest.mark.needs("root")
 def test_warning_is_shown_once_by_the_progress_callback_and_changes_nothing(tmp_path):
     (tmp_path / "shop/next").mkdir(parents=True)
     command = ["sh", "-c", "echo 'Warning: keys can be evicted' >&2"]

@@ -256,6 +256,7 @@ def erlang(code: str, folder: Path, *options: str | Path) -> list[str]:
     return [base64.b64decode(line).decode() for line in done.stdout.splitlines()]
 
 
+@pytest.mark.needs("rabbitmq-server")
 def test_rabbitmq_reads_back_its_settings(tmp_path: Path) -> None:
     (library,) = Path("/usr/lib/rabbitmq/lib").glob("rabbitmq_server-*/plugins/cuttlefish-*/ebin")
     (tmp_path / "test.schema").write_text("""
@@ -277,6 +278,7 @@ def test_rabbitmq_reads_back_its_settings(tmp_path: Path) -> None:
     assert [escape.rabbitmq_conf_value(value) for value in (True, False, 5, "yes")] == ["true", "false", "5", "yes"]
 
 
+@pytest.mark.needs("rabbitmq-server")
 def test_erlang_reads_back_strings(tmp_path: Path) -> None:
     texts = carried(escape.erlang_string)
     (tmp_path / "terms").write_text(f"[{', '.join(map(escape.erlang_string, texts))}].\n")
@@ -414,7 +416,9 @@ def test_prometheus_reads_back_texts(tmp_path: Path) -> None:
         f"global: {{scrape_interval: 1h}}\nscrape_configs: [{{job_name: x, static_configs: [{', '.join(targets)}]}}]\n"
     )
 
-    with running("prometheus", "--config.file=prometheus.yml", f"--web.listen-address=127.0.0.1:{port}", cwd=tmp_path):
+    with running(
+        "prometheus", "--config.file=prometheus.yml", "--storage.tsdb.path=data", f"--web.listen-address=127.0.0.1:{port}", cwd=tmp_path
+    ):
         url = f"http://127.0.0.1:{port}/api/v1/targets"
 
         def targets_found() -> list[dict[str, str]]:
@@ -535,6 +539,7 @@ def test_ssh_reads_back_names_of_files(tmp_path: Path) -> None:
         assert [line.replace("%%", "%") for line in read] == list(dict.fromkeys("/x/" + text for text in texts[begin : begin + 90]))
 
 
+@pytest.mark.needs("root")
 def test_logrotate_takes_the_file(tmp_path: Path) -> None:
     text = render("celery_app/logrotate.j2", celery_app_user="root", __model_overrides={"celery_app.logs": str(tmp_path)})
     (tmp_path / "logrotate.conf").write_text(text)

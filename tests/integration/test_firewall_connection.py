@@ -9,6 +9,7 @@ from support import REPOSITORY, preflight
 from support.collection import Project
 
 
+@pytest.mark.needs("systemd")
 def test_connection_is_known_after_facts_were_gathered_with_sudo(tmp_path):
     project = Project(tmp_path)
     tasks = [

@@ -243,6 +243,7 @@ def test_an_error_in_the_file_does_not_show_its_secrets(inventory: Path) -> None
 
 
 @pytest.mark.parametrize("call", ["fsync", "replace"])
+@pytest.mark.needs("clone")
 def test_a_kill_while_writing_leaves_the_old_file(tmp_path: Path, call: str) -> None:
     path = tmp_path / "vault.yml"
     path.write_text("old")

@@ -105,6 +105,7 @@ def test_renewed_certificate_that_a_service_has_not_loaded_is_reported(tmp_path)
         ("updates", "99:1", False, ["BrokerUpdatesPending?"]),
     ],
 )
+@pytest.mark.needs("redis-server")
 def test_security_updates(tmp_path, suite, version, is_old, expected):
     file = tmp_path / f"mirror_dists_trixie-{suite}_main_binary-amd64_Packages.gz"
     file.write_bytes(gzip.compress(f"Package: bash\nVersion: 99:1\n\nPackage: redis-server\nSource: redis\nVersion: {version}\n".encode()))

@@ -98,6 +98,7 @@ def test_former_member_is_selected_but_a_second_name_or_a_host_without_id_is_not
     assert "old is outside this deployment's groups and has files of Celery Platform, but no deployment ID" in team.output
 
 
+@pytest.mark.needs("root")
 def test_replacing_all_hosts_does_not_leave_the_former_host_behind(team):
     team.deploy(*team.inventory("production", "old"))
     before = team.ids()

@@ -11,7 +11,7 @@ from ansible_collections.celery_platform.stack.plugins.module_utils.releases imp
 
 from support.systemctl import systemd_in
 
-pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="only root can give files away")
+pytestmark = pytest.mark.needs("root")
 
 DAEMON, NOBODY = 1, 65534
 UNIT = "# User, settings, secrets and sandbox: celery-.service.d/platform.conf\n"

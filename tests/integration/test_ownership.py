@@ -217,6 +217,7 @@ def test_proxy_configuration_is_a_second_instance_beside_a_foreign_nginx(tmp_pat
 
 
 @pytest.mark.parametrize(("days", "valid"), [(14, True), (-5, False)])
+@pytest.mark.needs("root", "logrotate")
 def test_logrotate_validates_its_file(tmp_path, days, valid):
     site = preflight.site(tmp_path / "site", celery_app_user="root", celery_app_log_days=days)
     (tmp_path / "logrotate").write_text(site.render("celery_app/templates/logrotate.j2"))

@@ -190,6 +190,7 @@ def test_background_worker_finishes_its_task_while_its_program_stays_stopped(sit
 
 
 @pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")
+@pytest.mark.needs("root")
 def test_rollback_and_watchdog_restart_the_programs_with_their_revoked_ids(site):
     revoked = site.old.run("value = send_revoked('mail')")
     cutover = site.begin()

@@ -24,7 +24,7 @@ from ansible_collections.celery_platform.stack.plugins.module_utils.releases.leg
 
 from support.modules import module_command
 
-pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="changes owners")
+pytestmark = pytest.mark.needs("root")
 DAEMON, NOBODY = 1, 65534
 SECRET = "user secret\n"
 

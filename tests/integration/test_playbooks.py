@@ -158,6 +158,21 @@ def judged(inventory: Path, folder: Path, *lines: str) -> str:
     return told.stdout
 
 
+@pytest.mark.needs("root")
+def test_lab_explains_a_machine_without_namespaces(tmp_path):
+    (tmp_path / "unshare").write_text("#!/bin/sh\necho Operation not permitted >&2; exit 1")
+    (tmp_path / "unshare").chmod(0o755)
+    (tmp_path / "hosts.yml").write_text("lab: {hosts: {one: {lab_host_number: 11}}}")
+    command = [Path(sys.executable).with_name("ansible"), "localhost", "-i", tmp_path / "hosts.yml", "-m", "include_role", "-a", "name=lab"]
+
+    run = subprocess.run(command, cwd=REPOSITORY, env=os.environ | {"PATH": f"{tmp_path}:/usr/bin:/bin"}, text=True, capture_output=True)
+
+    assert run.returncode == 2
+    assert "cannot run the lab's containers: Operation not permitted" in run.stdout
+    assert "celery-stack init --host" in run.stdout
+
+
+@pytest.mark.needs("root")
 def test_wrong_settings_are_told_before_a_host_is_started(inventory: Path, tmp_path: Path) -> None:
     """From another folder, so that our plugins must be found there, too."""
     passwords = "redis_requirepass: short\ncelery_app_redis_password: '{{ vault_nothing }}'"

@@ -6,7 +6,6 @@ import json
 import os
 import re
 import shlex
-import shutil
 import socket
 import subprocess
 import sys
@@ -498,6 +497,7 @@ def test_a_producer_whose_python_lacks_what_sending_takes_is_refused(tmp_path: P
     assert "with the service's pip: cryptography" in problem
 
 
+@pytest.mark.needs("root")
 def test_the_python_of_a_service_is_asked_for_modules(tmp_path: Path) -> None:
     script, other = tmp_path / "gunicorn", tmp_path / "uwsgi"
     script.write_text(f"#!{sys.executable}\nimport gunicorn\n")
@@ -809,7 +809,7 @@ def test_addresses_are_taken_as_the_program_has_them(tmp_path: Path, variable: s
         )
 
 
-@pytest.mark.skipif(not shutil.which("systemd-analyze"), reason="this machine has no systemd")
+@pytest.mark.needs("systemd")
 def test_what_the_sandbox_lets_the_application_do_costs_what_is_told(tmp_path: Path) -> None:
     readme = (REPOSITORY / "roles/celery_app/README.md").read_text()
     allowed = check_settings.role_options("celery_app")["celery_app_sandbox_allow"]["choices"]

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import socket
 import tempfile
 from collections.abc import Iterator
@@ -22,7 +21,7 @@ from ansible_collections.celery_platform.stack.plugins.module_utils.rabbitmq.hos
 from support.preflight import site
 from support.targets import only_in_test_all
 
-pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="the files are evaluated as RabbitMQ's account")
+pytestmark = pytest.mark.needs("root")
 
 SETTINGS = """
 listeners.tcp.1 = 127.0.0.1:5672

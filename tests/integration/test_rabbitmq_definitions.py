@@ -54,7 +54,7 @@ PLAY = """
 Define = Callable[..., dict[str, Any]]
 Control = Callable[..., str]
 
-pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="RabbitMQ's commands are for root")
+pytestmark = pytest.mark.needs("root")
 
 
 @pytest.fixture

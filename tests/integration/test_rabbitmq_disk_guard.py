@@ -35,6 +35,7 @@ def open_channel(port):
 
 
 @pytest.mark.promise("Another program fills the disk of a single node")
+@pytest.mark.needs("mounts")
 def test_node_halts_on_a_full_disk_and_keeps_its_messages(disk, tmp_path):
     port = free_port()
     # Without an alarm, a publisher can cause the failed write. In production, acknowledgements do.
@@ -65,6 +66,7 @@ def test_node_halts_on_a_full_disk_and_keeps_its_messages(disk, tmp_path):
         assert [message.body for message in iter(lambda: channel.basic_get("tasks"), None)] == bodies
 
 
+@pytest.mark.needs("mounts")
 def test_start_needs_space_for_a_copy_of_all_logs(disk):
     assert check_free_space(disk / "new").returncode == 0
     (disk / "1.wal").write_bytes(bytes(10 * 1024**2))

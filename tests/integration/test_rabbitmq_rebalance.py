@@ -39,7 +39,7 @@ SUSPEND_REPLICATION = """Suspend = fun
     (Other) -> Other end,
     sys:replace_state(Server, fun({leader, Data}) -> {leader, list_to_tuple(lists:map(Suspend, tuple_to_list(Data)))} end)"""
 
-pytestmark = [only_in_test_all, pytest.mark.skipif(os.geteuid() != 0, reason="RabbitMQ's commands are for root")]
+pytestmark = [only_in_test_all, pytest.mark.needs("root")]
 
 
 @pytest.fixture(scope="module")

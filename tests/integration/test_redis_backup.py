@@ -6,7 +6,6 @@ import itertools
 import json
 import multiprocessing
 import os
-import shutil
 import subprocess
 from collections.abc import Iterator
 from contextlib import ExitStack
@@ -33,7 +32,7 @@ from celery_platform._dead_letters import redis_store
 from celery_platform._dead_letters.model import NAME
 from support.sites import free_port, wait_for
 
-pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="starts servers as another user")
+pytestmark = pytest.mark.needs("root")
 
 
 @pytest.fixture
@@ -263,7 +262,7 @@ def test_a_file_that_is_none_of_redis_is_told(servers: list[dict[str, Any]], tmp
         redis_load.work(servers[1], str(tmp_path / "dump.rdb"), "one")
 
 
-@pytest.mark.skipif(not shutil.which("age"), reason="needs age")
+@pytest.mark.needs("age")
 def test_a_dump_is_encrypted_and_a_disk_that_is_too_small_refused(
     servers: list[dict[str, Any]], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -4,7 +4,6 @@ import json
 import os
 import pty
 import re
-import shutil
 import subprocess
 import sys
 import termios
@@ -17,7 +16,7 @@ from support import REPOSITORY
 from support.sentinels import Servers
 from support.sites import free_port, wait_for
 
-pytestmark = [pytest.mark.skipif(os.geteuid() != 0 or not shutil.which("age"), reason="needs root and age")]
+pytestmark = [pytest.mark.needs("mounts", "age")]
 
 PASSPHRASE = "correct horse $battery"
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import subprocess
 from pathlib import Path
 
@@ -20,7 +19,7 @@ print(server.accept()[0].recv(99), flush=True)
 """
 
 
-@pytest.mark.skipif(os.getuid() != 0, reason="needs another user")
+@pytest.mark.needs("root")
 def test_no_password_is_sent_to_a_user_who_holds_the_port() -> None:
     with subprocess.Popen(["/usr/bin/python3", "-c", LISTEN], stdout=subprocess.PIPE, text=True, user="nobody", cwd="/") as other:
         assert other.stdout

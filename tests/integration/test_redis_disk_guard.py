@@ -19,7 +19,7 @@ from ansible_collections.celery_platform.stack.plugins.plugin_utils.filters.stat
 from celery_platform._brokers.redis.lua import CLAIM
 from support import REPOSITORY
 from support.sentinels import MASTER, Servers
-from support.targets import only_in_test_all
+from support.targets import only_in_test_all, require
 from support.waiting import wait_for
 
 SCRIPT = REPOSITORY / "roles/redis/files/host/disk_guard.py"
@@ -36,6 +36,7 @@ def stack():
 def small_disk(stack, folder, megabytes):
     """Return servers whose data is on a new file system."""
     folder.mkdir()
+    require("mounts")
     subprocess.run(["mount", "-t", "tmpfs", "-o", f"size={megabytes}m", "tmpfs", folder], check=True)
     stack.callback(subprocess.run, ["umount", "--lazy", folder], check=True)
     return stack.enter_context(Servers(folder))

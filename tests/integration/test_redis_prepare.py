@@ -24,6 +24,8 @@ from support.preflight import SECRET, site
 from support.sites import free_port
 from support.targets import only_in_test_all
 
+pytestmark = pytest.mark.needs("redis-server")
+
 HASH = hashlib.sha256(SECRET.encode()).hexdigest()
 DEFAULT = f"user default on #{HASH} ~* &* +@all\n"
 SHOP = f"user shop on #{HASH} ~shop:* +get\n"
@@ -190,7 +192,7 @@ def test_users_of_a_release_without_a_record_are_recognized(host, tmp_path):
     ("options", "message"),
     [
         ({"settings": "maxmemory 512Mi"}, "must be a memory value"),
-        ({"settings": "no-such-setting 1"}, "Bad directive"),
+        ({"settings": "no-such-setting 1"}, "Bad directive|Unresolved Configuration"),
         ({"settings": "masterauth hunter2 extra"}, "masterauth …"),
         ({"users": f"user shop on #{HASH} +nonsense\n"}, "Unknown command"),
         ({"settings": "appenddirname elsewhere"}, "would start empty"),

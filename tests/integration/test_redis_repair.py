@@ -23,6 +23,8 @@ from support.authority import Authority
 from support.process_units import ProcessUnit
 from support.sites import free_port
 
+pytestmark = pytest.mark.needs("redis-server")
+
 USERS = "user default on >secret ~* &* +@all\n"
 TASKS = [f"task-{number}" for number in range(50)]
 
@@ -240,7 +242,7 @@ def test_error_in_the_hosts_own_file_is_not_blamed_on_the_inventory(site):
         node.prepare()
 
 
-@pytest.mark.parametrize("line", ["", "nonsense yes\n"])
+@pytest.mark.parametrize("line", ["", "port nonsense\n"])
 def test_sentinel_state_is_discarded_only_if_it_prevents_a_start(site, line):
     sentinel = site.add(f"sentinel monitor celery 127.0.0.1 {site.add().port} 1\n")
     sentinel.client()("SENTINEL", "FLUSHCONFIG")

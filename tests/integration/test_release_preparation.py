@@ -50,7 +50,7 @@ def test_mirror_must_serve_the_published_archive(tmp_path, archive):
         package(tmp_path, mirror=(tmp_path / "mirror").as_uri())
 
 
-@pytest.mark.skipif(os.getuid() != 0, reason="changes the owner of files")
+@pytest.mark.needs("mounts")
 def test_build_commands_run_once_and_only_complete_output_is_kept(tmp_path):
     def build(*commands):
         write(tmp_path, {"release.json": json.dumps({"build_commands": commands})})

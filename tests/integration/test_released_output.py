@@ -8,6 +8,8 @@ import pytest
 from support import REPOSITORY
 from support.targets import slow_cases
 
+pytestmark = pytest.mark.needs("redis-server")
+
 API = REPOSITORY / "tests/api"
 #: No release had these. They show that both checks can fail.
 CONTROLS = ["exit-status status --misspelled -> 0", "json-field status --json -> .queue"]

@@ -15,7 +15,7 @@ from ansible_collections.celery_platform.stack.plugins.module_utils.host.systemd
 
 from support import REPOSITORY
 
-pytestmark = [pytest.mark.slow, pytest.mark.skipif(os.geteuid() != 0, reason="the modules lock a file in /run")]
+pytestmark = [pytest.mark.slow, pytest.mark.needs("root")]
 
 #: Logs the application's commands. The command `fail` fails, and so does the test task on a host that has the file `broken`.
 CELERY_EXEC = """#!/bin/sh

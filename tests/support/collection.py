@@ -1,8 +1,8 @@
 """A team's project outside the checkout, with the collection installed by ansible-galaxy.
 
-    python -m support.collection INVENTORY
+    python -m support.collection INVENTORY [--released]
 
-installs the tarball in a temporary project, and deploys the inventory with it.
+installs the tarball of the checkout, or of the last release, in a temporary project, and deploys the inventory with it.
 """
 
 from __future__ import annotations
@@ -14,6 +14,7 @@ import sys
 import tempfile
 from pathlib import Path
 
+from prerequisites import RELEASES
 from support import REPOSITORY
 
 BIN = Path(sys.executable).parent
@@ -64,7 +65,11 @@ class Project:
 
 if __name__ == "__main__":
     with tempfile.TemporaryDirectory() as temporary:
-        project = Project(Path(temporary))
-        project.install(project.build())
+        project, source = Project(Path(temporary)), REPOSITORY
+        if "--released" in sys.argv:
+            source = Path(temporary, "released")
+            project.run("git", "clone", "--quiet", "--no-checkout", REPOSITORY, source)
+            project.run("git", "-C", source, "checkout", "--quiet", [*RELEASES.values()][-1])
+        project.install(project.build(source))
         project.play("celery_platform.stack.init")
         assert project.play("celery_platform.stack.site", "-i", sys.argv[1])

@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 
 from support.sites import free_port
+from support.targets import require
 
 #: `make packages` installs them.
 PROGRAMS = max(Path("/usr/lib/postgresql").glob("*/bin"), default=Path("/usr/lib/postgresql/bin"))
@@ -37,6 +38,7 @@ class Postgres:
 
 @pytest.fixture(scope="module")
 def postgres():
+    require("postgresql")
     # Its user cannot enter pytest's directories.
     with tempfile.TemporaryDirectory() as folder:
         server = Postgres(folder)

@@ -6,6 +6,8 @@ import os
 
 import pytest
 
+from prerequisites import obstacle
+
 #: `make drills` repeats each fault more often, and checks recovery times.
 FULL = "DRILLS" in os.environ
 #: `make test-all` tries more random inputs.
@@ -15,6 +17,12 @@ only_in_drills = pytest.mark.drill
 only_in_test_all = pytest.mark.slow
 #: For lab modules whose quick cases also hold with Redis as the result backend. Switching the broker takes minutes.
 redis_broker_in_test_all = [pytest.mark.broker("redis")] if ALL else []
+
+
+def require(*needs: str) -> None:
+    """Skip the running test unless this machine has these prerequisites. A helper uses this in place of the marker `needs`."""
+    for reason in filter(None, map(obstacle, needs)):
+        pytest.skip(reason)
 
 
 def default_selection() -> str:

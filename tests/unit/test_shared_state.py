@@ -2,7 +2,6 @@
 
 import grp
 import json
-import os
 import pwd
 import shutil
 import subprocess
@@ -13,7 +12,7 @@ import pytest
 
 from support.modules import module_command
 
-pytestmark = [pytest.mark.slow, pytest.mark.skipif(os.geteuid() != 0, reason="changes owners")]
+pytestmark = [pytest.mark.slow, pytest.mark.needs("root")]
 OWNER = pwd.getpwnam("daemon")
 
 

@@ -20,8 +20,17 @@ aliases = ["both"]
 scenarios = ["working:bookworm"]
 aliases = ["both"]
 """
+TARGETS = """
+test.host = { command = "false", needs = ["lab"] }
+test.unit = { command = "echo 'SKIPPED [2] test_a.py:1: needs root'; echo 5 passed, 2 skipped in 1s" }
+"""
+MACHINE = """
+import functools, os, pathlib
+CHECKOUT, PACKAGES, can_install = pathlib.Path(__file__).parents[1], {}, bool
+obstacle = functools.cache(lambda need: f"needs {need}" if need == os.environ.get("LACKS") else "")
+"""
 MOLECULE_RUN = """#!/bin/sh
-echo ran $1 $TEST_ALL $NAME
+echo $1 $TEST_ALL $NAME >> ran
 test $1 != broken:trixie
 """
 
@@ -48,6 +57,25 @@ def test_manual_lists_every_suite():
     assert re.findall(r"(?m)^\| `([a-z-]+)` ", section) == list(SUITES)
 
 
+@pytest.fixture
+def runner(tmp_path):
+    """Return a function that runs a copy of the runner, on a machine that lacks the prerequisite LACKS."""
+    files = {"tests/suites.toml": TABLE, "tests/targets.toml": TARGETS, "tests/prerequisites.py": MACHINE, "molecule/run": MOLECULE_RUN}
+    for file, text in (files | {"Makefile": ".venv/test:"}).items():
+        (tmp_path / file).parent.mkdir(exist_ok=True)
+        (tmp_path / file).write_text(text)
+    (tmp_path / "molecule/run").chmod(0o755)
+    (tmp_path / "ran").touch()
+    for name in ("run_suite.py", "stages.py"):
+        shutil.copy(REPOSITORY / "tests" / name, tmp_path / "tests")
+
+    def run(name, **variables):
+        command = [sys.executable, tmp_path / "tests/run_suite.py", name]
+        return subprocess.run(command, env={"PATH": "/usr/bin:/bin"} | variables, text=True, capture_output=True)
+
+    return run
+
+
 @pytest.mark.parametrize(
     ("name", "ran", "status"),
     [
@@ -56,16 +84,17 @@ def test_manual_lists_every_suite():
         ("unknown", [], 1),
     ],
 )
-def test_runner_continues_after_a_failure_and_reports_it(tmp_path, name, ran, status):
-    for file, text in {"tests/suites.toml": TABLE, "molecule/run": MOLECULE_RUN}.items():
-        (tmp_path / file).parent.mkdir()
-        (tmp_path / file).write_text(text)
-    (tmp_path / "molecule/run").chmod(0o755)
-    runner = shutil.copy(REPOSITORY / "tests/run_suite.py", tmp_path / "tests")
+def test_runner_continues_after_a_failure_and_reports_it(runner, tmp_path, name, ran, status):
+    assert (runner(name).returncode, (tmp_path / "ran").read_text().splitlines()) == (status, ran)
 
-    done = subprocess.run([sys.executable, runner, name], env={"PATH": "/usr/bin:/bin"}, text=True, capture_output=True)
 
-    assert (re.findall(r"(?m)^ran (.+)", done.stdout), done.returncode) == (ran, status)
+@pytest.mark.parametrize(("strict", "status", "verdict"), [("", 0, "Passed only the tests"), ("yes", 1, "FAILED")])
+def test_summary_names_the_tests_that_this_machine_cannot_run(runner, strict, status, verdict):
+    done = runner("test", LACKS="lab", TEST_STRICT=strict)
+
+    summary = " ".join(done.stdout.partition("== Summary")[2].split())
+    assert re.search(f"NOT RUN host needs lab passed unit .* 5 passed 2 not run: needs root .*== {verdict}", summary), summary
+    assert done.returncode == status
 
 
 @pytest.mark.parametrize(

@@ -4,6 +4,6 @@ import pytest
 
 
 def pytest_itemcollected(item):
-    # `make test` runs the same file on the quickstart host, in less than half the time.
+    # `make test-cluster` runs the same file on the quickstart host, in less than half the time.
     if item.path.name == "test_switch.py":
         item.add_marker(pytest.mark.slow)

@@ -1,0 +1,14 @@
+"""The host keeps the data that prepare.yml has stored with the last release."""
+
+import celery_platform
+from prerequisites import RELEASES
+
+testinfra_hosts = ["ansible://celery_worker"]
+
+
+def test_upgrade_keeps_results_and_queued_tasks(node, orders):
+    *_, released = RELEASES
+
+    assert orders.AsyncResult("finished-before-upgrade").get(60) == f"{released}: +1"
+    assert orders.AsyncResult("queued-before-upgrade").get(60) == {"day": released, "total": 3}
+    assert node.host.check_output("celery-exec celery-platform --version").split()[-1] == celery_platform.__version__

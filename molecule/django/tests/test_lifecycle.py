@@ -1,0 +1,129 @@
+"""A Django project goes through a second release and each routine operation. The tests share the host, and run in order."""
+
+import json
+import subprocess
+import uuid
+
+import pytest
+import yaml
+
+testinfra_hosts = ["ansible://celery_worker"]
+
+WEBHOOK = """
+from http.server import BaseHTTPRequestHandler, HTTPServer
+class Handler(BaseHTTPRequestHandler):
+    def do_POST(self):
+        with open("/run/alerts", "ab") as file:
+            file.write(self.rfile.read(int(self.headers["Content-Length"])))
+        self.send_response(200)
+        self.end_headers()
+HTTPServer(("127.0.0.1", 8099), Handler).serve_forever()
+"""
+
+
+def stack(node, line):
+    run = node.celery_stack(*line.split())
+    assert run.returncode == 0, run.stdout[-5000:] + run.stderr
+    return run.stdout
+
+
+def send(node, countdown=None):
+    """Send a task that registers its own ID as a user, and so fails if it runs twice."""
+    id = str(uuid.uuid4())
+    node.celery_python(f"app.send_task('accounts.tasks.register', [{id!r}], task_id={id!r}, countdown={countdown})")
+    return id
+
+
+def greeting(node, id):
+    return node.celery_python(f"print(app.AsyncResult({id!r}).get(120))").removesuffix(f", {id}")
+
+
+def look_up(node, id):
+    return json.loads(stack(node, f"task {id} --json"))["applications"]["shop"]
+
+
+def secret(node, name):
+    return yaml.safe_load((node.inventory / "group_vars/all/vault.yml").read_text())[f"vault_{name}"]
+
+
+def redis(node, *commands):
+    return subprocess.check_output(node.ssh("redis-cli"), input="\n".join(commands), text=True).split()
+
+
+@pytest.fixture(scope="module")
+def alerts(node):
+    node.host.check_output("touch /run/alerts && systemd-run --unit=webhook python3 -c %s", WEBHOOK)
+    yield node.host.file("/run/alerts")
+    node.host.check_output("systemctl stop webhook")
+
+
+def test_first_deploy_has_run_the_test_task(node):
+    assert node.host.file("/var/log/celery/shop/default.log").contains("celery_platform.ping.*succeeded")
+
+
+def test_task_uses_the_database_and_the_cache_and_is_found_with_its_log(node):
+    id = send(node)
+    assert greeting(node, id) == "Hello"
+    shown = stack(node, f"task {id}")
+    assert ("SUCCESS" in shown, f"] Registered {id}" in shown) == (True, True), shown
+
+
+def test_scheduled_task_is_revoked(node):
+    id = send(node, 900)
+    stack(node, f"revoke {id} --yes")
+    assert look_up(node, id)["result_state"] == "REVOKED"
+
+
+def test_database_schedule_runs(node):
+    report = json.loads(node.host.check_output("celery-exec celery-platform periodic list --json"))
+    assert report["scheduler"] == "django"
+    assert "census" in [entry["entry"] for entry in report["entries"] if entry["last_success"]]
+
+
+@pytest.mark.usefixtures("alerts")
+def test_second_release_runs(node):
+    tasks = node.inventory.parents[1] / "accounts/tasks.py"
+    tasks.write_text(tasks.read_text().replace("Hello", "Welcome"))
+
+    node.converge()
+
+    assert greeting(node, send(node)) == "Welcome"
+
+
+def test_pause_outlasts_a_rollback(node):
+    stack(node, "pause celery")
+    paused = send(node)
+
+    stack(node, "rollback")
+
+    assert look_up(node, paused)["state"] == "queued"
+    stack(node, "resume celery")
+    assert greeting(node, paused) == "Hello"
+
+
+def test_tasks_of_a_drained_host_survive_backup_and_restore(node):
+    stack(node, "drain app1")
+    queued = send(node)
+    stack(node, "backup")
+    assert redis(node, f"AUTH {secret(node, 'redis_requirepass')}", "EXISTS shop:celery", "FLUSHALL") == ["OK", "1", "OK"]
+
+    stack(node, "restore --yes")
+    stack(node, "undrain app1")
+
+    assert greeting(node, queued) == "Hello"
+
+
+def test_only_the_drain_has_posted_a_shutdown(alerts):
+    assert (alerts.content_string.count("Stopped"), alerts.content_string.count("Stopped on request")) == (1, 1), alerts.content_string
+
+
+def test_rotation_replaces_the_passwords_and_keeps_the_release(node):
+    names = {"default": "redis_requirepass", "shop": "celery_app_redis_password"}
+    logins = [f"AUTH {user} {secret(node, name)}" for user, name in names.items()]
+
+    stack(node, "rotate")
+
+    logins += [f"AUTH {user} {secret(node, name)}" for user, name in names.items()]
+    assert [redis(node, login) == ["OK"] for login in logins] == [False, False, True, True]
+    assert greeting(node, send(node)) == "Hello"
+    stack(node, "status")
