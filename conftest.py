@@ -11,7 +11,7 @@ from celery import _state
 
 import prerequisites
 from support import REPOSITORY
-from support.targets import default_selection, require
+from support.targets import RELEASE, default_selection, further_cases, require
 
 # Lets tests import plugins as Ansible does, from ansible_collections.celery_platform.stack.
 init_plugin_loader([str(REPOSITORY / "collections")])
@@ -49,8 +49,13 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
             raise pytest.UsageError(f"{path} belongs to no tier. Move it to a directory named {', '.join(TIERS)}.")
         for marker in markers:
             item.add_marker(marker)
+        if item.get_closest_marker("nightly"):
+            item.add_marker("slow")
         for reason in filter(None, (prerequisites.obstacle(need) for marker in item.iter_markers("needs") for need in marker.args)):
             item.add_marker(pytest.mark.skip(reason=reason))
+    if RELEASE:
+        for item in further_cases(items):
+            item.add_marker("nightly")
 
 
 @pytest.hookimpl(wrapper=True)

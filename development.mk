@@ -1,5 +1,5 @@
 # Targets for developers of Celery Platform. The Makefile includes this file.
-.PHONY: lab-snapshot lab-restore check check-unit check-python test suites parts test-lab test-vm redises packages debian-packages lint _lint-yaml _lint-ansible unit test-cluster coverage molecule test-all drills bench bench-converge bench-scale docs docs-site collection
+.PHONY: lab-snapshot lab-restore check check-unit check-python test suites parts test-lab test-vm redises packages debian-packages lint _lint-yaml _lint-ansible unit test-cluster test-release coverage molecule test-all drills bench bench-converge bench-scale docs docs-site collection
 
 ##@ Develop
 lab-snapshot: $(VENV)/controller ## Take a snapshot of the lab hosts
@@ -16,6 +16,9 @@ test: ## Run the linters, the unit and integration tests and one deployment, as 
 
 test-cluster: ## Run ansible-lint, the failovers of three hosts and the upgrade from the last release
 	@$(PYTHON) tests/run_suite.py cluster
+
+test-release: ## Run both, and the slow tests of every feature and released version; resumes after an interruption
+	@$(PYTHON) tests/run_suite.py release
 
 # Tests start Python thousands of times. Many CI images set this variable, which would recompile the sources each time.
 check test unit coverage molecule drills: export PYTHONDONTWRITEBYTECODE :=
@@ -65,8 +68,8 @@ scenario-%: packages
 
 test-lab: scenario-lab-trixie ## Run the quick tests of the six-host lab
 
-test-all: packages ## Run the linters and every suite (hours)
-	@$(MAKE) --no-print-directory --old-file=packages --keep-going lint $$($(PYTHON) tests/run_suite.py | sed 's/^/test-/')
+test-all: packages ## Run the linters, every suite and the drills (hours)
+	@$(MAKE) --no-print-directory --old-file=packages --keep-going lint $$($(PYTHON) tests/run_suite.py | sed 's/^/test-/') drills
 
 suites: ## List the suites of test-all; run one with make test-<suite>
 	@$(PYTHON) tests/run_suite.py
@@ -81,15 +84,15 @@ test-vm: packages ## Boot a deployed host under QEMU, and cut its power
 	@$(BIN)/python tests/run_suite.py vm
 
 redises: packages
-	@PATH="$(CURDIR)/$(BIN):$$PATH"; first=0; molecule/run redis:bookworm || first=1; \
-	REDIS_IMPLEMENTATION=valkey molecule/run redis:trixie && exit $$first
+	@PATH="$(CURDIR)/$(BIN):$$PATH"; first=0; molecule/run combined:bookworm || first=1; \
+	REDIS_IMPLEMENTATION=valkey molecule/run combined:trixie && exit $$first
 
 DRILLS := molecule/lab/inventory
 drills: packages ## Break a lab again and again under load (hours)
 	@rm -f .lab/drills.txt $(DRILLS)/group_vars/all/test_moved.yml
 	$(BIN)/ansible-playbook -i $(DRILLS) playbooks/lab.yml
 	$(BIN)/ansible-playbook -i $(DRILLS) site.yml
-	DRILLS=full $(BIN)/pytest -v --ansible-inventory=$(DRILLS) --connection=ansible molecule/lab/tests; \
+	DRILLS=full $(BIN)/pytest -v -k 'drill or faults or on_call' --ansible-inventory=$(DRILLS) --connection=ansible molecule/lab/tests; \
 	  passed=$$?; cat .lab/drills.txt; $(BIN)/ansible-playbook -i $(DRILLS) playbooks/lab.yml -e lab_state=absent; exit $$passed
 
 bench: packages $(VENV)/drill ## Compare tasks a second and latency with other libraries

@@ -16,25 +16,22 @@ from pathlib import Path
 
 import pytest
 
+from run_suite import TARGETS
+
 CHECKOUT = Path(__file__).resolve().parents[1]
 PAGE = CHECKOUT / "docs/reference/promises.md"
 #: The most frequent first.
-RUNS = ("CI", "Lab", "Extended", "Drills")
+RUNS = ("CI", "Release", "Nightly")
 ROWS = re.compile(r"(?m)(?<=\| Tested in \|\n)(\|[-|]+\n)((?:\|.*\n)+)")
-#: The scenarios that `make test` and `make test-cluster` run.
-IN_CI = {f"molecule/{name}" for name in re.findall(r"molecule/run (\w+):", (CHECKOUT / "tests/targets.toml").read_text())}
 
 
 def run_of(path: Path, markers: Collection[str]) -> str:
     """Return the most frequent run that includes a test. The path is relative to the checkout."""
-    scenario = "/".join(path.parts[:2]) if path.parts[0] == "molecule" else ""
-    if "drill" in markers:
-        return "Drills"
-    if "slow" in markers:
-        return "Extended"
-    if not scenario or scenario in IN_CI:
-        return "CI"
-    return "Lab" if scenario == "molecule/lab" else "Extended"
+    command = f"molecule/run {path.parts[1]}:" if path.parts[0] == "molecule" else "pytest"
+    targets = {target for target, stages in TARGETS.items() if any(command in stage["command"] for stage in stages.values())}
+    if not targets or "nightly" in markers or "drill" in markers:
+        return "Nightly"
+    return "CI" if targets & {"test", "cluster"} and "slow" not in markers else "Release"
 
 
 def claims() -> Iterator[tuple[str, str, str]]:

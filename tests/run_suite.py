@@ -1,12 +1,14 @@
 """Run a target of tests/targets.toml or a suite of tests/suites.toml. Without an argument, list the suites.
 
-Tests whose prerequisites are missing are reported as not run. That is a failure for a suite, and with TEST_STRICT=yes.
+Tests whose prerequisites are missing are reported as not run. Only the two CI targets tolerate that, unless TEST_STRICT=yes.
+`release` runs `test` and every target `release-*`, except for the stages that have passed at the same commit.
 """
 
 from __future__ import annotations
 
 import os
 import shlex
+import subprocess
 import sys
 import time
 import tomllib
@@ -21,7 +23,11 @@ SUITES: dict[str, dict[str, Any]] = tomllib.loads((CHECKOUT / "tests/suites.toml
 
 
 def resolve(name: str) -> list[str]:
-    """Return the suites that a name or an alias stands for."""
+    """Return the targets or the suites that a name or an alias stands for."""
+    if name == "release":
+        return ["test", *(target for target in TARGETS if target.startswith("release-"))]
+    if name in TARGETS:
+        return [name]
     return [found for found, suite in SUITES.items() if name == found or name in suite.get("aliases", ())]
 
 
@@ -35,7 +41,9 @@ def selection(name: str) -> list[str]:
 def plan(name: str) -> tuple[list[Stage], int]:
     """Return the stages of a target or a suite, and how many run at a time."""
     if name in TARGETS:
-        return [Stage(stage, **fields) for stage, fields in TARGETS[name].items()], len(TARGETS[name])
+        prefix = "TEST_RELEASE=yes " if name.startswith("release-") else ""
+        stages = [Stage(stage, **fields | {"command": prefix + fields["command"]}) for stage, fields in TARGETS[name].items()]
+        return stages, len(stages)
     suite, stages = SUITES[name], []
     if "directories" in suite:
         stages.append(Stage(name, f"TEST_ALL=yes pytest -q {suite.get('options', '')} {shlex.join(selection(name))}"))
@@ -50,7 +58,14 @@ def limitations(*needs: str) -> list[str]:
     return list(dict.fromkeys(filter(None, map(obstacle, needs))))
 
 
-def run(names: list[str], *, is_strict: bool) -> bool:
+def release_records() -> Path:
+    """Return the directory for the logs of the stages that have passed at this commit. Exits if there are uncommitted changes."""
+    if subprocess.check_output(["git", "status", "--porcelain"], cwd=CHECKOUT):
+        sys.exit("The release check tests a commit. Commit or remove the changes that `git status` lists.")
+    return CHECKOUT / ".lab/release" / subprocess.check_output(["git", "rev-parse", "--short=12", "HEAD"], cwd=CHECKOUT, text=True).strip()
+
+
+def run(names: list[str], *, is_strict: bool, records: Path | None = None) -> bool:
     """Install the tools, run the stages and print the summary. Return whether the run has passed."""
     started, plans = time.monotonic(), [plan(name) for name in names]
     for reason in limitations("mounts", "history"):
@@ -64,7 +79,8 @@ def run(names: list[str], *, is_strict: bool) -> bool:
     for planned, jobs in plans:
         stages += planned
         if tools.outcome == PASSED:
-            run_all(planned, jobs)
+            # A stage that lacks a prerequisite may pass without running all its tests.
+            run_all(planned, jobs, None if lacking else records)
     print("\n== Summary", *(line for stage in stages for line in stage.summary()), sep="\n")
     outcomes = {stage.outcome for stage in stages}
     is_partial = bool(lacking) or NOT_RUN in outcomes
@@ -80,9 +96,12 @@ def main(arguments: list[str]) -> None:
     """Exit with a failure if the name is unknown, or if the run fails."""
     if not arguments:
         print(*SUITES, sep="\n")
-    elif not (names := arguments[:1] if arguments[0] in TARGETS else resolve(arguments[0])):
-        sys.exit(f"There is no suite {arguments[0]!r} in tests/suites.toml. Choose one of: {', '.join(SUITES)}.")
-    elif not run(names, is_strict=arguments[0] not in TARGETS or os.environ.get("TEST_STRICT") == "yes"):
+        return
+    name = arguments[0]
+    if not (names := resolve(name)):
+        sys.exit(f"There is no suite or target {name!r}. Choose one of: {', '.join([*SUITES, *TARGETS])}.")
+    is_strict = name not in ("test", "cluster") or os.environ.get("TEST_STRICT") == "yes"
+    if not run(names, is_strict=is_strict, records=release_records() if name.startswith("release") else None):
         sys.exit(1)
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import re
+import shutil
 import subprocess
 import time
 from collections import Counter
@@ -42,6 +43,17 @@ class Stage:
         """Return the output so far, without colours."""
         return re.sub(r"\x1b\[[0-9;]*m", "", self.log.read_text(errors="replace")).strip().splitlines()
 
+    def resume(self, records: Path) -> None:
+        """Run the command, unless `records` has its log. Keep the log there if it passes."""
+        record = records / self.log.name
+        if record.exists():
+            self.outcome, self.reason = PASSED, f"in an earlier run, see {record.relative_to(CHECKOUT)}"
+            return
+        self.run()
+        if self.outcome == PASSED:
+            records.mkdir(parents=True, exist_ok=True)
+            shutil.copy(self.log, record)
+
     def run(self) -> None:
         """Run the command, unless a prerequisite is missing. Print its output if it fails."""
         if reason := next(filter(None, map(obstacle, self.needs)), ""):
@@ -58,14 +70,14 @@ class Stage:
         _say("\n".join([f"{self.name}: {self.outcome}", *(self.lines()[-SHOWN_LINES:] if status else ())]))
 
     def progress(self) -> str:
-        """Return pytest's percentage, or else the last line of the output."""
-        lines = self.lines()
-        return str((re.findall(r"\[ *(\d+%)\]", "".join(lines[-2:])) or lines or ["no output yet"])[-1].strip(" *")[:100])
+        """Return pytest's last percentage or Ansible's last task."""
+        steps = re.findall(r"(?m)(?:\[ *(?=\d+%\]$)|^TASK \[)(?:celery_platform.stack.)?(.*?)\]", "\n".join(self.lines()))
+        return str(steps[-1][:80]) if steps else RUNNING
 
     def summary(self) -> list[str]:
         """Return the outcome, with the failed tests and the reasons for skipped tests."""
-        if self.outcome == NOT_RUN:
-            return [f"{NOT_RUN:8} {self.name:20} {self.reason}"]
+        if not self.seconds:
+            return [f"{self.outcome:8} {self.name:20} {self.reason}"]
         output, skipped = "\n".join(self.lines()), Counter[str]()
         for count, reason in re.findall(r"(?m)^SKIPPED \[(\d+)\] \S+: (.+)", output):
             skipped[reason] += int(count)
@@ -81,11 +93,11 @@ def _say(text: str) -> None:
     print(f"== {time.strftime('%T')} {text}\n", end="", flush=True)
 
 
-def run_all(stages: Sequence[Stage], jobs: int) -> None:
-    """Run every stage, `jobs` at a time, even after a failure."""
+def run_all(stages: Sequence[Stage], jobs: int, records: Path | None = None) -> None:
+    """Run every stage, `jobs` at a time, even after a failure. With `records`, resume an earlier run."""
     pool = futures.ThreadPoolExecutor(jobs)
     try:
-        submitted = [pool.submit(stage.run) for stage in stages]
+        submitted = [pool.submit(stage.resume, records) if records else pool.submit(stage.run) for stage in stages]
         while futures.wait(submitted, PROGRESS_INTERVAL).not_done:
             _say("; ".join(f"{stage.name}: {stage.progress()}" for stage in stages if stage.outcome == RUNNING))
         for future in submitted:

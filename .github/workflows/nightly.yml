@@ -34,3 +34,10 @@ jobs:
     with:
       command: make test-${{ matrix.suite }}
       minutes: 360
+
+  drills:
+    needs: list
+    uses: ./.github/workflows/job.yml
+    with:
+      command: make drills
+      minutes: 360

@@ -14,6 +14,8 @@ import yaml
 from support import REPOSITORY
 from support.collection import Project
 
+pytestmark = pytest.mark.nightly
+
 PREFIX = "celery_platform.stack."
 #: The team's own roles, which each play also runs.
 TEAM_ROLES = {f"roles/{name}/tasks/main.yml": f"- debug: {{msg: team {name}}}\n" for name in ("common", "redis")}

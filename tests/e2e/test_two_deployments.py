@@ -12,6 +12,8 @@ import yaml
 from support.controller import SEND, TASKS
 from support.released_site import TIMEOUT, ReleasedSite, run
 
+pytestmark = pytest.mark.nightly
+
 NAMES = ("production", "staging")
 STATE = """
 find /etc /opt /usr/local /var/lib/celery-platform /var/lib/celery-platform-lock -printf '%p %s %C@\\n' | sort

@@ -27,6 +27,8 @@ MASTER = "celery"
 #: Users of Redis and Sentinel, and the variable of each one's password; in the vault it has the same name.
 PASSWORDS = {"orders": "celery_app_redis_password", "monitoring": "celery_monitor_redis_password"}
 PASSWORDS |= {name: f"redis_{name}_password" for name in ("replication", "sentinel", "exporter", "operator")}
+#: Secrets that no rotation replaces.
+KEPT_SECRETS = {"vault_pki_ca_passphrase", "vault_rabbitmq_cookie"}
 
 
 def restarts(node: Node) -> list[tuple[int, int]]:
@@ -104,7 +106,7 @@ class Cluster:
         self.application.converge(*arguments, playbook="playbooks/operations/move_broker.yml")
 
     def restarted_in_turn(self) -> bool:
-        """Return whether all services of app1 were up again before the first service of app2 last stopped."""
+        """Return whether all services of the first worker host were up again before a service of the second last stopped."""
         first, second = (restarts(node) for node in self.workers)
         return max(up for _, up in first) < min(down for down, _ in second)
 
@@ -176,6 +178,11 @@ class Cluster:
         except redis.ConnectionError:
             return []
         return [value for name, value in state.items() if name.startswith("slave") and isinstance(value, dict)]
+
+    def assert_sentinels_are_connected(self) -> None:
+        """Assert that each Sentinel is logged in to both of its peers."""
+        for name in self.nodes:
+            assert [peer["flags"] for peer in self.client(name, SENTINEL).sentinel_sentinels(MASTER)] == ["sentinel"] * 2, name
 
     def refusals(self) -> list[tuple[str, int, dict[str, Any]]]:
         """Return what the ACL logs of all servers hold."""

@@ -19,7 +19,7 @@ import yaml
 from support import REPOSITORY
 from support.waiting import wait_for as wait_for
 
-#: What the scenario `redis` runs with, as its inventory says: redis or valkey.
+#: The server of the scenario `combined`: redis or valkey.
 REDIS_IMPLEMENTATION = os.environ.get("REDIS_IMPLEMENTATION") or "redis"
 
 

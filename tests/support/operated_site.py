@@ -91,7 +91,9 @@ class OperatedSite(ReleasedSite):
 
     def reboot(self) -> None:
         """Restart the host, and wait until it has booted."""
-        name = run("podman", "ps", "--filter", f"label=celery-lab={self.inventory}", "--format", "{{.Names}}").strip()
+        name = run(
+            "podman", "ps", "--filter", f"label=celery-lab={self.inventory}", f"--filter=name=-{HOST}$", "--format", "{{.Names}}"
+        ).strip()
         run("podman", "restart", "--time=60", name)
 
         def booted() -> bool:

@@ -3,15 +3,21 @@
 from __future__ import annotations
 
 import os
+import re
+from collections.abc import Iterator
 
 import pytest
 
-from prerequisites import obstacle
+from prerequisites import RELEASES, obstacle
 
 #: `make drills` repeats each fault more often, and checks recovery times.
 FULL = "DRILLS" in os.environ
 #: `make test-all` tries more random inputs.
 ALL = FULL or bool(os.environ.get("TEST_ALL"))
+#: `make test-release` adds the slow tests that are not marked `nightly`.
+RELEASE = bool(os.environ.get("TEST_RELEASE"))
+#: The release check runs each test file with each of these that its cases name.
+VARIANTS = re.compile("|".join(["redis|rabbitmq|sentinel|prefork|threads|solo|gevent", *RELEASES, *RELEASES.values()]))
 
 only_in_drills = pytest.mark.drill
 only_in_test_all = pytest.mark.slow
@@ -29,12 +35,34 @@ def default_selection() -> str:
     """Return the marker expression for a run without `-m`."""
     if FULL:
         return "not vm"
+    if RELEASE:
+        return "not drill and not vm and not nightly"
     return "not drill and not vm" if ALL else "not drill and not slow"
+
+
+def further_cases(items: list[pytest.Item]) -> Iterator[pytest.Item]:
+    """Yield the slow integration cases that add no test function to their file, and no broker, pool or released version."""
+    seen: set[tuple[str, str]] = set()
+    for item in sorted(items, key=lambda item: bool(item.get_closest_marker("slow"))):
+        markers = {marker.name for marker in item.iter_markers()}
+        # Each compatibility case is another application.
+        if "integration" in markers and "nightly" not in markers and item.path.parent.name != "compatibility":
+            function, _, case = item.name.partition("[")
+            covered = {(str(item.path), name) for name in (function, *VARIANTS.findall(case))}
+            if covered <= seen and "slow" in markers:
+                yield item
+            seen |= covered
 
 
 def slow_cases(*cases: object) -> list[object]:
     """Return further cases for `parametrize`, which `make test` leaves out."""
     return [pytest.param(*(case if isinstance(case, tuple) else [case]), marks=only_in_test_all) for case in cases]
+
+
+def nightly_except(cases: list[object], *names: str) -> list[object]:
+    """Return cases for `parametrize`, of which the release check runs only those with these names."""
+    assert set(names) <= set(map(str, cases))
+    return [pytest.param(case, id=str(case), marks=() if str(case) in names else pytest.mark.nightly) for case in cases]
 
 
 def on_redis_first(fixture: str) -> pytest.MarkDecorator:

@@ -23,6 +23,7 @@ aliases = ["both"]
 TARGETS = """
 test.host = { command = "false", needs = ["lab"] }
 test.unit = { command = "echo 'SKIPPED [2] test_a.py:1: needs root'; echo 5 passed, 2 skipped in 1s" }
+release-first.upgrade = { command = "printenv TEST_RELEASE >> ran" }
 """
 MACHINE = """
 import functools, os, pathlib
@@ -111,3 +112,22 @@ def test_scenario_passes_only_if_all_its_tests_ran_and_passed(tmp_path, cases, s
     (tmp_path / "junit.xml").write_text(f"<testsuites><testsuite>{cases}</testsuite></testsuites>")
 
     assert subprocess.run([sys.executable, REPOSITORY / "molecule/report.py", tmp_path / "junit.xml"]).returncode == status
+
+
+def test_release_check_repeats_a_passed_stage_only_for_another_commit(runner, tmp_path):
+    def commit():
+        script = "git init -q && git add . && git -c user.name=test -c user.email=test@example.org commit -q --allow-empty -m test"
+        subprocess.run(script, shell=True, cwd=tmp_path, check=True)
+
+    (tmp_path / ".gitignore").write_text("ran\n.lab\n__pycache__\n")
+    commit()
+    assert runner("release-first").returncode == 0
+    for _ in range(2):
+        assert re.search(r"(?s)FAILED +host.*passed +upgrade +in an earlier run.*== FAILED", runner("release").stdout)
+    assert (tmp_path / "ran").read_text() == "yes\n"
+
+    (tmp_path / "fix").touch()
+    assert "Commit or remove the changes" in runner("release").stderr
+    commit()
+    runner("release")
+    assert (tmp_path / "ran").read_text() == "yes\nyes\n"

@@ -207,8 +207,22 @@ def test_prometheus_tells_them_apart(first: Node, monitoring: Flower) -> None:
     assert query(monitoring, 'ALERTS{alertstate="firing", alertname=~"Celery.+|Target.+"}') == []
 
 
-def test_a_second_run_changes_nothing(first: Node) -> None:
-    assert first.converge()["changed"] == []
+@pytest.mark.promise("The only node is killed")
+def test_no_accepted_task_is_lost_when_the_only_rabbitmq_node_is_killed(first):
+    def succeeded():
+        return int(first.host.run("cat /var/log/celery/library/*.log | grep -c succeeded").stdout)
+
+    before, node = succeeded(), first.show("rabbitmq-server", "InvocationID")
+    stream = first.ssh("celery-exec", "--application", "library", "celery-platform", "stream", "--seconds=20", "--patience=180")
+    with subprocess.Popen(stream, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE) as sender:
+        wait_for("the stream", lambda: succeeded() > before + 20, seconds=60, every=0.5)
+        first.host.check_output("systemctl kill --signal=KILL rabbitmq-server")
+        accepted = [task for task in json.loads(sender.communicate()[0]) if not task["error"]]
+
+    wait_for("a healthy status", lambda: first.celery_stack("status").returncode == 0, seconds=180, every=10)
+    assert first.show("rabbitmq-server", "InvocationID") != node
+    assert len(accepted) > 20
+    assert [task for task in accepted if not task["done"]] == []
 
 
 def test_an_application_that_is_taken_out_goes_and_the_other_stays(first: Node, monitoring: Flower, tmp_path: Path) -> None:

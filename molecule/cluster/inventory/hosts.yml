@@ -7,7 +7,6 @@ all:
           lab_host_number: 21
         data2:
           lab_host_number: 22
-        # The tests of the web pages, which the scenario `lab` shares, expect this name.
         ops1:
           lab_host_number: 41
     redis: &all

@@ -95,6 +95,7 @@ def test_all_kinds_of_tasks_run_while_a_rabbitmq_node_is_frozen(cluster):
 
 
 @pytest.mark.slow
+@pytest.mark.promise("The master freezes")
 def test_all_kinds_of_tasks_run_while_the_redis_master_is_frozen(cluster):
     cluster.replicas_follow()
 

@@ -5,16 +5,16 @@ from __future__ import annotations
 import shutil
 from pathlib import Path
 
+import pytest
 import yaml
 
 from support.host_checks import status
 from support.nodes import Node
-from support.targets import only_in_test_all
 
 testinfra_hosts = ["ansible://celery_worker"]
 
 
-@only_in_test_all
+@pytest.mark.nightly
 def test_beat_ends_where_the_inventory_no_longer_has_it(node: Node, tmp_path: Path) -> None:
     folder = tmp_path / "inventory"
     shutil.copytree(node.inventory, folder)

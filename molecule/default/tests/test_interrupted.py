@@ -16,7 +16,7 @@ from celery import Celery
 
 from support import REPOSITORY
 from support.nodes import Node, wait_for
-from support.targets import only_in_test_all
+from support.targets import ALL, only_in_test_all
 
 testinfra_hosts = ["ansible://celery_worker"]
 UNITS = ["celery-orders-beat", "celery-orders-worker@batch", "celery-orders-worker@critical", "celery-orders-worker@default"]
@@ -83,8 +83,8 @@ def serves(node: Node, orders: Celery) -> None:
 
 @only_in_test_all
 @pytest.mark.promise("A deployment, rollback, drain")
-def test_a_run_killed_at_any_of_ten_moments_harms_nothing(node: Node, orders: Celery, tmp_path: Path) -> None:
-    for number, (task, seconds) in enumerate(MOMENTS):
+def test_killed_deploy_leaves_a_working_host(node: Node, orders: Celery, tmp_path: Path) -> None:
+    for number, (task, seconds) in enumerate(MOMENTS if ALL else MOMENTS[2::3]):
         # New code and new settings each time, so that there is everything to do.
         source = tmp_path / str(number) / "orders"
         shutil.copytree(REPOSITORY / "examples/orders", source, ignore=shutil.ignore_patterns("__pycache__"))

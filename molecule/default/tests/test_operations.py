@@ -18,7 +18,7 @@ from support.targets import only_in_test_all
 testinfra_hosts = ["ansible://celery_worker"]
 
 
-@only_in_test_all
+@pytest.mark.nightly
 def test_an_earlier_release_runs_again(node: Node, orders: Celery) -> None:
     """And the later one after that, which is the one before by then."""
 
@@ -100,7 +100,7 @@ def test_a_drained_host_finishes_its_tasks_and_takes_no_more(node: Node, orders:
     assert waiting.get(timeout=20) is not None
 
 
-@only_in_test_all
+@pytest.mark.nightly
 @pytest.mark.usefixtures("taken_again")
 def test_undrain_starts_the_other_services_if_one_fails(node: Node) -> None:
     drop_in = "/run/systemd/system/celery-orders-worker@batch.service.d/broken.conf"
@@ -166,7 +166,7 @@ def test_what_redis_held_is_brought_back_and_runs(node: Node, orders: Celery, tm
     assert later.id in node.host.check_output("celery-exec celery-platform scheduled list")
 
 
-@only_in_test_all
+@pytest.mark.nightly
 def test_a_backup_and_a_restore_that_were_killed_are_finished_by_the_next_ones(node: Node, orders: Celery, tmp_path: Path) -> None:
     key = Path(node.variables["ansible_ssh_private_key_file"])
     given = tmp_path / "given.json"

@@ -39,7 +39,7 @@ def test_strangers_are_refused(node: Node) -> None:
 
 def test_another_password_than_that_of_a_running_redis_is_refused(node: Node) -> None:
     """Nobody could tell it of the new one."""
-    run = node.run_playbook("-e", json.dumps({"redis_requirepass": "q" * 24}), playbook="molecule/redis/converge.yml")
+    run = node.run_playbook("-e", json.dumps({"redis_requirepass": "q" * 24}), playbook="molecule/combined/redis.yml")
     assert run.returncode != 0
     assert "To change it without downtime, use celery-stack rotate" in run.stdout
     assert node.redis_admin().ping()

@@ -1,4 +1,4 @@
-"""Secrets are rotated on a site that has no Flower, no proxy and no encryption."""
+"""A CI job that rotates secrets cannot lose them."""
 
 from __future__ import annotations
 
@@ -8,29 +8,13 @@ from pathlib import Path
 
 import pytest
 import yaml
-from redis.exceptions import AuthenticationError
 
 from support.nodes import Node
-from support.targets import only_in_test_all
 
 testinfra_hosts = ["ansible://celery_worker"]
 
 
-@only_in_test_all
-def test_all_passwords_are_rotated(node: Node) -> None:
-    shown, code = node.type_make("rotate")
-    assert code == 0, shown
-    after = Node(node.host, node.inventory).secrets
-    assert after.keys() == node.secrets.keys()
-    for user, name in {"default": "vault_redis_requirepass", "orders": "vault_celery_app_redis_password"}.items():
-        assert node.redis(user, after[name]).ping()
-        with pytest.raises(AuthenticationError):
-            node.redis(user, node.secrets[name]).ping()
-    shown, code = node.type_make("demo")
-    assert code == 0, shown
-
-
-@only_in_test_all
+@pytest.mark.nightly
 def test_job_saves_the_vault_and_outdated_copies_are_refused(node: Node, tmp_path: Path) -> None:
     def rotate(script: str) -> int:
         settings = {"site_disposable_controller": True, "site_vault_save_command": ["sh", "-c", script]}

@@ -11,7 +11,7 @@ from support import REPOSITORY
 from support.preflight import site
 
 testinfra_hosts = ["ansible://celery_worker"]
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.nightly
 
 README = (REPOSITORY / "roles/celery_app/README.md").read_text()
 PACKAGES = "chromium git libreoffice-writer-nogui nodejs postfix python3-cffi python3-numba python3-psutil python3-torch"

@@ -8,7 +8,7 @@ import string
 import pytest
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.filters import escape
 
-from support.nodes import Node, texts
+from support.nodes import REDIS_IMPLEMENTATION, Node, texts
 
 testinfra_hosts = ["ansible://celery_worker"]
 
@@ -31,7 +31,7 @@ TEXTS = [
 
 def test_every_service_runs_now_and_at_boot(node: Node) -> None:
     pids = set()
-    for unit in [*CELERY, "redis-server.service"]:
+    for unit in [*CELERY, f"{REDIS_IMPLEMENTATION}-server.service"]:
         state = node.show(unit, "ActiveState", "SubState", "UnitFileState", "Restart", "MainPID")
         pids.add(state.pop("MainPID"))
         # Podman makes the units of containers anew at each boot.
@@ -153,7 +153,7 @@ run = lambda *command: subprocess.run(command, capture_output=True).stdout
 look("systemctl show", run("systemctl", "show", "*", "--all"), *given)
 look("systemctl cat", run("systemctl", "cat", "*"), *given)
 look("the journal", run("journalctl", "--no-pager", "--output=export"), *given)
-look("acl file", pathlib.Path("/etc/redis/users.acl").read_bytes())
+look("acl file", pathlib.Path("/etc/{REDIS_IMPLEMENTATION}/users.acl").read_bytes())
 
 os.setgroups([]), os.setgid(65534), os.setuid(65534)
 read = 0

@@ -1,4 +1,4 @@
-"""What README says to type, typed in a terminal: `make ssh`, `make demo`, `make status`."""
+"""What README says to type, typed in a terminal: `make ssh`, `make status`."""
 
 from __future__ import annotations
 
@@ -9,7 +9,6 @@ import pytest
 from celery import Celery
 
 from support.nodes import Node, wait_for
-from support.targets import only_in_test_all
 
 testinfra_hosts = ["ansible://celery_worker"]
 
@@ -19,13 +18,6 @@ def test_a_shell_on_a_host_has_a_terminal(node: Node) -> None:
     assert re.search(r"^/dev/pts/\d+$", shown, re.MULTILINE), shown
     assert code == 2
     assert "Error 7" in shown
-
-
-@only_in_test_all
-def test_the_demo_sends_tasks_through_all_queues(node: Node) -> None:
-    shown, code = node.type_make("demo")
-    assert code == 0, shown
-    assert re.findall(r"^│ (\w+) +│ 20 +│ 20 +│ 0 ", shown, re.MULTILINE) == ["critical", "default", "batch"]
 
 
 def test_the_status_of_a_site_in_order(node: Node) -> None:

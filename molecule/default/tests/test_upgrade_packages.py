@@ -99,6 +99,7 @@ def test_long_task_delays_no_other_queue(node, orders, foreign_service):
     assert code == 0, shown
 
 
+@pytest.mark.nightly
 def test_interrupted_upgrade_is_finished_without_due_packages(node, orders):
     replace_libssl(node)
     with ThreadPoolExecutor() as pool:
@@ -116,6 +117,7 @@ def test_interrupted_upgrade_is_finished_without_due_packages(node, orders):
     assert {BATCH, CRITICAL, "redis-server"} <= set(re.search("Restarted: (.*)", shown)[1].split(", "))
 
 
+@pytest.mark.nightly
 def test_operators_drain_survives_an_upgrade(node, orders):
     # As an interrupted upgrade leaves a host that has peers.
     node.write("/etc/celery/drained.prom", "# for an upgrade, since 2026-01-01 00:00 UTC\ncelery_host_drained 1\n")

@@ -3,15 +3,10 @@
 from __future__ import annotations
 
 import os
-import secrets
-from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-import yaml
 
-from support import web as servers
-from support.nodes import Node
 from support.rabbit import RabbitCluster
 from support.snapshots import Snapshot
 from support.targets import ALL
@@ -52,27 +47,4 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     """Group the modules by broker, because each switch takes minutes. Any other order passes too."""
     first = os.environ.get("LAB_BROKER") or "rabbitmq"
 
-    def position(item: pytest.Item) -> tuple[bool, bool]:
-        marker = item.get_closest_marker("broker")
-        return (marker.args[0] != first, "leaves" in marker.kwargs) if marker else (False, False)
-
-    items.sort(key=position)
-
-
-@pytest.fixture
-def web(cluster: RabbitCluster) -> Iterator[Node]:
-    """Install web servers that send tasks on a host that runs no workers, and return it."""
-    node = cluster.host(cluster.application.inventory, "ops1")
-    servers.install(node)
-    # A further file of the inventory, as a site adds it.
-    passwords = {f"celery_producer_{broker}_password": secrets.token_urlsafe(24) for broker in ("redis", "rabbitmq")}
-    group = {"hosts": {"ops1": {}}, "vars": {"celery_producer_units": servers.UNITS}}
-    file = node.inventory / "test_web.yml"
-    file.write_text(yaml.safe_dump({"all": {"children": {"celery_producer": group}, "vars": passwords}}))
-    try:
-        node.converge()
-        yield node
-    finally:
-        file.unlink()
-        node.converge()
-        node.host.check_output(f"systemctl disable --now {' '.join(servers.UNITS)}")
+    items.sort(key=lambda item: any(marker.args[0] != first for marker in item.iter_markers("broker")))

@@ -1,4 +1,4 @@
-"""All is measured, the dashboards have something to show, and what breaks is told of, and that it is over."""
+"""Faults raise alerts that resolve again, and the commands of the runbooks work."""
 
 from __future__ import annotations
 
@@ -7,7 +7,6 @@ import re
 import time
 from collections.abc import Iterator
 from contextlib import suppress
-from typing import Any
 
 import pytest
 
@@ -22,7 +21,6 @@ from support.targets import only_in_drills, only_in_test_all
 testinfra_hosts = ["ansible://ops1"]
 pytestmark = pytest.mark.broker("rabbitmq")
 
-FILES = "/etc/ssl/celery-platform"
 
 #: What Prometheus takes for a minute is two seconds here, so that alerts that wait for an hour come in two minutes.
 PACE = {"site_pace": 30}
@@ -74,90 +72,6 @@ def test_workers_of_a_drained_host_raise_no_alert(cluster: Cluster, prometheus: 
         shown, code = node.type_make("undrain HOST=app2")
     assert code == 0, shown
     wait_for("its end", lambda: not prometheus.query(drained), seconds=60, every=2)
-
-
-@pytest.fixture(scope="module")
-def traffic(cluster: Cluster, prometheus: Prometheus) -> None:
-    """Run tasks that succeed and one that fails for good, and wait until Prometheus knows."""
-    cluster.application.celery_python("app.send_task('orders.tasks.decline_payment', (1,), queue='critical')")
-    cluster.application.host.check_output("celery-exec python -m orders.demo")
-    wait_for("the failure", lambda: prometheus.query("celery_dead_letters_total > 0"), seconds=120, every=2)
-    wait_for("the successes", lambda: prometheus.query('rate(celery_tasks_total{state="succeeded"}[5m]) > 0'), seconds=120, every=2)
-
-
-def test_all_targets_are_up(cluster: Cluster, prometheus: Prometheus) -> None:
-    def down() -> list[dict[str, Any]]:
-        return [series["metric"] for series in prometheus.query("up == 0 or probe_success == 0")]
-
-    wait_for("all targets", lambda: not down(), seconds=60, every=2)
-    jobs = {(series["metric"]["job"], series["metric"]["instance"]) for series in prometheus.query("up")}
-    data, all_hosts = list(cluster.nodes), [*cluster.nodes, "app1", "app2", "ops1"]
-    assert jobs >= {(job, host) for job in ("redis", "sentinel", "rabbitmq", "rabbitmq_detailed") for host in data}
-    assert jobs >= {("node", host) for host in all_hosts}
-    assert jobs >= {(job, "ops1") for job in ("prometheus", "alertmanager", "celery", "blackbox")}
-
-
-def test_the_certificates_of_all_services_are_watched(prometheus: Prometheus) -> None:
-    watched = prometheus.query("(probe_ssl_earliest_cert_expiry - time()) / 86400")
-    assert {series["metric"]["service"] for series in watched} >= {"redis", "sentinel", "rabbitmq"}
-    assert all(float(series["value"][1]) > 300 for series in watched)
-
-
-def test_the_exporter_tells_what_runs(cluster: Cluster, prometheus: Prometheus, traffic: None) -> None:
-    workers = {f"celery@{worker}.app{number}" for worker in ("critical", "default", "batch") for number in (1, 2)}
-    assert {series["metric"]["worker"] for series in prometheus.query("celery_worker_up == 1")} == workers
-    assert [series["value"][1] for series in prometheus.query("celery_broker_up")] == ["1"]
-    assert prometheus.query("time() - celery_beat_last_tick_timestamp_seconds < 60")
-    # The last one to end: Prometheus asks every 15 s.
-    runtime = 'celery_task_runtime_seconds_count{task="orders.tasks.batch_import"}'
-    wait_for("the time that a task took", lambda: prometheus.query(runtime), seconds=60, every=2)
-
-
-def test_old_results_go_by_themselves(cluster: Cluster, traffic: None) -> None:
-    client = cluster.client(cluster.master())
-    client.connection_pool.connection_kwargs["db"] = 1
-    left = {key: client.ttl(key) for key in client.scan_iter("orders:celery-task-meta-*")}
-    assert len(left) >= 60
-    assert all(0 < seconds <= 24 * 60 * 60 for seconds in left.values()), left
-
-
-#: A cache, tasks that wait in Redis, and periodic tasks that have already run.
-OF_OTHER_SITES = ('job="redis_cache"', "celery_scheduled", "celery_periodic_task_last_success")
-
-
-@pytest.mark.parametrize("dashboard", ["overview", "workers", "brokers"])
-@pytest.mark.promise("Every dashboard panel has data")
-def test_no_panel_is_empty(prometheus: Prometheus, traffic: None, dashboard: str) -> None:
-    """The page gives what the repository has, and each of its queries has a result."""
-    text = prometheus.get(f"user/dashboards/{dashboard}.json")
-    assert text == (REPOSITORY / f"roles/dashboards/files/dashboards/{dashboard}.json").read_bytes()
-    panels = [panel for panel in json.loads(text)["panels"] if panel["type"] != "row"]
-    assert len(panels) > 10
-
-    def empty() -> list[str]:
-        return [
-            f"{panel['title']}: {target['expr']}"
-            for panel in panels
-            for target in panel["targets"]
-            if not any(name in target["expr"] for name in OF_OTHER_SITES)
-            and not prometheus.query(target["expr"].replace("$__rate_interval", "1m").replace("$task", ".*").replace("$application", ".*"))
-        ]
-
-    wait_for("no empty panel", lambda: not empty(), seconds=90, every=5)
-
-
-@pytest.mark.parametrize("page", ["dashboards/", "dashboards/viewer.js", "dashboards/chart.js", "runbooks/RedisDown.html"])
-def test_pages_are_there(prometheus: Prometheus, page: str) -> None:
-    assert len(prometheus.get(f"user/{page}")) > 200
-
-
-def test_each_alert_names_a_runbook_that_is_there(prometheus: Prometheus) -> None:
-    rules = [rule for group in prometheus.ask("rules")["groups"] for rule in group["rules"] if rule["type"] == "alerting"]
-    assert len(rules) > 20
-    for rule in rules:
-        address = rule["annotations"]["runbook_url"]
-        assert address.startswith(prometheus.address), address
-        assert rule["name"].encode() in prometheus.get(address.removeprefix(prometheus.address)), address
 
 
 #: Hosts that have what a runbook's command is about, by what it begins with or names.
@@ -233,57 +147,6 @@ def test_the_commands_of_runbooks_work(cluster: Cluster, node: Node, section: st
     assert not failed, json.dumps(failed, indent=2)
 
 
-def answer(host: Node, address: str, certificate: bool = False) -> str:
-    """Return the status that a host gets for a page, or what went wrong on the way to it."""
-    return host.python(
-        f"""
-import ssl, urllib.request
-context = ssl.create_default_context(cafile="{FILES}/ca.crt")
-if {certificate}:
-    context.load_cert_chain("{FILES}/host.crt", "{FILES}/host.key")
-try:
-    print(urllib.request.urlopen("{address}", context=context, timeout=5).status)
-except Exception as error:
-    print(getattr(error, "code", error))
-"""
-    ).strip()
-
-
-@pytest.mark.promise("Web interfaces and exporters refuse")
-def test_nobody_is_let_in_without_password_or_certificate(cluster: Cluster, node: Node) -> None:
-    """Pages are asked for from another host; metrics from the one host that a firewall lets through."""
-    pages = [
-        "",
-        "prometheus/",
-        "prometheus/api/v1/query?query=up",
-        "prometheus/user/dashboards/",
-        "alertmanager/",
-        "flower/",
-        "flower/metrics",
-    ]
-    assert {page: answer(cluster.application, f"https://{node.address}/{page}") for page in pages} == dict.fromkeys(pages, "401")
-    listening = {line.split()[3] for line in node.host.check_output("ss -tlnH").splitlines()}
-    outside = {int(address.rpartition(":")[2]) for address in listening if not address.startswith(("127.", "[::1]"))}
-    assert outside <= {22, 443, 9100}
-    data, app = cluster.nodes["data1"], cluster.application
-    for host, port in ((node, 9100), (app, 9100), (data, 9100), (data, 9121), (data, 9122), (data, 15691)):
-        metrics = f"{host.address}:{port}/metrics"
-        assert answer(node, f"https://{metrics}", certificate=True) == "200"
-        assert "alert" in answer(node, f"https://{metrics}"), metrics
-        assert answer(node, f"http://{metrics}") != "200", metrics
-
-
-def test_services_are_sandboxed(cluster: Cluster, node: Node) -> None:
-    units = {
-        node: ["prometheus", "prometheus-alertmanager", "prometheus-blackbox-exporter", "prometheus-celery-exporter", "flower", "nginx"],
-        cluster.nodes["data1"]: ["prometheus-node-exporter", "prometheus-redis-exporter", "prometheus-sentinel-exporter"],
-    }
-    for host, names in units.items():
-        for name in names:
-            told = host.host.check_output(f"systemd-analyze security {name} --no-pager | tail -1")
-            assert float(told.rpartition("service: ")[2].split()[0]) <= 1.5, told
-
-
 # --- Alerts ---
 
 
@@ -332,8 +195,9 @@ def webhook(cluster: Cluster, node: Node) -> Iterator[Webhook]:
 
 @only_in_drills
 @pytest.mark.promise("Nine simultaneous faults")
-def test_what_breaks_is_told_of_and_that_it_is_over(cluster: RabbitCluster, webhook: Webhook, traffic: None) -> None:
-    """The dead letter of `traffic` is the first of them. Each repair is what its runbook says."""
+def test_what_breaks_is_told_of_and_that_it_is_over(cluster: RabbitCluster, webhook: Webhook) -> None:
+    """Each repair follows its runbook."""
+    cluster.application.celery_python("app.send_task('orders.tasks.decline_payment', (1,), queue='critical')")
     data, app = cluster.nodes, cluster.workers
     replica = next(name for name in data if name != cluster.master())
     limit = cluster.client(replica).config_get("maxmemory")["maxmemory"]

@@ -15,6 +15,7 @@ import pytest
 
 from support import web as servers
 from support.drills import BROKERS_KILLED, QUEUE, RECOVERY, WORKER, Report, cut_off, drill, frozen, kill_workers
+from support.flower_client import Flower
 from support.nodes import Node, wait_for
 from support.rabbit import SERVICE, RabbitCluster
 from support.targets import FULL, only_in_drills, only_in_test_all
@@ -128,7 +129,7 @@ def test_nothing_acknowledged_is_lost(cluster: RabbitCluster, fault: Fault) -> N
     if fault is workers_stopped:
         assert report.duplicated == 0
     if FULL:
-        test_a_run_after_all_that_changes_nothing(cluster)
+        assert cluster.application.converge("--tags=rabbitmq")["changed"] == []
 
 
 @pytest.mark.promise("A node is killed")
@@ -144,10 +145,28 @@ def test_web_servers_send_on_when_a_leader_is_killed(cluster: RabbitCluster, web
     servers.send_through("RabbitMQ, leader killed", web, lambda: leader_killed(cluster), cluster.whole)
 
 
-@only_in_test_all
-def test_a_run_after_all_that_changes_nothing(cluster: RabbitCluster) -> None:
-    assert cluster.application.converge("--tags=rabbitmq")["changed"] == []
-
-
 def rabbit_drill(cluster: RabbitCluster, fault: Fault) -> Report:
     return drill(f"RabbitMQ, {fault.__name__.replace('_', ' ')}", cluster.workers, lambda: fault(cluster), cluster.whole)
+
+
+#: Seconds without broker: long enough for Flower to wait much longer by itself, which doubles the time between its tries.
+OUTAGE = 110
+
+
+@only_in_drills
+def test_flower_sees_events_soon_after_a_long_outage_of_the_broker(cluster: RabbitCluster) -> None:
+    flower = Flower(cluster.host(cluster.inventory, "ops1"), cluster.authority)
+    before = flower.node.show("flower", "MainPID")
+
+    def all_brokers(verb: str) -> None:
+        with ThreadPoolExecutor() as pool:
+            list(pool.map(lambda node: node.host.check_output(f"systemctl {verb} {SERVICE}"), cluster.nodes.values()))
+
+    all_brokers("stop")
+    try:
+        time.sleep(OUTAGE)
+    finally:
+        all_brokers("start")
+        cluster.whole()
+    flower.sees(cluster.application, seconds=20)
+    assert flower.node.show("flower", "MainPID") == before

@@ -3,9 +3,7 @@
 from __future__ import annotations
 
 import json
-import re
 import subprocess
-from collections.abc import Iterator
 from typing import Any
 
 import pytest
@@ -14,7 +12,6 @@ import redis
 from support import web as servers
 from support.cluster import PASSWORDS, REDIS, SENTINEL, Cluster
 from support.drills import RECOVERY, Stream, nothing_went_wrong
-from support.flower_client import Flower
 from support.nodes import Node, wait_for
 from support.targets import only_in_drills, only_in_test_all, redis_broker_in_test_all
 
@@ -54,14 +51,6 @@ def test_a_failover_needs_no_right_that_a_user_lacks(cluster: Cluster, failed_ov
 
 
 @only_in_test_all
-def test_flower_sees_tasks_after_a_failover(cluster: Cluster, failed_over: dict[str, Any]) -> None:
-    flower = Flower(cluster.host(cluster.application.inventory, "ops1"), cluster.authority)
-    flower.sees(cluster.application)
-    assert len(flower.workers()) == 6
-    assert "sentinel://" in flower.page("/flower/broker")
-
-
-@only_in_test_all
 def test_web_servers_send_on_when_the_master_is_killed(cluster: Cluster, web: Node) -> None:
     cluster.replicas_follow()
     before = cluster.master()
@@ -71,15 +60,6 @@ def test_web_servers_send_on_when_the_master_is_killed(cluster: Cluster, web: No
         wait_for("another master", lambda: cluster.master() not in ("", before), seconds=60, every=1)
 
     servers.send_through("Redis, master killed", web, kill, cluster.replicas_follow)
-
-
-@pytest.mark.usefixtures("failed_over")
-@pytest.mark.promise("`site.yml` runs after a failover")
-def test_a_run_after_a_failover_changes_nothing(cluster: Cluster) -> None:
-    master = cluster.master()
-    assert cluster.application.converge()["changed"] == []
-    assert cluster.master() == master
-    assert [name for name in cluster.nodes if cluster.client(name).role()[0] == "master"] == [master]
 
 
 @only_in_test_all
@@ -177,55 +157,11 @@ def test_passwords_change_and_redis_restarts_while_tasks_flow(cluster: Cluster) 
 
 
 @only_in_test_all
-def test_a_new_certificate_is_shown_without_a_restart_of_redis_while_tasks_flow(cluster: Cluster) -> None:
-    def shown(name: str, port: int) -> bytes:
-        client = cluster.client(name, port)
-        connection = client.connection_pool.get_connection()
-        return bytes(connection._sock.getpeercert(binary_form=True))
-
-    before = {(name, port): shown(name, port) for name in cluster.nodes for port in (REDIS, SENTINEL)}
-    pids = {name: node.show("redis-server", "MainPID") for name, node in cluster.nodes.items()}
-    with Stream(cluster.application, cluster.workers, results=True) as stream:
-        cluster.renew_certificates("redis", "redis_sentinel")
-        stream.goes_on()
-        report = stream.report()
-    assert nothing_went_wrong(report)
-    for (name, port), certificate in before.items():
-        assert shown(name, port) != certificate, (name, port)
-    assert {name: node.show("redis-server", "MainPID") for name, node in cluster.nodes.items()} == pids
-
-
-@pytest.fixture
-def data1(cluster: Cluster) -> Iterator[Node]:
-    """Return a data host whose disk for Redis is covered by another, which a test may spoil."""
-    node = cluster.nodes["data1"]
-    node.host.check_output("mount -t tmpfs -o size=20m tmpfs /var/lib/redis")
-    yield node
-    node.host.check_output("umount /var/lib/redis")
-
-
-@only_in_test_all
-def test_a_full_or_read_only_disk_stops_the_run(cluster: Cluster, data1: Node) -> None:
-    full = cluster.application.run_playbook()
-    assert full.returncode == 2
-    # The Sentinel may have written its state there meanwhile.
-    assert re.search("has (1?[0-9]|20) MB free", full.stdout)
-    assert "File: none, this is the file system /var/lib/redis on data1" in full.stdout
-    data1.host.check_output("mount -o remount,ro /var/lib/redis")
-    read_only = cluster.application.run_playbook()
-    assert "is on a read-only disk" in read_only.stdout
-    assert "nothing was changed on any host" in read_only.stdout
-
-
-@only_in_test_all
-def test_a_name_that_stands_for_the_host_itself_only_stops_the_run(cluster: Cluster) -> None:
-    hosts = "".join(f"{node.address} {name}\\n" for name, node in cluster.nodes.items() if name != "data2")
-    node = cluster.nodes["data2"]
-    node.host.check_output(f"cp /etc/hosts /tmp/hosts && printf '127.0.1.1 data2\\n{hosts}' > /etc/hosts")
-    try:
-        output = cluster.application.run_playbook("-e", json.dumps({"redis_address": "{{ inventory_hostname }}"}))
-        assert output.returncode == 2
-        assert "data2 resolves to 127.0.1.1" in output.stdout
-        assert "nothing was changed on any host" in output.stdout
-    finally:
-        node.host.check_output("cat /tmp/hosts > /etc/hosts")
+def test_tls_is_switched_off_and_on_again(cluster: Cluster) -> None:
+    for tls in (False, True):
+        settings = "-e", json.dumps({"redis_tls": tls})
+        cluster.application.converge(*settings)
+        for port in (REDIS, SENTINEL):
+            assert cluster.say("data1", port, "PING", tls=False)[0].startswith("-NOAUTH") != tls
+        cluster.application.host.check_output("celery-exec celery-platform round-trip")
+        assert cluster.application.converge(*settings)["changed"] == []

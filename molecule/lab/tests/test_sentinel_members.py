@@ -16,7 +16,7 @@ pytestmark = redis_broker_in_test_all
 
 
 @only_in_test_all
-@pytest.mark.parametrize("come", [["app2"], ["app1", "app2"]])
+@pytest.mark.parametrize("come", [["app2"], pytest.param(["app1", "app2"], marks=pytest.mark.drill)])
 @pytest.mark.promise("A host is rebuilt or removed")
 def test_hosts_that_leave_the_groups_hand_over_and_are_forgotten(cluster: Cluster, tmp_path: Path, come: list[str]) -> None:
     """The master first; as many come as leave."""

@@ -17,6 +17,7 @@ from support.authority import Authority
 from support.brokers import running_rabbitmq
 from support.nodes import Node, wait_for
 from support.proxy import ask, page
+from support.targets import nightly_except
 
 testinfra_hosts = ["ansible://celery_worker"]
 
@@ -106,8 +107,9 @@ BROKERS: dict[str, dict[str, str]] = {
 }
 
 
-@pytest.mark.parametrize("settings", BROKERS.values(), ids=BROKERS)
-def test_all_services_use_it(brokers: Node, settings: dict[str, str]) -> None:
+@pytest.mark.parametrize("broker", nightly_except([*BROKERS], "Redis without a user name", "RabbitMQ"))
+def test_all_services_use_it(brokers: Node, broker: str) -> None:
+    settings = BROKERS[broker]
     node, given = brokers, ["-e", json.dumps(settings)]
     deployed = node.host.run("grep ^CELERY_PLATFORM_RESULT_BACKEND= /etc/celery/orders/celery.env").stdout
     if deployed and ("sentinel://" in deployed) != ("celery_app_sentinel_user" in settings):

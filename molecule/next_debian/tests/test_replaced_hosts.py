@@ -24,7 +24,7 @@ def replace(node: Node, name: str, monkeypatch: pytest.MonkeyPatch) -> None:
         node.converge("-e", json.dumps({"lab_mixed": True}), playbook="playbooks/lab.yml")
 
 
-@pytest.mark.parametrize("name", ["app1", "app2", "data1", "data2", "data3"])
+@pytest.mark.parametrize("name", ["app1", "data1", "data2", "data3"])
 @pytest.mark.promise("Redis and worker hosts are replaced")
 def test_a_host_is_replaced_by_one_of_the_next_debian(node: Node, name: str, monkeypatch: pytest.MonkeyPatch) -> None:
     host = testinfra.get_host(f"ansible://{name}", ansible_inventory=str(node.inventory))

@@ -9,6 +9,8 @@ import pytest
 
 from support.controller import Controller
 
+pytestmark = pytest.mark.nightly
+
 #: Debian's package, configured as its users do. The default listener on port 5672 is implicit.
 INSTALL = r"""set -e
 DEBIAN_FRONTEND=noninteractive apt-get install -qy --no-install-recommends rabbitmq-server python3-amqp >/dev/null 2>&1

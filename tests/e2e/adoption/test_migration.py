@@ -9,10 +9,11 @@ from pathlib import Path
 import pytest
 
 from support.migration_site import BILLING, DROP_IN, MIGRATE, PASSWORD, STOPPING, UNITS, WORKERS, Migration
+from support.targets import nightly_except
 from support.waiting import wait_for
 
 
-@pytest.fixture(params=WORKERS)
+@pytest.fixture(params=nightly_except([*WORKERS], "rabbitmq"))
 def site(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Migration]:
     migration = Migration(tmp_path, request.param)
     try:

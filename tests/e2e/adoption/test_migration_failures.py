@@ -42,16 +42,16 @@ NEW_UNITS = "systemctl list-units --plain --no-legend --state=active,activating 
 
 @pytest.fixture
 def site(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Migration]:
-    """A site whose inventory names no old service. The parameter is the group of a second host, if there is one."""
+    """A site whose inventory names no old service. The parameter is the group of its second host."""
     migration = Migration(tmp_path, "redis-with-password")
     del migration.settings["migrate_units"]
-    if group := getattr(request, "param", ""):
-        hosts = yaml.safe_load((path := migration.inventory / "hosts.yml").read_text())
-        hosts["all"]["children"]["lab"]["hosts"]["two"] = {"lab_host_number": 12}
-        migration.groups.setdefault(group, []).append("two")
-        migration.settings["redis_tls"] = False
-        hosts["all"]["children"][group] = {"hosts": dict.fromkeys(migration.groups[group])}
-        path.write_text(yaml.safe_dump(hosts))
+    group = request.param
+    hosts = yaml.safe_load((path := migration.inventory / "hosts.yml").read_text())
+    hosts["all"]["children"]["lab"]["hosts"]["two"] = {"lab_host_number": 12}
+    migration.groups.setdefault(group, []).append("two")
+    migration.settings["redis_tls"] = False
+    hosts["all"]["children"][group] = {"hosts": dict.fromkeys(migration.groups[group])}
+    path.write_text(yaml.safe_dump(hosts))
     try:
         migration.set_lab("started")
         migration.install()
@@ -114,8 +114,7 @@ def start_supervisord(site: Migration) -> None:
     start_traffic(site)
 
 
-def test_migration_from_celery_multi(site: Migration) -> None:
-    start_multi(site)
+def refuse_shared_units(site: Migration) -> None:
     site.ssh("redis-cli", stdin=f"AUTH {PASSWORD}\nCONFIG SET maxmemory-policy allkeys-lru\n")
     mixed = f"ExecStart=/bin/sh -c '{CELERY} worker -n mixed -Q idle -c 1 & exec python3 -m http.server 7511 -b 127.0.0.1'"
     site.ssh("cat > /etc/systemd/system/mixed.service; systemctl start mixed", stdin=UNIT.format(mixed))
@@ -127,30 +126,13 @@ def test_migration_from_celery_multi(site: Migration) -> None:
     assert "hunter2" not in output
     site.ssh("systemctl stop mixed web")
     hold_task(site)
-    print(output := site.type(REAL_RUN))
-    assert "The new workers are running" in output
-    finish(site, "celery multi")
-    site.reboot()
-    assert site.ssh("systemctl is-active celery beat@shop celery-shop-beat").split() == ["inactive", "inactive", "active"]
-
-
-def test_migration_from_supervisord(site: Migration) -> None:
-    start_supervisord(site)
-    web = site.ssh("supervisorctl pid shop:web")
-    site.type("migrate ARGS='-e migrate_key_prefx=old'", refused="Did you mean migrate_key_prefix")
-    site.edit(migrate_units="supervisor", migrate_key_prefix=None)
-    print(site.type(REAL_RUN))
-    finish(site, "supervisord")
-    assert site.ssh("supervisorctl pid shop:web") == web
-    site.reboot()
-    wait_for("the web server", lambda: "RUNNING" in site.ssh("supervisorctl status || true"), every=1)
-    assert re.findall(r"shop:(\w+) +STOPPED", site.ssh("supervisorctl status || true")) == ["beat", "worker0", "worker1"]
 
 
 @pytest.mark.parametrize("site", ["celery_worker"], indirect=True)
 @pytest.mark.promise("A migration from plain Celery fails")
 def test_failures_leave_celery_multi_or_the_new_workers_running(site: Migration) -> None:
     start_multi(site)
+    refuse_shared_units(site)
     site.edit(celery_app_environment={"FAULT": "import"})
     site.type(REAL_RUN, refused="SECRET_KEY.*The old workers are still running")
     site.ssh(f"test ! -e {STOPPING}")
@@ -172,12 +154,16 @@ def test_failures_leave_celery_multi_or_the_new_workers_running(site: Migration)
     site.ssh("celery-exec celery-platform round-trip")
     site.edit()
     finish(site, "celery multi, after failures")
+    site.reboot()
+    assert site.ssh("systemctl is-active celery beat@shop celery-shop-beat").split() == ["inactive", "inactive", "active"]
 
 
+@pytest.mark.nightly
 @pytest.mark.parametrize("site", ["plain_celery"], indirect=True)
 def test_failures_restart_supervisord_programs_and_other_hosts(site: Migration) -> None:
     start_supervisord(site)
     web = site.ssh("supervisorctl pid shop:web")
+    site.type("migrate ARGS='-e migrate_key_prefx=old'", refused="Did you mean migrate_key_prefix")
     # Stands in for a worker in a container, which is stopped by its unit's own command.
     unit = "[Service]\nExecStart=/bin/sleep infinity\nExecStop=/bin/sh -c 'while [ -e /run/busy ]; do sleep 1; done'\n"
     site.ssh("cat > /etc/systemd/system/remote.service; systemctl start remote; touch /run/busy", "two", unit)
@@ -200,6 +186,9 @@ def test_failures_restart_supervisord_programs_and_other_hosts(site: Migration) 
     check_old_workers(site)
     wait_for("the watchdog", lambda: site.ssh("systemctl is-active remote || true", "two") == "active", every=1)
 
-    site.edit()
+    site.edit(migrate_units=["supervisor", "remote"], migrate_key_prefix=None)
     finish(site, "supervisord, after failures")
     assert site.ssh("supervisorctl pid shop:web") == web
+    site.reboot()
+    wait_for("the web server", lambda: "RUNNING" in site.ssh("supervisorctl status || true"), every=1)
+    assert re.findall(r"shop:(\w+) +STOPPED", site.ssh("supervisorctl status || true")) == ["beat", "worker0", "worker1"]

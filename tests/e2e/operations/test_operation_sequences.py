@@ -1,18 +1,22 @@
 """Operations on one host keep the invariants of docs/explanation/safe-operations.md in any order.
 
-SEQUENCE_SEEDS=1,2 and SEQUENCE_STEPS=25 choose the random sequences. Add a sequence that fails to REGRESSIONS.
+SEQUENCE_SEEDS=1,2 and SEQUENCE_STEPS=25 choose the random sequences; the default seed is the date.
+Add a sequence that fails to REGRESSIONS.
 """
 
 from __future__ import annotations
 
 import os
+import time
 
 import pytest
 
 from support.operated_site import OperatedSite
 from support.operations_model import Model
 
-SEEDS = [int(seed) for seed in os.environ.get("SEQUENCE_SEEDS", "1,2").split(",")]
+pytestmark = pytest.mark.nightly
+
+SEEDS = [int(seed) for seed in os.environ.get("SEQUENCE_SEEDS", time.strftime("%Y%m%d")).split(",")]
 STEPS = int(os.environ.get("SEQUENCE_STEPS", "25"))
 KEYS = "rotate vault_celery_app_encryption_keys"
 REGRESSIONS = {

@@ -6,6 +6,8 @@ import pytest
 
 from support.operated_site import HOST, WITHOUT_BATCH, OperatedSite
 
+pytestmark = pytest.mark.nightly
+
 
 @pytest.fixture
 def site(tmp_path):

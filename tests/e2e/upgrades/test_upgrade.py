@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 import pytest
 
 from support.released_site import ReleasedSite
-from support.targets import only_in_test_all
+from support.targets import nightly_except, only_in_test_all
 from support.waiting import wait_for
 
 #: Seconds from now at which countdowns are due. However long the upgrade takes, some are due during it and one soon after it.
@@ -88,9 +88,13 @@ class Stored:
     on_call: OnCall | None
 
 
-@pytest.fixture(params=CASES.values(), ids=CASES.keys())
+#: The cases of the release check. It upgrades the last release in the scenario `default`.
+OLDER = [name for name in CASES if name.endswith("-redis")][:-1]
+
+
+@pytest.fixture(params=nightly_except([*CASES], *OLDER))
 def case(request):
-    return request.param
+    return CASES[request.param]
 
 
 @pytest.fixture

@@ -1,4 +1,4 @@
-"""The read-only commands of all runbooks work without optional accounts. The suite `clusters` covers the optional services."""
+"""The read-only commands of all runbooks work without optional accounts. The suite `six-hosts` covers the optional services."""
 
 from __future__ import annotations
 

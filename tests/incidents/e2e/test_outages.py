@@ -12,6 +12,7 @@ import yaml
 from support.incidents.lab import APPLICATIONS, HOST, Lab
 from support.incidents.model import Incident
 from support.released_site import run
+from support.targets import nightly_except
 from support.waiting import wait_for
 
 SECOND_HOST = "app2"
@@ -176,7 +177,7 @@ INCIDENTS = [
 ]
 
 
-@pytest.mark.parametrize("incident", INCIDENTS, ids=str)
+@pytest.mark.parametrize("incident", nightly_except(INCIDENTS, "redis-memory-full-rolled-back", "disk-full"))
 @pytest.mark.promise("A release is deployed or rolled back while the memory is full")
 @pytest.mark.promise("Another program fills the disk of a single node")
 def test_runbook_resolves_incident(incident: Incident, lab: Lab, record_property: Callable[[str, object], None]) -> None:

@@ -10,6 +10,7 @@ import pytest
 from support.authority import expire
 from support.incidents.lab import Lab
 from support.incidents.model import Incident
+from support.targets import nightly_except
 from support.waiting import wait_for
 
 PKI = "/etc/ssl/celery-platform"
@@ -117,6 +118,6 @@ INCIDENTS = [
 ]
 
 
-@pytest.mark.parametrize("incident", INCIDENTS, ids=str)
+@pytest.mark.parametrize("incident", nightly_except(INCIDENTS, "expired-ca"))
 def test_runbook_resolves_incident(incident: Incident, lab: Lab, record_property: Callable[[str, object], None]) -> None:
     incident.run(lab, record_property)

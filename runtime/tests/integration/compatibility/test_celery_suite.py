@@ -12,7 +12,7 @@ from support import REPOSITORY, celery_source
 from support.brokers import virtual_host
 from support.sentinels import Servers
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.nightly
 
 FILES = ("t/integration/test_tasks.py", "t/integration/test_canvas.py")
 TIMEOUT = 2400

@@ -22,7 +22,7 @@ from support.sites import free_port, wait_for
 
 __all__ = ["postgres"]
 
-pytestmark = pytest.mark.slow
+pytestmark = pytest.mark.nightly
 
 NO_TELEMETRY = {"DO_NOT_TRACK": "1", "SCARF_ANALYTICS": "false", "NAUTOBOT_INSTALLATION_METRICS_ENABLED": "False"}
 #: Seconds that an application gets to start, or to run its task.

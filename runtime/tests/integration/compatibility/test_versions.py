@@ -115,7 +115,7 @@ EXPECTED = {
 
 def case(minor: str, *values: str) -> object:
     """Return test parameters for a version. `--dist=loadgroup` gives each version to one xdist worker, which installs it once."""
-    return pytest.param(minor, *values, marks=pytest.mark.xdist_group(minor))
+    return pytest.param(minor, *values, marks=[pytest.mark.xdist_group(minor), *([] if minor == LOWEST else [pytest.mark.nightly])])
 
 
 @pytest.fixture(scope="session")

@@ -11,14 +11,6 @@ firewall_flows:
     port: 5671
     from: &tests ["{{ ansible_host | regex_replace('[0-9]+$', '1') }}"]
     to: [rabbitmq]
-  - name: tests of RabbitMQ metrics
-    port: 15691
-    from: *tests
-    to: [rabbitmq]
-  - name: tests of RabbitMQ nodes
-    port: 25672
-    from: *tests
-    to: [rabbitmq]
   - name: tests of Redis
     port: 6379
     from: *tests
@@ -27,7 +19,3 @@ firewall_flows:
     port: 26379
     from: *tests
     to: [redis_sentinel]
-  - name: tests of certificates
-    port: 4433
-    from: [pki]
-    to: [pki]

@@ -1,1 +1,0 @@
-../../../inventories/quickstart/hosts.yml

@@ -1,1 +1,0 @@
-../../../../default/inventory/group_vars/all/test.yml

@@ -1,1 +1,0 @@
-../../../../celery_app/inventory/group_vars/all/workers.yml

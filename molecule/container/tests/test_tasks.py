@@ -1,1 +1,0 @@
-../../celery_app/tests/test_tasks.py

@@ -1,1 +1,0 @@
-../../../../../inventories/quickstart/group_vars/all/main.yml

@@ -1,1 +1,0 @@
-../../../../../inventories/lab/group_vars/all/main.yml
