@@ -417,6 +417,26 @@ def test_a_factory_that_cannot_be_called_is_told(broken: Site, name: str, told: 
     assert re.fullmatch(told, cli(broken, "check", status=1).stderr.strip())
 
 
+def test_current_app_proxy_runs_tasks(site, redis_url):
+    site.write("from celery import current_app as app, shared_task\n@shared_task(name='sell')\ndef sell():\n    return 'sold'\n")
+    site.set(broker_url=f"{redis_url}/0", result_backend=f"{redis_url}/1")
+    with site.worker():
+        assert site.producer().send_task("sell").get(timeout=30) == "sold"
+
+
+def test_django_log_handler_keeps_standard_output_in_a_worker(site, redis_url):
+    handlers = {"out": {"class": "logging.StreamHandler", "stream": "ext://sys.stdout"}}
+    logging = {"version": 1, "disable_existing_loggers": False, "handlers": handlers, "loggers": {"own": {"handlers": ["out"]}}}
+    (site.folder / "settings.py").write_text(f"LOGGING = {logging}")
+    task = "@app.task(name='stream')\ndef stream():\n    return logging.getLogger('own').handlers[0].stream.fileno()\n"
+    site.write(f"import celery, logging\napp = celery.Celery()\n{task}")
+    site.set(broker_url=f"{redis_url}/0", result_backend=f"{redis_url}/1")
+    producer = site.producer()
+    site.environment["DJANGO_SETTINGS_MODULE"] = "settings"
+    with site.worker():
+        assert producer.send_task("stream").get(timeout=30) == 1
+
+
 def test_setup_function_runs_before_the_import(broken: Site) -> None:
     (broken.folder / "launcher.py").write_text("calls = []\ndef prepare():\n    calls.append(1)\n")
     broken.write(f"import launcher\nassert launcher.calls == [1]\n{GOOD}")

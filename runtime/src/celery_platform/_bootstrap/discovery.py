@@ -11,6 +11,7 @@ from types import ModuleType
 
 from celery import Celery, _state
 from celery.app.utils import find_app
+from celery.local import Proxy
 from celery.utils.imports import cwd_in_path, import_from_cwd
 
 from celery_platform._compat import early_binding, tracer
@@ -60,7 +61,8 @@ def find(name: str, setup: str | None = None) -> Celery:
     if not isinstance(app, Celery):
         raise BadApplication(_not_found_message(module, attribute))
     len(app.conf)
-    return app
+    # Factories often configure and return `celery.current_app`, which is a proxy.
+    return _unwrapped(app)
 
 
 def find_imported(name: str) -> Celery | None:
@@ -70,7 +72,11 @@ def find_imported(name: str) -> Celery | None:
     modules = (module_name, f"{module_name}.celery")
     places = [(module_name, attribute)] if colon else [(parent, last), *((module, key) for module in modules for key in ("app", "celery"))]
     found = (getattr(sys.modules.get(module), "__dict__", {}).get(key) for module, key in places)
-    return next((app for app in found if isinstance(app, Celery)), None)
+    return next((_unwrapped(app) for app in found if isinstance(app, Celery)), None)
+
+
+def _unwrapped(app: Celery) -> Celery:
+    return app._get_current_object() if isinstance(app, Proxy) else app
 
 
 @functools.cache

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import logging
+import sys
+from contextlib import redirect_stdout
 from importlib import import_module
 
 from celery import Celery
@@ -12,6 +14,10 @@ from celery_platform._bootstrap import diagnostics
 from celery_platform._core import patches
 
 logger = logging.getLogger("celery_platform.configuration")
+
+
+def _is_service() -> bool:
+    return "celery_platform.cli" not in sys.modules and bool({"worker", "beat"} & {*sys.argv[1:]})
 
 
 def install(app: Celery) -> None:
@@ -27,7 +33,9 @@ def install(app: Celery) -> None:
     if registry.loading:
         return
     try:
-        fixup.worker_fixup.django_setup()
+        # LOGGING binds its handlers to the current stream. Only commands reserve standard output for their result.
+        with redirect_stdout(sys.__stdout__ if _is_service() else sys.stdout):
+            fixup.worker_fixup.django_setup()
     except (Exception, SystemExit) as error:
         failure = error
         logger.warning("Cannot set up Django: %s", diagnostics.describe_error(error))
