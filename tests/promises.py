@@ -11,15 +11,15 @@ import io
 import os
 import re
 import sys
+import tomllib
 from collections.abc import Collection, Iterator
 from pathlib import Path
 
 import pytest
 
-from run_suite import TARGETS
-
 CHECKOUT = Path(__file__).resolve().parents[1]
 PAGE = CHECKOUT / "docs/reference/promises.md"
+TARGETS = tomllib.loads((CHECKOUT / "tests/targets.toml").read_text())
 #: The most frequent first.
 RUNS = ("CI", "Release", "Nightly")
 ROWS = re.compile(r"(?m)(?<=\| Tested in \|\n)(\|[-|]+\n)((?:\|.*\n)+)")

@@ -5,7 +5,7 @@ from __future__ import annotations
 from support.cluster import Cluster
 from support.nodes import Node
 
-testinfra_hosts = ["ansible://celery_worker"]
+testinfra_hosts = ["ansible://data1"]
 
 BROKERS = ["rabbitmq-server", "redis-server", "redis-sentinel"]
 SERVICES = {

@@ -9,11 +9,13 @@
 # Those that systemd creates for other services: here it does not know whose they are.
 - name: Create directories for containerized services
   celery_platform.stack.config_files:
-    files: "{{ __celery_app_folders | celery_platform.stack.entries('path', state='directory', owner=celery_app_user,
-      group=celery_app_user, mode=__celery_app.directory_mode) }}"
+    # The state directory has the mode that systemd gives it, because native services may still run during a change of runtime.
+    files: "{{ ([] if __celery_app.shares_state else [__directory | combine({'path': __celery_app.state, 'mode': '0700'})])
+      + __celery_app_folders | celery_platform.stack.entries('path', mode=__celery_app.directory_mode, **__directory) }}"
   vars:
+    __directory: {state: directory, owner: "{{ celery_app_user }}", group: "{{ celery_app_user }}"}
     __celery_app_folders: "{{ [__celery_app.logs]
-      + ([] if __celery_app.shares_state else [__celery_app.state, __celery_app.state ~ '/tmp'] + __celery_app.state_folders) }}"
+      + ([] if __celery_app.shares_state else [__celery_app.state ~ '/tmp'] + __celery_app.state_folders) }}"
   when: __celery_app.in_container
 
 - name: Configure the state directory

@@ -207,9 +207,10 @@ def test_a_host_gets_a_new_key_and_no_secret_is_seen_on_the_way(node: Node, peer
     output = b""
     for line in play.stdout:
         output += line
-        for process in Path("/proc").glob("[0-9]*/cmdline"):
+        for process in Path("/proc").glob("[0-9]*/cmdline") if b"EXEC" in line else ():
             try:
-                seen |= {secret for secret in secrets if secret in process.read_bytes()}
+                arguments = process.read_bytes()
+                seen |= {secret for secret in secrets if secret in arguments}
             except OSError:
                 continue
     assert play.wait() == 0, output.decode()

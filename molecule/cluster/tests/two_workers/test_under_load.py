@@ -25,6 +25,7 @@ def test_no_task_is_lost_when_a_queue_leader_is_partitioned(cluster):
     assert drill("RabbitMQ, leader's host cut off", cluster.workers, partition, cluster.booted, rate=10).lost == []
 
 
+@pytest.mark.nightly
 @pytest.mark.promise("Passwords or the encryption key are rotated")
 def test_all_secrets_are_rotated(cluster: RabbitCluster) -> None:
     node = cluster.application
