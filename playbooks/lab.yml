@@ -60,5 +60,9 @@
   vars:
     ansible_become: false
     ansible_python_interpreter: "{{ ansible_playbook_python }}"
+  pre_tasks:
+    - name: Stop if the inventory has no lab
+      ansible.builtin.meta: end_play
+      when: not groups['lab'] | default([]) and lab_state == 'started'
   roles:
     - role: celery_platform.stack.lab

@@ -52,7 +52,8 @@ class Metadata(MetadataHookInterface):
     def update(self, metadata: dict[str, Any]) -> None:
         """Set the dynamic fields."""
         metadata["version"] = GALAXY["version"]
-        metadata["dependencies"] = requirements("requirements.txt")
+        # Vendoring runs pip, which uv and pipx leave out of a tool's environment.
+        metadata["dependencies"] = [*requirements("requirements.txt"), "pip>=23"]
         metadata["optional-dependencies"] = {"drill": requirements("requirements-drill.txt")}
 
 

@@ -19,7 +19,7 @@
     - name: Read the application
       celery_platform.stack._inspect_application:
         source: "{{ __application }}"
-        single_host: "{{ __source == 'quickstart' }}"
+        compose: "{{ __source == 'compose' }}"
       when: __application != ''
       register: __inspected
 

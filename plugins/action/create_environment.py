@@ -17,7 +17,7 @@ from ansible.errors import AnsibleActionFail
 from ansible.plugins.action import ActionBase
 from ansible_collections.celery_platform.stack.plugins.plugin_utils import paths
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.inspection import inventory
-from ansible_collections.celery_platform.stack.plugins.plugin_utils.inspection.proposal import Proposal
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.inspection.result import Proposal
 
 INVENTORIES = paths.ROOT / "inventories"
 
@@ -105,8 +105,6 @@ class ActionModule(ActionBase):
             (partial / path).parent.mkdir(parents=True, exist_ok=True)
             (partial / path).write_text(text)
         proposal = Proposal(**json.loads(self._task.args.get("proposal") or "{}"))
-        if source == "compose" and proposal.settings.pop("celery_app_build_commands", None):
-            proposal.undecided.append("Static files and translations: generate them before you build the image.")
         if proposal.settings:
             inventory.write(proposal, partial)
         partial.rename(new)

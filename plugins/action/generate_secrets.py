@@ -12,7 +12,6 @@ import os
 import re
 import secrets
 import string
-import tempfile
 from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any
@@ -30,36 +29,13 @@ from ansible_collections.celery_platform.stack.plugins.plugin_utils.inventories 
     unsaved_vaults,
     vault_files,
 )
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.inventories.variable_files import _Loader, read, replace
 
 #: Length of a secret in characters. 40 letters and digits carry 238 bits.
 LENGTH = 40
 CHARACTERS = string.ascii_letters + string.digits
 #: The variable that holds, while secrets are rotated, the one before each new one, by the new one.
 PREVIOUS = "site_previous_secrets"
-
-
-class _Loader(yaml.SafeLoader):
-    """Reads tags such as `!vault` as plain values: only names are of interest."""
-
-
-_Loader.add_multi_constructor("!", lambda loader, tag, node: node.value)
-
-
-def read(text: str) -> dict[str, Any]:
-    """Return the variables of a YAML file, without decrypting any.
-
-    Raises:
-        ValueError: if it is not one mapping.
-    """
-    try:
-        found = yaml.load(text, Loader=_Loader) or {}  # noqa: S506
-    except yaml.YAMLError as error:
-        # The error's own text may quote a secret.
-        line = error.problem_mark.line + 1 if isinstance(error, yaml.MarkedYAMLError) and error.problem_mark else "?"
-        raise ValueError(f"is not valid YAML (line {line})") from None
-    if not isinstance(found, dict):
-        raise ValueError("is not a mapping of variables")
-    return found
 
 
 def random_secret() -> str:
@@ -134,35 +110,6 @@ def filled(text: str, values: Mapping[str, Any]) -> str:
     if after != before | values:
         raise ValueError(f"does not use one `name: value` line per variable. Add these variables manually: {', '.join(values)}")
     return text
-
-
-def replace(path: Path, content: bytes) -> None:
-    """Replace a file's content at once: a crash leaves the old content or the new. A new file is for its owner only.
-
-    Raises:
-        OSError: if it cannot be written.
-    """
-    path = path.resolve()
-    # Ansible reads no hidden file as variables.
-    descriptor, name = tempfile.mkstemp(prefix=f".{path.name}.", dir=path.parent)
-    try:
-        with os.fdopen(descriptor, "wb") as file:
-            if path.exists():
-                status = path.stat()
-                os.fchown(file.fileno(), status.st_uid, status.st_gid)
-                os.fchmod(file.fileno(), status.st_mode & 0o7777)
-            file.write(content)
-            file.flush()
-            os.fsync(file.fileno())
-        os.replace(name, path)
-    except BaseException:
-        Path(name).unlink(missing_ok=True)
-        raise
-    folder = os.open(path.parent, os.O_RDONLY)
-    try:
-        os.fsync(folder)
-    finally:
-        os.close(folder)
 
 
 def begun(present: Mapping[str, Any], passwords: Sequence[str], keys: Sequence[str], names: Sequence[str]) -> dict[str, Any]:

@@ -448,13 +448,15 @@ def required(
         BadRequirements: if it cannot be deployed.
         OSError: if it cannot be read.
     """
-    if not path.exists() and (others := [name for name in (*lock_file.TOOLS, "pdm.lock") if (path.parent / name).exists()]):
+    if not path.exists() and (others := [name for name in (*lock_file.TOOLS, "Pipfile.lock", "pdm.lock") if (path.parent / name).exists()]):
         raise BadRequirements(f"{path} does not exist, but {others[0]} does. Set celery_app_requirements to the file to use")
     if path.name in lock_file.TOOLS:
         return lock_file.requirements(path, source, list(extras), list(groups), warn, member)
+    if path.name == "Pipfile.lock":
+        return lock_file.pipenv_requirements(path, source)
     if path.suffix == ".lock":
         raise BadRequirements(
-            f"{path.name}: only {' and '.join(lock_file.TOOLS)} are supported. Export other lock files as requirements.txt"
+            f"{path.name}: only {', '.join(lock_file.TOOLS)} and Pipfile.lock are supported. Export other lock files as requirements.txt"
         )
     lines = read(path, source)
     check_hashes(lines)

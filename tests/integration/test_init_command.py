@@ -3,18 +3,30 @@
 import json
 import os
 import pty
+import re
 import shutil
 import subprocess
 import sys
 from pathlib import Path
 
 import pytest
+import yaml
 
 from support import REPOSITORY
 from support.build_site import write
 
 APPLICATION = "from celery import Celery\napp = Celery()\n@app.task\ndef mail(): pass\n"
 VARIABLES = {"API_KEY": 'hunter2 {{ x }} "\\ ü', "GREETING": "Hello {{ name }} {#"}
+
+
+#: A lab can use this Python, so the tests need no download.
+LAB = "--lab", f"--python=3.{sys.version_info.minor}"
+
+
+@pytest.fixture(autouse=True)
+def _tools(monkeypatch):
+    monkeypatch.setenv("UV_PYTHON_DOWNLOADS", "never")
+    monkeypatch.setenv("PATH", f"{Path(sys.executable).parent}:{os.environ['PATH']}")
 
 
 def init(folder, *options, stdin=subprocess.DEVNULL):
@@ -44,6 +56,7 @@ def test_project_gets_its_own_directory_and_the_imported_variables(tmp_path):
     assert json.loads(output.partition("=>")[2])["msg"] == VARIABLES
 
 
+@pytest.mark.slow
 def test_second_checkout_deploys_its_own_code(tmp_path):
     first = write(tmp_path / "first/shop", {"requirements.txt": "celery==5.7.0\n", "shop.py": APPLICATION})
     status, output = init(first)
@@ -54,8 +67,9 @@ def test_second_checkout_deploys_its_own_code(tmp_path):
     shown.append("msg={{ celery_app_source | celery_platform.stack.project_path | realpath }}")
     environment = {"LANG": "C.UTF-8", "ANSIBLE_CONFIG": str(REPOSITORY / "ansible.cfg")}
     assert f"{second}\n" in subprocess.check_output(shown, cwd=second, env=environment, stdin=subprocess.DEVNULL, text=True)
+    before = contents(second)
     status, output = init(second)
-    assert (status, "main.yml: none" in output) == (0, True), output
+    assert (status, contents(second)) == (0, before), output
 
 
 def test_question_without_a_terminal_exits_with_status_2(tmp_path):
@@ -69,7 +83,7 @@ def test_question_without_a_terminal_exits_with_status_2(tmp_path):
 
 
 @pytest.mark.slow
-def test_question_is_asked_once_and_a_repeat_only_compares(tmp_path):
+def test_question_is_asked_once_and_check_mode_only_compares(tmp_path):
     write(tmp_path, {"requirements.txt": "celery==5.7.0\n", "billing.py": APPLICATION, "shop.py": APPLICATION})
 
     status, output = init(tmp_path)
@@ -83,6 +97,87 @@ def test_question_is_asked_once_and_a_repeat_only_compares(tmp_path):
 
     write(tmp_path, {"shop.py": APPLICATION + "app.conf.task_routes = {'*': {'queue': 'mail'}}\n"})
     before = contents(tmp_path)
-    status, output = init(tmp_path)
+    status, output = init(tmp_path, "--check")
     assert (status, 'celery_app_queues: the inventory lacks ["mail"]' in output) == (0, True), output
     assert contents(tmp_path) == before
+
+
+def advice(output):
+    return re.findall(r"(?m)^ +\$ (.*)", output)
+
+
+def follow(folder, command, stdin=""):
+    done = subprocess.run(command, shell=True, cwd=folder, input=stdin, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
+    assert done.returncode == 0, done.stdout
+    return done.stdout
+
+
+has_debians_python = pytest.mark.skipif(sys.version_info.minor not in (11, 13), reason="needs Python 3.11 or 3.13")
+
+
+@has_debians_python
+def test_printed_commands_remove_the_obstacles_and_keep_edits(tmp_path):
+    source = (
+        f"import os\n{APPLICATION}app.conf.update(task_default_queue={{'eu': 'billing'}}[os.environ['REGION']], task_serializer='pickle')\n"
+    )
+    shop = write(tmp_path / "shop", {"requirements.txt": "celery==5.7.0\n", "shop.py": source, ".env": "REGION=eu\nDB_HOST=db.invalid"})
+    (command,) = advice(init(shop, *LAB)[1])
+    main = shop / "celery-stack/inventory/group_vars/all/main.yml"
+    main.write_text(main.read_text().replace("celery_app_name: shop", "celery_app_name: store  # renamed"))
+
+    (command,) = advice(follow(shop, command.replace("FILE", ".env")))
+    assert command == "celery-stack init --accept task_serializer"
+    assert "Ready to deploy" in follow(shop, command)
+
+    assert "celery_app_name: store  # renamed" in main.read_text()
+    first = yaml.safe_load(main.read_text())
+    assert (first["celery_app_queues"], first["celery_app_environment"]) == (["billing"], {"REGION": "eu"})
+
+
+@pytest.mark.slow
+def test_second_environment_has_the_same_settings_but_its_own_hosts_and_secrets(tmp_path):
+    files = {"requirements.txt": "celery==5.7.0\npg8000==1.31.2\n", ".env": "API_KEY=hunter2\nREGION=eu", ".vault-pass": "password"}
+    shop = write(tmp_path / "shop", files | {"shop.py": f"import os\nos.environ['DATABASE_URL']\n{APPLICATION}"})
+    init(shop, *LAB, "--env-file=.env")
+    clone, password = shop.rename(tmp_path / "clone"), " --vault-password-file=.vault-pass"
+    repeat = "celery-stack init --directory inventories/live --host root@192.0.2.9" + password
+
+    (command,) = [command for command in advice(follow(clone, repeat)) if "variables" in command]
+    follow(clone, command + password, "postgres://db.invalid/live")
+
+    output = follow(clone, repeat)
+    assert [command for command in advice(output) if not re.search("python|deploy", command)] == [], output
+    assert "variables set API_KEY" in output
+    live = clone / "celery-stack/inventories/live"
+    settings = yaml.safe_load((live / "group_vars/all/main.yml").read_text())
+    assert (settings["celery_app_name"], settings["celery_app_environment"]) == ("shop", {"REGION": "eu"})
+    assert settings["celery_app_secret_environment"] == {"DATABASE_URL": "{{ vault_env_database_url }}"}
+    assert settings["celery_app_source"] == "{{ inventory_dir }}/../../.."
+    assert [name for name in settings if name.startswith("lab_")] == []
+    assert "192.0.2.9" in (live / "hosts.yml").read_text()
+
+
+OLD = "[project]\nname = 'shop'\nversion = '1'\nrequires-python = '>=3.11,<4'\ndependencies = ['celery[redis]==5.3.6']\n"
+TOOLS = {
+    "pip": ({"requirements.txt": "celery==5.2.7\nkombu==5.2.4\nbilliard==3.6.4.0\nvine==5.0.0\n"}, "true"),
+    "unbuildable": ({"requirements.txt": "celery==5.7.0\nPyYAML==5.4.1\n"}, "true"),
+    "uv": ({"pyproject.toml": OLD}, "uv lock"),
+    "poetry": ({"pyproject.toml": OLD + "[tool.poetry]\npackage-mode = false\n"}, "poetry lock"),
+    "pipenv": ({"Pipfile": "[packages]\ncelery = '==5.3.6'\n"}, "pipenv lock"),
+}
+
+
+@pytest.mark.slow
+@has_debians_python
+@pytest.mark.parametrize("tool", TOOLS)
+def test_printed_upgrade_command_works(tmp_path, monkeypatch, tool):
+    files, lock = TOOLS[tool]
+    shop, prefix = write(tmp_path / "shop", files | {"shop.py": APPLICATION}), "uvx " * (tool in ("poetry", "pipenv"))
+    for name in ("WORKON_HOME", "POETRY_VIRTUALENVS_PATH"):
+        monkeypatch.setenv(name, str(tmp_path / "environments"))
+    follow(shop, prefix + lock)
+
+    (command,) = advice(init(shop, *LAB)[1])
+    follow(shop, prefix + command)
+
+    assert "Ready to deploy" in (output := init(shop)[1]), output

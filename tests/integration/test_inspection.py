@@ -63,13 +63,14 @@ DEVELOPMENT = {
 }
 
 
-def inspect(work, files, single_host=True, **answers):
+def inspect(work, files, packages=(), **answers):
     found = installation.Installation(work, "Talks", str(REPOSITORY / "examples/orders"), False, "requirements.txt")
     write(found.directory, files)
     found.files = list(found.directory.rglob("*.py"))
     found.answers, found.evidence = Answers(**answers), evidence.read(found.directory.rglob("*"), found.directory)
     (work / "venv").symlink_to(sys.prefix)
-    return proposal.propose(found, single_host=single_host)
+    found.packages = set(packages)
+    return proposal.propose(found)[0]
 
 
 @pytest.fixture(scope="module")
@@ -78,7 +79,7 @@ def django(tmp_path_factory):
 
 
 def test_django_project_is_described(django):
-    settings, undecided = django.settings, " ".join(django.undecided)
+    settings = django.settings
 
     assert settings["celery_app_application"] == "talks.celery:app"
     assert settings["celery_app_queues"] == settings["celery_worker_list"][0]["queues"] == ["celery", "mail", "reports", "exports"]
@@ -87,10 +88,10 @@ def test_django_project_is_described(django):
     assert settings["celery_app_environment"]["TALKS_CELERY_BACKEND"] == "{{ celery_app_result_backend }}"
     assert settings["celery_app_state_folders"] == ["uploads"]
     assert settings["celery_app_environment"]["TALKS_STATIC_ROOT"] == "/var/lib/celery/talks/static"
-    assert list(settings["celery_app_secret_environment"]) == ["TALKS_SECRET_KEY", "TALKS_REDIS"]
+    assert list(settings["celery_app_secret_environment"]) == ["TALKS_SECRET_KEY"]
+    assert settings["celery_app_cache_url_variables"] == ["TALKS_REDIS"]
     assert django.questions == []
-    assert "workers refuse talks.celery.report" in undecided
-    assert "does not start without PAYMENT_ACCOUNT." in undecided
+    assert [command for _, command in django.obstacles] == ["celery-stack variables set PAYMENT_ACCOUNT=VALUE"]
     assert settings["celery_app_producer_control"]
 
 
@@ -111,7 +112,6 @@ def test_written_inventory_keeps_the_other_settings(django, tmp_path, example):
     text = (folder / "group_vars/all/main.yml").read_text()
     kept = {name: value for name, value in before.items() if name not in inventory.OF_EXAMPLE}
     assert yaml.safe_load(text) == kept | django.settings
-    assert "# - Environment: the application does not start" in text
     assert "celery_beat" in yaml.safe_load((folder / "hosts.yml").read_text())["all"]["children"]
     assert set(django.secrets) < set(yaml.safe_load((folder / "group_vars/all/vault.yml.example").read_text()))
 
@@ -145,9 +145,9 @@ CACHES = {"default": {"BACKEND": "django.core.cache.backends.redis.RedisCache", 
 
     backend = "{{ celery_app_result_backend }}"
     assert found.settings["celery_app_environment"] == {"DJANGO_SETTINGS_MODULE": "talks.production", "CELERY_RESULT_BACKEND": backend}
-    assert found.settings["celery_app_secret_environment"]["REDIS_URL"].endswith("@127.0.0.1:6380/0")
+    assert "REDIS_URL" in found.settings["celery_app_cache_url_variables"]
     assert "talks.production (the default in talks/wsgi.py)" in found.summary[1]
-    assert "does not start without" not in str(found.undecided)
+    assert found.obstacles == []
     assert preflight_problems(found, tmp_path / "site") == []
 
 
@@ -157,7 +157,7 @@ def test_factory_in_a_src_directory_with_a_schedule(tmp_path):
     found = inspect(tmp_path, {"src/shop/__init__.py": factory, "alembic.ini": ""})
 
     assert (found.settings["celery_app_application"], found.settings["celery_app_python_path"]) == ("shop:make", ["src"])
-    assert found.settings["celery_app_deploy_commands"] == ["alembic upgrade head"]
+    assert "`alembic heads` failed" in str(found.undecided)
     assert "1 in beat_schedule" in found.summary[-1]
 
 
@@ -166,8 +166,7 @@ def test_application_that_does_not_load_is_still_described(tmp_path):
     found = inspect(tmp_path, {"shop.py": "import missing_library\nfrom celery import Celery\napp = Celery()\n"})
 
     assert found.settings["celery_app_application"] == "shop:app"
-    assert "could not be loaded" in found.undecided[-1]
-    assert "missing_library" in found.undecided[-1]
+    assert "missing_library" in found.obstacles[0].text
 
 
 @pytest.mark.parametrize(
@@ -237,7 +236,7 @@ def test_sample_values_load_the_application_but_are_not_deployed(tmp_path):
     files = {"shop.py": f"import os\nint(os.environ.get('LIMIT'))\n{INSTANCE}{TASK}", ".env.example": "LIMIT=3\n"}
     found = inspect(tmp_path, files)
 
-    assert "does not start without LIMIT" in str(found.undecided)
+    assert "does not start without LIMIT" in str(found.obstacles)
     assert "celery_app_environment" not in found.settings
 
 
@@ -278,8 +277,33 @@ def test_git_repository_with_a_setup_script_is_pinned_and_described(tmp_path):
     source = f"git+file://{tmp_path}/shop.git@v1"
     (tmp_path / "work").mkdir()
 
-    found = proposal.propose(installation.install(source, tmp_path / "work"), single_host=True)
+    found = proposal.propose(installation.install(source, tmp_path / "work"))[0]
 
     described = [found.settings[f"celery_app_{name}"] for name in ("name", "source", "application", "queues")]
     assert described == ["shop", source, "shop:app", ["jobs"]]
     assert ("\nrich==" in found.pins, "flask" in found.pins) == (True, False)
+
+
+SERVICES = f"""
+import os, pathlib, redis
+URL = os.getenv("DATABASE_URL", "sqlite:///shop.db")
+LIMIT = int(os.environ["LIMIT"])
+pathlib.Path("logs").mkdir(exist_ok=True)
+{INSTANCE}
+@celery.task
+def count():
+    redis.from_url(os.environ["REDIS_URL"])
+"""
+
+
+@pytest.mark.parametrize("is_lab", [False, True])
+def test_database_and_redis_are_recognized_without_django(tmp_path, is_lab):
+    found = inspect(tmp_path / "work", {"shop.py": SERVICES}, ["psycopg2"], is_lab=is_lab)
+
+    expected = {"celery_app_check_database": True, "celery_app_cache_url_variables": ["REDIS_URL"], "celery_app_state_folders": ["logs"]}
+    if is_lab:
+        url = f"postgresql://lab:{found.settings['lab_postgresql_password']}@127.0.0.1:5432/lab"
+        expected |= {"celery_app_secret_environment": {"DATABASE_URL": url}, "celery_app_environment": {"LIMIT": "1"}}
+    assert {name: found.settings.get(name) for name in expected} == expected
+    assert [command.split()[-1] for _, command in found.obstacles] == ([] if is_lab else ["DATABASE_URL", "LIMIT=VALUE"])
+    assert preflight_problems(found, tmp_path / "site") == []

@@ -25,7 +25,7 @@ BLOCKS = dict(re.findall(r"```(\w+)\n(.*?)```", CHAPTER, re.DOTALL))
 
 
 @pytest.fixture
-def url(tmp_path: Path) -> Iterator[str]:
+def url(tmp_path: Path, request) -> Iterator[str]:
     """Start it, and return its URL as README writes that."""
     port, authority = free_port(), Authority()
     issued = authority.issue(["127.0.0.1"])
@@ -36,11 +36,12 @@ def url(tmp_path: Path) -> Iterator[str]:
     given: dict[str, Any] = {name: str(tmp_path / name) for name in files} | {"redis_tls": True, "redis_bind": ["127.0.0.1"]}
     given |= {"redis_cache_maxmemory": "8mb", "redis_cache_port": port, **yaml.safe_load(BLOCKS["yaml"])}
     given["redis_users"] = [{"name": "shop-cache", "purpose": "cache", "password": SECRET}]
+    given |= getattr(request, "param", {})
     inventory = site(tmp_path / "site", **given, vault_shop_cache_redis_password=SECRET)
     (tmp_path / "users").write_text(inventory.render("redis/templates/cache-users.acl.j2").replace("+client|setinfo", ""))
     conf = inventory.render("redis/templates/celery-platform-cache.conf.j2")
     (tmp_path / "conf").write_text(conf.replace("/etc/redis/cache-users.acl", "users").replace("/run/redis-cache", "."))
-    found = inventory.value("celery_app_secret_environment.CACHE_URL").replace("data1.example.org:6380", f"127.0.0.1:{port}")
+    found = inventory.value("site_app_secret_environment.CACHE_URL").replace("data1.example.org:6380", f"127.0.0.1:{port}")
     with subprocess.Popen(["redis-server", "conf"], cwd=tmp_path, stdout=subprocess.DEVNULL) as server:
         try:
             wait_for("the cache", lambda: answers(found))
@@ -93,3 +94,25 @@ def test_only_the_host_that_has_one_is_measured(tmp_path: Path) -> None:
         assert [flow["to"] for flow in here.value("exporters_flows", host) if flow["port"] == 9123] == [["two"]]
         assert here.value("__exporters.here | map(attribute='unit.name')", host).count("prometheus-redis-cache-exporter.service") == units
     assert 9123 not in [flow["port"] for flow in Site(tmp_path / "without", groups, {}).value("exporters_flows", "one")]
+
+
+ONE_SETTING = {"celery_app_cache_url_variables": ["CACHE_URL"]}
+
+
+@pytest.mark.parametrize(
+    "url", [ONE_SETTING | {"celery_app_secret_environment": {}, "redis_cache_maxmemory": "", "redis_users": []}], indirect=True
+)
+def test_one_setting_gives_a_working_url(url):
+    client = redis.Redis.from_url(url)
+
+    assert (client.set("any key", 1), client.keys()) == (True, [b"any key"])
+
+
+def test_several_hosts_share_the_cache_of_the_first_redis_host(tmp_path):
+    groups = {"celery_worker": ["one"], "redis": ["data1", "data2"], "celery_producer": ["web"]}
+    inventory = site(tmp_path, groups, celery_producer_redis_password="a/b", **ONE_SETTING)
+
+    assert [inventory.value("__redis.has_cache", host) for host in groups["redis"]] == [True, False]
+    assert inventory.value("__redis.cache_users | map(attribute='name')", "data1") == ["orders", "orders-producer"]
+    assert inventory.value("site_app_secret_environment.CACHE_URL").startswith(f"rediss://orders:{SECRET[::-1]}@127.0.0.2:6380/0?ssl_ca")
+    assert "rediss://orders-producer:a%2Fb@127.0.0.2:6380/0?" in inventory.render("celery_producer/templates/secret.env.j2", "web")

@@ -27,7 +27,7 @@ COLLECTION = "ansible_collections/celery_platform/stack"
 @pytest.fixture(scope="module")
 def installation(tmp_path_factory):
     folder = tmp_path_factory.mktemp("installation")
-    for name in ("cli", "operations"):
+    for name in ("cli", "inventories", "operations"):
         shutil.copytree(REPOSITORY / "plugins/plugin_utils" / name, folder / COLLECTION / "plugins/plugin_utils" / name)
     shutil.copy(REPOSITORY / "plugins/plugin_utils/typos.py", folder / COLLECTION / "plugins/plugin_utils")
     (folder / COLLECTION / "MANIFEST.json").write_text("{}")

@@ -1,15 +1,18 @@
 """What `init` reads from a repository without running it."""
 
+import json
 import os
 
 import pytest
+from ansible_collections.celery_platform.stack.plugins.modules import celery_release
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.cli import init, project
-from ansible_collections.celery_platform.stack.plugins.plugin_utils.inspection import env_file, evidence, installation, manifests
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.inspection import env_file, evidence, installation, manifests, workers
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.inspection.questions import Answers, InspectionError
 
 from support.build_site import write
 
 LAUNCH_FILES = {
+    "compose.prod.yml": "services:\n  jobs:\n    ports: !reset []\n    command:\n    - celery\n    - -A shop.app worker -Q mail,pdf\n",
     "Procfile": "# old: celery -A old worker\r\nworker: celery -A shop.app worker -Q mail,pdf\r\nflower: celery -A other flower\r\n",
     "compose.yml": "services:\n  jobs:\n    command:\n    - celery\n    - --app=shop.app\n    - worker\n    - -Q\n    - mail,pdf\n",
     "Dockerfile": 'CMD ["celery", "-A", "shop.app", \\\n "worker", "--queues", "mail,pdf"]\n',
@@ -52,7 +55,7 @@ def test_workspace_member_uses_the_lock_file_above_the_source(tmp_path):
     ("files", "remedy"),
     [
         (WORKSPACE, "uv lock"),
-        ({"Pipfile.lock": "", "setup.py": ""}, "pipenv requirements"),
+        ({"Pipfile": "", "setup.py": ""}, "pipenv lock"),
         ({"pdm.lock": "", "pyproject.toml": MEMBER}, "pdm export"),
         ({"pyproject.toml": "[tool.ruff]\n"}, "--requirements"),
         ({"pyproject.toml": MEMBER + "[tool.uv.sources]\ncommon = {git = 'https://git.test/common'}\n"}, "uv lock"),
@@ -179,3 +182,68 @@ def test_project_directory_and_inspected_directory(tmp_path, monkeypatch, files,
     monkeypatch.chdir(tmp_path / start)
 
     assert tuple(os.path.relpath(path, tmp_path) for path in init.places(source).values()) == expected
+
+
+def test_every_worker_and_option_is_copied_or_named(tmp_path):
+    procfile = "a: celery worker -c24 --time-limit 7200 -Ofair -l info\nb: celery worker -Q pdf --autoscale=8,2 --without-gossip\n"
+    write(tmp_path, {"Procfile": procfile + "c: celery worker -Q web-hooks -P eventlet -c 500", "run.sh": "celery worker -Q pdf -P solo"})
+
+    found, remarks = workers.propose(evidence.read(tmp_path.rglob("*"), tmp_path).workers, ["celery", "mail", "pdf", "web-hooks"])
+
+    assert found == [
+        {"name": "default", "queues": ["celery", "mail"], "concurrency": 24, "time_limit": 7200, "arguments": ["--optimization=fair"]},
+        {"name": "pdf", "queues": ["pdf"], "concurrency": 2, "concurrency_max": 8},
+        {"name": "web_hooks", "queues": ["web-hooks"]},
+    ]
+    for text, remark in zip(("--without-gossip", "--concurrency, --pool eventlet", "run.sh has others"), remarks, strict=True):
+        assert text in remark
+
+
+def test_readme_names_the_application_if_no_launch_file_does(tmp_path):
+    write(tmp_path, {"README.md": "Start `celery -A shop.jobs worker --pool=solo` first."})
+
+    assert [(one.application, one.arguments) for one in evidence.read(tmp_path.rglob("*"), tmp_path).workers] == [("shop.jobs", "")]
+
+
+@pytest.mark.parametrize("name", ["config/.env.example", "docs/sample.env", ".env/.dev-sample", ".envs.example/.django", "env_template"])
+def test_sample_file_is_found_outside_the_release(tmp_path, name):
+    write(tmp_path, {name: "REGION=eu", ".env.local": "PRIVATE=1", "templates/env.html": "WIDTH=1"})
+
+    assert evidence.read([], tmp_path).samples == {"REGION": "eu"}
+
+
+def test_literal_reference_is_reported(tmp_path):
+    write(tmp_path, {".env": "USER=shop\nURL=postgres://$USER@db\nQUOTED='$USER'\nPASSWORD=pa$word"})
+    remarks = []
+
+    assert env_file.read(tmp_path / ".env", warn=remarks.append)["URL"] == "postgres://$USER@db"
+    assert [remark.split()[0] for remark in remarks] == ["URL"]
+
+
+@pytest.mark.parametrize(
+    ("files", "is_lab", "expected"),
+    [
+        ({}, False, ("3.13", "Debian 13")),
+        ({"Dockerfile": "FROM python:3.11-slim"}, False, ("3.11", "")),
+        ({"Pipfile": 'python_version = "3.9"'}, True, ("3.11", "Debian 12")),
+        ({"Dockerfile": "ARG PYTHON_VERSION=3.12.4"}, True, ("3.12", "")),
+    ],
+)
+def test_hosts_run_the_teams_python(tmp_path, files, is_lab, expected):
+    write(tmp_path, files)
+    found = installation.Installation(tmp_path, "shop", ".", False, answers=Answers(is_lab=is_lab))
+    found.evidence = evidence.read(tmp_path.rglob("*"), tmp_path)
+
+    assert (found.python, found.debian) == expected
+
+
+def test_pipenv_lock_is_read_and_compared_with_its_pipfile(tmp_path):
+    celery = {"version": "==5.6.3", "extras": ["redis"], "hashes": [f"sha256:{'0' * 64}"]}
+    lock = {"_meta": {"sources": [{"url": "https://pypi.org/simple"}]}, "default": {"celery": celery}, "develop": {"pytest": celery}}
+    write(tmp_path, {"Pipfile.lock": json.dumps(lock), "Pipfile": "[packages]\nCelery = '*'"})
+    (line,) = celery_release.required(tmp_path / "Pipfile.lock", tmp_path)
+    assert line.text == f"celery[redis]==5.6.3 --hash={celery['hashes'][0]}"
+
+    write(tmp_path, {"Pipfile": "[packages]\nflask = '*'"})
+    with pytest.raises(celery_release.BadRequirements, match="lacks flask"):
+        celery_release.required(tmp_path / "Pipfile.lock", tmp_path)

@@ -68,6 +68,10 @@ def test_task_uses_the_database_and_the_cache_and_is_found_with_its_log(node):
     assert ("SUCCESS" in shown, f"] Registered {id}" in shown) == (True, True), shown
 
 
+def test_migrations_have_run_in_the_labs_postgresql(node):
+    assert int(node.host.check_output("runuser -u postgres -- psql -At lab -c 'SELECT count(*) FROM django_migrations'")) > 0
+
+
 def test_scheduled_task_is_revoked(node):
     id = send(node, 900)
     stack(node, f"revoke {id} --yes")

@@ -9,11 +9,21 @@ from pathlib import Path, PurePath
 
 from ..host.generated import HEADER
 
-#: The names of lab state, vault passwords and temporary copies of a vault.
-PRIVATE_NAMES = (".lab", ".vault[-_]pass*", "vault[-_]pass", "vault[-_]password", "vault[-_]pass*.txt", ".vault.yml.*")
+#: The names of logs and lab state, vault passwords and temporary copies of a vault.
+PRIVATE_NAMES = (".lab", ".ansible", ".vault[-_]pass*", "vault[-_]pass", "vault[-_]password", "vault[-_]pass*.txt", ".vault.yml.*")
 VARIABLE_DIRECTORIES = ("group_vars", "host_vars")
 #: The parts of an inventory. Its directory may also hold files of the application.
-INVENTORY_PARTS = (*VARIABLE_DIRECTORIES, "hosts", "hosts.yml", "hosts.yaml", "hosts.ini", "lab.yml", ".*.lab.yml", "*-pins.txt")
+INVENTORY_PARTS = (
+    *VARIABLE_DIRECTORIES,
+    "hosts",
+    "hosts.yml",
+    "hosts.yaml",
+    "hosts.ini",
+    "lab.yml",
+    ".*.lab.yml",
+    "*-pins.txt",
+    ".init.json",
+)
 OWN_VARIABLE = re.compile(rb"\b(vault_)?(celery_app|celery_platform|redis_requirepass)\w*['\"]?\s*:")
 WORKER_GROUP = re.compile(rb"(?m)^\[celery_worker[\]:]|\bcelery_worker:[\s{]*(hosts|children):")
 PASSWORD_FILE = re.compile(r"(?m)^vault_(?:password_file|identity_list)\s*[=:]([^;\n]*)")

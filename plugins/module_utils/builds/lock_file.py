@@ -1,16 +1,20 @@
-"""Lock files of uv and Poetry: read as requirements with hashes, as the tool that wrote one exports it."""
+"""Lock files of uv, Poetry and Pipenv: read as requirements with hashes, as the tool that wrote one exports it."""
 
 from __future__ import annotations
 
+import json
 import os
+import re
 import shutil
 import subprocess
 import sys
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
+from typing import Any
 
-from .requirements_file import BadRequirements, Line, parse, without_logins
+from .required_python import read_toml
+from .requirements_file import BadRequirements, Line, parse, project_name, without_logins
 
 
 @dataclass(frozen=True)
@@ -87,6 +91,37 @@ def requirements(
     return lines
 
 
+def pipenv_requirements(path: Path, top: Path) -> list[Line]:
+    """Return the default packages of a Pipfile.lock, with their indexes. Raises BadRequirements and OSError."""
+    try:
+        lock = json.loads(path.read_bytes())
+        packages, indexes = lock["default"], [source["url"] for source in lock["_meta"].get("sources", ())]
+        # Naming PyPI would override the hosts' mirror.
+        lines = [f"--index-url {url}" for url in indexes[:1] if not re.match(r"https://pypi\.(python\.)?org/", url)]
+        lines += [f"--extra-index-url {url}" for url in indexes[1:]]
+        has_hashes = all(package.get("hashes") for package in packages.values())
+        for name, package in packages.items():
+            hashes = "".join(f" --hash={digest}" for digest in package["hashes"]) if has_hashes else ""
+            lines.append(_pipenv_line(name, package) + hashes)
+    except (ValueError, KeyError, TypeError, AttributeError):
+        raise BadRequirements(f"{path.name}: is not a valid lock file. Run `pipenv lock`") from None
+    declared = read_toml(path.with_suffix("")).get("packages", {})
+    if missing := set(map(project_name, declared)) - set(map(project_name, packages)) - {"pip", "setuptools"}:
+        raise BadRequirements(f"{path.name}: lacks {min(missing)}, which the Pipfile lists. Run `pipenv lock`")
+    return parse("\n".join(lines), path.name, top)
+
+
+def _pipenv_line(name: str, package: dict[str, Any]) -> str:
+    extras = f"[{','.join(package['extras'])}]" if package.get("extras") else ""
+    marker = f" ; {package['markers']}" if package.get("markers") else ""
+    if "git" in package:
+        subdirectory = f"#subdirectory={package['subdirectory']}" if package.get("subdirectory") else ""
+        return f"{name}{extras} @ git+{package['git'].removeprefix('git+')}@{package['ref']}{subdirectory}{marker}"
+    if place := package.get("path") or package.get("file"):
+        return f"{name}{extras} @ {place}{marker}" if "://" in place else f"./{place}{extras}"
+    return f"{name}{extras}{package['version']}{marker}"
+
+
 def _exported(tool: Tool, arguments: tuple[str, ...], path: Path) -> str:
     """Return what the tool exports.
 
@@ -122,7 +157,14 @@ def _run(tool: Tool, arguments: tuple[str, ...], path: Path) -> subprocess.Compl
         )
 
     if program := shutil.which(tool.program, path=places):
-        return run(program, *arguments)
+        done = run(program, *arguments)
+        if not (required := re.search(r"Required uv version `([^`]+)`", done.stderr)):
+            return done
+        # The project refuses the bundled uv. The team's own is probably on the PATH.
+        for other in filter(None, (shutil.which("uv", path=place) for place in os.get_exec_path())):
+            if required[0] not in (done := run(other, *arguments)).stderr:
+                return done
+        raise BadRequirements(f"{path.name}: the project requires uv {required[1]}. Put that version on the PATH of the controller")
     missing = f"{path.name}: exporting this file requires {tool.program}, which is not installed on the controller"
     uv = shutil.which("uv", path=places)
     if not (uv and tool.packages):

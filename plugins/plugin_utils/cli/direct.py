@@ -9,6 +9,9 @@ import importlib
 import os
 import re
 import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
 from typing import Any
 
 from ..operations.options import BOOLEANS
@@ -92,6 +95,23 @@ def console(request: Request, **options: Any) -> int:
             f"The console needs the package {error.name}. Install it: {sys.executable} -m pip install flask waitress"
         ) from None
     return int(server.serve(opened, request.site.name, **options))
+
+
+@contextmanager
+def variables(site: Site, arguments: list[str], application: str) -> Iterator[Any]:
+    """Yield the `direct.variables.Variables` of an application. Its errors become UsageError."""
+    module = _module("variables")
+    try:
+        yield module.Variables([*site.sources(), *arguments], application)
+    except module.ERRORS as error:
+        hint = " Give the vault's password with --ask-vault-pass or --vault-password-file." if "vault secret" in str(error) else ""
+        raise UsageError(f"{error}{hint}") from None
+
+
+def vault_file(site: Site) -> str:
+    """Return the path of an environment's vault."""
+    files, loader = _module("vault_files", "inventories"), importlib.import_module("ansible.parsing.dataloader").DataLoader()
+    return os.path.relpath(str(files.target([Path(os.path.abspath(site.inventory))], loader).vault))
 
 
 def login(site: Site, host: str, arguments: list[str]) -> list[str]:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import re
+import shlex
 import sys
 import tempfile
 from pathlib import Path
@@ -65,7 +66,10 @@ def run(request: Request) -> int:
             file.unlink()
             click.echo("".join(f"{line}\n" for line in asked["summary"]), err=True)
             if not sys.stdin.isatty():
-                raise project.UsageError("\n".join([*(question["text"] for question in asked["questions"]), "Nothing was created."]))
+                first = {f"--{one['option']}": one["choices"][0] if one["choices"] else "VALUE" for one in asked["questions"]}
+                command = shlex.join(["celery-stack", *sys.argv[1:], *(word for pair in first.items() for word in pair)])
+                advice = f"Nothing was created. For example, run:\n  $ {re.sub(r'(?<=://)[^/ ]*@', '', command)}"
+                raise project.UsageError("\n".join([*(question["text"] for question in asked["questions"]), advice]))
             # The answer may settle the other questions too.
             question = asked["questions"][0]
             choices = {str(number): choice for number, choice in enumerate(question["choices"], 1)}

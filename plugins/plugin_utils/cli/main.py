@@ -7,8 +7,10 @@ import json
 import os
 import re
 import shlex
+import stat
 import sys
 from collections.abc import Iterator
+from itertools import pairwise
 from typing import Any
 
 import click
@@ -16,8 +18,10 @@ from click.shell_completion import get_completion_class
 
 from ..operations.options import Kind, Operation, Option, Subcommand
 from ..operations.registry import OPERATIONS, SECTIONS
-from . import ansible_options, project, runner, workflows
+from . import ansible_options, direct, project, runner, selection, workflows
 from .project import ROOT, Site, UsageError
+from .selection import DefaultingGroup, site_from
+from .variables import variables
 
 PROGRAM = "celery-stack"
 EPILOG = "Options of ansible-playbook, such as --limit, --ask-vault-pass and -v, are passed on."
@@ -84,26 +88,11 @@ def stack(**_: str | None) -> None:
     """Deploy and operate Celery with the playbooks of Celery Platform."""
 
 
-def _site(environment: str = "", inventory: str = "") -> Site:
-    chosen = click.get_current_context().find_root().params
-    return project.select(environment or chosen["environment"], chosen["inventory"] or inventory)
-
-
-def _site_from(given: dict[str, Any]) -> Site:
-    """Return the site, and remove the options that select it. After the subcommand, -e and -i would otherwise be Ansible's."""
-    names = [value for value in given["ansible_extra_vars"] if re.fullmatch(r"[\w.-]+", value)]
-    given["ansible_extra_vars"] = [value for value in given["ansible_extra_vars"] if value not in names]
-    inventory, *others = given["ansible_inventory"] or [""]
-    if not click.get_current_context().find_root().params["inventory"]:
-        given["ansible_inventory"] = others
-    return _site(names[-1] if names else "", inventory)
-
-
 @stack.command(params=[*ansible_options.parameters(())], epilog="Ansible's options for the connection and the vault apply.")
 @click.argument("host", default="")
 def ssh(host: str, **given: Any) -> None:
     """Open a shell on a host, by default the first worker host."""
-    sys.exit(workflows.ssh(_site_from(given), host, ansible_options.words(given)))
+    sys.exit(workflows.ssh(site_from(given), host, ansible_options.words(given)))
 
 
 @stack.command(params=[*ansible_options.parameters(())], epilog="Ansible's options for the connection and the vault apply.")
@@ -112,13 +101,22 @@ def ssh(host: str, **given: Any) -> None:
 @click.option("--no-browser", is_flag=True, help="Only print the address.")
 def console(read_only: bool, port: int, no_browser: bool, **given: Any) -> None:
     """Open queues, failed tasks, workers and the schedule in a browser."""
-    sys.exit(workflows.console(_site_from(given), ansible_options.words(given), port=port, read_only=read_only, browser=not no_browser))
+    sys.exit(workflows.console(site_from(given), ansible_options.words(given), port=port, read_only=read_only, browser=not no_browser))
+
+
+stack.add_command(variables)
 
 
 @stack.command(context_settings={"ignore_unknown_options": True}, add_help_option=False)
 @click.argument("arguments", nargs=-1, type=click.UNPROCESSED)
 def vault(arguments: tuple[str, ...]) -> None:
-    """Run ansible-vault, for example to encrypt or edit a vault."""
+    """Run ansible-vault. `edit`, `encrypt`, `rekey` and `view` default to the environment's vault."""
+    takes_value = re.compile(r"--([\w-]+-(id|file)|output)")
+    files = [word for before, word in pairwise(arguments) if not re.match("-(?!h$|-help$).", word) and not takes_value.fullmatch(before)]
+    # `vault encrypt` at the end of a pipe encrypts its input.
+    is_piped = arguments[:1] == ("encrypt",) and not stat.S_ISCHR(os.fstat(0).st_mode)
+    if arguments and arguments[0] in ("edit", "encrypt", "rekey", "view") and not files and not is_piped:
+        arguments += (direct.vault_file(selection.site()),)
     sys.exit(runner.call([*runner.program("ansible-vault"), *arguments], runner.environment()))
 
 
@@ -134,14 +132,7 @@ def _operation_command(operation: Operation) -> click.Command:
     if not operation.subcommands:
         return _command(operation)
     commands = [_command(operation, subcommand) for subcommand in operation.subcommands]
-    return _DefaultingGroup(operation.name, commands=commands, help=f"{operation.help} The default is `{commands[0].name}`.")
-
-
-class _DefaultingGroup(click.Group):
-    def parse_args(self, context: click.Context, arguments: list[str]) -> list[str]:
-        if not context.resilient_parsing and (not arguments or (arguments[0].startswith("-") and arguments[0] not in ("-h", "--help"))):
-            arguments = [next(iter(self.commands)), *arguments]
-        return super().parse_args(context, arguments)
+    return DefaultingGroup(operation.name, commands=commands, help=f"{operation.help} The default is `{commands[0].name}`.")
 
 
 class _FollowingCommand(click.Command):
@@ -234,7 +225,7 @@ def _run(operation: Operation, subcommand: Subcommand | None, **given: Any) -> N
             values[option.variable] = "json"
         elif option.name == "sure" and destructive:
             values[option.variable] = True
-    site = Site("", ()) if operation.name in ("init", "environment") else _site_from(given)
+    site = Site("", ()) if operation.name in ("init", "environment") else site_from(given)
     request = runner.Request(
         operation,
         site,

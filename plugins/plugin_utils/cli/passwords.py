@@ -10,12 +10,12 @@ import getpass
 import os
 import re
 import tempfile
-import threading
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from dataclasses import replace
 from pathlib import Path
 
+from ..inventories.password_pipes import serve
 from ..operations.options import BOOLEANS
 from .project import UsageError, setting
 from .runner import Request
@@ -23,22 +23,6 @@ from .runner import Request
 VAULT = ("-J", "--ask-vault-pass", "--ask-vault-password")
 CONNECTION = ("-k", "--ask-pass")
 BECOME = ("-K", "--ask-become-pass")
-
-
-def serve(pipe: Path, password: str) -> Path:
-    """Create a named pipe that gives the password to each reader until this process exits, and return its path."""
-
-    def answer() -> None:
-        while True:
-            with suppress(BrokenPipeError), pipe.open("w") as reader:
-                # Reopening the same pipe could send the password twice to a reader that has not yet seen the end.
-                os.mkfifo(fresh := pipe.with_suffix(".new"), 0o600)
-                fresh.replace(pipe)
-                reader.write(password)
-
-    os.mkfifo(pipe, 0o600)
-    threading.Thread(target=answer, daemon=True).start()
-    return pipe
 
 
 def separated(options: list[str]) -> Iterator[str]:

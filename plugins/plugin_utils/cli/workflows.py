@@ -12,6 +12,7 @@ import sys
 import tempfile
 import time
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 
@@ -157,6 +158,17 @@ def _log(file: Path, *, empty: bool = False) -> Path:
     return file
 
 
+def _deploy_log(site: Site) -> Path:
+    """Return the name under which a deploy's log is shown. The file stays with the lab's state, where scripts expect it."""
+    log, link = site.state / "deploy.log", Path(project.path(f".ansible/{site.state.name}-deploy.log"))
+    if site.ssh_config.exists():
+        return log
+    with suppress(OSError):
+        link.parent.mkdir(exist_ok=True)
+        link.symlink_to(os.path.relpath(log, link.parent))
+    return link if link.resolve() == log.resolve() else log
+
+
 def _compose(request: Request) -> int:
     return play(request, *request.site.sources(), *_words(request), log=_log(Path(project.path(".lab/compose/run.log"))))
 
@@ -179,7 +191,6 @@ def _split_selection(options: Sequence[str]) -> tuple[argparse.Namespace, list[s
 
 def _deploy(request: Request) -> int:
     started, site = time.monotonic(), request.site
-    log = site.state / "deploy.log"
     with asked_once(request) as request:
         # With the tags of site.yml, the other playbooks would skip all their tasks.
         selection, arguments = _split_selection(request.arguments)
@@ -190,7 +201,8 @@ def _deploy(request: Request) -> int:
         # With --json, the output is the deploy's own summary.
         quiet = {"CELERY_STACK_SUMMARY": "failure"} if request.as_json else {}
         lab = replace(untagged, operation=OPERATIONS["lab-hosts"], values=kept, environment={**request.environment, **quiet})
-        status = _lab(lab) or play(request, *site.sources(), *_words(request), log=log)
+        status, log = _lab(lab), _deploy_log(site)
+        status = status or play(request, *site.sources(), *_words(request), log=log)
         if status or request.as_json or request.check:
             return status
         print()

@@ -47,7 +47,8 @@ def candidates(files: Sequence[Path], source: Path, findings: Findings, evidence
         elsewhere = Candidate(module, attribute, source, source / "__init__.py", origin="--application")
         return [named(name, elsewhere.origin, files, findings, near) or elsewhere]
     found: dict[Path, Candidate] = {}
-    for worker in evidence.workers:
+    # Beat may start from a module that adds the schedule to the workers' application.
+    for worker in sorted(evidence.commands if evidence.workers else (), key=lambda command: not command.is_worker):
         if candidate := named(worker.application, worker.file, files, findings, source / worker.near):
             found.setdefault(candidate.file, candidate)
     return list(found.values()) or findings.candidates

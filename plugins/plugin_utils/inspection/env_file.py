@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import io
 import re
+from collections.abc import Callable
 from pathlib import Path
 
 from ...module_utils.builds.requirements_file import decoded
@@ -28,8 +29,10 @@ def is_secret(name: str, value: str) -> bool:
     return not ORDINARY_VALUE.fullmatch(value) and bool(SECRET_NAME.search(name) or SECRET_VALUE.search(value))
 
 
-def read(path: Path, *, strict: bool = True) -> dict[str, str]:
+def read(path: Path, *, strict: bool = True, warn: Callable[[str], None] = lambda _: None) -> dict[str, str]:
     """Return a file's variables. `${NAME}` refers to an earlier line, never to this machine's environment.
+
+    `warn` gets a sentence for each variable in which a `$NAME` stays literal.
 
     Raises:
         InspectionError: if the file is unreadable, or, if `strict`, it is empty or a line is invalid. The message contains no value.
@@ -56,6 +59,8 @@ def read(path: Path, *, strict: bool = True) -> dict[str, str]:
         elif any(isinstance(atom, Variable) and atom.name not in found and atom.default is None for atom in atoms):
             problem = f"sets {name} from a variable that no earlier line defines. Define it, or put the value in single quotes"
         elif name and value is not None:
+            if not is_literal and any(word in found or word.isupper() for word in re.findall(r"\$([A-Za-z_]\w+)", value)):
+                warn(f"{name} contains a $NAME, which stays literal. To expand it as Compose and shells do, write ${{NAME}}.")
             found[name] = value if is_literal else "".join(atom.resolve(found) for atom in atoms)
         if problem and strict:
             blank_lines = line.removesuffix(line.lstrip()).count("\n")

@@ -6,7 +6,7 @@ import os
 import re
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 import yaml
@@ -16,12 +16,18 @@ from .questions import InspectionError
 from .search import DEVELOPMENT, IGNORED, PRODUCTION
 
 LAUNCH_FILE = re.compile(r"(?i)(procfile|.*dockerfile|containerfile).*|.*\.(ya?ml|service|conf|ini|sh)(\.j2)?|fly\.toml|[\w-]+")
-SAMPLE_FILE = re.compile(r"(?i)(^|[/.])envs?[._/-].*(example|sample|template|dist)[^/.]*$|(example|sample)\.env$")
+README = re.compile(r"(?i)readme\.(md|rst|txt)")
+SAMPLE_FILE = re.compile(
+    r"(?i)(?=(.*[/._-])?(dot)?envs?([/._-]|$))(?!.*\.(py|md|html)$).*(example|sample|template|tm?pl|dist|defaults)(?![a-z])"
+)
 CELERY = re.compile(r"(?:^|[\s=/])(?:celery|\$\{?CELERY_BIN\}?)\s+(?=-|worker|beat|multi)([^;|&]*)")
 ASSIGNMENT = re.compile(r"""(?m)(?:^ENV +(?=\w+ )(\w+) +|\b([A-Z][A-Z0-9_]+)=)["']?([^\s"']*[^\s"',])""")
 REFERENCE = re.compile(r"\$\{(\w+)(?::?[-=]([^}]*))?\}|\$(\w+)")
 WSGI = re.compile(r"""\bgunicorn\b.*?[\s"']([\w.]+\.wsgi(?::\w+)?)""")
-IMAGE = re.compile(r"(?m)^FROM .*\bpython:?(3\.\d+)")
+IMAGE = re.compile(r"""(?m)^(?:FROM .*\bpython:?|ARG PYTHON\w*=["']?)(3\.\d+)""")
+#: Other files that name the team's Python.
+VERSION_FILES = dict.fromkeys((".python-version", "runtime.txt"), r"\b(3\.\d+)")
+VERSION_FILES |= dict.fromkeys(("Pipfile", ".tool-versions", "mise.toml"), r"""(?m)^python(?:_version)?[ ="']+(3\.\d+)""")
 MAX_BYTES = 256 * 1024
 
 
@@ -34,7 +40,8 @@ class Command:
     is_worker: bool
     application: str
     queues: tuple[str, ...]
-    pool: str
+    #: The words after `celery`.
+    arguments: str
     scheduler: str
     #: A directory in the source that is probably close to the application.
     near: Path
@@ -64,13 +71,14 @@ class Evidence:
 def read(files: Iterable[Path], source: Path) -> Evidence:
     """Read a source's files. Raises OSError."""
     found = Evidence()
-    files = list(files)
+    files = set(files)
     # A release has no .env files, so they are not among the given files.
-    directories = {source, *(file.parent for file in files)}
-    files += [file for directory in directories for pattern in (".env.*", ".env/*") for file in directory.glob(pattern)]
+    for folder, children, entries in os.walk(source):
+        children[:] = [name for name in children if name not in (".git", "node_modules") and "pyvenv.cfg" not in entries]
+        files |= {file for name in entries if SAMPLE_FILE.match(str((file := Path(folder, name)).relative_to(source)))}
     paths = [file.relative_to(source) for file in files if file.is_file() and not file.is_symlink() and file.stat().st_size < MAX_BYTES]
     names = sorted((str(path) for path in paths if not {*IGNORED, ".github"} & set(path.parts)), key=lambda name: (_rank(name), name))
-    for name in filter(SAMPLE_FILE.search, names):
+    for name in sorted(filter(SAMPLE_FILE.match, map(str, paths)), key=lambda name: (name not in names, _rank(name), name)):
         with suppress(InspectionError):
             values = env_file.read(source / name, strict=False)
             found.samples = values | found.samples
@@ -78,11 +86,11 @@ def read(files: Iterable[Path], source: Path) -> Evidence:
             _record(found, name, [item for item in values.items() if PRODUCTION.search(item[1])])
     lines = []
     for name in names:
-        is_version = Path(name).name in (".python-version", "runtime.txt")
+        is_version = Path(name).name in VERSION_FILES
         if not is_version and not LAUNCH_FILE.fullmatch(Path(name).name):
             continue
         text = (source / name).read_text("utf-8-sig", "replace")
-        if version := re.search(r"\b(3\.\d+)" if is_version else IMAGE, text):
+        if version := re.search(VERSION_FILES.get(Path(name).name) or IMAGE, text):
             found.python = found.python or (version[1], name)
         for part, directory in _compose_services(text) if "compose" in name and name.endswith("ml") else [(text, "")]:
             plain = re.sub(r"\\\n", " ", re.sub(r"(?m)^\s*[#;].*", "", part))
@@ -92,6 +100,10 @@ def read(files: Iterable[Path], source: Path) -> Evidence:
                 lines += [(name, line, Path(os.path.normpath(Path(name).parent / directory))) for line in plain.splitlines()]
     known = found.samples | {name: next(iter(values)) for name, values in found.variables.items()}
     commands = [command for name, line, near in lines for command in _commands(name, _expanded(line, known), near, known)]
+    # A README describes a developer's machine, so its options, such as --pool=solo, do not apply.
+    for name in () if any(command.is_worker for command in commands) else filter(README.fullmatch, names):
+        for line in (source / name).read_text("utf-8-sig", "replace").replace("`", "\n").splitlines():
+            commands += [replace(one, arguments="") for one in _commands(name, line, Path(), known) if one.application]
     found.commands = [one for one in commands if _rank(one.file) == min(_rank(c.file) for c in commands if c.is_worker == one.is_worker)]
     return found
 
@@ -118,7 +130,7 @@ def _compose_services(text: str) -> Iterator[tuple[str, str]]:
         return " ".join(map(str, value)) if isinstance(value, list) else str(value or "")
 
     try:
-        for name, service in yaml.safe_load(text)["services"].items():
+        for name, service in yaml.safe_load(re.sub(r" !(reset|override)\b", "", text))["services"].items():
             variables, build = service.get("environment"), service.get("build") or ""
             variables = [f"{key}={value}" for key, value in variables.items() if value] if isinstance(variables, dict) else variables
             command = f"{joined(service.get('entrypoint'))} {joined(service.get('command'))}"
@@ -133,15 +145,15 @@ def _commands(file: str, line: str, near: Path, variables: dict[str, str]) -> It
     # Without quotes and brackets, JSON arrays and `sh -c` look like plain commands.
     for arguments in CELERY.findall(re.sub(r"""["'\[\]]""", "", re.sub(r"""["'],\s*|,\s+""", " ", line))):
         if kind := re.search(r"(?:^|\s)(worker|beat|multi)(?:\s|$)", re.sub(r"(-A|--app|--workdir)\s+\S+", "", arguments)):
-            options = ("-A|--app", "-P|--pool", "-S|--scheduler", "--workdir")
-            application, pool, scheduler, directory = ([*_values(names, arguments), ""][0] for names in options)
+            options = ("-A|--app", "-S|--scheduler", "--workdir")
+            application, scheduler, directory = ([*_values(names, arguments), ""][0] for names in options)
             queues = tuple(name for value in _values(r"-Q(?::\S+)?|--queues", arguments) for name in value.split(",") if name)
             is_worker = kind[1] != "beat"
             # For a worker, -S names its state file.
             scheduler = "" if is_worker and "--scheduler" not in arguments else scheduler
             directory = directory or [*re.findall(r"\bcd +([\w./-]+)", line), ""][0]
             yield Command(
-                file, is_worker, application or variables.get("CELERY_APP", ""), queues, pool, scheduler, near / directory.strip("/")
+                file, is_worker, application or variables.get("CELERY_APP", ""), queues, arguments, scheduler, near / directory.strip("/")
             )
 
 

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import os
 import re
+import shlex
 import shutil
 import subprocess
 import sys
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cached_property
 from importlib import metadata
@@ -24,6 +25,7 @@ from ...module_utils.builds.required_python import required_python
 from ...module_utils.builds.requirements_file import (
     SOURCE,
     BadRequirements,
+    Line,
     conflicts,
     needs_of,
     parse,
@@ -34,10 +36,11 @@ from ...module_utils.builds.requirements_file import (
 from ...modules import celery_release
 from .. import paths
 from ..values.sources import FRAGMENT, application_source, requirements_in
-from . import entry_points, manifests, native
+from . import entry_points, manifests, native, upgrades
+from .database import Database
 from .evidence import Evidence
 from .evidence import read as read_evidence
-from .questions import Answers, InspectionError, Question
+from .questions import INIT, Answers, InspectionError, Obstacle, Question
 from .search import SEARCHED, Candidate, Findings, search
 
 RUNTIME = paths.ROOT / "runtime"
@@ -46,6 +49,7 @@ DEBIAN_PYTHONS = {"3.11": "Debian 12", pins.DEFAULT_PYTHON: "Debian 13"}
 DEBIAN_PATCH_LEVELS = {"3.11": 2, pins.DEFAULT_PYTHON: 5}
 #: The versions that `celery_app_python` can install, in order of preference.
 OTHER_PYTHONS = ("3.12", "3.14", "3.15")
+DECLARATIONS = ("pyproject.toml", "setup.py")
 SSH_USER = re.compile(r"(git\+)?ssh://[\w.-]+@")
 
 
@@ -76,7 +80,13 @@ class Installation:
     #: The package's extras that were not requested.
     extras: list[str] = field(default_factory=list)
     #: Why the application cannot be loaded, if that is already known.
-    obstacle: str = ""
+    failure: Obstacle | None = None
+    #: The obstacles that do not prevent loading it.
+    obstacles: list[Obstacle] = field(default_factory=list)
+    #: Returns the obstacle for a problem that these requirements would solve.
+    upgrade: Callable[[str, list[str]], Obstacle] = lambda problem, _: Obstacle(problem)
+    #: The paths in the source that any attempt to load it has written to.
+    written: list[str] = field(default_factory=list)
     undecided: list[str] = field(default_factory=list)
     answers: Answers = field(default_factory=Answers)
     evidence: Evidence = field(default_factory=Evidence)
@@ -118,15 +128,31 @@ class Installation:
         """Return the Debian Pythons that the application supports."""
         return [version for version in DEBIAN_PYTHONS if self.allows(f"{version}.{DEBIAN_PATCH_LEVELS[version]}")]
 
-    def standalone_python(self) -> str:
-        """Return the version to install if no Debian has a suitable one; otherwise, or if there is none, an empty string."""
+    @cached_property
+    def python(self) -> str:
+        """The version that the hosts will run: the operator's choice, the team's version, or else preferably a Debian's."""
         minors = [*DEBIAN_PYTHONS, *OTHER_PYTHONS]
+        # Code for a Python that is too old most likely runs on the oldest supported version.
+        own = [version if version in minors else minors[0] for version in (self.evidence.python or ())[:1]]
         exact = [version for version in re.findall(r"3\.\d+\.\d+", self.requires_python) if version.rpartition(".")[0] in minors]
-        return "" if self.debian_pythons() else next(filter(self.allows, [*minors, *exact]), "")
+        choices = [*filter(self.allows, own), *reversed(self.debian_pythons()), *filter(self.allows, [*minors, *exact])]
+        return self.answers.python or next(iter(choices), minors[0])
+
+    @property
+    def debian(self) -> str:
+        """The Debian release whose own Python the hosts will use; '' for a standalone build. Real hosts are assumed to be the newest."""
+        is_usable = self.python in self.debian_pythons() and (self.answers.is_lab or self.python == pins.DEFAULT_PYTHON)
+        return DEBIAN_PYTHONS[self.python] if is_usable else ""
 
     def pythons(self) -> list[str]:
-        """Return the versions that the hosts may run, oldest first."""
-        return self.debian_pythons() or [self.standalone_python() or pins.DEFAULT_PYTHON]
+        """Return the versions to resolve pins for, oldest first."""
+        return list(dict.fromkeys([*(one for one in self.debian_pythons() if Version(one) < Version(self.python)), self.python]))
+
+    @cached_property
+    def database(self) -> Database:
+        """The application's database. Read it after the installation."""
+        launched = {name: next(iter(values)) for name, values in self.evidence.variables.items()}
+        return Database(self.packages, self.findings.imports, self.findings.variables | launched | self.evidence.samples)
 
     def uv(self, *arguments: str) -> str:
         """Run uv with pip's indexes. Return its error, or '' if it succeeds."""
@@ -144,24 +170,37 @@ class Installation:
             stdin=subprocess.DEVNULL,
             check=False,
         )
-        return " ".join(without_logins(done.stderr).split())[-600:] or "uv failed" if done.returncode else ""
+        return without_logins(done.stderr).strip() or "uv failed" if done.returncode else ""
 
     def create_environment(self) -> None:
-        """Create the virtual environment, preferably with the team's Python or the hosts'. uv may download one."""
-        own = [version for version in (self.evidence.python or ())[:1] if version in (*DEBIAN_PYTHONS, *OTHER_PYTHONS)]
-        versions = [*filter(self.allows, own), *reversed(self.pythons())]
-        installed = [("--no-python-downloads", f"--python={version}") for version in versions]
-        wanted = ",".join(filter(None, (f">={min(DEBIAN_PYTHONS)}", self.requires_python.rpartition("|")[2])))
-        if all(self.uv("venv", "--no-project", *options, "venv") for options in (*installed, (f"--python={wanted}",))):
-            self.obstacle = f"it requires Python {self.requires_python}, which this machine does not have"
-            self.uv("venv", "--no-project", f"--python={sys.executable}", "venv")
+        """Create the virtual environment with the hosts' Python, which uv may download. If that fails, any other serves for a draft."""
+        if not (self.allows(self.python) or self.debian):
+            problem = f"The application requires Python {self.requires_python}, but the hosts would run {self.python}."
+            self.failure = Obstacle(f"{problem} Workers need {min(DEBIAN_PYTHONS)} or later. Widen the requirement, or use --python.")
+        if error := self.uv("venv", "--no-project", f"--python={self.python}", *["--managed-python"] * (not self.debian), "venv"):
+            problem = f"The application was not checked on Python {self.python}, which the hosts will use. uv cannot provide it:\n{error}"
+            # Pins more often have wheels for an older version than for a newer one.
+            others = [one for one in self.debian_pythons() if self.answers.is_lab or one == pins.DEFAULT_PYTHON]
+            other = next((one for one in others if not self.uv("python", "find", "--no-project", one)), "")
+            self.obstacles.append(Obstacle(problem, f"{INIT} --python {other}" if other else f"uv python install {self.python}"))
+            wanted = ",".join(filter(None, (f">={min(DEBIAN_PYTHONS)}", self.requires_python.rpartition("|")[2])))
+            if all(
+                self.uv("venv", "--no-project", "--no-python-downloads", f"--python={one}", "venv")
+                for one in (self.python, other or wanted)
+            ):
+                self.failure = self.failure or self.obstacles.pop()
+                self.uv("venv", "--no-project", f"--python={sys.executable}", "venv")
 
     def install(self, text: str, *options: str) -> None:
-        """Install the lines of a requirements file. A failure becomes the obstacle."""
+        """Install the lines of a requirements file. An error becomes the `failure`."""
         self.packages |= native.names_in(text)
         (self.work / "requirements.txt").write_text(native.with_binary_drivers(text))
-        if error := self.uv("pip", "install", "--requirement=requirements.txt", *options):
-            self.obstacle = self.obstacle or f"it cannot be installed on this machine: {error}"
+        if (error := self.uv("pip", "install", "--requirement=requirements.txt", *options)) and not self.failure:
+            self.failure = Obstacle(f"The dependencies cannot be installed on this machine:\n{error}")
+
+    def distributions(self) -> list[metadata.Distribution]:
+        """Return the installed packages."""
+        return list(metadata.distributions(path=[str(path) for path in self.work.glob("venv/lib/*/site-packages")]))
 
 
 def install(source: str, work: Path, answers: Answers | None = None) -> Installation:
@@ -189,7 +228,7 @@ def install(source: str, work: Path, answers: Answers | None = None) -> Installa
             found.source = os.path.normpath(os.path.join(source, os.path.relpath(found.source, path.resolve())))
             return found
         if not path.exists() and (requirements := requirements_in(source)):
-            return replace(_from_index(requirements, work), answers=answers)
+            return _from_index(requirements, work, answers)
     except (BadRequirements, OSError, ValueError) as error:
         raise InspectionError(f"Cannot inspect {parts['shown']}: {error}") from error
     raise InspectionError(
@@ -197,31 +236,32 @@ def install(source: str, work: Path, answers: Answers | None = None) -> Installa
     )
 
 
-def _resolve(requirements: Sequence[str], pythons: Sequence[str]) -> tuple[str, str]:
+def _resolve(requirements: Sequence[str], pythons: Sequence[str], preferred: str = "") -> tuple[str, str]:
     """Return the first of the Python versions for which the requirements resolve, and the pins."""
     try:
-        return pythons[0], pins.resolve(requirements, pythons[0], RUNTIME, {})
+        return pythons[0], pins.resolve(requirements, pythons[0], RUNTIME, {}, preferred)
     except BadRequirements:
         if len(pythons) == 1:
             raise
-        return _resolve(requirements, pythons[1:])
+        return _resolve(requirements, pythons[1:], preferred)
 
 
-def _from_index(requirements: list[str], work: Path) -> Installation:
+def _from_index(requirements: list[str], work: Path, answers: Answers) -> Installation:
     first = Requirement(requirements[0])
     if not first.specifier:
         _, newest = _resolve(requirements, [pins.DEFAULT_PYTHON])
         version = max(Version(line.version) for line in parse(newest, "pins", work) if line.name == project_name(first.name))
         requirements = [f"{requirements[0]}=={version}", *requirements[1:]]
-    python, text = _resolve(requirements, [*DEBIAN_PYTHONS, "3.14"])
+    python, text = _resolve(requirements, [*DEBIAN_PYTHONS, "3.14"], answers.pins)
     found = Installation(work, first.name, " ".join(requirements), is_package=True, pins=text, requires_python=f">={python}")
+    found.answers = answers
     found.directory.mkdir()
     found.create_environment()
     # Without a matching interpreter, the files can still be searched.
-    found.install(text, "--no-deps", *([f"--python-version={python}"] if found.obstacle else []))
-    if found.obstacle and not any(work.glob("venv/lib/*/site-packages/*.dist-info")):
+    found.install(text, "--no-deps", *([f"--python-version={python}"] if found.failure else []))
+    if found.failure and not any(work.glob("venv/lib/*/site-packages/*.dist-info")):
         found.install(requirements[0], "--no-deps", f"--python-version={python}")
-    for package in metadata.distributions(path=[str(path) for path in work.glob("venv/lib/*/site-packages")]):
+    for package in found.distributions():
         name = project_name(package.name)
         # Some applications consist of several packages: apache-airflow-core, apache-airflow-providers-celery.
         if f"{name}-".startswith(f"{project_name(first.name)}-"):
@@ -285,11 +325,10 @@ def _copy(source: Path, name: str, work: Path, answers: Answers) -> tuple[Instal
     return found, manifest
 
 
-def _pin(found: Installation, manifest: manifests.Manifest) -> str:
-    """Choose or resolve the pins, and return the requirements to install."""
+def _declared(found: Installation, manifest: manifests.Manifest) -> list[Line]:
+    """Return the requirements in a manifest."""
     own, parts = manifest.file, manifest.settings()
-    is_declaration = own in ("pyproject.toml", "setup.py")
-    if is_declaration:
+    if own in DECLARATIONS:
         lines = parse("\n".join(_dependencies(found)), own, found.directory)
     else:
         selection = (parts["extras"], parts["groups"], found.undecided.append, manifest.member)
@@ -298,8 +337,12 @@ def _pin(found: Installation, manifest: manifests.Manifest) -> str:
     if own not in lock_file.TOOLS:
         module = manifest.directory / found.candidates[0].file.parent.relative_to(found.directory)
         manifests.check_sources(manifest, module, {line.name for line in lines if line.requirement and not line.requirement.url})
-    if unsupported := conflicts(lines, needs_of(RUNTIME, ())):
-        found.undecided.append(f"Pins: the deploy refuses these versions. Upgrade them first: {'; '.join(unsupported)}.")
+    return lines
+
+
+def _pin(found: Installation, own: str, lines: list[Line]) -> str:
+    """Choose or resolve the pins, and return the requirements to install."""
+    is_declaration = own in DECLARATIONS
     (found.work / "constraints.txt").write_text("".join(f"{line.text}\n" for line in lines if line.is_constraint))
     found.pins_origin = own
     if is_declaration and any(not line.requirement or without_logins(line.text) != line.text for line in lines):
@@ -308,13 +351,14 @@ def _pin(found: Installation, manifest: manifests.Manifest) -> str:
         )
     is_plain = all(line.requirement and not line.is_constraint and not line.requirement.url for line in lines)
     if is_declaration or (unpinned(lines) and is_plain):
-        python, resolved = _resolve([str(line.requirement) for line in lines], found.pythons())
+        python, resolved = _resolve([str(line.requirement) for line in lines], found.pythons(), found.answers.pins)
         found.pins = f"# Resolved from {own} for Python {python} or later.\n{pins.RECORD.sub('', resolved)}"
-        found.undecided.append(f"Pins: the source has none, so they were resolved from {own}. Update them when that file changes.")
+        found.undecided.append(f"Pins: the source has none, so they were resolved from {own}. Repeat init when that file changes.")
         return found.pins
     found.requirements_file = own
     if loose := unpinned(lines):
-        found.undecided.append(f"Pins: {own} does not pin {loose[0]}. Pin every requirement, for example with uv pip compile.")
+        file = shlex.quote(os.path.relpath(Path(found.source, own)))
+        found.failure = Obstacle(f"{own} does not pin {loose[0]}.", f"uv pip compile --python-version {found.python} {file} -o {file}")
     return "".join(f"{line.text}\n" for line in lines if not line.is_constraint)
 
 
@@ -324,12 +368,35 @@ def _from_directory(source: Path, name: str, work: Path, answers: Answers) -> In
     alternatives = product(*(constraint["specifiers"] for constraint in constraints))
     found.requires_python = "|".join(str(SpecifierSet(",".join(specifiers))) for specifiers in alternatives)
     found.create_environment()
-    text = _pin(found, manifest)
+    lines = _declared(found, manifest)
+    relevant = upgrades.applicable(lines, found.python)
+
+    def upgrade(problem: str, wanted: list[str]) -> Obstacle:
+        return Obstacle(problem, upgrades.command(manifest, lines, wanted, found.python, RUNTIME) or INIT)
+
+    found.upgrade = upgrade
+    if outdated := [need for need in needs_of(RUNTIME, ()) if conflicts(relevant, [need])]:
+        found.requirements_file = manifest.file
+        found.failure = upgrade("\n".join(["Upgrade these packages:", *conflicts(relevant, outdated)]), outdated)
+        return found
+    text = _pin(found, manifest.file, lines)
     found.install(text, "--constraint=constraints.txt", *(["--no-deps"] if manifest.file in lock_file.TOOLS else []))
-    installed = metadata.distributions(path=[str(path) for path in work.glob("venv/lib/*/site-packages")])
-    present = {project_name(package.name) for package in installed}
-    if missing := [need for need in needs_of(RUNTIME, ()) if project_name(Requirement(need).name) not in present]:
+    if found.failure:
+        if unbuilt := re.search(r"(?:build `|Because (?=[^\n]+ has no wheels))([\w.-]+)(?:\{.*?\})?==([\w.]+)", found.failure.text):
+            tools = native.debian_packages([unbuilt[1]]).get("celery_app_build_packages")
+            found.failure = (
+                found.failure._replace(command=f"sudo apt-get install {' '.join(tools)}")
+                if tools
+                else upgrade(found.failure.text, [f"{unbuilt[1]}>{unbuilt[2]}"])
+            )
+        return found
+    present = {project_name(package.name) for package in found.distributions()}
+    # On the hosts, the virtual environments of Python 3.11 include setuptools.
+    needs = [*needs_of(RUNTIME, ()), *["setuptools<80"] * found.python.startswith("3.11")]
+    if missing := [need for need in needs if project_name(Requirement(need).name) not in present]:
         found.install("\n".join(missing))
+    # The drivers' wheels only stand in for the pinned packages.
+    found.packages |= {name for name in present if not name.startswith("psycopg")}
     if found.is_installed_as_package:
         found.install(SOURCE, "--no-deps")
     return found

@@ -4,19 +4,16 @@ from __future__ import annotations
 
 import json
 import re
-import textwrap
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
-import yaml
-
 from ...module_utils.builds.requirements_file import without_logins
+from ..inventories.variable_files import dump
 from . import env_file
-from .proposal import Proposal
 from .questions import printable
+from .result import Proposal
 
-WIDTH = 140
 MAIN = "group_vars/all/main.yml"
 #: The example's settings that do not apply to another application.
 OF_EXAMPLE = ("celery_app_requirements", "celery_app_default_queue", "celery_app_routes")
@@ -28,17 +25,6 @@ def _without(text: str, name: str) -> str:
     return re.sub(rf"(?m){comment}(?:^{name}:.*\n(?:^ +.*\n)*|^# {name}:.*\n(?:^#  +.*\n)*)", "", text)
 
 
-class _Dumper(yaml.SafeDumper):
-    def increase_indent(self, flow: bool = False, indentless: bool = False) -> None:
-        super().increase_indent(flow, indentless=False)
-
-
-def _dump(name: str, value: Any) -> str:
-    # Mappings get a line for each key, so that the operator can add more.
-    style = None if isinstance(value, list) and not name.endswith("_commands") else False
-    return str(yaml.dump({name: value}, Dumper=_Dumper, default_flow_style=style, sort_keys=False, width=10 * WIDTH))
-
-
 def write(proposal: Proposal, inventory: Path) -> None:
     """Replace the example application in an inventory. Raises OSError."""
     settings = proposal.settings
@@ -46,23 +32,17 @@ def write(proposal: Proposal, inventory: Path) -> None:
     rest = main.read_text().removeprefix("---\n")
     for name in (*settings, *OF_EXAMPLE):
         rest = _without(rest, name)
-    questions = [textwrap.fill(text, WIDTH, initial_indent="# - ", subsequent_indent="#   ") + "\n" for text in proposal.undecided]
-    lines = ["---\n", "# The application, as an inspection found it.\n", *(_dump(name, value) for name, value in settings.items())]
-    lines += ["\n# Not decided:\n", *questions] if questions else []
+    lines = ["---\n", "# The application, as an inspection found it.\n", *(dump(name, value) for name, value in settings.items())]
     main.write_text("".join(lines) + "\n" + re.sub(r"\n{3,}", "\n\n", rest).lstrip("\n"))
     with (inventory / "group_vars/all/vault.yml.example").open("a") as vault:
         vault.writelines(f"{name}:\n" for name in proposal.secrets)
+    write_pins(proposal, inventory)
+
+
+def write_pins(proposal: Proposal, inventory: Path) -> None:
+    """Write the resolved pins, if there are any. Raises OSError."""
     if proposal.pins:
-        (inventory / f"{settings['celery_app_name']}-pins.txt").write_text(proposal.pins)
-
-
-def vault_text(proposal: Proposal, variables: Mapping[str, str]) -> str:
-    """Return a vault with the imported secrets. They are not added to vault.yml.example, because random values could not replace them."""
-    lines = ["---\n"]
-    for name, key in proposal.imported.items():
-        tag = "!unsafe " if re.search(r"\{[{%#]", variables[name]) else ""
-        lines.append(f"{key}: {tag}" + yaml.safe_dump(variables[name], default_style='"', width=2**30))
-    return "".join(lines)
+        (inventory / f"{proposal.settings['celery_app_name']}-pins.txt").write_text(proposal.pins)
 
 
 def differences(proposal: Proposal, current: Mapping[str, Any]) -> Iterator[str]:

@@ -18,12 +18,11 @@ from .search import DEVELOPMENT, PRODUCTION
 SUPPORTED = (
     *lock_file.TOOLS,
     *(f"requirements{separator}{name}.txt" for name in ("production", "prod") for separator in "/-_."),
-    *("requirements.txt", "requirements/base.txt"),
+    *("requirements.txt", "requirements/base.txt", "Pipfile.lock"),
 )
 #: Other formats, with the command that exports each.
 EXPORTS = {
-    "Pipfile.lock": "pipenv requirements > requirements.txt",
-    "Pipfile": "pipenv lock && pipenv requirements > requirements.txt",
+    "Pipfile": "pipenv lock",
     "pdm.lock": "pdm export --prod -o requirements.txt",
     "requirements.lock": "cp requirements.lock requirements.txt",
     "requirements.in": "uv pip compile requirements.in -o requirements.txt",

@@ -10,7 +10,7 @@ from ...module_utils.builds.requirements_file import project_name
 COMPILER = ("gcc", "libc6-dev", "python3-dev")
 #: The Debian packages for the build, and those for run time. Where a library's name differs between releases, a tool stands for it.
 DEBIAN_PACKAGES: dict[str, tuple[tuple[str, ...], tuple[str, ...]]] = {
-    "mysqlclient": ((*COMPILER, "default-libmysqlclient-dev", "pkg-config"), ("libmariadb3",)),
+    "mysqlclient": ((*COMPILER, "libmariadb-dev", "pkg-config"), ("libmariadb3",)),
     "psycopg": ((), ("libpq5",)),
     "psycopg-c": ((*COMPILER, "libpq-dev"), ("libpq5",)),
     "psycopg2": ((*COMPILER, "libpq-dev"), ("libpq5",)),
@@ -37,9 +37,10 @@ def with_binary_drivers(requirements: str) -> str:
     return COMPILED_DRIVER.sub(replace, requirements)
 
 
-def debian_packages(names: Collection[str]) -> dict[str, list[str]]:
-    """Return the inventory's settings for the Debian packages that these Python packages need."""
+def debian_packages(names: Collection[str], *, compiles: bool = False) -> dict[str, list[str]]:
+    """Return the inventory's settings for the Debian packages that these Python packages need. `compiles` adds a compiler."""
     needed = [packages for name, packages in DEBIAN_PACKAGES.items() if name in names and f"{name}-binary" not in names]
+    needed += [((*COMPILER, "g++"), ())] * compiles
     settings = {
         "celery_app_build_packages": sorted({package for build, _ in needed for package in build}),
         "celery_app_packages": sorted({package for _, run in needed for package in run}),

@@ -41,6 +41,34 @@ def watch_environment(roots: tuple[str, ...], unset: list[str]) -> None:
     kind.__getitem__ = get
 
 
+def watch_writes(written: list[str]) -> None:
+    """Append to `written` each file or new directory in the source that is written to. Directories end with a slash."""
+    top = os.getcwd() + os.sep
+
+    def hook(event: str, arguments: tuple[Any, ...]) -> None:
+        is_write = event == "os.mkdir" or (event == "open" and arguments[2] & (os.O_WRONLY | os.O_RDWR))
+        if is_write and isinstance(arguments[0], str | Path):
+            path = os.path.abspath(arguments[0])
+            if path.startswith(top) and "__pycache__" not in path and not os.path.isdir(path):
+                written.append(path.removeprefix(top) + "/" * (event == "os.mkdir"))
+
+    sys.addaudithook(hook)
+
+
+def model_variables(roots: tuple[str, ...]) -> Iterator[tuple[str, object]]:
+    """Yield the variables of the application's pydantic settings, with their defaults. pydantic reads the whole environment at once."""
+    modules = (vars(sys.modules[name]) for name in ("pydantic_settings", "pydantic.env_settings") if name in sys.modules)
+    models = [module["BaseSettings"] for module in modules if "BaseSettings" in module]
+    for model in models:
+        models += model.__subclasses__()
+        # A module that failed to load is gone.
+        if model.__module__ not in sys.modules or str(sys.modules[model.__module__].__file__).startswith(roots):
+            prefix = getattr(model, "model_config", {}).get("env_prefix", "")
+            for name, field in (model.model_fields if hasattr(model, "model_fields") else model.__fields__).items():
+                alias = getattr(field, "validation_alias", None)
+                yield (alias if isinstance(alias, str) else prefix + name).upper(), field.default
+
+
 def queues_in(value: object) -> Iterator[str]:
     """Yield the queue names in routes or in a schedule, however they are nested."""
     if isinstance(value, Mapping):
@@ -65,10 +93,8 @@ def describe_celery(app: Any) -> dict[str, Any]:
         "queues": list(dict.fromkeys(map(str, queues))),
         "has_router": any(isinstance(router, str) or callable(router) or hasattr(router, "route_for_task") for router in routers),
         "tasks": {task.name: task.__module__ for task in tasks},
-        "pickled": [task.name for task in tasks if task.serializer == "pickle" != conf.task_serializer],
         "schedule": [str(entry.get("task", "")) for entry in (conf.beat_schedule or {}).values()],
         "scheduler": "" if conf.beat_scheduler == "celery.beat:PersistentScheduler" else str(conf.beat_scheduler),
-        "has_time_limit": bool(conf.task_time_limit or conf.task_soft_time_limit),
         "is_eager": bool(conf.task_always_eager),
         "broker_url": str(conf.broker_url),
         "result_backend": str(conf.result_backend or ""),
@@ -93,6 +119,7 @@ def describe_django(roots: tuple[str, ...]) -> dict[str, Any]:
         "compresses_offline": "compress" in commands and bool(values.get("COMPRESS_OFFLINE")),
         "paths": {name: str(value) for name, value in named.items() if isinstance(value, str | Path) and str(value).startswith("/")},
         "database": database.get("ENGINE", "").rpartition(".")[2],
+        "database_host": str(database.get("HOST") or ""),
         "caches": [f"{cache.get('BACKEND')} {cache.get('LOCATION')}" for cache in settings.CACHES.values()],
         "secret_key": str(values.get("SECRET_KEY")),
         "wsgi": settings.WSGI_APPLICATION or "",
@@ -131,11 +158,13 @@ def describe_error(error: Any, roots: tuple[str, ...], unset: list[str]) -> str:
 def main(report: str, application: str, setup: str, *roots: str) -> None:
     """Load the application as a worker does, and write the report."""
     unset: list[str] = []
+    written: list[str] = []
     found: dict[str, Any] = {}
     try:
         from celery_platform._bootstrap import discovery
 
         watch_environment(roots, unset)
+        watch_writes(written)
         app = discovery.find(application, setup)
         # Django's system checks may need the database.
         os.environ["CELERY_SKIP_CHECKS"] = "1"
@@ -150,6 +179,9 @@ def main(report: str, application: str, setup: str, *roots: str) -> None:
         found["modules"] = list(sys.modules)
     except (Exception, SystemExit) as error:
         found["error"] = describe_error(error, roots, unset)
+    defaults = dict(model_variables(roots))
+    unset[:0] = [name for name in defaults if name not in os.environ]
+    found |= {"written": written, "defaults": {name: value for name, value in defaults.items() if isinstance(value, str)}}
     Path(report).write_text(json.dumps(found | {"unset": list(dict.fromkeys(reversed(unset)))}))
 
 

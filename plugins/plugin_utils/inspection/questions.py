@@ -4,8 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from dataclasses import dataclass, field
+from typing import NamedTuple
 
 LISTED = 16
+INIT = "celery-stack init"
 
 
 @dataclass(frozen=True)
@@ -15,8 +17,21 @@ class Answers:
     application: str = ""
     settings: str = ""
     requirements: str = ""
-    #: The variables of --env-file.
+    python: str = ""
+    #: The variables that the operator has set or imported, and the names of those in the vault.
     variables: dict[str, str] = field(default_factory=dict)
+    secrets: tuple[str, ...] = ()
+    is_lab: bool = False
+    #: The application's name in an existing environment, and its pins there, which are kept where possible.
+    name: str = ""
+    pins: str = ""
+
+
+class Obstacle(NamedTuple):
+    """A reason why a deploy would fail, and the command that removes it."""
+
+    text: str
+    command: str = INIT
 
 
 class InspectionError(Exception):

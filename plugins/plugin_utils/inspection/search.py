@@ -20,6 +20,8 @@ SETTINGS_MODULE = re.compile(r"""setdefault\(\s*["']DJANGO_SETTINGS_MODULE["'],\
 #: These match the names of files, settings modules and extras.
 DEVELOPMENT = re.compile(r"(?i)(^|[/._-])(dev|develop|development|devdocs|local|tests?|testing|docs?|lint|ci)($|[/._-])")
 PRODUCTION = re.compile(r"(?i)(^|[/._-])prod(uction)?(config|settings)?($|[/._-])")
+#: A variable that the source reads, and its default if that is a constant.
+VARIABLE = re.compile(r"""(?m)^[^#\n]*?\b(?:getenv\(|environ\.get\(|environ\[)\s*["']([A-Z]\w+)["'](?:,\s*["']([^"'\n]*))?""")
 SEARCHED = "a search of the source"
 SENDING_METHODS = {"apply_async", "send_task", "set", "signature", "subtask"}
 
@@ -59,6 +61,8 @@ class Findings:
     #: The names in calls of `send_task`, and those of absolute imports.
     sent: set[str] = field(default_factory=set)
     imports: set[str] = field(default_factory=set)
+    #: The variables that the source reads from `os.environ`, perhaps only in a task, with their defaults.
+    variables: dict[str, str] = field(default_factory=dict)
     #: The files that define tasks.
     task_files: list[Path] = field(default_factory=list)
     #: The modules that inspect workers or revoke tasks.
@@ -74,6 +78,7 @@ def search(files: Iterable[Path], top: Path) -> Findings:
         if not IGNORED & set(file.relative_to(top).parts) and not file.name.startswith(("test_", "tests.", "conftest"))
     }
     found.imports = {name for text in texts.values() for name in IMPORT.findall(text)}
+    found.variables = dict(sorted(pair for text in texts.values() if re.search("getenv|environ", text) for pair in VARIABLE.findall(text)))
     used = found.imports | {name for text in texts.values() for name in SETTINGS_MODULE.findall(text)}
     for file, text in texts.items():
         found.task_files += [file] if TASK.search(text) else []

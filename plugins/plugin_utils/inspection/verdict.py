@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from .evidence import README
 from .installation import Installation
 from .loading import Loaded, load
 from .questions import InspectionError, Question, listed
@@ -19,8 +20,8 @@ def choose(installation: Installation) -> tuple[Loaded, list[Question]]:
         InspectionError: if there is no candidate.
     """
     if not installation.candidates:
-        cause = f", and {installation.obstacle}" if installation.obstacle else ""
-        raise InspectionError(f"No Celery application was found in {installation.source}{cause}. Name it with --application.")
+        cause = f"\n{installation.failure.text}" if installation.failure else ""
+        raise InspectionError(f"No Celery application was found in {installation.source}. Name it with --application.{cause}")
     attempts = [load(installation, candidate) for candidate in installation.candidates[:MAX_CANDIDATES]]
     best = max(attempts, key=lambda one: (len(one.plain.tasks), len(one.plain.queues), len(one.plain.schedule)))
     names = [str(one) for one in (best.candidate, *installation.candidates, *installation.elsewhere)]
@@ -41,9 +42,11 @@ def _doubts(installation: Installation, best: Loaded, attempts: list[Loaded]) ->
     rivals = [one for one in attempts if one.plain.tasks.keys() - report.tasks.keys()]
     # A candidate that failed to load may be the right one.
     rivals += [one for one in (attempts[1:] if report.error else attempts[: attempts.index(best)]) if one.plain.error]
-    if rivals or installation.elsewhere:
+    if (rivals and not installation.failure) or installation.elsewhere:
         yield "The source has several Celery applications."
-    if is_guess and (workers := [worker for worker in installation.evidence.workers if worker.application]):
+    if is_guess and (
+        workers := [worker for worker in installation.evidence.workers if worker.application and not README.match(worker.file)]
+    ):
         yield f"{workers[0].file} starts {workers[0].application}, which is not a module in the source."
     if report.error:
         return

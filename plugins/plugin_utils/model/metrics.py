@@ -60,7 +60,7 @@ class Exporters(Section):
 
     @derived
     def cache_hosts(self) -> list[str]:
-        return [host for host in self.settings.group("redis") if self.settings.of_host(host, "redis_cache_maxmemory")]
+        return self.model.redis.cache_hosts
 
     @derived
     def known(self) -> list[Exporter]:

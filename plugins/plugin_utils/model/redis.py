@@ -287,8 +287,26 @@ class Redis(Section):
     # The cache: a second instance of Debian's unit, which may evict keys
 
     @derived
+    def cached_applications(self) -> list[str]:
+        """The applications that receive the cache's URL."""
+        site = self.model.site
+        return [one.name for one in site.applications if site.application_setting(one.name, "celery_app_cache_url_variables")]
+
+    @derived
+    def cache_hosts(self) -> list[str]:
+        """The hosts that set a size for the cache; otherwise the first, if an application needs a cache."""
+        hosts = self.settings.group("redis")
+        return [host for host in hosts if self.settings.of_host(host, "redis_cache_maxmemory")] or hosts[: bool(self.cached_applications)]
+
+    @derived
+    def cache_size(self) -> str:
+        """The cache's `maxmemory` on this host; '' if it has none."""
+        is_needed = self.cached_applications and self.settings.host in self.cache_hosts
+        return self.settings.text("redis_cache_maxmemory") or ("256mb" if is_needed else "")
+
+    @derived
     def has_cache(self) -> bool:
-        return bool(self.settings.text("redis_cache_maxmemory"))
+        return bool(self.cache_size)
 
     @derived
     def cache_service(self) -> str:
@@ -308,7 +326,9 @@ class Redis(Section):
 
     @derived
     def cache_users(self) -> list[Login]:
-        return of_purpose(self.users, "cache", "exporter", "operator")
+        # The workers and producers of these applications log in as they do to the broker, so a rotation covers both instances.
+        shared = [user for user in of_purpose(self.users, "application", "producer") if user.get("application") in self.cached_applications]
+        return of_purpose(self.users, "cache", "exporter", "operator") + [user | {"purpose": "cache", "prefix": ""} for user in shared]
 
     @derived
     def cache_acl_users(self) -> list[Login]:

@@ -143,6 +143,10 @@ class CeleryProducer(Client):
     }
 
     @derived
+    def cache_variables(self) -> dict[str, str]:
+        return self.model.celery_app.cache_urls(self.settings.text("celery_producer_user"), "celery_producer_redis_password")
+
+    @derived
     def secret_variables(self) -> list[str] | None:
         return list(self.settings.mapping("celery_producer_secret_environment")) or None
 

@@ -60,12 +60,14 @@ SET_UP = (
     Operation(
         "init",
         "init",
-        "Inspect the application in the current directory, and start a project.",
+        "Inspect the application in the current directory, and start or continue a project.",
         (
             Option("source", "init_source", "The application to inspect: a directory, a Git repository or a requirement."),
             Option("application", "init_application", "The argument of `celery -A`, if the inspection cannot decide it."),
             Option("settings", "init_settings", "Django's settings module for production."),
             Option("requirements", "init_requirements", "The lock file or requirements file, relative to the source."),
+            Option("python", "init_python", "The Python version for the hosts, instead of the project's or Debian 13's."),
+            Option("accept", "init_accept", "Celery settings of the application that the deployment may override.", Kind.LIST),
             Option("env-file", "init_env_file", "A .env file whose variables are imported. Secrets go to the vault.", Kind.PATH),
             Option("host", "init_host", "The Debian host to deploy to, as ADDRESS or ACCOUNT@ADDRESS."),
             Option("login", "init_login", "The account on that host, which needs sudo access.", default="admin"),

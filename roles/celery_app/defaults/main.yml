@@ -3,7 +3,7 @@
 # celery_app_name:
 # Where the application is: a folder or a wheel on the controller, or a git repository (https://host/path.git@version, git@host:path.git).
 # celery_app_source:
-# Its requirements, all pinned, or its lock file (uv.lock, poetry.lock): a path in the source; for a wheel, a path on the controller.
+# Its requirements, all pinned, or its lock file (uv, Poetry, Pipenv): a path in the source; for a wheel, a path on the controller.
 celery_app_requirements: requirements.txt
 # Extras and groups of dependencies that its lock file is asked for, besides what the project needs in any case.
 celery_app_lock_extras: []
@@ -117,6 +117,10 @@ celery_app_credentials: {}
 celery_app_secret_environment: {}
 # Environment variables in which the application expects the broker's URL, with the password (PRETALX_CELERY_BROKER).
 celery_app_broker_url_variables: []
+# Environment variables in which the application expects the URL of a Redis for its own use (REDIS_URL).
+celery_app_cache_url_variables: []
+# Whether each host must connect to the application's database before a deploy migrates or switches anything.
+celery_app_check_database: false
 # Configuration files that only the application's services can read: {name, content, variable, importable}.
 celery_app_config_files: []
 # Commands that run from the release beside the workers, continuously or on a schedule: {name, command, schedule, hosts}.

@@ -38,7 +38,7 @@ argument_specs:
         default: []
       celery_app_requirements:
         description: >-
-          Path of a fully pinned requirements file or a lock file (C(uv.lock), C(poetry.lock)), relative to the source. If the source is a
+          A fully pinned requirements file, C(uv.lock), C(poetry.lock) or C(Pipfile.lock), relative to the source. If the source is a
           wheel, this is a path on the controller. For packages from an index, it is the file that their pins are written to, by default
           C(<application>-pins.txt) in the inventory directory.
         type: str
@@ -308,6 +308,17 @@ argument_specs:
           receive them. The values are masked in logs, alerts and remote control replies, so do not use ordinary words.
         type: dict
         default: {}
+      celery_app_cache_url_variables:
+        description: >-
+          Names of environment variables that receive the URL of the cache instance of Redis, also on producers. The instance is started
+          if no host has one. It evicts keys when it is full, and loses them when it restarts.
+        type: list
+        elements: str
+        default: []
+      celery_app_check_database:
+        description: Whether each host must connect to the application's database before a deploy migrates or switches anything.
+        type: bool
+        default: false
       celery_app_broker_url_variables:
         description: >-
           Names of environment variables that receive the broker's URL with its password, for an application that runs tasks inline

@@ -214,6 +214,16 @@ rules:
     that: celery_app_secret_environment | select('in', __celery_app.other_variables) | length == 0
     found: celery_app_secret_environment | select('in', __celery_app.other_variables)
     allowed: names that are not already set by celery_app_environment or generated for celery_app_credentials (NAME_FILE)
+  - variable: celery_app_cache_url_variables
+    that: not celery_app_cache_url_variables or groups['redis'] | default([]) | length > 0
+    problem: is set, but the inventory has no host in the group redis
+    allowed: an empty list. Set the URL of your own server with `celery-stack variables set`
+  - variable: celery_app_cache_url_variables
+    that: >-
+      celery_app_cache_url_variables | select('match', '^(?!CELERY_PLATFORM_)[A-Za-z_][A-Za-z0-9_]*$')
+      | reject('in', __celery_app_taken_variables + celery_app_broker_url_variables) == celery_app_cache_url_variables
+    found: celery_app_cache_url_variables
+    allowed: names of letters, digits and _ that neither Celery nor another variable of the inventory sets
   - variable: celery_app_broker_url_variables
     that: __celery_app_wrong_url_variables | length == 0
     found: __celery_app_wrong_url_variables

@@ -1,6 +1,6 @@
 ---
-__celery_producer_url_variables: "{{ celery_app_broker_url_variables
-  | celery_platform.stack._url_variables(celery_producer_broker_url, celery_producer_broker_password) }}"
+__celery_producer_url_variables: "{{ __celery_producer.cache_variables | combine(celery_app_broker_url_variables
+  | celery_platform.stack._url_variables(celery_producer_broker_url, celery_producer_broker_password)) }}"
 __celery_producer_host_files:
   - path: "{{ __celery_producer.package }}/celery_platform"
     source: "{{ 'runtime/src/celery_platform' | celery_platform.stack.collection_path }}"

@@ -5,6 +5,8 @@ lab_state: started
 lab_release: "{{ lookup('ansible.builtin.env', 'LAB_RELEASE') | default('trixie', true) }}"
 # Whether hosts of another release may stand beside new ones, as while a site moves to the next Debian.
 lab_mixed: false
+# If set, the first host gets a disposable PostgreSQL with this password.
+lab_postgresql_password: ""
 # Image that the hosts' image is built on. Where no registry answers, mmdebstrap makes it.
 lab_base_image: "docker.io/library/debian:{{ lab_release }}-slim"
 # Packages that the host image already holds as files, so that no test fetches them per host.

@@ -23,6 +23,13 @@ argument_specs:
         description: Whether the lab can contain hosts of different Debian releases, for example to rehearse a Debian upgrade.
         type: bool
         default: false
+      lab_postgresql_password:
+        description: >-
+          If set, the lab's first host runs a disposable PostgreSQL on 127.0.0.1, with the database C(lab) and the superuser C(lab), who
+          has this password.
+        type: str
+        default: ""
+        no_log: true
       lab_base_image:
         description: Base image for the lab hosts. If the registry is unreachable, mmdebstrap builds a replacement.
         type: str

@@ -46,3 +46,19 @@
       ansible.builtin.include_tasks: start.yml
     - name: Configure access to the hosts
       ansible.builtin.include_tasks: inventory.yml
+    - name: Start the disposable PostgreSQL
+      ansible.builtin.command:
+        argv: [podman, exec, -i, "{{ __lab_name }}-{{ __lab_hosts | first }}", sh, -c,
+               "{{ lookup('ansible.builtin.file', 'postgresql.sh') }}"]
+        # In a fresh clone, only the lab's hosts have read the new vault.
+        stdin: "{{ hostvars[__lab_hosts | first].lab_postgresql_password }}"
+        expand_argument_vars: false
+      register: __lab_postgresql
+      changed_when: __lab_postgresql.stdout != ''
+      failed_when: false
+      no_log: true
+      when: hostvars[__lab_hosts | first].lab_postgresql_password | default('') != ''
+    - name: Check that PostgreSQL has started
+      ansible.builtin.fail:
+        msg: "The lab's PostgreSQL did not start: {{ __lab_postgresql.stderr }}"
+      when: __lab_postgresql.rc | default(0) != 0

@@ -7,6 +7,7 @@ import re
 from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any, ClassVar
+from urllib.parse import quote, urlencode
 
 from ...values.addresses import endpoint, local_address
 from ...values.containers import shell_exports
@@ -89,6 +90,27 @@ class Connections(Base):
 
     def _servers(self) -> tuple[Server, ...]:
         return self.redis_broker, self.rabbitmq_broker, self.redis_backend
+
+    def cache_urls(self, user: str, password_variable: str) -> dict[str, str]:
+        """Return the variables of `celery_app_cache_url_variables`, with the cache's URL for a user."""
+        settings, redis = self.settings, self.model.redis
+        if not (names := settings.items("celery_app_cache_url_variables")) or not redis.cache_hosts:
+            return {}
+        host, scheme, query = redis.cache_hosts[0], "redis", ""
+        address = redis.group_addresses[settings.group("redis").index(host)]
+        address = local_address(settings.items("redis_bind")) if self._local_endpoints("redis") else address
+        if settings.flag("redis_tls"):
+            files = {"ssl_ca_certs": "pki_ca_file", "ssl_certfile": "pki_client_certificate_file", "ssl_keyfile": "pki_client_key_file"}
+            scheme, query = "rediss", "?" + urlencode({option: settings.text(name) for option, name in files.items()}, safe="/")
+        login = f"{user}:{quote(settings.text(password_variable), safe='')}"
+        server = endpoint(address, settings.of_host(host, "redis_cache_port") or settings.port("redis_cache_port"))
+        # Django's `cache.clear()` empties a whole database.
+        database = sorted({*redis.cached_applications, self.name}).index(self.name)
+        return dict.fromkeys(names, f"{scheme}://{login}@{server}/{database}{query}")
+
+    @derived
+    def cache_variables(self) -> dict[str, str]:
+        return self.cache_urls(self.user, "celery_app_redis_password")
 
     # Connections
 

@@ -37,6 +37,9 @@ class Commands(Connections):
         if any(connection.is_managed for connection in self.connections) and not self.is_rollback:
             servers = {"broker": self.broker.server, "result-backend": self.backend.server}
             options += ["--broker", *(f"--allow-unchecked={name}" for name, server in servers.items() if server)]
+        # An earlier release may lack the option, and a repair must not depend on the database.
+        if settings.switch("celery_app_check_database") and not self.is_rollback and not settings.switch("site_keep_release"):
+            options.append("--database")
         if self.broker_url.startswith("amqp"):
             timeout = settings.number("rabbitmq_consumer_timeout" if self.uses_rabbitmq else "rabbitmq_managed_consumer_timeout")
             limits = [f"{worker['name']}={as_number(worker['time_limit'])}" for worker in self._workers() if "time_limit" in worker]

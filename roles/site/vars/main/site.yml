@@ -17,7 +17,7 @@ site_app_storage:
     encryption: "{{ celery_app_settings.encryption | default('off') }}"
     redis_transport: "{{ celery_app_settings.redis_transport | default('atomic') }}"
   key_ids: "{{ celery_app_encryption_keys | celery_platform.stack.encryption_key_ids }}"
-site_app_secret_environment: "{{ celery_app_secret_environment | combine(celery_app_broker_url_variables
+site_app_secret_environment: "{{ celery_app_secret_environment | combine(__celery_app.cache_variables, celery_app_broker_url_variables
   | celery_platform.stack._url_variables(celery_app_broker_url, celery_app_broker_password) if celery_app_broker_url_variables else {}) }}"
 # The environment variables with the paths of the configuration files in a container.
 site_app_container_config_variables: "{{ celery_app_config_files | celery_platform.stack._config_variables('/run/secrets') }}"

@@ -35,7 +35,7 @@ class Application:
     def __init__(self, site, requirements, queue, broker_variable):
         self.site, self.broker_variable = site, broker_variable
         self.installed = installation.install(requirements, site.folder)
-        assert not self.installed.obstacle
+        assert not self.installed.failure
         found = search.search(self.installed.files, site.folder)
         site.set(application=str(found.candidates[0]), queues=json.dumps([queue]), default_queue=queue, key_prefix="shop:")
         site.set(**({"setup": found.setup} if found.setup else {}))

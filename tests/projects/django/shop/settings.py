@@ -8,6 +8,9 @@ SECRET_KEY = os.environ.get("SECRET_KEY", "for development only")
 INSTALLED_APPS = ["django.contrib.auth", "django.contrib.contenttypes", "django_celery_beat", "django_celery_results", "accounts"]
 DATABASES = {"default": {"ENGINE": "django.db.backends.sqlite3", "NAME": BASE_DIR / "db.sqlite3"}}
 DATABASES["default"]["OPTIONS"] = {"transaction_mode": "IMMEDIATE", "timeout": 30}
+if "DB_HOST" in os.environ:
+    DATABASES["default"] = {name: os.environ[f"DB_{name}"] for name in ("HOST", "NAME", "USER", "PASSWORD")}
+    DATABASES["default"]["ENGINE"] = "django.db.backends.postgresql"
 CACHES = {
     "default": {"BACKEND": "django.core.cache.backends.redis.RedisCache", "LOCATION": os.environ.get("CACHE_URL", "redis://localhost/1")}
 }

@@ -12,7 +12,7 @@ from celery_platform._beat import entries, scheduler_mixins
 from celery_platform._bootstrap import diagnostics, preload
 from celery_platform._brokers import app_routing
 from celery_platform._brokers.stats import REPLY_TIMEOUT
-from celery_platform._checks import add_ons, brokers, commands, patterns, signals
+from celery_platform._checks import add_ons, brokers, commands, database, patterns, signals
 from celery_platform._checks.application import added_time_limits, findings, likely_mistakes, outage_differences, time_zone_problem
 from celery_platform._core.constants import BUILT_IN_PREFIXES
 from celery_platform._core.masking import masker
@@ -96,6 +96,7 @@ def _worker_limits(_: click.Context, __: click.Parameter, values: tuple[str, ...
     help="A pool that workers are started with. An empty value, the default, is the application's choice, and `none` is for a host "
     "without workers. Can be repeated.",
 )
+@click.option("--database", "connects", is_flag=True, help="Also fail if this host cannot connect to the application's own database.")
 @answer_option
 def check(
     scheduler: str | None,
@@ -105,6 +106,7 @@ def check(
     consumer_timeout: int | None,
     worker_limits: dict[str, int],
     answer: bool,
+    connects: bool,
 ) -> None:
     """Load the application as a worker does, check the broker and the result backend, and report any problem.
 
@@ -133,6 +135,8 @@ def check(
         with diagnostics.exit_on_error():
             preload.check_scheduler(app, scheduler)
     _report_differences(app, settings)
+    if connects:
+        _check_database(settings)
     for text in (*likely_mistakes(app), *patterns.unused_patterns(app.tasks, settings)):
         click.echo(f"Warning: {printable(text)}", err=True)
     for note in filter(None, (added_time_limits(app), *outage_differences(app))):
@@ -173,6 +177,15 @@ def _report(findings: Iterable[brokers.Finding], required: set[str], settings: S
     if errors:
         raise click.ClickException("\n".join(errors))
     return unchecked
+
+
+def _check_database(settings: Settings) -> None:
+    failures, warning = database.check()
+    if failures:
+        lines = [printable(" ".join(masker(settings)(failure).split())) for failure in failures]
+        raise click.ClickException("\n".join([*lines, "Admit this host to the database, or correct it with `celery-stack variables set`."]))
+    if warning:
+        click.echo(f"Warning: {warning}.", err=True)
 
 
 def _format_counts(found: Mapping[str, int]) -> str:

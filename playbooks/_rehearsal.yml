@@ -1,0 +1,28 @@
+---
+# For `init`: runs the preflight without hosts, and writes the inputs of a worker's `celery-platform check` to __rehearsal_directory.
+- name: Check the settings that do not depend on the hosts
+  import_playbook: preflight.yml
+
+- name: Read the settings of a worker
+  hosts: "{{ groups | celery_platform.stack._hosts('celery_worker') }}"
+  vars_files: "{{ lookup('celery_platform') }}"
+  gather_facts: false
+  roles: [celery_platform.stack.site]
+  tasks:
+    - name: Create the file with the settings
+      ansible.builtin.copy:
+        dest: "{{ __rehearsal_directory }}/.inputs.json"
+        content: "{{ __inputs | to_json }}"
+        mode: "0600"
+      delegate_to: localhost
+      run_once: true
+      vars:
+        ansible_become: false
+        ansible_python_interpreter: "{{ ansible_playbook_python }}"
+        __inputs:
+          settings: "{{ site_runtime_defaults | combine(celery_app_settings, site_runtime_settings) }}"
+          variables: "{{ celery_app_environment | combine(site_app_secret_environment,
+            celery_app_config_files | celery_platform.stack._config_variables(__rehearsal_directory)) }}"
+          credentials: "{{ __celery_app.service_credentials }}"
+          own_credentials: "{{ celery_app_credentials | list }}"
+          options: "{{ __celery_app.check_options }}"

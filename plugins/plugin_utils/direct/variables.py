@@ -1,0 +1,117 @@
+"""Finds the files that hold an application's variables, and edits them for `celery-stack variables`."""
+
+from __future__ import annotations
+
+import fcntl
+import os
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from pathlib import Path
+
+from ansible import context
+from ansible.errors import AnsibleError
+
+from ..inspection import env_file, importing
+from ..inspection.questions import InspectionError
+from ..inventories import inventory_layout, vault_files
+from ..inventories.application_environment import PLAIN, SECRET, SETTINGS, URL_LISTS, ApplicationEnvironment
+from ..inventories.variable_files import EditError
+from ..paths import ROLES, shown
+from .inventory import Inventory
+from .route import UnsupportedError
+
+#: The exceptions of this module.
+ERRORS = (AnsibleError, EditError, InspectionError, OSError, UnsupportedError)
+
+
+class Variables:
+    """The variables of an application, or of the only one. `arguments` are options of ansible-playbook."""
+
+    def __init__(self, arguments: Sequence[str], application: str) -> None:
+        """Load the inventory."""
+        self._inventory = inventory = Inventory(arguments)
+        hosts: dict[str, list[str]] = {}
+        for host in (host for group in ("celery_worker", "celery_beat") for host in inventory.groups.get(group, ())):
+            hosts.setdefault(str(inventory.templar(host).resolve_variable_expression("celery_app_name")), []).append(host)
+        application = application or ", ".join(hosts)
+        if application not in hosts:
+            raise EditError(f"Choose one with --application: {', '.join(hosts)}." if hosts else "The inventory has no worker hosts.")
+        self._hosts = hosts.pop(application)
+        self._other_hosts = [host for others in hosts.values() for host in others]
+
+    def listing(self) -> dict[str, str]:
+        """Return each variable's value as written, or a description in place of a secret."""
+        host, found = self._hosts[0], {}
+        for setting, description in {
+            PLAIN: "",
+            SECRET: "(secret)",
+            URL_LISTS[0]: "(the broker's URL)",
+            URL_LISTS[1]: "(the cache's URL)",
+        }.items():
+            values = self._inventory.variables_of(host)[setting]
+            values = self._inventory.templar(host).template(values) if isinstance(values, str) else values
+            for name in values:
+                value = None if description else values[name]
+                is_shown = isinstance(value, str | int) and not env_file.is_secret(name, str(value))
+                found[str(name)] = str(value) if is_shown else description or "(looks like a secret, but is not in the vault)"
+        return dict(sorted(found.items()))
+
+    @staticmethod
+    def validate(name: str, public_value: str = "") -> None:
+        """Raise EditError for an unusable name, and for a secret on the command line."""
+        if not env_file.NAME.fullmatch(name):
+            raise EditError("A name consists of letters, digits and _, and does not start with a digit.")
+        if env_file.RESERVED.fullmatch(name):
+            raise EditError(f"The deployment sets {name} itself.")
+        if env_file.is_secret(name, public_value):
+            raise EditError(f"{name} looks like a secret. Leave out its value to be asked for it, or add --plain.")
+
+    def read(self, path: str, *, with_servers: bool) -> tuple[dict[str, tuple[str, bool]], list[str]]:
+        """Return the variables of a .env file, each with whether it is a secret, and remarks."""
+        is_lab = any(host in self._inventory.groups.get("lab", ()) for host in self._hosts)
+        found, remarks = importing.read(Path(path), with_servers=with_servers or not is_lab)
+        secrets = self._inventory.variables_of(self._hosts[0])[SECRET]
+        return {name: (value, name in secrets or env_file.is_secret(name, value)) for name, value in found.items()}, remarks
+
+    def change(self, changes: dict[str, tuple[str, bool] | None]) -> bool:
+        """Set each variable, or remove it for None. Return whether a file has changed."""
+        with self._opened() as environment:
+            before = [file.text for file in environment.files.values()]
+            for name, change in changes.items():
+                if change:
+                    environment.set(name, change[0], is_secret=change[1])
+                elif name in environment.names():
+                    environment.unset(name)
+                else:
+                    raise EditError(f"The inventory does not list the variable {name}.")
+            sources = self._sources()
+            for (path, file), text in zip(environment.files.items(), before, strict=True):
+                if file.text != text and (others := vault_files.sharers(path, inventory_layout.from_sources(tuple(sources)), sources)):
+                    raise EditError(f"{shown(path)} also applies to {shown(others[0])}. Give this environment its own file.")
+            return environment.save()
+
+    @staticmethod
+    def _sources() -> list[Path]:
+        return list(inventory_layout.existing(context.CLIARGS["inventory"]))
+
+    def _files(self, setting: str, hosts: list[str]) -> set[Path]:
+        files = (vault_files.file_of(self._inventory.variables_of(host).get(setting)) for host in hosts)
+        return {file for file in files if file and not file.resolve().is_relative_to(ROLES.resolve())}
+
+    @contextmanager
+    def _opened(self) -> Iterator[ApplicationEnvironment]:
+        loader, places = self._inventory.loader, {}
+        target = vault_files.target(self._sources(), loader)
+        for setting in SETTINGS:
+            name = setting if self._files(setting, self._hosts) else "celery_app_name"
+            files = self._files(name, self._hosts)
+            if len(files) != 1 or not files <= {target.vault, *target.others} or files & self._files(name, self._other_hosts):
+                raise EditError(f"Define {setting} in one file of group_vars that applies only to this application.")
+            (places[setting],) = files
+        # Two commands at once would each write their own copy of the vault.
+        lock = os.open(self._sources()[0], os.O_RDONLY)
+        try:
+            fcntl.flock(lock, fcntl.LOCK_EX)
+            yield ApplicationEnvironment(places, target.vault, target.others, loader._vault.secrets or ())
+        finally:
+            os.close(lock)

@@ -1,0 +1,63 @@
+"""Recognises the variables that configure an application's database, and gives them the values of a lab's."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection
+from dataclasses import dataclass
+
+ROLES = {
+    "url": "URL|URI|DSN|CONNECTION_STRING",
+    "host": "HOST|HOSTNAME|SERVER",
+    "port": "PORT",
+    "user": "USER|USERNAME",
+    "password": "PASS|PASSWORD|PASSWD|PWD",
+    "name": "NAME|DB|DATABASE|DBNAME",
+    "engine": "ENGINE",
+}
+SUBJECT = r"(?!\w*(REDIS|MONGO|INFLUX|TEST|CELERY))(\w+_)?(DB|DATABASE|POSTGRES|POSTGRESQL|PG|PSQL|MYSQL|SQL|RDS)_?(A?SYNC_)?"
+POSTGRESQL_DRIVERS = {"psycopg2", "psycopg2-binary", "psycopg", "psycopg-binary", "psycopg-c", "asyncpg", "pg8000"}
+OTHER_DRIVERS = {"mysqlclient", "pymysql", "aiomysql", "asyncmy", "mysql-connector-python", "mariadb", "pyodbc", "oracledb", "pymongo"}
+
+
+def role(name: str) -> str:
+    """Return the key of ROLES for a database's variable, and an empty string for any other variable."""
+    return next((found for found, ends in ROLES.items() if re.fullmatch(rf"{SUBJECT}({ends})(_A?SYNC)?", name)), "")
+
+
+@dataclass(frozen=True)
+class Database:
+    """An application's database, judged by its packages, its imports, and the example values of its variables."""
+
+    packages: Collection[str]
+    imports: Collection[str]
+    examples: dict[str, str]
+
+    @property
+    def kind(self) -> str:
+        """One of postgresql, sqlite and other."""
+        return "postgresql" if POSTGRESQL_DRIVERS & {*self.packages} else "other" if OTHER_DRIVERS & {*self.packages} else "sqlite"
+
+    def value(self, name: str, password: str, state: str) -> str:
+        """Return a variable's value in a lab, or an empty string if there is none. SQLite's file is in the directory `state`."""
+        if self.kind == "sqlite":
+            return f"sqlite{'+aiosqlite' * self._is_async(name, 'aiosqlite')}:///{state}/db.sqlite3" if role(name) == "url" else ""
+        values = {"url": f"{self._scheme(name)}://lab:{password}@127.0.0.1:5432/lab", "host": "127.0.0.1", "port": "5432"}
+        values |= {"user": "lab", "password": password, "name": "lab", "engine": self._engine(name)}
+        return values.get(role(name), "") if self.kind == "postgresql" else ""
+
+    def _is_async(self, name: str, driver: str) -> bool:
+        return driver in self.packages and "sqlalchemy.ext.asyncio" in self.imports and not re.search("(?<!A)SYNC", name)
+
+    def _scheme(self, name: str) -> str:
+        if self.examples.get(name, "").startswith("postgres"):
+            return self.examples[name].partition(":")[0]
+        if "sqlalchemy" not in self.packages or "django" in self.packages:
+            return "postgresql"
+        drivers = (name for name in ("psycopg2", "psycopg", "pg8000") if {name, f"{name}-binary"} & {*self.packages})
+        return f"postgresql+{'asyncpg' if self._is_async(name, 'asyncpg') else next(drivers, 'asyncpg')}"
+
+    def _engine(self, name: str) -> str:
+        if "postg" in (example := self.examples.get(name, "")):
+            return example
+        return "django.db.backends.postgresql" if "django" in self.packages and ("." in example or not example) else "postgresql"

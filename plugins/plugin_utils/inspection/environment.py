@@ -1,0 +1,155 @@
+"""The inventory that `init` creates or continues.
+
+A hidden file records the last proposal. A setting that differs from it is the operator's, and is never changed unless an option asks.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+import shutil
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from dataclasses import asdict, dataclass, field
+from pathlib import Path
+from typing import Any
+
+from ansible.errors import AnsibleError
+from ansible.parsing.dataloader import DataLoader
+from ansible.template import Templar, trust_as_template
+
+from .. import paths
+from ..inventories.application_environment import PLAIN, SECRET, SETTINGS, URL_LISTS, ApplicationEnvironment
+from ..inventories.variable_files import VariableFile, replace
+from . import env_file, importing, inventory
+from .inventory import MAIN
+from .questions import InspectionError, listed
+from .result import Proposal
+
+VAULT, EXAMPLE, RECORD = "group_vars/all/vault.yml", "group_vars/all/vault.yml.example", ".init.json"
+#: The settings that describe an environment's own hosts, servers or data.
+OWN = re.compile(
+    r"(ansible|site|lab|migrate)_.*|celery_broker|celery_app_(broker_url|result_backend)|.*_(bind|address|directory|tls|webhook|upload_command)"
+)
+
+
+@dataclass
+class Record:
+    """The state of the last run: its options, its proposed settings, and the variables that only the first environment has."""
+
+    answers: dict[str, str] = field(default_factory=dict)
+    settings: dict[str, Any] = field(default_factory=dict)
+    #: Each with whether it is a secret.
+    awaited: dict[str, bool] = field(default_factory=dict)
+
+
+def _record(folder: Path) -> Record:
+    try:
+        return Record(**json.loads((folder / RECORD).read_text())) if (folder / RECORD).exists() else Record()
+    except (ValueError, TypeError):
+        raise InspectionError(f"{paths.shown(folder / RECORD)} is damaged. Restore it from Git, or delete it.") from None
+
+
+def copy_example(folder: Path) -> None:
+    """Create the variable files of the example inventory."""
+    (folder / MAIN).parent.mkdir(parents=True)
+    for name in (MAIN, EXAMPLE):
+        shutil.copyfile(paths.PLAYBOOKS / "files/project" / Path(name).name, folder / name)
+
+
+def derive(first: Path, folder: Path, secrets: Sequence[tuple[str, Any]]) -> str:
+    """Copy an environment's settings, without its hosts, secrets and servers. Return a remark."""
+    (folder / MAIN).parent.mkdir(parents=True)
+    for file in (first / MAIN, first / EXAMPLE, *first.glob("*-pins.txt")):
+        shutil.copyfile(file, folder / file.relative_to(first))
+    main, generated, record, dropped = VariableFile(folder / MAIN, secrets), VariableFile(folder / EXAMPLE).values, _record(first), []
+
+    def is_private(value: object) -> bool:
+        return "$ANSIBLE_VAULT" in str(value) or any(name not in generated for name in re.findall(r"\bvault_\w+", str(value)))
+
+    record.awaited = {}
+    for name, value in main.values.items():
+        if name in (PLAIN, SECRET) and isinstance(value, dict):
+            for key, text in value.items():
+                is_own = name == SECRET or is_private(text) or importing.names_server(key, str(text))
+                if is_own and text != record.settings.get(name, {}).get(key):
+                    main.set_entry(name, key, None)
+                    record.awaited[key] = name == SECRET
+        elif value != record.settings.get(name) and (OWN.fullmatch(name) or is_private(value)):
+            main.set(name, None)
+            dropped.append(name)
+    main.save()
+    record.settings = {name: value for name, value in record.settings.items() if name not in dropped}
+    record.settings["celery_app_source"] = main.values.get("celery_app_source")
+    (folder / RECORD).write_text(json.dumps(asdict(record)))
+    dropped += [str(file.relative_to(first)) for file in first.glob("*_vars/**/*.y*ml") if file not in (first / MAIN, first / VAULT)]
+    return f"Settings: copied from {paths.shown(first)}{f', except for {listed(dropped)}' if dropped else ''}."
+
+
+class Environment:
+    """An inventory in the layout of `init`. Methods raise EditError, InspectionError and OSError."""
+
+    def __init__(self, folder: Path, secrets: Sequence[tuple[str, Any]]) -> None:
+        """Read the files."""
+        self.folder, self.record = folder, _record(folder)
+        others = sorted(folder.glob("*_vars/**/*.y*ml"))
+        self.variables = ApplicationEnvironment(dict.fromkeys(SETTINGS, folder / MAIN), folder / VAULT, others, secrets)
+        self.main = self.variables.files[folder / MAIN]
+
+    def given(self) -> dict[str, str]:
+        """Return the variables that the operator has set, as far as their values are known without a host."""
+        loader, known, found = DataLoader(), dict[str, Any](), {}
+        for file in self.variables.files.values():
+            known |= loader.load(trust_as_template(file.text)) or {}
+        for setting in (PLAIN, SECRET):
+            for name, written in self.variables.entries(setting).items():
+                if written != self.record.settings.get(setting, {}).get(name):
+                    try:
+                        found[name] = str(Templar(loader, known).template(known[setting][name]))
+                    except (AnsibleError, KeyError):
+                        continue
+        return found
+
+    def merge(self, proposal: Proposal, forced: Collection[str], *, is_complete: bool) -> None:
+        """Apply the changes since the last proposal, and all settings and variables in `forced`. An incomplete proposal only adds."""
+        base, new = self.record.settings, proposal.settings
+        # Version 0.5.0 kept no record, so every setting may be the operator's.
+        has_record = bool(base)
+
+        def applies(name: str, was: object, now: object, value: object) -> bool:
+            return name in forced or (has_record and now == was != value and (is_complete or was is None))
+
+        own = {name for one in SETTINGS for name in self.variables.entries(one) if name not in base.get(one, ())}
+        for name in base | new:
+            was, now, value = base.get(name), self.main.values.get(name), new.get(name)
+            if isinstance(value or was, dict) and isinstance(now or {}, dict):
+                was, now, value = was or {}, now or {}, value or {}
+                for key in was | value:
+                    if (key in forced or key not in own) and applies(key, was.get(key), now.get(key), value.get(key)):
+                        self.main.set_entry(name, key, value.get(key))
+                        base[name] = was = was | {key: value.get(key)}
+                if name in base:
+                    base[name] = {key: text for key, text in was.items() if text is not None}
+            elif applies(name, was, now, value):
+                base[name] = ([one for one in value if one not in own] or None) if name in URL_LISTS and value else value
+                self.main.set(name, base[name])
+        self.record.settings = {name: value for name, value in base.items() if value is not None} if has_record else {}
+
+    def add(self, variables: Mapping[str, str], accepted: Iterable[str]) -> None:
+        """Import variables, and accept differences from plain Celery."""
+        for name, value in variables.items():
+            self.variables.set(name, value, is_secret=name in self.variables.entries(SECRET) or env_file.is_secret(name, value))
+        for name in accepted:
+            before = (self.main.values.get("celery_app_settings") or {}).get("accept_overrides", [])
+            self.main.set_entry("celery_app_settings", "accept_overrides", list(dict.fromkeys((*before, name))))
+
+    def save(self, proposal: Proposal) -> None:
+        """Write the files."""
+        example = self.folder / EXAMPLE
+        known = VariableFile(example).values
+        if new := [name for name in proposal.secrets if name not in known and name in self.main.text]:
+            replace(example, (VariableFile(example).text.rstrip("\n") + "\n" + "".join(f"{name}:\n" for name in new)).encode())
+        self.variables.save()
+        self.record.awaited = {name: kind for name, kind in self.record.awaited.items() if name not in self.variables.names()}
+        if self.record.settings:
+            inventory.write_pins(proposal, self.folder)
+            replace(self.folder / RECORD, (json.dumps(asdict(self.record), indent=2) + "\n").encode())

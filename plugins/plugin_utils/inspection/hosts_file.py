@@ -1,0 +1,61 @@
+"""The hosts.yml that `init` writes: all services on one host."""
+
+from __future__ import annotations
+
+import json
+import re
+from pathlib import Path
+
+from ..inventories.variable_files import read
+from ..paths import shown
+from .questions import InspectionError
+
+#: Preflight rejects this address.
+PLACEHOLDER = "203.0.113.11"
+GROUPS = "".join(f"    {group}:\n      hosts:\n        app1:\n" for group in ("celery_worker", "celery_beat"))
+LAB = f"""---
+# All services on one host: a container on this machine, which `celery-stack deploy` starts.
+all:
+  children:
+    lab:
+      hosts:
+        app1:
+          lab_host_number: 11
+    redis:
+      hosts:
+        app1:
+{GROUPS}"""
+REMOTE = f"""---
+# All services on one Debian host. Ansible connects as ansible_user, which needs sudo access (add -K if sudo asks for a password). For more
+# hosts, see "Choose the hosts" in docs/how-to/application.md.
+all:
+  vars:
+    ansible_user: "admin"
+  children:
+    redis:
+      hosts:
+        app1:
+          ansible_host: "{PLACEHOLDER}"
+{GROUPS}"""
+
+
+def is_lab(text: str) -> bool:
+    """Return whether a hosts file describes a lab."""
+    return bool(re.search(r"(?m)^[^#]*lab_host_number", text))
+
+
+def wanted(file: Path, host: str, login: str, *, lab: bool) -> str:
+    """Return the text of a hosts file with the options applied. Raises InspectionError if that would discard an edit or a running lab."""
+    text = file.read_text() if file.exists() else REMOTE
+    if (lab or host) and lab != is_lab(text):
+        if read(text) != read(REMOTE if lab else LAB) or file.with_name("lab.yml").exists():
+            raise InspectionError(f"{shown(file)} has other hosts. For a second environment, add: --directory inventories/NAME")
+        text = LAB if lab else REMOTE
+    account, _, address = host.rpartition("@")
+    for name, value in {"ansible_user": account or login, "ansible_host": address}.items():
+        if value and not is_lab(text):
+            before, *rest = re.split(rf"(?m)^( +{name}: *)\S+", text)
+            if len(rest) != 2:
+                raise InspectionError(f"{shown(file)} does not have exactly one {name}. Change it there.")
+            text = before + rest[0] + json.dumps(value) + rest[1]
+    return text

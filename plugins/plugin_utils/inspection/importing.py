@@ -1,0 +1,42 @@
+"""Chooses the variables of a .env file that an environment takes."""
+
+from __future__ import annotations
+
+import re
+from pathlib import Path
+
+from . import database, env_file
+from .questions import listed
+
+SERVER_URL = re.compile(
+    r"(?i)(postg|psql|pgsql|mysql|maria|mssql|oracle|mongo|cockroach|clickhouse|redis|valkey|amqp)[\w+]*://|.*\bdbname="
+)
+SERVER_HOST = re.compile(r"(\w+_)?(DB|DATABASE|POSTGRES|MYSQL|MONGO(DB)?|REDIS|RABBITMQ)_(\w+_)?(HOST|HOSTNAME|SERVER)(_\w+)?")
+#: A Redis on the developer's machine or in a Compose project, which the hosts do not have.
+LOCAL_REDIS = re.compile(r"redis://([^/]*@)?(localhost|127\.0\.0\.1|redis)(:6379)?(/|$)")
+
+
+def names_server(name: str, value: str) -> bool:
+    """Return whether a variable is part of the address or the login of a database, a cache or a broker."""
+    return bool(database.role(name) or SERVER_HOST.fullmatch(name) or SERVER_URL.match(value))
+
+
+def read(path: Path, *, with_servers: bool) -> tuple[dict[str, str], list[str]]:
+    """Return the variables to import, and remarks that name the others. Raises InspectionError."""
+    remarks: list[str] = []
+    variables = env_file.read(path, warn=remarks.append)
+    skipped = {
+        "Not imported, because the deployment sets them: {}.": filter(env_file.RESERVED.fullmatch, variables),
+        "Not imported, because they name a Redis for development: {}. See celery_app_cache_url_variables.": (
+            name for name, value in variables.items() if LOCAL_REDIS.match(value)
+        ),
+        "Not imported, because a lab would migrate and change the data on these servers: {}. "
+        "To confirm that, run `celery-stack variables import --with-servers FILE`.": (
+            name for name, value in variables.items() if not with_servers and names_server(name, value)
+        ),
+    }
+    taken = dict(variables)
+    for remark, names in skipped.items():
+        if dropped := [name for name in names if taken.pop(name, None) is not None]:
+            remarks.append(remark.format(listed(dropped)))
+    return taken, remarks

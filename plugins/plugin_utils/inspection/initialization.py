@@ -1,0 +1,249 @@
+"""The steps of `init`: inspect the application, create or continue the inventory, check it, and give a verdict."""
+
+from __future__ import annotations
+
+import os
+import re
+import shlex
+import shutil
+import tempfile
+from collections.abc import Callable, Iterator, Sequence
+from copy import deepcopy
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+from typing import Any
+
+from ...module_utils.builds.requirements_file import without_logins
+from ...modules.celery_release import DOTENV
+from .. import paths
+from ..inventories.application_environment import PLAIN, SECRET
+from ..inventories.variable_files import VariableFile
+from . import entry_points, environment, hosts_file, importing, inventory
+from .installation import Installation, install
+from .loading import Loaded
+from .proposal import propose
+from .questions import INIT, Answers, InspectionError, Obstacle, Question, listed, printable
+from .rehearsal import rehearse
+from .result import Proposal
+from .variables import set_command
+
+#: The options that replace a guess, with the settings and variables that each decides.
+ANSWERS = {
+    "application": ("celery_app_application", "celery_app_python_path"),
+    "settings": (entry_points.SETTINGS,),
+    "requirements": ("celery_app_requirements",),
+    "python": ("celery_app_python", "lab_release"),
+}
+
+
+class UnansweredError(Exception):
+    """The inspection has questions. The argument is its proposal."""
+
+
+def inspect(
+    source: str, work: Path, answers: Answers, earlier: dict[str, Any], *, has_cache: bool = True
+) -> tuple[Proposal, Installation, Loaded]:
+    """Inspect a source below `work`. The `earlier` answers apply only where a question comes up again. Raises InspectionError."""
+
+    def again(questions: list[Question]) -> dict[str, Any]:
+        return {one.option: earlier[one.option] for one in questions if earlier.get(one.option) and not getattr(answers, one.option)}
+
+    try:
+        installation = install(source, Path(tempfile.mkdtemp(dir=work)), answers)
+        found, loaded = propose(installation, has_cache=has_cache)
+        more = again(found.questions)
+    except Question as question:
+        if not (more := again([question])):
+            raise
+    if more:
+        return inspect(source, work, replace(answers, **more), earlier, has_cache=has_cache)
+    # Without a named version, the pins may date from before the newest Debian's Python.
+    is_guess = not (answers.python or installation.evidence.python or installation.obstacles or installation.is_package)
+    if loaded.plain.error and is_guess and (oldest := installation.pythons()[0]) != installation.python:
+        older = inspect(source, work, replace(answers, python=oldest), earlier, has_cache=has_cache)
+        if not older[2].plain.error:
+            older[0].undecided.append(f"Python: the application does not install or load on {installation.python}.")
+            return older
+    return found, installation, loaded
+
+
+def _decisions(settings: dict[str, Any]) -> dict[str, Any]:
+    """Return the answers that an inventory's settings imply."""
+    variables = found if isinstance(found := settings.get(PLAIN), dict) else {}
+    return {name: settings.get(f"celery_app_{name}") for name in ANSWERS} | {"settings": variables.get(entry_points.SETTINGS)}
+
+
+def source_setting(source: str, project: Path, folder: Path | None) -> str:
+    """Return `celery_app_source` for the inventory in `folder`. A relative `source` starts at the current directory."""
+    path = Path(source).expanduser()
+    if not path.is_dir():
+        return source
+    # A workspace's root may be above the project's parent.
+    is_nested = project.name == "celery-stack" and (path.resolve().is_relative_to(project.parent) or project.is_relative_to(path.resolve()))
+    if path.is_absolute() and not is_nested:
+        return source
+    relative = os.path.relpath(path.resolve() if is_nested else path, project)
+    # A clone looks for relative paths in its own directory first, and its command ignores the project's ansible.cfg.
+    is_shadowed = not paths.INSTALLED and project != paths.ROOT and ((paths.ROOT / relative).exists() or project != paths.user_directory())
+    if folder and folder.is_relative_to(project) and (is_nested or is_shadowed):
+        return "{{ inventory_dir }}/" + os.path.relpath(project / relative, folder)
+    return os.path.abspath(path) if is_shadowed else relative
+
+
+@dataclass
+class Initialization:
+    """One run of `init`. `options` are those of the operation, and `secrets` are Ansible's vault secrets."""
+
+    project: Path
+    folder: Path
+    source: str
+    options: dict[str, Any]
+    secrets: Sequence[tuple[str, Any]]
+    #: Adds the missing random secrets to the inventory's vault.
+    generate_secrets: Callable[[], object]
+    is_check: bool = False
+    #: Whether a question ends the run, instead of becoming a remark.
+    asks: bool = False
+    _remarks: list[str] = field(default_factory=list)
+
+    def run(self, work: Path) -> list[str]:
+        """Return the report. Raises UnansweredError, EditError, InspectionError and OSError, usually before it changes a file."""
+        self._validate()
+        options, is_new, file = self.options, not self.folder.exists(), self.folder / "hosts.yml"
+        if not is_new and not (file.is_file() and (self.folder / inventory.MAIN).is_file()):
+            return [f"{paths.shown(self.folder)} exists and was not changed. To create an inventory elsewhere, add --directory."]
+        hosts = hosts_file.wanted(file, options["host"] or "", options["login"] or "", lab=bool(options["lab"]))
+        # A new inventory is drafted elsewhere, so that a failed inspection creates nothing.
+        draft = work / "inventory" if is_new else self.folder
+        if is_new and (first := self._first_environment()):
+            self._remarks.append(environment.derive(first, draft, self.secrets))
+        elif is_new:
+            environment.copy_example(draft)
+        inspected = self._describe(draft, work, is_lab=hosts_file.is_lab(hosts)) if self.source else None
+        found = inspected[0] if inspected else Proposal()
+        if not self.is_check:
+            (draft / file.name).write_text(hosts)
+            if is_new:
+                shutil.copytree(draft, self.folder)
+            if is_new or found.secrets:
+                self.generate_secrets()
+            if inspected and not inspected[2].plain.error:
+                rehearse(*inspected, self.folder, self.project, self.secrets)
+        if f'"{hosts_file.PLACEHOLDER}"' in hosts:
+            found.obstacles.append(Obstacle("The inventory has no host. Name one, or use --lab.", f"{INIT} --host ACCOUNT@ADDRESS"))
+        elif options["host"] and (login := re.findall(r'(?m)^ +ansible_(?:user|host): "(.*)"', hosts)):
+            self._remarks.append(f"Host: the deploy connects as {'@'.join(login)}.")
+        return list(self._report(found))
+
+    def _validate(self) -> None:
+        if (self.folder / "__init__.py").exists():
+            raise InspectionError(f"{self.folder} is a Python package. Choose another place for the inventory with --directory.")
+        if not self.source and any(self.options[name] for name in (*ANSWERS, "env_file", "accept")):
+            raise InspectionError("No application was found in this directory. Name it with --source.")
+        for name in ("application", "settings"):
+            if self.options[name] and not entry_points.APPLICATION.fullmatch(self.options[name]):
+                raise InspectionError(f"--{name} must name a Python module, not {self.options[name][:80]!r}.")
+        if self.options["python"] and not re.fullmatch(r"3\.1[1-5](\.\d+)?", self.options["python"]):
+            raise InspectionError("--python must be a version from 3.11 to 3.15.")
+
+    def _others(self) -> list[Path]:
+        folders = (self.project / "inventory", *sorted(self.project.glob("inventories/*")))
+        return [folder for folder in folders if folder != self.folder and (folder / environment.EXAMPLE).is_file()]
+
+    def _first_environment(self) -> Path | None:
+        """Return an environment of the same application. Without --source, that becomes the source."""
+        for folder in self._others() if self.project != paths.ROOT else ():
+            setting = str(VariableFile(folder / inventory.MAIN, self.secrets).values.get("celery_app_source", "examples/"))
+            theirs, ours = (self.project / setting.replace("{{ inventory_dir }}", str(folder))).resolve(), Path(self.source).resolve()
+            if not self.source and not setting.startswith("examples/"):
+                self.source = os.path.relpath(theirs) if theirs.is_dir() else setting
+                return folder
+            if setting == self.source or (theirs.is_dir() and ours.is_dir() and theirs.is_relative_to(ours) | ours.is_relative_to(theirs)):
+                return folder
+        return None
+
+    def _describe(self, folder: Path, work: Path, *, is_lab: bool) -> tuple[Proposal, Installation, Loaded]:
+        """Inspect the application, and put the result into the inventory."""
+        target, options = environment.Environment(folder, self.secrets), self.options
+        is_example = target.main.text == (paths.PLAYBOOKS / "files/project/main.yml").read_text()
+        current = {} if is_example else target.main.values
+        imported, remarks = importing.read(Path(options["env_file"]), with_servers=not is_lab) if options["env_file"] else ({}, [])
+        self._remarks += [f"Environment: {remark}" for remark in remarks]
+        chosen = {name: str(options[name]) for name in ANSWERS if options[name]}
+        edited = {name: value for name, value in _decisions(current).items() if value != _decisions(target.record.settings)[name]}
+        kept = {
+            name: str(edited[name])
+            for name in ("application", "python")
+            if re.fullmatch(r"(?!python3)[\w.:]+", str(edited.get(name) or ""))
+        }
+        # The hosts' paths must not be created on this machine.
+        known = {name: re.sub(r"/var/lib/celery/[\w-]+", str(work), value) for name, value in target.given().items()}
+        name = str(current.get("celery_app_name", ""))
+        pins = folder / f"{name}-pins.txt"
+        given: dict[str, Any] = target.record.answers | kept | chosen
+        answers = Answers(**given, variables=known | imported, is_lab=is_lab, name=name, secrets=(*target.variables.entries(SECRET),))
+        try:
+            found, installation, loaded = inspect(
+                self.source, work, replace(answers, pins=pins.read_text() if pins.exists() else ""), edited
+            )
+        except Question as question:
+            raise UnansweredError(Proposal(questions=[question])) from None
+        if found.questions and self.asks:
+            raise UnansweredError(found)
+        top = Path(found.settings["celery_app_source"]).expanduser().resolve()
+        found.settings["celery_app_source"] = source_setting(found.settings["celery_app_source"], self.project, self.folder)
+        if self.is_check:
+            self._remarks += [f"Difference: {line}" for line in inventory.differences(found, current) if current]
+            return found, installation, loaded
+        if is_example:
+            inventory.write(found, folder)
+            target = environment.Environment(folder, self.secrets)
+            target.record.settings = deepcopy(found.settings)
+        target.merge(found, [setting for option in chosen for setting in ANSWERS[option]], is_complete=not loaded.plain.error)
+        target.add({name: value for name, value in imported.items() if name not in loaded.production}, options["accept"] or ())
+        # Releases omit only the usual names of such a file.
+        if options["env_file"] and (file := Path(options["env_file"]).resolve()).is_relative_to(top) and not any(map(file.match, DOTENV)):
+            target.main.set("celery_app_exclude", [*dict.fromkeys((*current.get("celery_app_exclude", ()), f"/{file.relative_to(top)}"))])
+        target.record.answers |= chosen
+        target.save(found)
+        if current and (updated := [name for name in current | target.main.values if current.get(name) != target.main.values.get(name)]):
+            self._remarks.append(f"Updated: {listed(updated)}.")
+        if not loaded.plain.error:
+            self._remarks += [f"Kept: {line}" for line in inventory.differences(found, target.main.values)]
+        if awaited := target.record.awaited:
+            command = set_command(awaited, [name for name, is_secret in awaited.items() if is_secret])
+            self._remarks.append(f"Environment: the first environment's secrets and servers were not copied. To set them, run: {command}")
+        return found, installation, loaded
+
+    def _localized(self, text: str) -> str:
+        """Return a text whose commands apply to this inventory."""
+        directory, words = os.path.relpath(self.folder, self.project), []
+        words += ["--source", without_logins(self.options["source"])] if self.options["source"] else []
+        words += ["--directory", directory] if directory != "inventory" else []
+        selector = f"-i {shlex.quote(os.path.relpath(self.folder))} " if directory != "inventory" or self._others() else ""
+        text = re.sub(r"celery-stack (?=deploy|variables|vault)", lambda found: found[0] + selector, text)
+        return text.replace(INIT, shlex.join([*INIT.split(), *words]))
+
+    def _report(self, found: Proposal) -> Iterator[str]:
+        yield from found.summary
+        yield f"{'Inventory':<13}{os.path.relpath(self.folder / inventory.MAIN)}{'' if self.source else ' (no application was inspected)'}"
+        remarks = [*self._remarks, *found.undecided]
+        if (vault := self.folder / environment.VAULT).exists() and not vault.read_bytes().startswith(b"$ANSIBLE_VAULT"):
+            remarks.append("Secrets: before you commit, run `celery-stack vault encrypt`. From then on, add --ask-vault-pass.")
+        yield from ["", "Remarks:"] if remarks else []
+        yield from (f"  - {self._localized(printable(remark))}" for remark in dict.fromkeys(remarks))
+        yield ""
+        if found.obstacles:
+            yield self._localized(f"Not ready to deploy. Remove these obstacles, and then repeat `{INIT}`:")
+        elif self.is_check:
+            yield "Nothing was written, so the deploy's checks did not run."
+        else:
+            yield (
+                "Ready to deploy. Hosts, servers and deploy commands were not tried."
+                if self.source
+                else "Review the inventory, and deploy:"
+            )
+            yield self._localized("  $ celery-stack deploy")
+        for number, (text, command) in enumerate(found.obstacles, 1):
+            first, *rest = re.sub(r"[\x00-\x09\x0b-\x1f\x7f-\x9f]", " ", text).splitlines()
+            yield from (f"{number:>3}. {first}", *(f"       {line}" for line in rest), f"     $ {self._localized(command)}")

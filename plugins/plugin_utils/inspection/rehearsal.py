@@ -1,0 +1,81 @@
+"""Runs the checks of a deploy on the controller: the preflight with the written inventory, and then `celery-platform check`."""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+import subprocess
+import sys
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Any
+
+from .. import paths
+from ..inventories.password_pipes import serve
+from .installation import Installation
+from .loading import Loaded, execute
+from .questions import INIT, Obstacle
+from .result import Proposal
+
+
+def _preflight(inventory: Path, project: Path, output: Path, secrets: Sequence[tuple[str, Any]]) -> str:
+    """Return the preflight's error, or an empty string."""
+    values = {"check_settings_without_hosts": True, "__rehearsal_directory": str(output), "ansible_host": "192.0.2.1"}
+    command = [sys.executable, "-m", "ansible", "playbook", "-i", str(inventory), str(paths.PLAYBOOKS / "_rehearsal.yml")]
+    for number, (label, secret) in enumerate(secrets):
+        command.append(f"--vault-id={label}@{serve(output / f'.vault-{number}', os.fsdecode(secret.bytes))}")
+    environment = {name: value for name, value in os.environ.items() if not name.startswith(("CELERY_STACK_", "ANSIBLE_VAULT_"))}
+    environment |= {"ANSIBLE_STDOUT_CALLBACK": f"{paths.COLLECTION}.progress", "CELERY_PLATFORM_PARTS": "no", "ANSIBLE_NOCOLOR": "1"}
+    environment |= {"ANSIBLE_ASK_VAULT_PASS": "false", "ANSIBLE_HOST_PATTERN_MISMATCH": "ignore", "ANSIBLE_VERBOSITY": "0"}
+    done = subprocess.run(  # noqa: S603
+        [*command, "-e", json.dumps(values)], cwd=project, env=environment, stdin=subprocess.DEVNULL, capture_output=True, text=True
+    )
+    return (done.stdout + done.stderr).strip() or "It found no worker host." if not (output / ".inputs.json").exists() else ""
+
+
+def rehearse(
+    proposal: Proposal, installation: Installation, loaded: Loaded, inventory: Path, project: Path, secrets: Sequence[tuple[str, Any]]
+) -> None:
+    """Add the errors of the checks to the proposal's obstacles, and their warnings to its remarks."""
+    (output := installation.work / "credentials").mkdir()
+    if error := _preflight(inventory, project, output, secrets):
+        proposal.obstacles.append(Obstacle(f"The preflight fails. Correct this:\n{error}"))
+        return
+    inputs = json.loads((output / ".inputs.json").read_text())
+    for name, value in inputs["credentials"].items():
+        (output / name).write_text(str(value))
+    # The servers do not exist yet, and this machine's own must not be mistaken for them.
+    urls = {name: url for name in ("broker_url", "result_backend") if (url := inputs["settings"][name])}
+    settings = inputs["settings"] | {name: re.sub(r"^(redis|sentinel|amqp)s?://.*", _absent_server, url) for name, url in urls.items()}
+    # The stand-ins for missing variables let the check reveal further obstacles.
+    variables = {name: loaded.variables[name] for name in loaded.required if proposal.obstacles}
+    variables |= {name: value.replace(proposal.state, str(installation.work / "home")) for name, value in inputs["variables"].items()}
+    variables |= {f"{name.upper()}_FILE": str(output / name) for name in inputs["own_credentials"]} | {"CREDENTIALS_DIRECTORY": str(output)}
+    for name, value in settings.items():
+        if value is not None:
+            variables[f"CELERY_PLATFORM_{name.upper()}"] = value if isinstance(value, str) else json.dumps(value)
+    options = [option for option in inputs["options"] if option not in ("", "--broker", "--database")]
+    status, text = execute(installation, loaded.candidate, variables, "python", "-m", "celery_platform.cli", "check", *options)
+    lines = text.splitlines()
+    proposal.undecided += [f"Check: {line.removeprefix('Warning: ')}" for line in lines if line.startswith("Warning: ")]
+    if not all("time_limit" in worker for worker in proposal.settings["celery_worker_list"]):
+        proposal.undecided += [line for line in lines if line.startswith("Default time limit")]
+    if status:
+        proposal.obstacles.append(_obstacle("\n".join(line for line in lines if not line.startswith("Warning: ")), installation))
+
+
+def _obstacle(output: str, installation: Installation) -> Obstacle:
+    error = output.partition("\nError: ")[2] or output
+    problem = f"The deploy's check fails:\n{error}"
+    if oldest := re.search(r"requires redis-py versions (\S+)", error):
+        return installation.upgrade(problem, [f"redis>={oldest[1]}"])
+    refused = dict.fromkeys(re.findall(r"(?m)^([a-z_]+): ", error.partition("as it does on plain Celery.")[2]))
+    # Accepting these would only hide that no task reaches its worker.
+    if refused and not {"task_always_eager", "task_queues"} & {*refused}:
+        return Obstacle(problem, f"{INIT} --accept {','.join(refused)}")
+    return Obstacle(f"{problem}\nCorrect this in the application or the inventory.")
+
+
+def _absent_server(url: re.Match[str]) -> str:
+    return f"{'amqp' if url[1] == 'amqp' else 'redis'}://application@server.invalid/0"

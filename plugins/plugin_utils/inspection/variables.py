@@ -1,0 +1,175 @@
+"""Decides the source of each variable that an application reads: the deployment, a lab's stand-in, or the operator."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable
+from pathlib import Path
+
+from ..inventories.application_environment import PLAIN, SECRET, URL_LISTS, escaped
+from . import database, env_file, importing
+from .installation import Installation
+from .loading import DIRECTORY_VARIABLE, REDIS_VARIABLE, SECRET_VARIABLE, SELECTOR, Loaded
+from .questions import Obstacle, listed
+from .result import Proposal
+
+BROKER, CACHE = URL_LISTS
+LOOPBACK = ("localhost", "127.0.0.1")
+REDIS_LIBRARY = re.compile(r"(aio)?redis|django_redis|channels|flask_(caching|limiter|session|socketio)|fastapi_(cache|limiter)|slowapi")
+
+
+def set_command(names: Iterable[str], secrets: Iterable[str] = ()) -> str:
+    """Return the command that sets variables. It asks for the secrets, and the operator replaces each VALUE."""
+    words = (
+        name if name in secrets or env_file.SECRET_NAME.search(name) or database.role(name) == "url" else f"{name}=VALUE" for name in names
+    )
+    return f"celery-stack variables set {' '.join(words)}"
+
+
+def propose(proposal: Proposal, installation: Installation, loaded: Loaded, *, has_cache: bool) -> None:
+    """Add the variables to a proposal. `has_cache` is whether the deployment can run a cache instance."""
+    read = [name for name in dict.fromkeys((*loaded.read, *installation.findings.variables)) if env_file.NAME.fullmatch(name)]
+    unset = [name for name in read if name not in installation.answers.variables]
+    _redis(proposal, installation, loaded, unset, has_cache=has_cache)
+    _directories(proposal, installation, loaded)
+    signing = [*loaded.variables_in(loaded.marked.secret_key), *(name for name in unset if re.fullmatch("((FLASK|APP)_)?SECRET_KEY", name))]
+    for name in list(filter(SECRET_VARIABLE.fullmatch, signing))[:1]:
+        proposal.put(SECRET, name, proposal.secret("secret_key"))
+    asked = _database(proposal, installation, loaded, unset)
+    _others(proposal, installation, loaded, {*installation.answers.variables, *proposal.variables(), *asked})
+
+
+def _redis(proposal: Proposal, installation: Installation, loaded: Loaded, unset: list[str], *, has_cache: bool) -> None:
+    report = loaded.marked
+    caches, brokers, backends = map(loaded.variables_in, (" ".join(report.caches), report.broker_url, report.result_backend))
+    uses_redis = "redis" in " ".join(report.caches).lower() or any(map(REDIS_LIBRARY.match, installation.findings.imports))
+    examples = installation.database.examples
+    urls = [name for name in unset if examples.get(name, "").startswith("redis://")]
+    for name in (name for name in unset if REDIS_VARIABLE.fullmatch(name) or name in urls):
+        is_required, is_celerys = name in loaded.required, re.search("BROKER|AMQP|BACKEND", name)
+        # One variable, such as REDIS_URL, may name all three servers. It gets the cache, because the deployment sets the other two anyway.
+        is_redis = is_required or "REDIS" in name or name in urls
+        is_own = name in caches or (not is_celerys and is_redis and (uses_redis or name not in brokers + backends))
+        if is_own and has_cache and not env_file.RESERVED.fullmatch(name):
+            proposal.add(CACHE, name)
+        elif name in brokers or re.search("BROKER|AMQP", name):
+            if is_required or (loaded.plain.is_eager and name in brokers):
+                proposal.add(BROKER, name)
+        # The application's own checks may insist on a backend. The services still use the deployment's, with its password.
+        elif (is_required and not is_own) or (name in backends and not loaded.plain.result_backend and name != "CELERY_RESULT_BACKEND"):
+            proposal.put(PLAIN, name, "{{ celery_app_result_backend }}")
+    if names := proposal.settings.get(CACHE):
+        proposal.undecided.append(
+            f"Redis: {listed(names)} gets the URL of a cache instance, which evicts keys when it is full and loses them in a restart. "
+            f"For data that must last, give your own server's URL: celery-stack variables set {names[0]}"
+        )
+    elif uses_redis and not any("REDIS" in name or value.startswith("redis") for name, value in installation.answers.variables.items()):
+        problem = (
+            "The application uses Redis outside Celery, but reads no variable for a whole URL, so it cannot log in to the deployment's."
+        )
+        problem += " Make it read REDIS_URL, or give it a server of your own."
+        proposal.undecided.append(f"Redis: {problem}{reads(loaded, 'REDIS|CACHE')}")
+
+
+def _database(proposal: Proposal, installation: Installation, loaded: Loaded, unset: list[str]) -> list[str]:
+    """Configure the database, and return the variables that the operator is asked for."""
+    found, answers, report = installation.database, installation.answers, loaded.marked
+    # Django has read all of them by now. Other applications may connect only in a task.
+    names = [name for name in unset if database.role(name) and (name in loaded.read or not report.is_django)]
+    is_given = any(database.role(name) in ("url", "host") or re.match("postg|mysql", value) for name, value in answers.variables.items())
+    has_url = any(database.role(name) == "url" for name in names)
+    if report.database == "sqlite3" and (found.kind != "sqlite" or not has_url):
+        proposal.undecided.append(f"Database: it is SQLite, which works on one host only.{reads(loaded, '(^|_)(DB|DATABASE|SQL)(_|$)')}")
+        return []
+    if not (names or is_given or report.database not in ("", "dummy")):
+        if found.kind != "sqlite" and not report.is_django:
+            proposal.undecided.append("Database: a driver is installed, but no variable for its address was found, so it is not checked.")
+        return []
+    proposal.settings["celery_app_check_database"] = True
+    if is_given:
+        return []
+    is_fixed = report.database not in ("", "sqlite3") and not has_url and not any(database.role(name) == "host" for name in names)
+    if is_fixed and (answers.is_lab or "." not in report.database_host) and (not names or report.database_host not in LOOPBACK):
+        problem = f"Django's settings fix the database's address as {report.database_host or 'a local socket'}."
+        proposal.obstacles.append(Obstacle(f"{problem} Make them read it from variables, such as DB_HOST or DATABASE_URL."))
+        # The address may be that of a real database.
+        proposal.settings.pop("celery_app_deploy_commands", None)
+    elif answers.is_lab and found.kind != "other":
+        _lab_database(proposal, found, names)
+    elif needed := [name for name in names if not has_url or database.role(name) == "url" or name in loaded.required]:
+        problem = "The application needs your database, which the playbooks do not install. Each deploy checks that the hosts can connect."
+        proposal.obstacles.append(Obstacle(problem, set_command(needed)))
+        return needed
+    return []
+
+
+def _lab_database(proposal: Proposal, found: database.Database, names: list[str]) -> None:
+    password = proposal.secret("lab_database_password") if found.kind == "postgresql" else ""
+    values = {name: value for name in names if (value := found.value(name, "\0", proposal.state))}
+    for name, value in values.items():
+        proposal.put(SECRET if "\0" in value else PLAIN, name, escaped(value).replace("\0", password))
+    if password:
+        proposal.settings["lab_postgresql_password"] = password
+    else:
+        del proposal.settings["celery_app_check_database"]
+    if values:
+        proposal.undecided.append(
+            f"Database: a disposable {'PostgreSQL' if password else 'SQLite file'} in the lab, through {listed(values)}."
+        )
+
+
+def _others(proposal: Proposal, installation: Installation, loaded: Loaded, settled: set[str]) -> None:
+    missing = [name for name in loaded.required if name not in settled and env_file.NAME.fullmatch(name)]
+    for name in filter(DIRECTORY_VARIABLE.fullmatch, missing):
+        proposal.put(PLAIN, name, f"{proposal.state}/{name.lower()}")
+    missing = [name for name in missing if not DIRECTORY_VARIABLE.fullmatch(name)]
+    if missing and installation.answers.is_lab:
+        for name in missing:
+            value = loaded.variables[name]
+            # A sample file may name a real server.
+            if importing.SERVER_URL.match(value):
+                value = re.sub(r"(?<=://)[^/]*", "placeholder.invalid", value, count=1)
+            proposal.put(PLAIN, name, "placeholder.invalid" if importing.SERVER_HOST.fullmatch(name) else escaped(value))
+        proposal.undecided.append(f"Environment: the lab uses sample values or placeholders for {listed(missing)}.")
+    elif missing:
+        problem = f"The application does not start without {listed(missing)}. Set them, or repeat init with --env-file."
+        proposal.obstacles.append(Obstacle(problem, set_command(missing)))
+    if selectors := [name for name in loaded.plain.unset if SELECTOR.fullmatch(name)]:
+        proposal.undecided.append(f"Environment: {listed(selectors)} is not set, so the application may use its development configuration.")
+    evidence, settled = installation.evidence, settled | {*missing, *proposal.variables()}
+    launched = [name for name in evidence.variables if name in (*loaded.read, *installation.findings.variables)]
+    files = {*evidence.sample_files, *(file for name in launched if name not in settled for file in evidence.variables[name].values())}
+    if others := {name for name in (*evidence.samples, *launched) if name not in settled and not env_file.RESERVED.fullmatch(name)}:
+        proposal.undecided.append(f"Environment: these variables in {listed(files)} are not set: {listed(others)}.")
+
+
+def _directories(proposal: Proposal, installation: Installation, loaded: Loaded) -> None:
+    """Move the paths that the application would write to out of the release, which is read-only."""
+    code = (installation.directory, installation.work / "venv")
+    for setting, path in loaded.plain.paths.items():
+        if not any(Path(path).is_relative_to(directory) for directory in code):
+            continue
+        if variables := loaded.variables_in(loaded.marked.paths.get(setting, "")):
+            kind = DIRECTORY_VARIABLE.fullmatch(variables[0])
+            suffix = f"/{kind['kind'].lower()}" if kind and kind["kind"] != "DATA" else ""
+            proposal.put(PLAIN, variables[0], proposal.state + suffix)
+        elif setting in ("MEDIA_ROOT", "the database") and installation.directory in Path(path).parents:
+            variable = "celery_app_state_folders" if setting == "MEDIA_ROOT" else "celery_app_state_files"
+            proposal.add(variable, escaped(str(Path(path).relative_to(installation.directory))))
+        elif setting in ("MEDIA_ROOT", "the database"):
+            proposal.undecided.append(f"Files: {setting} is inside the release, which is read-only. Move it to /var/lib/celery.")
+    for path in sorted(set(installation.written)):
+        file = installation.directory / path
+        folder = file if path.endswith("/") else file.parent
+        is_data = not any(folder.rglob("*.py"))
+        name = escaped(str((folder if is_data else file).relative_to(installation.directory)))
+        if not any(map(Path(name).is_relative_to, proposal.settings.get("celery_app_state_folders", ()))):
+            proposal.add("celery_app_state_folders" if is_data else "celery_app_state_files", name)
+
+
+def reads(loaded: Loaded, pattern: str) -> str:
+    """Return a sentence that names the unset variables that match a pattern, or an empty string."""
+    # Some libraries also look up NAME_FILE for each variable.
+    twins = {f"{name}_FILE" for name in (*loaded.plain.unset, *loaded.variables)}
+    names = listed(name for name in loaded.plain.unset if re.search(pattern, name) and name not in twins)
+    return f" The application reads {names}." if names else ""
