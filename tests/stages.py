@@ -71,7 +71,7 @@ class Stage:
 
     def progress(self) -> str:
         """Return pytest's last percentage or Ansible's last task."""
-        steps = re.findall(r"(?m)(?:\[ *(?=\d+%\]$)|^TASK \[)(?:celery_platform.stack.)?(.*?)\]", "\n".join(self.lines()))
+        steps = re.findall(r"(?m)(?:\[ *(?=\d+%\]$)|TASK \[)(?:celery_platform.stack.)?(.*?)\]", "\n".join(self.lines()))
         return str(steps[-1][:80]) if steps else RUNNING
 
     def summary(self) -> list[str]:

@@ -129,7 +129,7 @@ def test_without_its_tool_a_lock_file_is_refused(source: Path, monkeypatch: pyte
 def test_another_lock_file_is_refused_and_one_that_is_there_is_named(source: Path) -> None:
     (source / "pdm.lock").write_text("")
 
-    with pytest.raises(BadRequirements, match=r"pdm\.lock: only uv\.lock and poetry\.lock are supported"):
+    with pytest.raises(BadRequirements, match=r"pdm\.lock: only uv\.lock, poetry\.lock and Pipfile\.lock are supported"):
         celery_release.required(source / "pdm.lock", source)
     lock(source)
     with pytest.raises(BadRequirements, match=r"\S+/requirements\.txt does not exist, but uv\.lock does\. Set celery_app_requirements"):

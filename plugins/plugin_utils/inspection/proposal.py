@@ -95,7 +95,7 @@ def _load_failure(error: str) -> Obstacle:
     if re.search(r"Network is unreachable|Connection refused|name resolution|OperationalError|ConnectionError", error):
         problem = "The application connects to a server while it loads, so only a deploy can check it, and its queues are unknown"
         return Obstacle(f"{problem}:\n{error}", "celery-stack deploy")
-    if re.match("ModuleNotFoundError|ImportError|SyntaxError", error):
+    if re.match("ModuleNotFoundError|ImportError|SyntaxError|AttributeError.*: module ", error):
         return Obstacle(f"The application could not be loaded. Correct its code or its dependencies:\n{error}")
     return Obstacle(f"The application could not be loaded, perhaps for lack of a variable:\n{error}", f"{INIT} --env-file FILE")
 
