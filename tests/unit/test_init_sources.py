@@ -239,9 +239,10 @@ def test_hosts_run_the_teams_python(tmp_path, files, is_lab, expected):
 
 def test_pipenv_lock_is_read_and_compared_with_its_pipfile(tmp_path):
     celery = {"version": "==5.6.3", "extras": ["redis"], "hashes": [f"sha256:{'0' * 64}"]}
-    lock = {"_meta": {"sources": [{"url": "https://pypi.org/simple"}]}, "default": {"celery": celery}, "develop": {"pytest": celery}}
+    lock = {"_meta": {"sources": [{"url": "https://index.invalid/simple"}]}, "default": {"celery": celery}, "develop": {"pytest": celery}}
     write(tmp_path, {"Pipfile.lock": json.dumps(lock), "Pipfile": "[packages]\nCelery = '*'"})
-    (line,) = celery_release.required(tmp_path / "Pipfile.lock", tmp_path)
+    index, line = celery_release.required(tmp_path / "Pipfile.lock", tmp_path)
+    assert index.text.endswith("index.invalid/simple")
     assert line.text == f"celery[redis]==5.6.3 --hash={celery['hashes'][0]}"
 
     write(tmp_path, {"Pipfile": "[packages]\nflask = '*'"})
