@@ -372,7 +372,9 @@ def _from_directory(source: Path, name: str, work: Path, answers: Answers) -> In
     relevant = upgrades.applicable(lines, found.python)
 
     def upgrade(problem: str, wanted: list[str]) -> Obstacle:
-        return Obstacle(problem, upgrades.command(manifest, lines, wanted, found.python, RUNTIME) or INIT)
+        # Another obstacle may advise an older Python, which the new pins must then support too.
+        python = found.pythons()[0] if found.obstacles else found.python
+        return Obstacle(problem, upgrades.command(manifest, lines, wanted, python, RUNTIME) or INIT)
 
     found.upgrade = upgrade
     if outdated := [need for need in needs_of(RUNTIME, ()) if conflicts(relevant, [need])]:

@@ -136,6 +136,11 @@ def describe_flask() -> dict[str, Any]:
 
 def describe_error(error: Any, roots: tuple[str, ...], unset: list[str]) -> str:
     """Return an error with its last line in the application. The fields that pydantic-settings misses are added to `unset`."""
+    # logging.config, for example, hides a missing package behind an error of its own.
+    cause = error
+    for _ in range(5):
+        cause = cause.__cause__ or cause
+    error = cause if isinstance(cause, ModuleNotFoundError) else error
     frames = list(traceback.walk_tb(error.__traceback__))
     places = [
         f" ({os.path.relpath(frame.f_code.co_filename)}:{line})" for frame, line in frames if frame.f_code.co_filename.startswith(roots)
