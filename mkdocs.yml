@@ -36,6 +36,7 @@ nav:
       - docs/how-to/maintenance.md
       - docs/how-to/environments.md
       - docs/how-to/ci.md
+      - docs/how-to/alerts.md
       - docs/how-to/status.md
       - docs/how-to/on-call.md
       - docs/how-to/console.md

@@ -29,7 +29,8 @@ celery-stack [-e ENVIRONMENT | -i INVENTORY] COMMAND [OPTIONS]
 | `--yes` | Skips the preview and the question of a destructive command. Without a terminal, such a command needs it. Other commands accept and ignore it |
 | Options of `ansible-playbook` | Are passed on, such as `--limit`, `--tags`, `--ask-vault-pass` and `-e name=value`. Each password is asked for once |
 
-The exit status is Ansible's: 0 for success, 2 for a failure and 4 for an unreachable host. An invalid command line exits with 2, and a declined
+The exit status is Ansible's: 0 for success, 2 for a failure and 4 for an unreachable host. A command that skips
+unreachable hosts exits with 0, or with 2 if none answers. An invalid command line exits with 2, and a declined
 question with 1. For shell completion, add `eval "$(celery-stack completion bash)"` to your profile; zsh and fish work too.
 `celery-stack vault` runs `ansible-vault`, and `celery-stack ssh` opens a shell on a host, with the inventory's connection settings.
 `celery-stack console` opens the [console](../how-to/console.md).

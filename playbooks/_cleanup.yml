@@ -31,6 +31,7 @@
       - name: prometheus-alertmanager.service
         groups: [monitoring]
         remove: ["{{ __alertmanager.config }}", "{{ __alertmanager.webhook_file }}"]
+      - {name: "{{ __alertmanager.relay }}", groups: [monitoring], remove: ["{{ __alertmanager.relay_program }}"]}
       - {name: prometheus-*-exporter*.service, groups: "{{ __site.role_groups.exporters }}", remove: ["{{ __exporters.passwords }}"]}
       - name: log-forwarder.service
         groups: "{{ group_names if log_forwarder_address else [] }}"

@@ -18,3 +18,12 @@ jobs:
     uses: ./.github/workflows/job.yml
     with:
       command: make test-lab
+  ubuntu:
+    if: vars.UBUNTU_TESTS == 'true'
+    strategy:
+      fail-fast: false
+      matrix:
+        release: [noble, resolute]
+    uses: ./.github/workflows/job.yml
+    with:
+      command: make deploy status LAB_RELEASE=${{ matrix.release }}

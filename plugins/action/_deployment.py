@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import shlex
+from contextlib import suppress
 from dataclasses import asdict, replace
 from typing import Any
 
@@ -10,6 +11,7 @@ from ansible.errors import AnsibleActionFail, AnsibleConnectionFailure, AnsibleE
 from ansible.plugins.action import ActionBase
 from ansible_collections.celery_platform.stack.plugins.module_utils.host.deployment_record import Record
 from ansible_collections.celery_platform.stack.plugins.plugin_utils import remote_shell
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.direct import login, route
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.host_python import unsupported_python
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.identity.decision import new_record, shown
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.identity.run import Host, deployment_of, inventory_of, parsed
@@ -46,14 +48,22 @@ class ActionModule(ActionBase):
         finally:
             self._remove_tmp_path(self._connection._shell.tmpdir)
 
+    def _replace_dead_connection(self) -> None:
+        with suppress(route.UnsupportedError, OSError):
+            if self._connection.transport == "ssh":
+                login.reuses_connection(route.ssh_command(self._connection), self._connection.get_option("timeout"))
+
     def _read(self) -> dict[str, Any]:
+        self._replace_dead_connection()
         try:
             return self._host.call()
         # Each operation has its own policy for unreachable hosts. `Host.recheck` covers a host that answers later.
         except AnsibleConnectionFailure as error:
-            return {"outage": {"unreachable": True, "msg": error.message}}
+            return {"outage": {"unreachable": True, "msg": login.explained(error.message)}}
         except AnsibleError as error:
-            return {"msg": error.message, "python_problem": unsupported_python(self, self._variables)}
+            if login.SUDO_ADVICE in (text := login.explained(error.message)):
+                return {"msg": text, "problem": f"{self._host.name}: {login.SUDO_ADVICE}"}
+            return {"msg": text, "problem": unsupported_python(self, self._variables)}
 
     def _reach(self) -> dict[str, Any]:
         # A second attempt would double the wait for a host that is down.
@@ -70,7 +80,7 @@ class ActionModule(ActionBase):
     def _identify(self) -> dict[str, Any]:
         members = assigned_hosts(self._variables["groups"])
         answers = {host: variables_of(host, self._variables["hostvars"]).get("__site_identity", {}) for host in members}
-        problems = [answer["python_problem"] for answer in answers.values() if answer.get("python_problem")]
+        problems = [answer["problem"] for answer in answers.values() if answer.get("problem")]
         # Only a deploy stops. On-call operations continue on the other hosts.
         if problems and self._variables.get("__site_assigns_id"):
             raise AnsibleActionFail("\n".join([*problems, "Nothing was changed on any host."]))
@@ -78,6 +88,7 @@ class ActionModule(ActionBase):
         return self._host.deployment(answers)
 
     def _inspect(self) -> dict[str, Any]:
+        self._replace_dead_connection()
         script = f'for path in {TRACES}; do [ ! -e "$path" ] || echo deployed; done; head -c 4096 "$0" | sed "s/^/marker=/"'
         lines = remote_shell.run(self, shlex.join(["sh", "-c", script, self._host.marker]))["stdout_lines"]
         id_, *names = [line.removeprefix("marker=") for line in lines if line.startswith("marker=")] or [""]

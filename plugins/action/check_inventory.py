@@ -20,6 +20,7 @@ from ansible.plugins.action import ActionBase
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.commands import command
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.inventories import inventory_layout, vault_files
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.paths import PLAYBOOKS, shown
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.values.addresses import EXAMPLE
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.variable_names import PREFIX, aliased, settings_among
 
 try:
@@ -28,13 +29,6 @@ try:
 except ImportError:
     Origin = None
 
-#: Addresses and names for documentation: RFC 5737 (IPv4), RFC 3849 (IPv6), RFC 2606 (names).
-EXAMPLE = re.compile(
-    r"(?<![\d.])(?:192\.0\.2|198\.51\.100|203\.0\.113)\.\d{1,3}(?!\d|\.\d)"
-    r"|(?<![\w:])2001:0?db8:[0-9a-f:]*"
-    r"|(?<![\w.-])(?:[\w-]+\.)*example\.(?:com|net|org)(?![\w-]|\.\w)",
-    re.IGNORECASE,
-)
 #: A variable of the vault in a template, unless it has a default there.
 REFERENCE = re.compile(r"\b(vault_\w+)\b(?!\s*\|\s*(?:default|d)\b)")
 

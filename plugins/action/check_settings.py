@@ -32,7 +32,7 @@ from ansible.utils.vars import load_extra_vars
 from ansible_collections.celery_platform.stack.plugins.plugin_utils import startup
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.application_variables import of_applications
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.commands import command
-from ansible_collections.celery_platform.stack.plugins.plugin_utils.inventories import inventory_layout
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.inventories import idle_settings, inventory_layout
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.model.deployment import SECTIONS
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.model_inputs import REFERENCE, TaskInputs
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.paths import ROLES, ROOT, shown
@@ -556,6 +556,10 @@ class ActionModule(ActionBase):
         """Yield a problem for each misspelled variable. Other unknown names belong to the team's own roles."""
         names = self._inventory_names()
         ignored = self._vars.get("check_settings_ignore", [])
+        # In a user's own play, the roles need no groups.
+        if self._vars.get("check_settings_collect"):
+            given = [name for name in settings_among(names) if not any(fnmatch.fnmatch(name, pattern) for pattern in ignored)]
+            self._warnings += idle_settings.warnings(given, self._vars["groups"])
         for name in sorted(names - all_options().keys() - {PREFIX + name for name in aliased(names)}):
             advice = "If this is your own variable, add it to check_settings_ignore"
             if name in DEPRECATED or (name in GROUP_VARIABLES and self._raw(name) == GROUP_VARIABLES[name]):

@@ -31,7 +31,8 @@ PLAN = "__common_play"
 @functools.cache
 def defaults() -> dict[str, Any]:
     """Return the defaults of all roles, not rendered."""
-    return {name: value for file in ROLES.glob("*/defaults/main.yml") for name, value in DataLoader().load_from_file(str(file)).items()}
+    files = [*ROLES.glob("*/defaults/main.yml"), ROLES / "site/defaults/main/site.yml"]
+    return {name: value for file in files for name, value in DataLoader().load_from_file(str(file)).items()}
 
 
 class ActionModule(add_host.ActionModule):
@@ -111,7 +112,8 @@ class ActionModule(add_host.ActionModule):
             raw = self._vars[name]
             # Preflight reports a value that cannot be rendered.
             with suppress(AnsibleError):
-                if raw != inventory.get(name, defaults().get(name)) and not name.startswith(("site_", "common_")):
+                is_of_host = name == "site_internal_address" or not name.startswith(("site_", "common_"))
+                if raw != inventory.get(name, defaults().get(name)) and is_of_host:
                     value = self._templar.template(raw)
                     # A template may have another value on another host.
                     if host == self._host or value == raw:

@@ -112,6 +112,7 @@ def download(names: Sequence[str], status: Path, sources: Sequence[str], cache: 
         (root / folder).mkdir(parents=True, exist_ok=True)
     (root / "sources.list").touch(0o600)
     (root / "sources.list").write_text(text)
+    is_ubuntu = re.search(rb"(?m)^Package: base-files\n(?:.+\n)*?Version: .*ubuntu", status.read_bytes())
     # In place of all that this machine has of its own, but for its proxy.
     options = {
         "APT::Architecture": architecture[1],
@@ -125,7 +126,7 @@ def download(names: Sequence[str], status: Path, sources: Sequence[str], cache: 
         "Dir::Etc::preferencesparts": "/dev/null",
         "Dir::Etc::sourcelist": root / "sources.list",
         "Dir::Etc::sourceparts": "/dev/null",
-        "Dir::Etc::trusted": KEYS,
+        "Dir::Etc::trusted": KEYS.replace("debian", "ubuntu") if is_ubuntu else KEYS,
         "Dir::State": root,
         "Dir::State::status": status,
     }

@@ -3,18 +3,23 @@
 from __future__ import annotations
 
 import json
+import socket
 import subprocess
+import sys
 import threading
 import time
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
 import pytest
 import yaml
+from ansible_collections.celery_platform.stack.plugins.module_utils.probes.alert_paths import through_alertmanager
 
+from support import REPOSITORY
 from support.preflight import ONE_HOST, of_roles, site
+from support.receivers import chat, mail
 from support.sites import free_port, wait_for
 from support.targets import only_in_test_all
 
@@ -135,3 +140,39 @@ def test_each_alert_reaches_a_webhook_once_and_resolves_once(tmp_path: Path, mon
             wait_for("the resolutions", lambda: set(endpoints.names("resolved")) >= set(ALERTS), seconds=45)
     assert (endpoints.names("firing"), endpoints.names("resolved")) == (ALERTS, ALERTS)
     assert ("firing", "CeleryQueueLate", "default") in endpoints.notified
+
+
+def listens(port):
+    with socket.socket() as client:
+        return client.connect_ex(("127.0.0.1", port)) == 0
+
+
+def test_alertmanager_reaches_each_kind_of_receiver_and_pages_only_for_pages(tmp_path):
+    port, relay_port = free_port(), free_port()
+
+    def accepted(url, page=False):
+        (tmp_path / "webhook").write_text(url)
+        kinds = {kind: kind for kind in ["slack", *["pagerduty"] * page]}
+        return all(one["accepted"] for one in through_alertmanager(page, f"http://127.0.0.1:{port}", "shop", kinds))
+
+    with chat() as server, chat() as pager, mail(tmp_path) as mailbox, ExitStack() as stack:
+        settings = {"alertmanager_webhook": server.url, "alertmanager_relay_port": relay_port}
+        settings["alertmanager_receivers"] = {"pagerduty_configs": [{"routing_key": "key", "url": pager.url}]}
+        inventory = site(tmp_path / "inventory", ONE_HOST | {"monitoring": ["one"]}, **settings)
+        (config := tmp_path / "prometheus-alertmanager.yml").write_text(inventory.render("alertmanager/templates/alertmanager.yml.j2"))
+        command = [sys.executable, "-BS", REPOSITORY / "roles/alertmanager/files/relay/relay.py", str(relay_port)]
+        relay = stack.enter_context(subprocess.Popen(command, env={"CREDENTIALS_DIRECTORY": tmp_path, "SSL_CERT_FILE": mailbox.ca}))
+        stack.callback(relay.kill)
+        stack.enter_context(running(tmp_path, "prometheus-alertmanager", port, "--storage.path=silences", "--cluster.listen-address="))
+        wait_for("both servers", lambda: listens(port) and listens(relay_port), seconds=60)
+
+        assert all(map(accepted, [*(f"{server.url}/#{name}" for name in ("slack", "discord", "teams", "ntfy")), mailbox.url]))
+        assert not pager.requests
+        assert accepted(f"{server.url}/#ntfy", page=True)
+        assert not accepted(f"{server.url}/revoked")
+
+    assert [request.body.count("This is a test alert") for request in server.requests] == [1] * 6
+    assert [request.headers["Priority"] for request in server.requests[3:5]] == ["low", "high"]
+    assert (len(pager.requests), mailbox.messages[0][1]["Subject"]) == (1, "FIRING ticket: TestAlert in shop (1)")
+    route = ["amtool", "config", "routes", "test", f"--config.file={config}"]
+    assert [subprocess.check_output([*route, f"severity={name}"]) for name in ("ticket", "critical")] == [b"tickets\n", b"people\n"]

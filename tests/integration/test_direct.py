@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import signal
 import subprocess
 import sys
@@ -217,3 +218,25 @@ def test_status_without_a_beat_host_reports_only_an_unsent_schedule(site, entrie
     assert b"Traceback" not in done.stderr
     names = [finding["name"] for finding in json.loads(done.stdout)["findings"]]
     assert [name for name in names if name.startswith("CeleryBeat")] == ["CeleryBeatMissing"] * entries
+
+
+def test_both_paths_give_ssh_the_same_options_and_attempts(site):
+    site.program("ssh", 'case "$*" in -O*) ;; *) printf "%s\\n" "$@" >>ssh-$CELERY_STACK_DIRECT;; esac; exit 255')
+    (site.folder / "hosts.yml").write_text("celery_worker: {hosts: {a: {ansible_port: 2222, ansible_ssh_retries: 1}}}")
+    options = ["-u", "deploy", "--private-key=key", "-T", "7", "--ssh-common-args=-oA=1", "--ssh-extra-args=-oB=2"]
+    seen = []
+    for direct in ("yes", "no"):
+        site.run("history", *options, CELERY_STACK_DIRECT=direct)
+        seen.append(re.findall(r"(?m)^[\w-]+=.*", (site.folder / f"ssh-{direct}").read_text()))
+
+    assert set(seen[0]) == set(seen[1]) >= {'User="deploy"', "ConnectTimeout=7", "-oA=1", "-oB=2"}
+    assert seen[0].count("Port=2222") == 2
+
+
+def test_missing_sudo_password_is_the_only_report(site):
+    site.program("sudo", "echo sudo: a password is required >&2; exit 1")
+
+    done = site.run("status", "-e", "ansible_become=true ansible_become_user=nobody")
+
+    reason = "is unreachable: sudo needs a password. Add --ask-become-pass (-K). (sudo: a password is required)"
+    assert (done.returncode, done.stdout.decode().splitlines()[1:]) == (4, [f"- a {reason}", f"- b {reason}"])

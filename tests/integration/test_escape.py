@@ -443,7 +443,7 @@ def test_alertmanager_takes_any_url(tmp_path: Path) -> None:
     (tmp_path / "alertmanager.yml").write_text(text)
 
     subprocess.run(["amtool", "check-config", "alertmanager.yml"], cwd=tmp_path, check=True, capture_output=True)
-    (hook,) = yaml.safe_load(text)["receivers"][1]["webhook_configs"]
+    (hook,) = yaml.safe_load(text)["receivers"][-1]["webhook_configs"]
     assert hook["url"] == url
 
 

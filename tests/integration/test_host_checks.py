@@ -158,7 +158,7 @@ def test_timer_retries_the_webhook_and_remembers_findings_across_a_reboot(tmp_pa
         ).stderr
 
     webhook.status = 302
-    assert [run("first"), run("first")] == ["", "The webhook did not accept the message: HTTP status 302\n"]
+    assert [run("first"), run("first")] == ["", "The webhook did not accept the message: HTTP 302\n"]
     webhook.status = 200
     assert run("first") == ""
     assert "FIRING CertificateExpiring: the certificate on app1 expires in 5 days" in webhook.all()

@@ -14,7 +14,8 @@ RECEIVER = """
 import http.server, json
 class Handler(http.server.BaseHTTPRequestHandler):
     def do_POST(self):
-        print(json.loads(self.rfile.read(int(self.headers["Content-Length"])))["text"], file=log, flush=True)
+        body = self.rfile.read(int(self.headers["Content-Length"])).decode()
+        print(body if self.headers["Title"] else json.loads(body)["text"], file=log, flush=True)
         self.send_response(200)
         self.end_headers()
 server = http.server.HTTPServer(("127.0.0.1", 21080), Handler)

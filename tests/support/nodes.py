@@ -36,7 +36,7 @@ class Node:
         self.host = host
         self.inventory = inventory
         self.variables: dict[str, Any] = host.ansible.get_variables()
-        self.address: str = self.variables["ansible_host"]
+        self.address: str = self.variables.get("site_internal_address") or self.variables["ansible_host"]
         self.secrets: dict[str, Any] = yaml.safe_load((inventory / "group_vars/all/vault.yml").read_text())
 
     def python(self, script: str, *arguments: str) -> str:

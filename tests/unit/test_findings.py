@@ -4,6 +4,7 @@ import json
 import re
 
 import pytest
+from ansible_collections.celery_platform.stack.plugins.module_utils.formats.receivers import slack_text
 from ansible_collections.celery_platform.stack.plugins.module_utils.health import monitoring, rabbitmq, survey, units
 from ansible_collections.celery_platform.stack.plugins.module_utils.health.expected import Expected, Outcome
 from ansible_collections.celery_platform.stack.plugins.module_utils.health.findings import (
@@ -17,12 +18,18 @@ from ansible_collections.celery_platform.stack.plugins.module_utils.health.findi
 )
 from ansible_collections.celery_platform.stack.plugins.module_utils.health.notifications import MESSAGE_LENGTH, Tracker
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.operations.registry import OPERATIONS
-from ansible_collections.celery_platform.stack.plugins.plugin_utils.status import output
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.status import causes, output
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.status.applications import Application, Threshold
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.status.clusters import Brokers, Group
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.status.hosts import HostState
 
 FULL = Finding("HostDiskFull", "app1", "the disk is full")
+
+
+def messages(tracker, announce=True):
+    sent = []
+    tracker.notify("app1", lambda title, body, urgent: sent.append((slack_text(title, body), urgent)), announce)
+    return sent
 
 
 def names(findings):
@@ -176,7 +183,7 @@ def test_failed_probe_is_unknown_and_hides_no_other():
     ],
 )
 def test_verdict_comes_first(findings, verdict, summary):
-    status = output.document([], findings, []) | {"queues": []}
+    status = output.document([], findings, [], {}) | {"queues": []}
     text = output.text(status, [], False, False)
 
     assert (status["verdict"], text.splitlines()[0], text.count("Next: ")) == (verdict, summary, len(findings))
@@ -187,7 +194,7 @@ def test_verdict_comes_first(findings, verdict, summary):
 def test_healthy_summary_has_at_most_25_lines(hosts, queues):
     release = {"state": "current", "id": "1", "name": "1", "commit": "abc1234", "source": "", "built": ""}
     states = [HostState(f"h{number}", {"services": []}, {}, [release], "shop") for number in range(hosts)]
-    status = output.document(states, [], [Group("Redis", [True] * 3, 2)])
+    status = output.document(states, [], [Group("Redis", [True] * 3, 2)], {})
     status["queues"] = [{"name": f"q{number}", "waiting": number, "what": ""} for number in range(queues)]
     short, full = (output.text(status, ["Last backup", "ID"], everything, False) for everything in (False, True))
 
@@ -213,17 +220,50 @@ def test_finding_is_sent_once_when_it_begins_and_once_when_it_ends(runs, monitor
     tracker, seen = Tracker(), ""
     for number, run in enumerate(runs):
         tracker.observe({"disks": Outcome({"x": [FULL], "?": [failed("app1", "disks", "")]}.get(run, []), responded=run != "-")})
-        tracker.notify("app1", (sent := []).append, announce=str(number) not in monitored)
+        sent = [text for text, _ in messages(tracker, announce=str(number) not in monitored)]
         seen += "".join(re.findall(r"(?m)^(\w)\w+ HostDiskFull", "".join(sent))) or " "
 
     assert seen == events
 
 
 def test_many_findings_are_split_and_escaped():
-    tracker, sent = Tracker(), []
+    tracker = Tracker()
     for _ in range(2):
         tracker.observe({"disks": Outcome([Finding("HostDiskFull", "a", "<!channel>", str(number)) for number in range(50)])})
-    tracker.notify("a", sent.append, announce=True)
+    sent = [text for text, _ in messages(tracker)]
 
     assert "".join(sent).count("&lt;!channel&gt;") == 50
     assert max(map(len, sent)) <= MESSAGE_LENGTH
+
+
+@pytest.mark.parametrize(("name", "is_page"), [("HostDiskFull", True), ("RedisDown", True), ("HostRebootPending", False)])
+def test_only_the_beginning_of_an_outage_is_urgent(name, is_page):
+    tracker, urgent = Tracker(), []
+    for found in [[Finding(name, "app1", "")]] * 2 + [[]] * 2:
+        tracker.observe({"probe": Outcome(found)})
+        urgent += [flag for _, flag in messages(tracker)]
+
+    assert urgent == [is_page, False]
+
+
+def text_of(hosts, findings, groups):
+    findings = [*(finding for host in hosts for finding in host.findings(0)), *findings]
+    status = output.document(hosts, findings, [], causes.attribute(findings, groups)) | {"queues": []}
+    return output.text(status, [], False, False), status
+
+
+def test_consequences_of_a_dead_host_give_no_advice_of_their_own():
+    hosts = [HostState("data1", outage="timed out"), HostState("app1")]
+    consequences = [Finding("RedisWithoutMaster", "", "no master"), Finding("RabbitmqNodeDown", "app1", "its node is degraded")]
+
+    text, status = text_of(hosts, [*consequences, FULL, Finding("CeleryBeatStale", "", "")], {"redis": ["data1"], "rabbitmq": ["data1"]})
+
+    assert re.findall(r"(\w+)\. Next", text) == ["HostDown", "HostDiskFull", "CeleryBeatStale"]
+    assert "ssh data1\n    Probable consequences:\n      no master\n      its node is degraded\n" in text
+    assert (status["summary"], len(status["problems"])) == ("NOT HEALTHY: 3 problems.", 5)
+
+
+def test_only_reasons_are_shown_if_no_host_answers():
+    text, _ = text_of([HostState("app1", outage="timed out")], [Finding("RedisWithoutMaster", "", "no master")], {})
+
+    assert text == "No host answered, so the status is unknown.\n- app1 is unreachable: timed out"

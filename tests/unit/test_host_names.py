@@ -74,9 +74,9 @@ def test_an_address_that_a_host_does_not_have_is_told(tmp_path: Path, monkeypatc
     monkeypatch.setitem(PROBE["host"], "foreign_binds", [outside])
     main = {"ansible_host": outside, f"{role}_tls": True}
     problems = site(tmp_path / "outside", {role: ["one"], "monitoring": ["one"]}, **main).judge(role)
-    (told,) = [problem for problem in problems if "at a different address than Ansible does" in problem]
+    (told,) = [problem for problem in problems if "set site_internal_address" in problem]
     assert told.startswith(f"{role}_bind ")
     assert outside in told.partition("\n")[0]
 
-    inside = site(tmp_path / "inside", {role: ["one"], "monitoring": ["one"]}, **main, **{f"{role}_address": "10.0.0.7"})
+    inside = site(tmp_path / "inside", {role: ["one"], "monitoring": ["one"]}, **main, site_internal_address="10.0.0.7")
     assert not [problem for problem in inside.judge(role) if problem.startswith(f"{role}_bind")]

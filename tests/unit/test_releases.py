@@ -15,6 +15,7 @@ FACTS = {
     "Debian 11": ("11", "11.11", "3.9.2"),
     "Debian 12": ("12", "12.12", "3.11.2"),
     "Ubuntu 22.04": ("22", "22.04", "3.10.12"),
+    "Ubuntu 26.04": ("26", "26.04", "3.14.3"),
     "Ubuntu 24.04": ("24", "24.04", "3.12.3"),
 }
 #: A broker that others run, so that the site's hosts need no packages for it.
@@ -54,13 +55,17 @@ def test_other_releases_are_refused_with_what_lets_them_in(tmp_path: Path, monke
     problems, _ = judge(tmp_path, monkeypatch, release, ONE_HOST)
 
     assert f"one runs {release}, which is not supported.\n    File: {tmp_path}/hosts.yml\n    Allowed: Debian 12 or Debian 13." in problems
-    assert "Set site_allow_untested_releases: true to also allow Ubuntu 24.04 or Ubuntu 22.04, which are not tested" in problems
+    assert (
+        "Set site_allow_untested_releases: true to also allow Ubuntu 26.04 or Ubuntu 24.04 or Ubuntu 22.04, which are not tested"
+        in problems
+    )
 
 
-def test_ubuntu_24_04_is_taken_with_a_warning_where_the_site_wants_it(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    taken = judge(tmp_path, monkeypatch, "Ubuntu 24.04", ONE_HOST, site_allow_untested_releases=True)
+@pytest.mark.parametrize("release", ["Ubuntu 24.04", "Ubuntu 26.04"])
+def test_untested_release_is_accepted_on_request_with_a_warning(tmp_path, monkeypatch, release):
+    taken = judge(tmp_path, monkeypatch, release, ONE_HOST, site_allow_untested_releases=True)
 
-    assert taken == ("", ["Celery Platform is not tested on Ubuntu 24.04."])
+    assert taken == ("", [f"Celery Platform is not tested on {release}."])
 
 
 def test_ubuntu_22_04_is_refused_for_what_its_packages_are_too_old_for(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

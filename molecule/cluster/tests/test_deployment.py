@@ -80,3 +80,21 @@ def test_only_declared_ports_are_reachable_from_outside(node):
     assert AMQPS in listening
     # The scenario's inventory opens Redis and Sentinel to this machine.
     assert reachable == {22, 443, 6379, 26379}
+
+
+def test_brokers_listen_only_on_the_internal_network(node):
+    listeners = node.host.check_output("ss -Hltn")
+
+    assert (f"{node.address}:{AMQPS}" in listeners, f"{node.variables['ansible_host']}:" in listeners) == (True, False), listeners
+
+
+def test_firewall_that_blocks_a_worker_is_not_kept(node):
+    rules = "nft --stateless list chain inet celery_platform input"
+    before = node.host.check_output(rules)
+    settings = {"firewall_extra_rules": [f"tcp dport {AMQPS} drop"], "firewall_rollback_seconds": 30}
+
+    run = node.run_playbook("--limit=data1,ops1", "-e", json.dumps(settings), playbook="playbooks/firewall.yml")
+
+    wait_for("the rollback", lambda: node.host.check_output(rules) == before, seconds=60, every=2)
+    assert run.returncode == 2
+    assert f"data1 cannot reach port {AMQPS} of ops1 ({node.address}) from " in run.stdout, run.stdout[-3000:]

@@ -34,3 +34,10 @@ def test_hosts_notify_only_while_monitoring_is_down(node):
     assert survives.items() >= {"Redis": True, "Sentinel": False, "RabbitMQ": True}.items()
     for text in ("MonitoringDown: the monitoring host ops1", "RedisDown: redis-sentinel on data2 is stopped"):
         assert (began.count(f"FIRING {text}"), ended.count(f"RESOLVED {text}")) == (1, 1), began + ended
+
+
+def test_alert_passes_alertmanager_and_its_relay(node):
+    with local_webhook(node) as messages:
+        done = node.celery_stack("test-alert")
+        assert done.returncode == 0, done.stdout + done.stderr
+        assert "This is a test alert" in messages()

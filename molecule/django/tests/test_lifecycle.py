@@ -7,13 +7,15 @@ import uuid
 import pytest
 import yaml
 
+from support.waiting import wait_for
+
 testinfra_hosts = ["ansible://celery_worker"]
 
 WEBHOOK = """
 from http.server import BaseHTTPRequestHandler, HTTPServer
 class Handler(BaseHTTPRequestHandler):
     def do_POST(self):
-        with open("/run/alerts", "ab") as file:
+        with open("/run" + self.path, "ab") as file:
             file.write(self.rfile.read(int(self.headers["Content-Length"])))
         self.send_response(200)
         self.end_headers()
@@ -119,6 +121,21 @@ def test_tasks_of_a_drained_host_survive_backup_and_restore(node):
 
 def test_only_the_drain_has_posted_a_shutdown(alerts):
     assert (alerts.content_string.count("Stopped"), alerts.content_string.count("Stopped on request")) == (1, 1), alerts.content_string
+
+
+def test_one_setting_delivers_a_failed_task_and_the_test_alert(node, alerts):
+    node.celery_python("app.send_task('accounts.tasks.register')")
+
+    rows = [(row["sender"], row["receiver"], row["answer"]) for row in json.loads(stack(node, "test-alert --json"))]
+
+    assert rows == [
+        ("host checks", "slack", "HTTP 200"),
+        ("host checks", "dead man's switch", "HTTP 200"),
+        ("workers", "slack", "HTTP 200"),
+    ]
+    assert alerts.content_string.count("This is a test alert") == 2
+    assert node.host.check_output("rm /run/switch && systemctl start host-checks && cat /run/switch") == "{}"
+    wait_for("the failure", lambda: alerts.contains("accounts.tasks.register failed with TypeError"), seconds=90, every=2)
 
 
 def test_rotation_replaces_the_passwords_and_keeps_the_release(node):

@@ -24,7 +24,7 @@ class Expected:
     renew_days: int = 0
     #: The `address:port` at which each service presents the host's certificate.
     tls_services: dict[str, str] = field(default_factory=dict)
-    #: The local URLs of `prometheus`, `alertmanager` and `rabbitmq`.
+    #: The local URLs of `prometheus`, `alertmanager`, its `relay` and `rabbitmq`.
     urls: dict[str, str] = field(default_factory=dict)
     #: The name prefixes of the brokers' packages.
     broker_packages: list[str] = field(default_factory=list)

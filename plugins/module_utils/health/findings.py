@@ -163,6 +163,12 @@ class Finding:
         return printable(self.text) + (f": {printable(self.detail, DETAIL_LENGTH)}" if self.detail else "")
 
 
+def is_urgent(name: str) -> bool:
+    """Return whether a host's own finding is a page. The host cannot see whether another one stands in for a service that is down."""
+    pages = ("HostDiskFull", "CertificateAboutToExpire", "RedisMemoryFull", "CeleryWorkerUnresponsive", "MonitoringDown")
+    return name in pages or (CHECKS[name].severity is BLOCKING and name not in ("CheckFailed", "ReleasesDiffer"))
+
+
 def unchecked(name: str, host: str, text: str, command: str = "") -> Finding:
     """Return a finding for a check that lacks its data. Unlike `failed`, it does not fail the status."""
     return Finding(name, host, text, text, unknown=True, command=command, rating=WARNING.value)

@@ -13,15 +13,17 @@ from .expected import Expected, Outcome
 from .findings import ALERTS, DETAIL_LENGTH, PARTLY_CHECKED, PROBLEM, RELAYED_ALERTS, WARNING, Finding, unchecked
 from .web import get
 
-ROWS = {"prometheus": "prometheus", "alertmanager": "prometheus-alertmanager"}
+ROWS = {"prometheus": "prometheus", "alertmanager": "prometheus-alertmanager", "relay": "prometheus-alert-relay"}
 #: Seconds for which an alert must have been pending. Until the next scrapes, it may describe a service that a deploy has restarted.
 PENDING_TIME = 60
 
 
 def check(expected: Expected) -> Outcome:
-    """Check that both services are ready, and that Prometheus stores samples, which it cannot on a full disk."""
+    """Check that the services are ready, and that Prometheus stores samples, which it cannot on a full disk."""
     outcome = Outcome()
     for service, row in ROWS.items():
+        if service not in expected.urls:
+            continue
         try:
             get(f"{expected.urls[service]}/-/ready")
             if service == "prometheus" and _lacks_samples(expected.urls[service]):

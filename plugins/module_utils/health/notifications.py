@@ -1,18 +1,13 @@
-"""Decides when a finding begins and ends, and posts both events to a webhook."""
+"""Decides when a finding begins and ends, and composes the messages."""
 
 from __future__ import annotations
 
-import html
-import http.client
-import json
-import urllib.error
-import urllib.request
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 
+from ..formats.receivers import slack_text
 from .expected import Outcome
-from .findings import Finding
-from .web import TIMEOUT
+from .findings import Finding, is_urgent
 
 #: Consecutive runs that must agree. A restart by a deploy is seen by one run at most.
 CONFIRMATIONS = 2
@@ -55,7 +50,7 @@ class Tracker:
             elif outcomes.get(entry.probe, Outcome()).is_complete:
                 entry.streak = min(entry.streak, 0) - 1
 
-    def notify(self, heading: str, send: Callable[[str], None], announce: bool) -> None:
+    def notify(self, heading: str, send: Callable[..., object], announce: bool) -> None:
         """Send the ends of announced findings, and with `announce` the beginnings. If `send` raises, a later call sends the rest."""
         lines = {}
         for key, entry in sorted(self.entries.items()):
@@ -64,38 +59,14 @@ class Tracker:
             elif announce and not entry.announced and entry.streak >= CONFIRMATIONS:
                 lines[key] = f"FIRING {entry.title}\n    {entry.advice}"
         while lines:
-            text, keys = _escaped(f"*{heading}*"), list[str]()
+            text, keys = "", list[str]()
             for key, line in lines.items():
-                if len(longer := f"{text}\n{_escaped(line)}") <= MESSAGE_LENGTH or not keys:
+                if len(slack_text(heading, longer := f"{text}\n{line}".lstrip())) <= MESSAGE_LENGTH or not keys:
                     text, keys = longer, [*keys, key]
-            send(text[:MESSAGE_LENGTH])
+            send(heading, text[:MESSAGE_LENGTH], urgent=any(is_urgent(key.split()[0]) for key in keys if not self.entries[key].announced))
             for key in keys:
                 del lines[key]
                 if self.entries[key].announced:
                     del self.entries[key]
                 else:
                     self.entries[key].announced = True
-
-
-def _escaped(text: str) -> str:
-    """In Slack, angle brackets make links and mentions."""
-    return html.escape(text, quote=False)
-
-
-class _NoRedirects(urllib.request.HTTPRedirectHandler):
-    """urllib would follow a redirect with a GET, and drop the message."""
-
-    def redirect_request(self, *_: object, **__: object) -> None:
-        return None
-
-
-def post(url: str, text: str) -> None:
-    """Post a message to a Slack-compatible webhook. Raises ConnectionError, without the URL, which is a secret."""
-    headers = {"Content-Type": "application/json", "User-Agent": "celery-platform"}
-    try:
-        request = urllib.request.Request(url, json.dumps({"text": text}).encode(), headers)  # noqa: S310
-        urllib.request.build_opener(_NoRedirects).open(request, timeout=TIMEOUT).close()
-    except urllib.error.HTTPError as error:
-        raise ConnectionError(f"HTTP status {error.code}") from None
-    except (OSError, ValueError, http.client.HTTPException) as error:
-        raise ConnectionError(type(getattr(error, "reason", error)).__name__) from None

@@ -13,10 +13,12 @@ from dataclasses import asdict, dataclass, field
 from functools import partial
 from pathlib import Path
 
+from ..formats.receivers import Receiver
+from ..host.checks_layout import TEST_ANSWER, TEST_REQUEST
 from . import rabbitmq, survey, units
 from .expected import Expected, Outcome
 from .findings import Finding, distinct
-from .notifications import CONFIRMATIONS, Entry, Tracker, post
+from .notifications import CONFIRMATIONS, Entry, Tracker
 from .web import read_metrics
 
 HEARTBEAT = "celery_monitoring_valid_until_timestamp_seconds"
@@ -38,6 +40,8 @@ class Settings:
     #: The URL of the node exporter of each other monitoring host.
     monitors: dict[str, str]
     ignored: list[str]
+    #: The URL of the dead man's switch, unless Alertmanager calls it.
+    watchdog: str = field(default="", repr=False)
 
 
 def _check_units(expected: Expected) -> Outcome:
@@ -114,21 +118,49 @@ def run(settings: Settings, runtime: Path, state: Path) -> None:
     tracker.observe(outcomes)
     try:
         if settings.webhook:
-            tracker.notify(f"{host} in {settings.site}", partial(post, settings.webhook), announce=unmonitored >= CONFIRMATIONS)
+            tracker.notify(f"{host} in {settings.site}", Receiver(settings.webhook).send, announce=unmonitored >= CONFIRMATIONS)
     finally:
         _write(files[0], text := json.dumps(asdict(tracker) | {"unmonitored": unmonitored}))
         with suppress(OSError):
             _write(files[1], text)
 
 
+def _call_watchdog(settings: Settings) -> dict[str, object]:
+    try:
+        accepted, answer = True, Receiver(settings.watchdog).post(b"{}")
+    except ConnectionError as error:
+        accepted, answer = False, str(error)
+    return {"receiver": "dead man's switch", "accepted": accepted, "answer": answer}
+
+
+def _answer_test(settings: Settings, runtime: Path) -> bool:
+    """Send the alert that `test-alert` has requested, and return whether there was a new request."""
+    try:
+        request = json.loads(Path(TEST_REQUEST).read_text())
+    except (OSError, ValueError):
+        return False
+    if (file := runtime / TEST_ANSWER).exists() and request["id"] in file.read_text():
+        return False
+    sender = f"{settings.expected.host} in {settings.site}"
+    answers = [Receiver(settings.webhook).test(sender, request["page"])] if settings.webhook else []
+    answers += [_call_watchdog(settings)] if settings.watchdog else []
+    _write(file, json.dumps({request["id"]: answers}))
+    return True
+
+
 def main() -> None:
     """Run with the directories that systemd provides."""
     given = json.loads(Path(os.environ["CREDENTIALS_DIRECTORY"], "settings").read_text())
     settings = Settings(**given | {"expected": Expected(**given["expected"])})
+    if _answer_test(settings, runtime := Path(os.environ["RUNTIME_DIRECTORY"])):
+        return
     try:
-        run(settings, Path(os.environ["RUNTIME_DIRECTORY"]), Path(os.environ["STATE_DIRECTORY"]))
+        run(settings, runtime, Path(os.environ["STATE_DIRECTORY"]))
     except ConnectionError as error:
         sys.exit(f"The webhook did not accept the message: {error}")
+    # Only after the delivery, so that the switch also reports a broken webhook.
+    if settings.watchdog and not (call := _call_watchdog(settings))["accepted"]:
+        sys.exit(f"The dead man's switch did not accept the call: {call['answer']}")
 
 
 if __name__ == "__main__":

@@ -12,8 +12,8 @@ from urllib.parse import urlsplit
 TIMEOUT, MAX_SIZE = 10, 2**24
 
 
-def get(url: str, tls: ssl.SSLContext | None = None) -> str:
-    """Return the body of a response, without following proxies or redirects. Raises OSError unless the status is 200."""
+def get(url: str, tls: ssl.SSLContext | None = None, post: str = "") -> str:
+    """Return the response to a GET or a POST of JSON, without proxies or redirects. Raises OSError unless the status is 200."""
     parts = urlsplit(url)
     if tls:
         connection: http.client.HTTPConnection = http.client.HTTPSConnection(parts.netloc, timeout=TIMEOUT, context=tls)
@@ -21,7 +21,8 @@ def get(url: str, tls: ssl.SSLContext | None = None) -> str:
         connection = http.client.HTTPConnection(parts.netloc, timeout=TIMEOUT)
     try:
         with closing(connection):
-            connection.request("GET", f"{parts.path}?{parts.query}".removesuffix("?"))
+            path = f"{parts.path}?{parts.query}".removesuffix("?")
+            connection.request("POST" if post else "GET", path, post or None, {"Content-Type": "application/json"} if post else {})
             response = connection.getresponse()
             if response.status != http.client.OK:
                 raise ConnectionError(f"HTTP status {response.status}")

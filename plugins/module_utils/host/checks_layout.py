@@ -7,4 +7,7 @@ PROGRAM, STATE = "/usr/local/lib/celery-platform-checks", "/var/lib/celery-platf
 #: The link through which the node exporter reads the timer's metrics.
 TEXTFILE = "/etc/celery/celery-platform-checks.prom"
 APT_SETTINGS = "/etc/apt/apt.conf.d/09celery-platform"
+#: The file in which root asks the next run for a test alert, and the answer's name in the service's runtime directory.
+TEST_REQUEST, TEST_ANSWER = "/run/celery-platform-checks.test", "test.json"
+RUNTIME = "/run/celery-platform-checks"
 FILES = (SETTINGS, PROGRAM, STATE, TEXTFILE, APT_SETTINGS)

@@ -26,6 +26,8 @@ WAITS = {"tcp": LISTEN, "udp": "07"}
 CLIENT_PORTS = Path("/proc/sys/net/ipv4/ip_local_port_range")
 #: UDP ports at which DHCP clients get their answers (RFC 2131, 4.1; RFC 8415, 7.2).
 DHCP_CLIENTS = {68, 546}
+#: The ports of LLMNR and multicast DNS, at which systemd-resolved listens on Debian's cloud images.
+RESOLVER_PORTS = {5355, 5353}
 
 
 def wrong_name(name: str) -> str:
@@ -102,7 +104,8 @@ def open_ports(wireguard: str) -> dict[str, list[int]]:
     # A client that has not connected its UDP socket looks like a service.
     found["udp"] -= {*range(int(CLIENT_PORTS.read_text().split()[0]), 65536), *DHCP_CLIENTS}
     found["udp"] |= {int(line.split()[1]) for line in wireguard.splitlines()}
-    return {protocol: sorted(ports) for protocol, ports in found.items()}
+    unused = RESOLVER_PORTS if os.path.exists("/run/systemd/resolve/io.systemd.Resolve") else set()
+    return {protocol: sorted(ports - unused) for protocol, ports in found.items()}
 
 
 def python_of(shown: str) -> str:

@@ -38,6 +38,7 @@ BUILD_CACHES = "/var/cache/celery-build"
 MONITOR_HOME = "/opt/celery-monitor"
 NAMED = (
     *checks_layout.FILES,
+    "/usr/local/lib/celery-platform-alert-relay",
     *("/etc/apt/celery-platform", "/etc/apt/apt.conf.d/60celery-platform", "/etc/apt/apt.conf.d/zz-celery-platform"),
     *("/etc/needrestart/conf.d/zz-celery-platform.conf", "/var/cache/celery-platform", "/var/lib/apt/celery-platform"),
     *("/etc/celery/celery-platform-redis-backup.prom", "/var/lib/celery-platform-backup.rdb.age"),

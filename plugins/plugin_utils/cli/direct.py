@@ -10,7 +10,7 @@ import os
 import re
 import sys
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any
 
@@ -67,16 +67,26 @@ def session(request: Request) -> Any:
     return opened
 
 
+def _session_before_playbook(request: Request) -> Any:
+    if not BOOLEANS.get(os.environ.get("CELERY_STACK_DIRECT", "").lower(), True):
+        raise NeedsPlaybookError("CELERY_STACK_DIRECT is off")
+    if any(map(_READ_ONCE.search, [*request.arguments, *(value for name, value in os.environ.items() if name.startswith("ANSIBLE_"))])):
+        raise NeedsPlaybookError("an option names a pipe")
+    return session(request)
+
+
+def log_in(request: Request) -> None:
+    """Let the operator answer ssh's questions before a playbook starts, as far as the direct path can reach the hosts."""
+    with suppress(NeedsPlaybookError):
+        _session_before_playbook(request).log_in()
+
+
 def run(request: Request) -> int:
     """Run an operation, and return its exit status. Raises NeedsPlaybookError if its playbook must run instead."""
     operation = request.operation
-    if not BOOLEANS.get(os.environ.get("CELERY_STACK_DIRECT", "").lower(), True):
-        raise NeedsPlaybookError("CELERY_STACK_DIRECT is off")
     if request.as_json and not operation.option("format"):
         raise NeedsPlaybookError("--json prints the summary of a playbook")
-    if any(map(_READ_ONCE.search, [*request.arguments, *(value for name, value in os.environ.items() if name.startswith("ANSIBLE_"))])):
-        raise NeedsPlaybookError("an option names a pipe")
-    opened = session(request)
+    opened = _session_before_playbook(request)
     given = {option.key: request.values[option.variable] for option in operation.options if option.variable in request.values}
     try:
         return int(_module("terminal").run(opened, operation.name, given, request.check, runner.call))

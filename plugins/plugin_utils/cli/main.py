@@ -88,11 +88,24 @@ def stack(**_: str | None) -> None:
     """Deploy and operate Celery with the playbooks of Celery Platform."""
 
 
-@stack.command(params=[*ansible_options.parameters(())], epilog="Ansible's options for the connection and the vault apply.")
+class _SshCommand(click.Command):
+    def parse_args(self, context: click.Context, arguments: list[str]) -> list[str]:
+        # As with ssh itself, options may follow the host, and all words from the command onwards belong to the command.
+        valued = " ".join(ansible_options.WITH_VALUE).split()
+        places = [index for index, (before, word) in enumerate(pairwise(["", *arguments])) if word[:1] != "-" and before not in valued]
+        if len(places) > 1 and "--" not in arguments[: places[1]]:
+            arguments.insert(places[1], "--")
+        return super().parse_args(context, arguments)
+
+
+@stack.command(
+    cls=_SshCommand, params=[*ansible_options.parameters(())], epilog="Ansible's options for the connection and the vault apply."
+)
 @click.argument("host", default="")
-def ssh(host: str, **given: Any) -> None:
-    """Open a shell on a host, by default the first worker host."""
-    sys.exit(workflows.ssh(site_from(given), host, ansible_options.words(given)))
+@click.argument("command", nargs=-1)
+def ssh(host: str, command: tuple[str, ...], **given: Any) -> None:
+    """Open a shell or run a command on a host, by default the first worker host."""
+    sys.exit(workflows.ssh(site_from(given), host, ansible_options.words(given), words=command))
 
 
 @stack.command(params=[*ansible_options.parameters(())], epilog="Ansible's options for the connection and the vault apply.")

@@ -5,6 +5,7 @@ from __future__ import annotations
 import configparser
 import os
 import re
+import shlex
 from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
@@ -95,6 +96,19 @@ def environments() -> dict[str, str]:
     return dict(sorted(found.items()))
 
 
+def _untrusted(folder: Path) -> str:
+    top = folder if (folder / "ansible.cfg").is_file() else folder / NESTED
+    trust = (
+        f"add -i {shlex.quote(str(top / 'inventory'))}"
+        if IS_CLONE
+        else f"run: export ANSIBLE_CONFIG={shlex.quote(str(top / 'ansible.cfg'))}"
+    )
+    return (
+        f"The project in {top} is ignored, because {folder} is world-writable, and a project can run code.\n"
+        f"Run: chmod o-w {shlex.quote(str(folder))}\nIf you cannot, as on a Windows drive in WSL, and trust the directory, {trust}"
+    )
+
+
 def select(environment: str | None, inventory: str | None) -> Site:
     """Return the site that the command line names, or the only one.
 
@@ -105,6 +119,9 @@ def select(environment: str | None, inventory: str | None) -> Site:
         return Site(os.path.expanduser(inventory), ("-i", inventory))
     known = environments()
     if not known:
+        for folder in (Path.cwd(), *Path.cwd().parents):
+            if folder.stat().st_mode & 0o002 and any(map(os.path.isfile, (folder / "ansible.cfg", folder / NESTED / "ansible.cfg"))):
+                raise UsageError(_untrusted(folder))
         raise UsageError("This directory has no inventory. Create one with `celery-stack init`, or select one with -i PATH.")
     if environment in known:
         return Site(known[environment], ("-e", environment))

@@ -12,10 +12,11 @@ import sys
 import tempfile
 import time
 from collections.abc import Callable, Sequence
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from dataclasses import replace
 from pathlib import Path
 
+from ..operations.options import Unreachable
 from ..operations.registry import OPERATIONS
 from . import direct, init, project, runner
 from .passwords import asked_once
@@ -35,9 +36,12 @@ def run(request: Request) -> int:
     if request.operation.name not in WITHOUT_INVENTORY:
         require_inventory(request.site)
     workflow = _direct if request.operation.direct else _WORKFLOWS.get(request.operation.name, _single)
-    if not request.asks or request.check:
-        return workflow(request)
-    with asked_once(request) as request:
+    logs_in, asks = _needs_login(request), request.asks and not request.check
+    with asked_once(request) if logs_in or asks else nullcontext(request) as request:
+        if logs_in:
+            direct.log_in(replace(request, arguments=[word for word in _split_selection(request.arguments)[1] if word != "--verbose"]))
+        if not asks:
+            return workflow(request)
         if request.operation.name == "destroy":
             print(f"This removes the lab hosts of {request.site.inventory} with all their data.", file=sys.stderr)
         elif status := workflow(_preview(request)):
@@ -46,6 +50,14 @@ def run(request: Request) -> int:
             print("Nothing was changed.", file=sys.stderr)
             return 1
         return workflow(request)
+
+
+def _needs_login(request: Request) -> bool:
+    """Return whether a playbook will contact hosts about which ssh may have questions for the operator."""
+    operation = request.operation
+    if operation.direct or operation.unreachable is Unreachable.NOT_CONTACTED or not os.isatty(0):
+        return False
+    return not request.site.ssh_config.exists() and _split_selection(request.arguments)[0].runs
 
 
 def _preview(request: Request) -> Request:
@@ -241,12 +253,13 @@ def typed(name: str, site: Site, from_make: bool) -> str:
     return shlex.join(["make", name, *site.selector] if from_make else ["celery-stack", *site.selector, name])
 
 
-def ssh(site: Site, host: str, arguments: Sequence[str] = (), *, from_make: bool = False) -> int:
-    """Open a shell on a host, by default the first worker host, and return its exit status. `arguments` are Ansible's options."""
+def ssh(site: Site, host: str, arguments: Sequence[str] = (), *, words: Sequence[str] = (), from_make: bool = False) -> int:
+    """Run `words` or a shell on a host, by default the first worker host, and return the exit status. `arguments` are Ansible's options."""
     require_inventory(site)
-    if not site.ssh_config.exists():
+    if arguments or not site.ssh_config.exists():
         if command := direct.login(site, host, list(arguments)):
-            return runner.call(command, os.environ)
+            # For the controller itself, the command is only a shell.
+            return runner.call([*command, *(["-c", " ".join(words)] if words and len(command) == 1 else words)], os.environ)
         print(
             f"The lab {site.inventory} is not running on this machine. Start it with: {typed('deploy', site, from_make)}", file=sys.stderr
         )
@@ -259,7 +272,7 @@ def ssh(site: Site, host: str, arguments: Sequence[str] = (), *, from_make: bool
         if listed.returncode:
             return listed.returncode
         host = listed.stdout.split()[-1]
-    return runner.call(["ssh", "-F", str(site.ssh_config), "--", host], runner.environment())
+    return runner.call(["ssh", "-F", str(site.ssh_config), "--", host, *words], runner.environment())
 
 
 def console(site: Site, arguments: Sequence[str], *, port: int = 0, read_only: bool = False, browser: bool = True) -> int:

@@ -8,8 +8,6 @@ import json
 import os
 import queue
 import selectors
-import signal
-import subprocess
 import threading
 import time
 import zlib
@@ -22,16 +20,13 @@ from typing import Any
 from ...module_utils.remote import agent
 from ..operations.fleet import Call, Result, outage
 from . import sources
+from .login import MAX_ERROR, Login, explained
 from .route import STARTED, Route
 
 #: Seconds without a heartbeat after which a host counts as lost.
 SILENCE_SECONDS = 30
-#: Seconds for a login, during which ssh may ask the operator about a host key or a passphrase.
-LOGIN_SECONDS = 120
 #: Bytes of one answer.
 MAX_ANSWER = 256 * 1024**2
-#: Bytes of standard error that are kept.
-MAX_ERROR = 4000
 
 Listener = Callable[[Mapping[str, Any]], None]
 
@@ -49,7 +44,7 @@ class Running(Future[Result]):
 class Connection:
     """Connects in the background. Any thread may submit calls. It never reconnects, so it never repeats a call."""
 
-    def __init__(self, route: Route) -> None:
+    def __init__(self, route: Route, slots: threading.Semaphore) -> None:
         #: Why the connection has ended; '' until then.
         self.error = ""
         self._route = route
@@ -60,16 +55,8 @@ class Connection:
         self._outgoing: queue.SimpleQueue[dict[str, Any] | None] = queue.SimpleQueue()
         self._stderr = b""
         self._gave_password = False
-        # The child inherits the mask. Ctrl-C must not end ssh, which has to pass the interrupt on.
-        before = signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGINT})
-        try:
-            command = [*(route.ssh or ("/bin/sh", "-c")), route.script]
-            self._process: Any = subprocess.Popen(command, 0, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE)  # noqa: S603
-            threading.Thread(target=self._receive, daemon=True).start()
-        except OSError as error:
-            self.error = str(error)
-        finally:
-            signal.pthread_sigmask(signal.SIG_SETMASK, before)
+        self._login = Login(route, slots)
+        threading.Thread(target=self._receive, daemon=True).start()
 
     def submit(self, call: Call, listener: Listener | None = None) -> Running:
         """Start a call. A streaming call needs a `listener` for its events, which holds up the connection while it runs."""
@@ -94,9 +81,7 @@ class Connection:
                 return
             self.error, lost, self._running = reason, self._running, {}
         self._outgoing.put(None)
-        # A local sudo cannot be signalled, and ends with its input.
-        with suppress(PermissionError):
-            self._process.terminate()
+        self._login.cancel()
         for running in lost.values():
             running.set_result(outage(reason))
 
@@ -114,6 +99,11 @@ class Connection:
         self._process.stdin.close()
 
     def _receive(self) -> None:
+        try:
+            self._process: Any = self._login.run()
+        except Exception as error:
+            self.close(str(error) or repr(error))
+            return
         try:
             lines = self._lines()
             # A login script may print anything.
@@ -142,8 +132,7 @@ class Connection:
 
     def _lines(self) -> Iterator[bytearray]:
         """Yield the lines of standard output. Raises ConnectionError when it ends or falls silent."""
-        # ssh applies no timeout to a shared connection whose host has since gone silent.
-        seconds = self._route.timeout if self._is_shared() else LOGIN_SECONDS
+        seconds = max(SILENCE_SECONDS, self._route.timeout)
         lines, deadline = agent.Lines(), time.monotonic() + seconds
         with selectors.DefaultSelector() as selector:
             for stream in (self._process.stdout, self._process.stderr):
@@ -155,9 +144,8 @@ class Connection:
                         selector.unregister(self._process.stderr)
                 elif ready:
                     if not (data := self._process.stdout.read(agent.CHUNK)):
-                        raise ConnectionError(self._stderr.decode(errors="replace").strip() or "The connection was closed.")
+                        raise ConnectionError(explained(self._stderr.decode(errors="replace")) or "The connection was closed.")
                     yield from lines.feed(data)
-                    seconds = max(SILENCE_SECONDS, self._route.timeout)
                     deadline = time.monotonic() + seconds
                     if len(lines.rest) > MAX_ANSWER:
                         raise ConnectionError("The answer is too large.")
@@ -173,9 +161,3 @@ class Connection:
             self._stderr, self._gave_password = b"", True
             self._write(self._route.password)
         return bool(data)
-
-    def _is_shared(self) -> bool:
-        if not self._route.ssh:
-            return False
-        command = [self._route.ssh[0], "-O", "check", *self._route.ssh[1:]]
-        return subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, check=False).returncode == 0  # noqa: S603

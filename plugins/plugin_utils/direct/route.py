@@ -37,6 +37,8 @@ class Route:
     #: The text with which sudo asks for the password.
     prompt: str = ""
     password: str = field(default="", repr=False)
+    #: Further attempts to log in.
+    retries: int = 0
 
 
 def _short(name: str) -> str:
@@ -94,17 +96,21 @@ def route_of(plugin: Any, templar: Any) -> Route:
         plugin._shell.executable = "/bin/sh"
         script = plugin.become.build_become_command(script, plugin._shell)
         prompt, password = plugin.become.prompt, str(plugin.become.get_option("become_pass") or "")
-    # The first output ends the short timeout, which sudo may exceed.
+    # The first output marks the end of the login.
     script = shlex.join(["/bin/sh", "-c", f"echo; {script}"])
     if plugin.transport == "local":
         return Route((), script, prompt=prompt, password=password)
-    if any(map(plugin.get_option, ("password", "pkcs11_provider", "private_key"))):
-        raise UnsupportedError(f"{host} needs an SSH password, or a key that Ansible loads")
     if plugin.get_option_and_origin("timeout", hostvars=variables)[1] == "default":
         plugin.set_option("timeout", CONNECT_SECONDS)
+    return Route(ssh_command(plugin), script, plugin.get_option("timeout"), prompt, password, plugin.get_option("reconnection_retries"))
+
+
+def ssh_command(plugin: Any) -> list[str]:
+    """Return the SSH client with its options and the host. Raises UnsupportedError if the client cannot log in by itself."""
     plugin.host = plugin.get_option("host")
-    words = plugin._build_command(plugin.get_option("ssh_executable"), "ssh", "-T", "--", plugin.host)
-    return Route([*map(os.fsdecode, words)], script, plugin.get_option("timeout"), prompt, password)
+    if any(map(plugin.get_option, ("password", "pkcs11_provider", "private_key"))):
+        raise UnsupportedError(f"{plugin.host} needs an SSH password, or a key that Ansible loads")
+    return [*map(os.fsdecode, plugin._build_command(plugin.get_option("ssh_executable"), "ssh", "-T", "--", plugin.host))]
 
 
 def terminal_command(plugin: Any, command: Sequence[str] = ()) -> list[str]:
@@ -118,7 +124,8 @@ def terminal_command(plugin: Any, command: Sequence[str] = ()) -> list[str]:
     if command and _becomes(plugin):
         if plugin.become.name not in ("sudo", "doas"):
             raise UnsupportedError(f"An interactive session needs the become method sudo or doas, not {plugin.become.name}.")
-        command = [plugin.become.get_option("become_exe") or plugin.become.name, "--", *command]
+        user = plugin.become.get_option("become_user") or "root"
+        command = [plugin.become.get_option("become_exe") or plugin.become.name, *["-u", user] * (user != "root"), "--", *command]
     if plugin.transport == "local":
         return [*command] or [os.environ.get("SHELL", "sh")]
     option = plugin.get_option
@@ -127,5 +134,6 @@ def terminal_command(plugin: Any, command: Sequence[str] = ()) -> list[str]:
         words += shlex.split(option(name) or "")
     for flag, name in {"-p": "port", "-l": "remote_user", "-i": "private_key_file"}.items():
         words += [flag, str(option(name))] if option(name) else []
+    words += ["-o", f"ConnectTimeout={seconds}"] if (seconds := context.CLIARGS.get("timeout")) else []
     words += [] if option("host_key_checking") else ["-o", "StrictHostKeyChecking=no"]
     return [*words, "--", str(option("host")), *[shlex.join(command)] * bool(command)]

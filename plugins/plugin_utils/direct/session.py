@@ -6,10 +6,11 @@ import functools
 import re
 import threading
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from concurrent.futures import wait
+from concurrent.futures import ThreadPoolExecutor, wait
 from dataclasses import replace
 from typing import Any
 
+from ansible import context
 from ansible.errors import AnsibleActionFail
 from ansible.release import __version__
 from ansible.utils.vars import load_extra_vars
@@ -21,9 +22,11 @@ from ..operations.fleet import Answers, Call, Fleet, Report, Result, error_of
 from ..operations.given import options_of
 from ..operations.options import Operation, RefusedError
 from ..operations.registry import OPERATIONS
+from ..values.addresses import EXAMPLE
 from .batch import Batch
 from .connection import Connection, Listener, Running
 from .inventory import Inventory
+from .login import MAX_LOGINS, Login
 from .route import Route, UnsupportedError, plugin_for, route_of
 
 #: Seconds that an operation waits for a host that was down during the previous operation. The attempt continues in the background.
@@ -50,6 +53,7 @@ class Session:
         for host in inventory.members:
             self._route(host)
         self._connections: dict[str, Connection] = {}
+        self._slots = threading.Semaphore(min(MAX_LOGINS, context.CLIARGS["forks"]))
         self._down: dict[str, Result] = {}
         # Ansible's templating is not thread-safe. The lock is released while hosts work.
         self._lock = threading.Lock()
@@ -92,6 +96,17 @@ class Session:
             report = fleet.run(options | {"attach": attach})
         return replace(report, extra={**report.extra, "options": options, "down": {host: down[host] for host in hosts if host in down}})
 
+    def log_in(self) -> None:
+        """Open the shared connections for a playbook, whose parallel processes cannot ask questions. The playbook reports any errors."""
+        routes = [self._route(host) for host in self._hosts if host not in self.inventory.groups.get("lab", ())]
+        logins = [Login(replace(one, script="echo"), self._slots) for one in routes if one.ssh and not EXAMPLE.search(one.ssh[-1])]
+        with ThreadPoolExecutor(MAX_LOGINS) as threads:
+            try:
+                wait([threads.submit(lambda login: login.run().wait(), login) for login in logins])
+            finally:
+                for login in logins:
+                    login.cancel()
+
     def stream(self, host: str, call: Call, listener: Listener) -> Running:
         """Start a streaming call that an operation has returned."""
         return self._connections[host].submit(call, listener)
@@ -115,7 +130,7 @@ class Session:
     def _connect(self, hosts: Iterable[str]) -> None:
         for host in hosts:
             if host not in self._connections or self._connections[host].error:
-                self._connections[host] = Connection(self._route(host))
+                self._connections[host] = Connection(self._route(host), self._slots)
 
     def _submit(self, host: str, call: Call, progress: Listener | None) -> Running:
         if not (self.polls and call.reads):

@@ -47,7 +47,8 @@ def run(session: Session, name: str, given: Mapping[str, Any], check: bool, call
             return _exec(session, report.extra)
         _show(report)
         if report.extra["down"] and OPERATIONS[name].unreachable is Unreachable.REPORTED:
-            _say(*(f"{host} is unreachable: {reason}" for host, reason in report.extra["down"].items()))
+            if report.extra["options"]["format"] == "json":
+                _say(*(f"{host} is unreachable: {reason}" for host, reason in report.extra["down"].items()))
             return UNREACHABLE
         if report.problems:
             return FAILED

@@ -10,7 +10,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 from urllib.parse import urlsplit
 
-from ..inventories.hostvars import variable_of
+from ..inventories.hostvars import inventory_of
 
 #: In place of groups and networks: from anywhere.
 EVERYWHERE = "everywhere"
@@ -74,8 +74,8 @@ class Inventory:
 
         The inventory alone says so, never facts: a run that leaves hosts out must find the same.
         """
-        variables = self.hostvars[host]
-        for name in variable_of(host, "firewall_addresses", self.hostvars) or [variables.get("ansible_host") or host]:
+        inventory = inventory_of(self.groups, self.hostvars)
+        for name in inventory.setting(host, "firewall_addresses") or [inventory.internal_address(host)]:
             if literal := network(name):
                 yield literal
             else:
@@ -132,7 +132,7 @@ def resolved_flows(
     Args:
         declared: Flows by the variable that holds them.
         host: Name of the host that shall let them in.
-        hostvars: Variables of all hosts: `firewall_addresses` and `ansible_host` are read.
+        hostvars: Variables of all hosts: `firewall_addresses`, `site_internal_address` and `ansible_host` are read.
         groups: Hosts of all groups.
         known: Groups that flows may name although the inventory lacks them.
 
@@ -198,7 +198,7 @@ def resolved_egress(
     Args:
         names: Groups, hosts and networks; or among them `everywhere`, for no bound.
         endpoints: What it must reach in any case: URLs, `address:port` and addresses, also several in one text, with `;` or `,` between.
-        hostvars: Variables of all hosts: `firewall_addresses` and `ansible_host` are read.
+        hostvars: Variables of all hosts: `firewall_addresses`, `site_internal_address` and `ansible_host` are read.
         groups: Hosts of all groups.
         known: Groups that may be named although the inventory lacks them.
 

@@ -28,7 +28,7 @@ from .result import Proposal
 VAULT, EXAMPLE, RECORD = "group_vars/all/vault.yml", "group_vars/all/vault.yml.example", ".init.json"
 #: The settings that describe an environment's own hosts, servers or data.
 OWN = re.compile(
-    r"(ansible|site|lab|migrate)_.*|celery_broker|celery_app_(broker_url|result_backend)|.*_(bind|address|directory|tls|webhook|upload_command)"
+    r"(ansible|site|lab|migrate)_.*|celery_broker|celery_app_(broker_url|result_backend)|.*_(bind|address|directory|tls|webhook|watchdog_url|upload_command)"
 )
 
 

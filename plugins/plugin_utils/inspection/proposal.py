@@ -106,7 +106,8 @@ def _python(proposal: Proposal, installation: Installation) -> None:
     elif installation.python == min(DEBIAN_PYTHONS):
         proposal.settings["lab_release"] = "bookworm"
     elif not installation.answers.is_lab:
-        proposal.undecided.append(f"Python: the hosts are assumed to run {installation.debian}. For Debian 12, use --python 3.11.")
+        others = f'For Debian 12, use --python 3.11. For Ubuntu, set celery_app_python: "{installation.python}".'
+        proposal.undecided.append(f"Python: the hosts are assumed to run {installation.debian}. {others}")
     if (named := installation.evidence.python) and not installation.python.startswith(named[0]):
         proposal.undecided.append(f"Python: {named[1]} names {named[0]}, but the hosts will run {installation.python}.")
 

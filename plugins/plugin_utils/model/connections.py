@@ -61,7 +61,8 @@ def broker_aliases(urls: Iterable[str], inventory: Inventory, any_rabbitmq: bool
 
     def certificate_names(host: str) -> list[str]:
         given = [name for variable in ("pki_names", "pki_addresses") for name in inventory.setting(host, variable) or ()]
-        return [str(name).lower() for name in (host, inventory.address(host)[0], "localhost", "127.0.0.1", "::1", *given)]
+        own = (host, inventory.address(host)[0], inventory.internal_address(host))
+        return [str(name).lower() for name in (*own, "localhost", "127.0.0.1", "::1", *given)]
 
     aliases = []
     # The preflight reports an invalid URL.

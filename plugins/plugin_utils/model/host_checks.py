@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Any
 
+from ...module_utils.formats.receivers import ALLOWED, Receiver
 from ...module_utils.health.expected import Expected
 from ...module_utils.health.findings import CHECKS, RELAYED_ALERTS
 from ...module_utils.host.checks_layout import APT_SETTINGS, FILES, PROGRAM, SETTINGS, STATE, TEXTFILE, TIMER
@@ -17,7 +18,7 @@ from .topology import runs_companion
 LIBRARY = (
     *(f"host/{name}" for name in ("certificate_fields", "listeners", "ownership", "safe_paths", "service_health", "systemctl")),
     *(f"host/{name}" for name in ("checks_layout", "systemd_units", "text", "unit_files", "verified_files")),
-    *("redis/client", "redis/__init__", "releases/service_state"),
+    *("formats/receivers", "redis/client", "redis/__init__", "releases/service_state"),
 )
 
 
@@ -31,6 +32,7 @@ class HostChecks(Section):
     state = STATE
     textfile = TEXTFILE
     apt_settings = APT_SETTINGS
+    allowed_webhooks = ALLOWED
 
     def _has(self, role: str) -> bool:
         return role in self.model.site.roles
@@ -71,6 +73,8 @@ class HostChecks(Section):
         units = [unit for role, unit in by_role.items() if self._has(role)]
         if self._has("redis"):
             units += [redis.guard_service] * redis.has_guard + [redis.cache_service] * redis.has_cache
+        if self._has("alertmanager") and model.alertmanager.has_relay:
+            units.append(model.alertmanager.relay)
         if self._has("celery_flower"):
             units += [f"flower{monitored.suffix}.service" for monitored in model.celery_monitor.all]
         if self._has("exporters"):
@@ -97,6 +101,8 @@ class HostChecks(Section):
     def _urls(self) -> dict[str, str]:
         port = self.settings.port
         urls = {name: f"http://127.0.0.1:{port(f'{name}_port')}/{name}" for name in ("prometheus", "alertmanager") if self._has(name)}
+        if self.model.alertmanager.relay in self.units:
+            urls["relay"] = f"http://127.0.0.1:{port('alertmanager_relay_port')}"
         if self._has("rabbitmq") and "rabbitmq_prometheus" in self.settings.items("rabbitmq_plugins"):
             urls["rabbitmq"] = f"http://127.0.0.1:{port('rabbitmq_metrics_port')}/metrics"
         return urls
@@ -128,6 +134,15 @@ class HostChecks(Section):
         return list(FILES)
 
     @derived
+    def service(self) -> str:
+        """The kind of receiver; '' without a valid webhook."""
+        return Receiver(self.settings.text("host_checks_webhook")).service
+
+    @property
+    def watchdog(self) -> str:
+        return "" if self.settings.group("monitoring") else self.settings.text("alertmanager_watchdog_url")
+
+    @derived
     def is_measured(self) -> bool:
         return self._has("exporters")
 
@@ -157,6 +172,7 @@ class HostChecks(Section):
             "release": settings.text("ansible_facts", "distribution_release"),
             "interval": settings.number("host_checks_interval"),
             "webhook": settings.text("host_checks_webhook"),
+            "watchdog": self.watchdog,
             "monitors": self.monitors,
             "ignored": settings.items("host_checks_ignored"),
         }

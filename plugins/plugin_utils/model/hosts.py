@@ -64,7 +64,8 @@ class Pki(Section):
         """The names that this host's certificate must not have."""
         others = {host: address for host, address in self.addresses_by_host.items() if host != self.settings.host}
         rabbitmq = [] if self.settings.in_group("rabbitmq") else [self.settings.text("rabbitmq_tls_name")]
-        return [str(name).lower() for name in (*filter(None, others.values()), *others, *rabbitmq)]
+        internal = map(self.model.site.internal_addresses.get, others)
+        return unique(str(name).lower() for name in (*filter(None, others.values()), *others, *internal, *rabbitmq))
 
     @derived
     def paths(self) -> dict[str, Any]:
@@ -201,3 +202,10 @@ class Packages(Section):
         rabbitmq = {"packages": ["rabbitmq", "erlang"], "units": ["rabbitmq-server", "epmd"]}
         by_groups = {("redis", "redis_sentinel"): redis, ("rabbitmq",): rabbitmq}
         return [broker for groups, broker in by_groups.items() if site.machine in site.inventory.members(groups)]
+
+    @derived
+    def rolling_units(self) -> list[str]:
+        """The name prefixes of the units that only `upgrade` may restart. Ubuntu's needrestart would not ask."""
+        site = self.model.site
+        applications = [name for name, hosts in site.service_hosts_by_application.items() if {*hosts} & {*site.machine_names}]
+        return [unit for broker in self.brokers for unit in broker["units"]] + [f"celery-{name}-worker" for name in applications]

@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Any
 
+from ...module_utils.formats.receivers import Receiver
 from ..values.addresses import endpoint, exporter_passwords, in_url
 from ..values.workers import queues_by_time_limit
 from .accounts import Login, of_purpose
@@ -282,6 +283,31 @@ class Alertmanager(Section):
 
     config = "/etc/prometheus/celery-platform-alertmanager.yml"
     webhook_file = "/etc/prometheus/credentials/alertmanager-webhook"
+    relay = "prometheus-alert-relay.service"
+    relay_program = "/usr/local/lib/celery-platform-alert-relay"
+    PAGERS = ("opsgenie_configs", "pagerduty_configs", "pushover_configs", "victorops_configs")
+
+    @derived
+    def service(self) -> str:
+        """The kind of receiver; '' without a valid webhook."""
+        return Receiver(self.settings.text("alertmanager_webhook")).service
+
+    @derived
+    def has_relay(self) -> bool:
+        """Alertmanager itself posts to Slack, and to a compatible service for which it has its own proxy or CA."""
+        if self.service != "slack":
+            return bool(self.service)
+        is_slack = self.settings.text("alertmanager_webhook").startswith("https://hooks.slack.com/")
+        return not is_slack and "http_config" not in self.settings.mapping("alertmanager_global")
+
+    @derived
+    def ticket_receivers(self) -> list[str]:
+        """The keys of `alertmanager_receivers` that wake nobody. A pager that maps the severity decides for itself."""
+        return [
+            kind
+            for kind, configs in self.settings.mapping("alertmanager_receivers").items()
+            if kind not in self.PAGERS or all(".severity" in str(one.get("severity") or one.get("priority")) for one in configs)
+        ]
 
     @derived
     def broker_alerts(self) -> list[tuple[str, str]]:

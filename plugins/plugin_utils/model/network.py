@@ -8,6 +8,9 @@ from dataclasses import dataclass, field
 from .inputs import Port
 from .section import Section, derived
 
+#: The groups of brokers, each with the variable for their hosts' addresses.
+BROKERS = {"redis": "redis_address", "redis_sentinel": "redis_address", "rabbitmq": "rabbitmq_address"}
+
 
 @dataclass(frozen=True)
 class Flow:
@@ -58,3 +61,27 @@ class Firewall(Section):
         if self.settings.text("firewall_state") == "absent":
             return {}
         return {"firewall_ssh_sources": self.ssh, **self.settings.mapping("site_flows")}
+
+    @derived
+    def assumed_sources(self) -> list[str]:
+        """This host's internal address, if the firewalls of other hosts rely on it."""
+        settings, site = self.settings, self.model.site
+        others = (host for host in site.assigned_hosts if host not in site.machine_names)
+        is_filtered = any(settings.of_host(host, "firewall_state") == "present" for host in others)
+        return [settings.text("site_internal_address")] if is_filtered and not settings.of_host(settings.host, "firewall_addresses") else []
+
+    @derived
+    def brokers(self) -> list[dict[str, object]]:
+        """The brokers' ports that this host needs on the other hosts of the play."""
+        settings, site, found = self.settings, self.model.site, list[dict[str, object]]()
+        clients = [role for role in ("celery_app", "celery_producer", "celery_monitor") if role in site.roles]
+        urls = " ".join(settings.text(f"{role}_{kind}", default="") for role in clients for kind in ("broker_url", "result_backend"))
+        used = {group for group in BROKERS if any(f"@{one}/" in urls for one in settings.items(f"{group}_endpoints"))}
+        used |= {"redis", "redis_sentinel"} if {"redis_sentinel"} & used or {"redis", "redis_sentinel"} & {*site.roles} else set()
+        for group, variable in BROKERS.items():
+            for host, address in zip(settings.group(group), site.inventory.addresses(group, variable), strict=True):
+                ports = [settings.of_host(host, f"{group}_port") or settings.port(f"{group}_port")] * (group in used)
+                ports += [self.model.rabbitmq.distribution_port] if group == "rabbitmq" and group in site.roles else []
+                if host != settings.host and host in settings.play_hosts:
+                    found += [{"host": host, "address": address, "port": int(port)} for port in ports]
+        return found

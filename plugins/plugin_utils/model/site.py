@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import ipaddress
 import re
 from collections.abc import Iterable
 from dataclasses import dataclass
@@ -107,6 +108,18 @@ class Site(Section):
     def measured_hosts(self) -> list[str]:
         """The machines that have exporters."""
         return self.inventory.machines(self.settings.items("exporters_groups"))
+
+    @derived
+    def internal_addresses(self) -> dict[str, str]:
+        return {host: self.inventory.internal_address(host) for host in self.assigned_hosts}
+
+    @derived
+    def address_advice(self) -> str:
+        """A sentence that proposes this host's private addresses."""
+        own = map(ipaddress.ip_address, self.settings.items("ansible_facts", "all_ipv4_addresses", default=[]))
+        guesses = " or ".join([str(address) for address in own if not address.is_global and not address.is_link_local][:4])
+        advice = "On each host, set site_internal_address to the address at which the other hosts reach it"
+        return advice + (guesses and f", probably {guesses} on {self.settings.host}")
 
     @derived
     def names_by_host(self) -> dict[str, list[str]]:

@@ -66,9 +66,13 @@ class Inventory:
         """Return the name of a host's machine that is not an alias, if there is one."""
         return self.names_of_machine(host)[0] if host in self.group(ALIASES) else host
 
+    def internal_address(self, host: str) -> str:
+        """Return the address of a host's machine for traffic between hosts."""
+        return str(self.setting(self.machine_of(host), "site_internal_address") or self.address(host)[0])
+
     def addresses(self, group: str, variable: str) -> list[str]:
-        """Return the address of each host of a group: the value of the variable, or else the address that Ansible connects to."""
-        return [str(self.setting(host, variable) or self.address(host)[0]) for host in self.group(group)]
+        """Return the address of each host of a group: the value of the variable, or else its internal address."""
+        return [str(self.setting(host, variable) or self.internal_address(host)) for host in self.group(group)]
 
     def ports(self, group: str, variable: str, default: int) -> list[int]:
         """Return the port of a service on each host of a group."""

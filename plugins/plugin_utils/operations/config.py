@@ -16,7 +16,8 @@ MASK = "********"
 UNKNOWN_SOURCE = "an encrypted or dynamic source"
 #: The names of variables and keys that hold secrets.
 SECRET = re.compile(
-    r"(?i)pass(word|phrase)?s?$|cookie$|secret|token|credential|(api|access|private|encryption)_keys?$|webhook|watchdog_url|^vault_"
+    r"(?i)pass(word|phrase)?s?$|cookie$|secret|token|credential|(api|access|private|encryption)_keys?$|^vault_"
+    r"|webhook|alert_email|watchdog_url"
 )
 #: The names of variables and keys with free text, in which a secret cannot be recognised.
 FREE_TEXT = re.compile(r"environment$|commands?$|options$|^alertmanager_(global|receivers)$|^(rabbitmq|redis)_settings$|_config_files$")

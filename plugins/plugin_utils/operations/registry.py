@@ -11,7 +11,7 @@ _READS: dict[str, Any] = {"lock": Lock.NONE, "audit": Audit.NEVER}
 #: Operations for an incident, which must not wait for a deploy.
 _EMERGENCY: dict[str, Any] = {"lock": Lock.NONE, "audit": Audit.CHANGES}
 #: Operations that change only the controller.
-_LOCAL: dict[str, Any] = {"lock": Lock.INVENTORY, "audit": Audit.NEVER}
+_LOCAL: dict[str, Any] = {"lock": Lock.INVENTORY, "audit": Audit.NEVER, "unreachable": Unreachable.NOT_CONTACTED}
 #: Operations that run a `celery-platform` command on one host of each application.
 _RUNTIME_COMMAND: dict[str, Any] = {"direct": "runtime_command", "unreachable": Unreachable.REPLACED}
 
@@ -106,9 +106,24 @@ SET_UP = (
     Operation(
         "demo", "operations.demo", "Send tasks through all queues and show their results.", unreachable=Unreachable.REPLACED, **_READS
     ),
+    Operation(
+        "test-alert",
+        "operations.test_alert",
+        "Send a test alert from each sender on the hosts, and show the receivers' answers.",
+        (_switch("page", "test_alert_page", "Send a page, which wakes the person on call."), _format("test_alert_format", make="")),
+        direct="alerts",
+        **_READS,
+    ),
     Operation("web-pages", "operations.web_pages", "Show the address of Flower and the dashboards.", **_READS),
     Operation("compose", "operations.compose", "Run an application and its broker in containers.", long=True, **_LOCAL),
-    Operation("vendor", "operations.vendor", "Download packages for hosts without internet access.", long=True, **_LOCAL),
+    Operation(
+        "vendor",
+        "operations.vendor",
+        "Download packages for hosts without internet access.",
+        long=True,
+        lock=Lock.INVENTORY,
+        audit=Audit.NEVER,
+    ),
 )
 INSPECT = (
     Operation(

@@ -18,7 +18,7 @@ from ..reports.backups import backup_health
 from ..reports.stored_data import unread_data, unread_surveys
 from ..reports.unmigrated_tasks import unmigrated_tasks
 from ..role_variables import with_role_variables
-from ..status import output
+from ..status import causes, output
 from ..status.applications import beats_first, queue_readers
 from ..status.clusters import check_redundancy
 from ..status.hosts import HostState, check_releases, running_releases
@@ -65,7 +65,7 @@ def run(fleet: Fleet, options: Mapping[str, Any]) -> Report:
     findings += [Finding("TasksStranded", "", text, text) for text in _unmigrated(fleet, answers)]
     findings = [finding for finding in distinct(findings) if not expectations.ignores(finding)]
 
-    status = output.document(states, findings, redundant)
+    status = output.document(states, findings, redundant, causes.attribute(findings, groups))
     status |= {"queues": queues, "backups": backups["files"], "deployment": fleet.deployment["id"]}
     return replace(_report(status, options, backups["summary"], fleet.coloured), extra={"duties": duties})
 

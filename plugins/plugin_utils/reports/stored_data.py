@@ -38,7 +38,7 @@ def _own_addresses(hostvars: Facts, groups: Facts, host: str) -> dict[str, set[s
             known, facts = hostvars[member], hostvars[member].get("ansible_facts", {})
             own[broker] |= {member, str(known.get("ansible_host", member))}
             own[broker] |= {*facts.get("all_ipv4_addresses", []), *facts.get("all_ipv6_addresses", [])}
-            own[broker].add(str(variable_of(member, variable, hostvars) or member))
+            own[broker] |= {str(variable_of(member, name, hostvars) or member) for name in (variable, "site_internal_address")}
             if known.get("ansible_host", member) == hostvars[host].get("ansible_host", host):
                 own[broker].add("localhost")
         own[broker] = {address.lower() for address in own[broker]}

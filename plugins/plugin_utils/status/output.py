@@ -21,6 +21,7 @@ RED = "\x1b[31m{}\x1b[0m"
 LEVELS = {"problem": ("problems", "problem"), "unknown": ("unknown", "unknown result"), "warning": ("warnings", "warning")}
 #: The lines of a healthy deployment's summary.
 MAX_LINES = 25
+NO_ANSWER = "No host answered, so the status is unknown."
 
 
 def counted(count: int, noun: str) -> str:
@@ -28,21 +29,25 @@ def counted(count: int, noun: str) -> str:
     return f"{count} {noun}{'s' * (count != 1)}"
 
 
-def document(hosts: Sequence[HostState], findings: Sequence[Finding], groups: Sequence[Group]) -> dict[str, Any]:
-    """Return the verdict, the findings and the state of the hosts."""
+def document(
+    hosts: Sequence[HostState], findings: Sequence[Finding], groups: Sequence[Group], causes: Mapping[Finding, Finding]
+) -> dict[str, Any]:
+    """Return the verdict, the findings and the state of the hosts. The summary does not count consequences."""
     findings = sorted(findings, key=lambda finding: list(LEVELS).index(finding.level))
     blocking, others = ([printable(one.text) for one in findings if one.severity is severity] for severity in (BLOCKING, PROBLEM))
-    counts = Counter(finding.level for finding in findings)
+    counts = Counter(finding.level for finding in findings if finding not in causes)
     totals = ", ".join(counted(count, LEVELS[level][1]) for level, count in counts.items())
     summary = f"{'NOT HEALTHY' if blocking or others else 'No problems found'}: {totals}." if findings else "Healthy."
-    if groups:
+    if hosts and all(host.outage is not None for host in hosts):
+        summary = NO_ANSWER
+    elif groups:
         answers = {group.survives for group in groups}
         verb = "It would not" if False in answers else "It is unknown whether it would" if None in answers else "It would"
         summary += f" {verb} survive the loss of one more host ({_parts([one for one in groups if one.survives is False] or groups)})."
     return {
         "verdict": next((LEVELS[level][0] for level in counts), "healthy"),
         "summary": summary,
-        "findings": [_finding(finding) for finding in findings],
+        "findings": [_finding(one) | {"cause": findings.index(causes[one]) if one in causes else None} for one in findings],
         "problems": blocking + others,
         "nonblocking_problems": others,
         "hosts": [_host(host, findings) for host in hosts if host.services or host.outage is not None],
@@ -104,12 +109,16 @@ def queue_table(queues: Sequence[Status], coloured: bool) -> Iterator[str]:
 
 
 def _finding_lines(status: Status, coloured: bool) -> Iterator[str]:
-    for finding in status["findings"]:
+    for index, finding in enumerate(status["findings"]):
+        if finding["cause"] is not None:
+            continue
         is_problem = finding["level"] == "problem"
         label = "" if is_problem else f"{finding['level'].title()}: "
         yield _line(f"- {label}{': '.join(filter(None, (finding['text'], finding['detail'])))}", coloured and is_problem)
         runbook = f", runbook {finding['runbook']}" if finding["runbook"] not in ("", finding["name"]) else ""
         yield f"    {finding['name']}{runbook}" + (f". Next: {finding['command']}" if finding["command"] else "")
+        if consequences := [one["text"] for one in status["findings"] if one["cause"] == index]:
+            yield from ("    Probable consequences:", *(f"      {text}" for text in consequences))
 
 
 def _shortened(rows: Sequence[Status], dispensable: Sequence[Status], excess: int, noun: str) -> tuple[list[Status], list[str]]:
@@ -120,6 +129,9 @@ def _shortened(rows: Sequence[Status], dispensable: Sequence[Status], excess: in
 
 def text(status: Status, notes: Sequence[str], everything: bool, coloured: bool) -> str:
     """Return the verdict, the findings, the releases, the `notes`, the queues and the hosts. With `everything`, also each service."""
+    if status["summary"] == NO_ANSWER:
+        reasons = [f"- {one['text']}: {one['detail']}" for one in status["findings"] if one["name"] == "HostDown"]
+        return "\n".join([_line(status["summary"], coloured), *reasons])
     about = [
         printable(f"{one['application']} runs {'commit ' + one['commit'] + ', ' if one['commit'] else ''}release {one['id']}")
         for one in status["releases"]

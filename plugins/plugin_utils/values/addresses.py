@@ -8,6 +8,14 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 from urllib.parse import quote
 
+#: Addresses and names for documentation: RFC 5737 (IPv4), RFC 3849 (IPv6), RFC 2606 (names).
+EXAMPLE = re.compile(
+    r"(?<![\d.])(?:192\.0\.2|198\.51\.100|203\.0\.113)\.\d{1,3}(?!\d|\.\d)"
+    r"|(?<![\w:])2001:0?db8:[0-9a-f:]*"
+    r"|(?<![\w.-])(?:[\w-]+\.)*example\.(?:com|net|org)(?![\w-]|\.\w)",
+    re.IGNORECASE,
+)
+
 
 def in_url(address: str) -> str:
     """Return an address or a name as URLs hold it: IPv6 in brackets (RFC 3986, 3.2.2) and in its shortest form, all else as it is."""

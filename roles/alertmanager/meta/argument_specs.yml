@@ -10,6 +10,10 @@ argument_specs:
         description: TCP port of Alertmanager. It listens only on 127.0.0.1; users connect through the monitoring proxy.
         type: int
         default: 9093
+      alertmanager_relay_port:
+        description: TCP port on 127.0.0.1 of the service that converts Alertmanager's messages for receivers other than Slack.
+        type: int
+        default: 29093
       alertmanager_targets:
         description: Prometheus scrape targets for Alertmanager, in the format of C(exporters_targets).
         type: list
@@ -19,8 +23,8 @@ argument_specs:
         type: str
       alertmanager_webhook:
         description: >-
-          URL of a Slack-compatible webhook that receives alerts. Store it in the vault. Without a webhook or other receivers, alerts
-          are only displayed, and preflight warns.
+          URL of a Slack-compatible webhook, Discord, Teams, ntfy or an SMTP server that receives all alerts, with or without a monitoring
+          host. Store it in the vault. Without it or other receivers, alerts are only displayed, and preflight warns.
         type: str
         default: ""
       alertmanager_receivers:
@@ -35,8 +39,8 @@ argument_specs:
         default: {}
       alertmanager_watchdog_url:
         description: >-
-          URL of a dead man's switch, which receives a POST request every minute while alerting works. Store it in the vault. An empty
-          value disables these requests.
+          URL of a dead man's switch, which receives POST requests while alerting works: every minute from Alertmanager, or else after each
+          run of a host's checks. Store it in the vault. An empty value disables these requests.
         type: str
         default: ""
       alertmanager_repeat_page:

@@ -7,6 +7,8 @@ probes:
 warnings:
   - that: (alertmanager_webhook or alertmanager_receivers) is truthy or groups['lab'] | default([]) | length > 0
     text: Alerts are displayed, but no notifications are sent. Set alertmanager_webhook or alertmanager_receivers to send them.
+  - that: (alertmanager_webhook or __alertmanager.ticket_receivers or not alertmanager_receivers) is truthy
+    text: alertmanager_receivers has only pagers, which get no alerts of the severity ticket. Set alertmanager_webhook for those.
 rules:
   - variable: alertmanager_receivers
     that: alertmanager_receivers | reject('match', '^[a-z0-9]+_configs$') | length == 0
@@ -21,21 +23,16 @@ rules:
     that: alertmanager_global | reject('match', '^(?!resolve_timeout$)[a-z0-9_]+$') | length == 0
     found: alertmanager_global | list
     allowed: Alertmanager's global settings, such as smtp_smarthost or smtp_from. resolve_timeout cannot be changed
-  # They are secrets: the message does not show them.
-  - variable: alertmanager_webhook
-    that: alertmanager_webhook is match('^(https?://[^\\s]+)?$')
-    problem: is not a valid URL
-    allowed: an http:// or https:// URL, or "" to disable this notification
-  - variable: alertmanager_watchdog_url
-    that: alertmanager_watchdog_url is match('^(https?://[^\\s]+)?$')
-    problem: is not a valid URL
-    allowed: an http:// or https:// URL, or "" to disable the watchdog
+  # The role host_checks validates the two secret URLs, which apply in every layout.
   - variable: alertmanager_external_url
     that: alertmanager_external_url is match('^https?://[^/\\s]+/alertmanager/$')
     allowed: a URL of the form https://<host>/alertmanager/, because the monitoring proxy serves Alertmanager at that path
   - variable: alertmanager_port
     that: 1 <= alertmanager_port <= 65535 and alertmanager_port != prometheus_port | int
     allowed: a number from 1 to 65535, other than prometheus_port
+  - variable: alertmanager_relay_port
+    that: 1 <= alertmanager_relay_port <= 65535 and alertmanager_relay_port != alertmanager_port
+    allowed: a number from 1 to 65535, other than alertmanager_port
   - variable: alertmanager_repeat_page
     that: 1 <= alertmanager_repeat_page <= alertmanager_repeat_ticket | int
     allowed: a number of hours from 1 to the value of alertmanager_repeat_ticket

@@ -31,11 +31,18 @@
             secret: true
           - path: /etc/systemd/system/prometheus-alertmanager.service.d/celery-platform.conf
             template: override.conf.j2
+          - {path: "{{ __alertmanager.relay_program }}", source: relay, when: "{{ __alertmanager.has_relay }}"}
+          - {path: "/etc/systemd/system/{{ __alertmanager.relay }}", template: relay.service.j2, when: "{{ __alertmanager.has_relay }}"}
 
     - name: Start Alertmanager
       celery_platform.stack.systemd_units:
         transaction: [alertmanager]
         units:
+          - name: "{{ __alertmanager.relay }}"
+            state: "{{ 'started' if __alertmanager.has_relay else 'absent' }}"
+            files: ["{{ __alertmanager.webhook_file }}", "{{ __alertmanager.relay_program }}"]
+            remove: ["{{ __alertmanager.relay_program }}"]
+            ready: {port: "{{ alertmanager_relay_port }}", path: /-/ready}
           - name: prometheus-alertmanager.service
             files: ["{{ __alertmanager.webhook_file }}"]
             reload_files: ["{{ __alertmanager.config }}"]

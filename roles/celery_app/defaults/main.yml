@@ -96,7 +96,7 @@ celery_app_settings: {}
 # Keys for settings.encryption, as `celery-platform generate-key` prints them. The first one writes, all read.
 celery_app_encryption_keys: []
 # URL that alerts are posted to, in the form that Slack takes. A secret; empty for none.
-celery_app_alert_webhook: ""
+celery_app_alert_webhook: "{{ '' if groups['monitoring'] | default([]) else alertmanager_webhook }}"
 # Commands to run on one host before a new release starts, and when they or the application's environment change.
 celery_app_deploy_commands: []
 # Commands that undo what the release that runs has changed in a database, run by it on one host before `celery-stack rollback` leaves it

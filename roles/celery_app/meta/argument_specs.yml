@@ -258,10 +258,9 @@ argument_specs:
         default: []
       celery_app_alert_webhook:
         description: >-
-          URL of a Slack-compatible webhook that receives the application's alerts. Store it in the vault. An empty value disables these
-          alerts.
+          URL to which workers and beat send failed tasks and crashes, in the format of C(alertmanager_webhook). Without a monitoring host,
+          that is the default. An empty value disables these alerts.
         type: str
-        default: ""
       celery_app_deploy_commands:
         description: >-
           Commands to run before a new release starts, such as C(python manage.py migrate). They also run when a command, or the

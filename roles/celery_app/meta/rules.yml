@@ -28,6 +28,8 @@ environments: [celery_app_build_environment, celery_app_environment, celery_app_
 service_environments: [celery_app_environment, celery_app_secret_environment]
 secret_environments: [celery_app_secret_environment]
 warnings:
+  - that: "'everywhere' in celery_app_egress or not celery_app_alert_webhook"
+    text: celery_app_egress may block the workers' alerts. Check them with `celery-stack test-alert`.
   - that: __common_probe.order.missing | default([]) | length == 0
     text: >-
       celery_app_after lists units that are not installed on {{ inventory_hostname }}, and that are ignored there:

@@ -4,7 +4,7 @@ exporters_groups: [redis, redis_sentinel, rabbitmq, celery_worker, celery_beat, 
 # Encrypt, and let in only hosts with a certificate: where more than one host is measured. Without, all is on 127.0.0.1.
 exporters_tls: "{{ __site.measured_hosts | length > 1 }}"
 # Address or name by which Prometheus reaches the host; its certificate must hold it. Set per host.
-exporters_address: "{{ ansible_host | default(inventory_hostname) }}"
+exporters_address: "{{ site_internal_address }}"
 # Address that the exporters listen on.
 exporters_bind: "{{ exporters_address if exporters_tls else '127.0.0.1' }}"
 # Ports: of the host itself, of Redis, of Sentinel, and of the Redis that is a cache.

@@ -18,8 +18,8 @@ argument_specs:
         type: bool
       exporters_address:
         description: >-
-          Address or DNS name at which Prometheus reaches the host. The host's certificate must include it. Defaults to C(ansible_host),
-          or else the inventory host name.
+          Address or DNS name at which Prometheus reaches the host. The host's certificate must include it. Defaults to
+          C(site_internal_address).
         type: str
       exporters_bind:
         description: Address that the exporters listen on. Defaults to C(exporters_address) with TLS, and to 127.0.0.1 without TLS.
@@ -66,7 +66,7 @@ argument_specs:
             required: true
           tls: {description: Whether the target requires mutual TLS., type: bool, default: false}
           address:
-            description: With C(tls), the name of the variable that holds each host's address. The fallback is C(ansible_host).
+            description: With C(tls), the variable that holds each host's address. The fallback is C(site_internal_address).
             type: str
           path: {description: URL path to scrape., type: str, default: /metrics}
           params: {description: URL query parameters for the scrape request., type: dict}

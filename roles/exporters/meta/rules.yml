@@ -14,8 +14,7 @@ rules:
   - variable: exporters_bind
     that: exporters_bind not in __common_probe.host.foreign_binds
     allowed: >-
-      an address of one of the interfaces of {{ inventory_hostname }}. If other hosts reach it at a different address than Ansible does, set
-      exporters_address
+      an address of one of the interfaces of {{ inventory_hostname }}. {{ __site.address_advice }}
   - variable: redis_exporter_password
     that: not (__exporters.has_redis or __exporters.has_sentinel) or __exporters.redis_user is truthy
     allowed: a password for the Redis and Sentinel exporters. It is required when the inventory has a monitoring host

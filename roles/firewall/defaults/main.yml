@@ -12,7 +12,7 @@ firewall_closed_ports: []
 firewall_extra_rules: []
 # Connections that another host may have to one port at a time. Redis ends none that has not logged in, and takes 10000 in all.
 firewall_connections: 2000
-# Addresses or names that the packets of this host come from, where they are not ansible_host. Set per host.
-firewall_addresses: ["{{ ansible_host | default(inventory_hostname) }}"]
+# Addresses or names that the packets of this host come from, where they are not site_internal_address. Set per host.
+firewall_addresses: ["{{ site_internal_address }}"]
 # Seconds after which new rules are taken back, unless a new ssh connection came through by half of them.
 firewall_rollback_seconds: 60

@@ -65,7 +65,7 @@ argument_specs:
         type: int
         default: 2000
       firewall_addresses:
-        description: Source addresses or DNS names of the host's outgoing packets, if they differ from C(ansible_host). Set this per host.
+        description: Source addresses or DNS names of the host's outgoing packets, if they differ from C(site_internal_address).
         type: list
         elements: str
       firewall_rollback_seconds:

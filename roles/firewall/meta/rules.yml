@@ -4,6 +4,7 @@ probes:
     module: probe_host
     arguments:
       packages: "{{ ['nftables'] if firewall_state == 'present' else [] }}"
+      binds: "{{ __firewall.assumed_sources }}"
       running: ["{{ __firewall.unit }}"]
       # The second one tells of a Redis that is to hand over before (playbooks/firewall.yml), the others of what producers and nodes of
       # RabbitMQ had (playbooks/cleanup.yml).
@@ -12,6 +13,13 @@ probes:
         - "{{ __redis.drop_in_file }}"
         - /opt/celery-producer/*
         - "{{ __rabbitmq.data }}/mnesia/*/cluster_nodes.config"
+warnings:
+  - that: firewall_state == 'present' or (firewall_ssh_sources == ['everywhere'] and not firewall_extra_rules)
+    text: firewall_ssh_sources and firewall_extra_rules have no effect on hosts whose firewall_state is absent.
+  - that: __firewall.assumed_sources | select('in', __common_probe.host.foreign_binds | default([])) | length == 0
+    text: >-
+      The firewalls admit {{ inventory_hostname }} from {{ site_internal_address }}, which is not one of its addresses.
+      {{ __site.address_advice }}. If its packets do arrive from that address, confirm it in firewall_addresses.
 rules:
   - variable: ansible_host
     that: firewall_state == 'absent' or __firewall_unknown_hosts | length == 0

@@ -1,13 +1,4 @@
 ---
-- name: Install the rules with automatic rollback
-  celery_platform.stack.firewall_table:
-    table: "{{ __firewall.table }}"
-    path: "{{ __firewall_file }}"
-    content: "{{ __firewall_content }}"
-    rollback_seconds: "{{ firewall_rollback_seconds }}"
-    state: tried
-  register: __firewall_tried
-
 - name: Check that a new connection succeeds, and keep the rules
   ansible.builtin.include_tasks: keep.yml
   when:

@@ -17,3 +17,22 @@
       tags: [firewall]
   when: firewall_state == 'present' or __firewall.unit_file in __common_probe.host.paths
   tags: [firewall, firewall_install, firewall_configure]
+
+# Also from hosts that have no firewall themselves.
+- name: Check the new rules from the brokers' clients
+  ansible.builtin.include_tasks:
+    file: prove.yml
+    apply:
+      tags: [firewall, firewall_configure]
+  when:
+    - not ansible_check_mode and ansible_play_batch | length > 1
+    - ansible_play_batch | map('extract', hostvars) | map(attribute='__firewall_tried.changed', default=false) is any
+  tags: [firewall, firewall_configure]
+
+- name: Install the rules permanently
+  ansible.builtin.include_tasks:
+    file: configure.yml
+    apply:
+      tags: [firewall, firewall_configure]
+  when: firewall_state == 'present'
+  tags: [firewall, firewall_configure]

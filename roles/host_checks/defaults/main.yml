@@ -1,5 +1,5 @@
 ---
-# The Slack-compatible webhook that a host notifies while no monitoring watches it. A secret.
+# The receiver that a host notifies while no monitoring watches it. A secret.
 host_checks_webhook: "{{ alertmanager_webhook or celery_app_alert_webhook }}"
 # Seconds between runs.
 host_checks_interval: 120

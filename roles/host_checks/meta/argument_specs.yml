@@ -7,7 +7,7 @@ argument_specs:
     options:
       host_checks_webhook:
         description: >-
-          URL of the Slack-compatible webhook that a host notifies while there is no working monitoring. By default,
+          URL of the receiver that a host notifies while there is no working monitoring. By default,
           C(alertmanager_webhook), or else C(celery_app_alert_webhook). An empty value disables the notifications.
         type: str
       host_checks_interval:

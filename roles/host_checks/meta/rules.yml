@@ -9,13 +9,20 @@ probes:
 warnings:
   # With monitoring, the role alertmanager gives this warning.
   - that: (host_checks_webhook or groups['monitoring'] | default([]) or groups['lab'] | default([])) is truthy
-    text: No alert can reach anybody. Set alertmanager_webhook, which the hosts also notify without a monitoring host.
+    text: No alert can reach anybody. Set alertmanager_webhook, deploy, and run `celery-stack test-alert`.
 rules:
   - variable: host_checks_webhook
-    that: host_checks_webhook in [alertmanager_webhook if groups['monitoring'] | default([]) else '', celery_app_alert_webhook]
-      or host_checks_webhook is match('^(https?://[^\\s]+)?$')
-    problem: is not a valid URL. Its default is alertmanager_webhook
-    allowed: an http:// or https:// URL, or "" to disable the hosts' own notifications
+    that: __host_checks.service != '' or host_checks_webhook in ['', alertmanager_webhook, celery_app_alert_webhook]
+    problem: is not a valid URL
+    allowed: "{{ __host_checks.allowed_webhooks }}. An empty value disables the hosts' own notifications"
+  - variable: alertmanager_webhook
+    that: __alertmanager.service != '' or not alertmanager_webhook
+    problem: is not a valid URL
+    allowed: "{{ __host_checks.allowed_webhooks }}. An empty value disables these notifications"
+  - variable: alertmanager_watchdog_url
+    that: alertmanager_watchdog_url is match('^(https?://[^\\s]+)?$')
+    problem: is not a valid URL
+    allowed: an http:// or https:// URL, or "" to disable the watchdog
   - variable: host_checks_interval
     that: 10 <= host_checks_interval <= 86400
     allowed: a number of seconds from 10 to 86400

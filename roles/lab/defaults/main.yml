@@ -1,14 +1,17 @@
 ---
 # Whether the lab's hosts shall run: started or absent. Or saved: as started, and what is on them is kept; or restored: as it was saved.
 lab_state: started
-# Debian release of the lab's hosts: bookworm (12) or trixie (13).
+# Release of the lab's hosts: Debian's bookworm (12) or trixie (13), or Ubuntu's noble (24.04) or resolute (26.04).
 lab_release: "{{ lookup('ansible.builtin.env', 'LAB_RELEASE') | default('trixie', true) }}"
 # Whether hosts of another release may stand beside new ones, as while a site moves to the next Debian.
 lab_mixed: false
+# Whether Ansible connects through a second network, as it does to cloud hosts.
+lab_two_networks: false
 # If set, the first host gets a disposable PostgreSQL with this password.
 lab_postgresql_password: ""
 # Image that the hosts' image is built on. Where no registry answers, mmdebstrap makes it.
-lab_base_image: "docker.io/library/debian:{{ lab_release }}-slim"
+lab_base_image: "docker.io/library/{{ 'ubuntu:' ~ lab_release if lab_release in ['noble', 'resolute']
+  else 'debian:' ~ lab_release ~ '-slim' }}"
 # Packages that the host image already holds as files, so that no test fetches them per host.
 lab_preloaded_packages:
   [logrotate, nginx, prometheus, prometheus-alertmanager, prometheus-blackbox-exporter, prometheus-node-exporter,

@@ -13,12 +13,16 @@ argument_specs:
         choices: [started, absent, saved, restored]
         default: started
       lab_release:
-        description: Debian release of the lab hosts. Defaults to the LAB_RELEASE environment variable, or else trixie.
+        description: Debian or (untested) Ubuntu release of the lab hosts. Defaults to the LAB_RELEASE environment variable, or else trixie.
         type: str
-        choices: [bookworm, trixie]
+        choices: [bookworm, trixie, noble, resolute]
       lab_host_number:
         description: Last octet of the host's address in the lab network, 2 to 254. Set this per host.
         type: int
+      lab_two_networks:
+        description: Whether the hosts have separate networks for SSH and for C(site_internal_address). Set it before the lab is created.
+        type: bool
+        default: false
       lab_mixed:
         description: Whether the lab can contain hosts of different Debian releases, for example to rehearse a Debian upgrade.
         type: bool

@@ -50,7 +50,7 @@
     - name: Create the base image from Debian packages if the registry is unreachable
       ansible.builtin.shell: |
         set -o pipefail
-        mmdebstrap --quiet --variant=minbase {{ lab_release }} - |
+        mmdebstrap --quiet --variant=minbase --components={{ 'main,universe' if __lab_is_ubuntu else 'main' }} {{ lab_release }} - |
           podman import --quiet --change {{ ('LABEL celery-lab-built-by=' ~ lab_directory | dirname) | quote }} - \
             localhost/celery-lab-base:{{ lab_release }}
       args:

@@ -14,6 +14,9 @@
         {% endif %}
         lab:
           vars:
+        {% if __lab_is_ubuntu %}
+            site_allow_untested_releases: true
+        {% endif %}
             ansible_user: root
             ansible_python_interpreter: /usr/bin/python3
             ansible_ssh_private_key_file: {{ (__lab_files ~ '/id_ed25519') | celery_platform.stack.yaml_quote }}
@@ -23,13 +26,16 @@
           hosts:
         {% for host in groups['lab'] %}
             {{ host }}:
-              ansible_host: {{ __lab_address_prefix }}.{{ hostvars[host].lab_host_number }}
+              ansible_host: {{ __lab_prefixes[-1] }}.{{ hostvars[host].lab_host_number }}
+        {% if __lab_prefixes | length > 1 %}
+              site_internal_address: {{ __lab_prefixes[0] }}.{{ hostvars[host].lab_host_number }}
+        {% endif %}
         {% endfor %}
     - dest: "{{ __lab_files }}/ssh_config"
       content: |
         {% for host in __lab_hosts %}
         Host {{ host }}
-          HostName {{ __lab_address_prefix }}.{{ hostvars[host].lab_host_number }}
+          HostName {{ __lab_prefixes[-1] }}.{{ hostvars[host].lab_host_number }}
         {% endfor %}
         Host *
           User root

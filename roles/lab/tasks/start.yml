@@ -10,17 +10,20 @@
 
 - name: Create the lab's network
   containers.podman.podman_network:
-    name: "{{ __lab_name }}"
+    name: "{{ item }}"
     state: present
+    disable_dns: "{{ item != __lab_name or omit }}"
+  loop: "{{ __lab_networks }}"
 
 - name: Read the lab's network
   containers.podman.podman_network_info:
-    name: "{{ __lab_name }}"
+    name: "{{ item }}"
+  loop: "{{ __lab_networks }}"
   register: __lab_network
 
 - name: Read the existing hosts
   ansible.builtin.set_fact:
-    __lab_address_prefix: "{{ __lab_network.networks[0].subnets[0].subnet | regex_replace('\\.\\d+/\\d+$', '') }}"
+    __lab_prefixes: "{{ __lab_network.results | map(attribute='networks.0.subnets.0.subnet') | map('regex_replace', '[.][0-9/]+$', '') }}"
     __lab_standing: "{{ __lab_all.containers | celery_platform.stack.lab_containers(__lab_inventory) }}"
 
 - name: Read which hosts are missing
@@ -73,7 +76,7 @@
     cmd_args: "{{ __lab_runtime_args }}"
     hostname: "{{ item }}"
     network: "{{ __lab_name }}"
-    ip: "{{ __lab_address_prefix }}.{{ hostvars[item].lab_host_number }}"
+    ip: "{{ __lab_prefixes[0] }}.{{ hostvars[item].lab_host_number }}"
     # The others remember it, and would not reach a host that is created anew with another one.
     mac_address: "02:00:00:00:00:{{ '%02x' | format(hostvars[item].lab_host_number | int) }}"
     systemd: always
@@ -97,6 +100,14 @@
     state: started
   loop: "{{ __lab_missing }}"
 
+- name: Configure the second network
+  ansible.builtin.command: >-
+    podman network connect --ip {{ __lab_prefixes[1] }}.{{ hostvars[item].lab_host_number }}
+    --mac-address 02:00:00:00:01:{{ '%02x' | format(hostvars[item].lab_host_number | int) }}
+    {{ __lab_networks[1] }} {{ __lab_name }}-{{ item }}
+  loop: "{{ __lab_missing if __lab_networks | length > 1 else [] }}"
+  changed_when: true
+
 - name: Remove stale SSH host keys
   ansible.builtin.file:
     path: "{{ __lab_files }}/known_hosts"
@@ -110,8 +121,9 @@
   ansible.builtin.include_role:
     name: celery_platform.stack.common
     tasks_from: pin_bridge.yml
-  vars:
-    common_network: "{{ __lab_name }}"
+  loop: "{{ __lab_networks }}"
+  loop_control:
+    loop_var: common_network
 
 - name: Install the SSH key
   ansible.builtin.command:

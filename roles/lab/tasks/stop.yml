@@ -26,7 +26,8 @@
     # Without --force, Podman keeps an image or network that another container uses, and exits with 2. With 1, it does not exist.
     - name: Remove the snapshots and the network
       ansible.builtin.command: podman {{ item.0 }} rm {{ item.1 }}
-      loop: "{{ ['image'] | product(__lab_saved.stdout_lines | select('match', __lab_snapshot ~ '-')) + [['network', __lab_name]] }}"
+      loop: "{{ ['image'] | product(__lab_saved.stdout_lines | select('match', __lab_snapshot ~ '-'))
+        + [['network', __lab_name], ['network', __lab_name ~ '-public']] }}"
       register: __lab_parts
       changed_when: __lab_parts.rc == 0
       failed_when: __lab_parts.rc not in [0, 1, 2]

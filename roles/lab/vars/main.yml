@@ -11,4 +11,6 @@ __lab_connections_text: "{{ lookup('ansible.builtin.file', __lab_connections) if
 # Tools that rewrite YAML drop the header, but keep the path of the lab's key.
 __lab_connections_generated: "{{ __lab_connections_header in __lab_connections_text
   or __lab_files ~ '/id_ed25519' in __lab_connections_text }}"
+__lab_networks: "{{ [__lab_name] + ([__lab_name ~ '-public'] if lab_two_networks | bool else []) }}"
+__lab_is_ubuntu: "{{ lab_release in ['noble', 'resolute'] }}"
 __lab_directories: ["{{ __lab_files }}", "{{ lab_directory }}/pip-cache", "{{ lab_directory }}/image"]

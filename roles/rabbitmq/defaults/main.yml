@@ -1,6 +1,6 @@
 ---
 # Address or name of the host that the clients use; its certificate must hold it. Set per host.
-rabbitmq_address: "{{ ansible_host | default(inventory_hostname) }}"
+rabbitmq_address: "{{ site_internal_address }}"
 # What stands behind the @ in the node's name, and what other nodes call the host. It must never change. Set per host.
 rabbitmq_host: "{{ inventory_hostname_short | lower }}"
 # The part of the node name before the @, the same on all hosts. Change it only to match an existing node.

@@ -9,8 +9,8 @@ argument_specs:
     options:
       rabbitmq_address:
         description: >-
-          Address or DNS name at which clients reach this node. The host's certificate must include it. Defaults to C(ansible_host), or
-          else the inventory host name.
+          Address or DNS name at which clients reach this node. The host's certificate must include it. Defaults to
+          C(site_internal_address).
         type: str
       rabbitmq_host:
         description: >-

@@ -108,8 +108,7 @@ rules:
     that: rabbitmq_bind | select('in', __common_probe.host.foreign_binds) | length == 0
     found: rabbitmq_bind | select('in', __common_probe.host.foreign_binds)
     allowed: >-
-      addresses of the interfaces of {{ inventory_hostname }}. If other hosts reach it at a different address than Ansible does, set
-      rabbitmq_address
+      addresses of the interfaces of {{ inventory_hostname }}. {{ __site.address_advice }}
   - variable: rabbitmq_tls
     that: not rabbitmq_tls or 'pki' in group_names
     problem: is true, but {{ inventory_hostname }} has no certificate

@@ -2,7 +2,7 @@
 # The server that Debian's packages bring: redis, or valkey, which Debian has from release 13 on. The same for all hosts.
 redis_implementation: redis
 # Address or name of the host that other hosts and the clients use; its certificate must hold it. Set per host.
-redis_address: "{{ ansible_host | default(inventory_hostname) }}"
+redis_address: "{{ site_internal_address }}"
 # Addresses that Redis listens on. A leading minus makes one optional ("-::1").
 redis_bind: "{{ ['127.0.0.1'] + ([redis_address] if redis_tls or __redis.for_others else []) }}"
 redis_port: 6379

@@ -17,7 +17,7 @@ argument_specs:
       redis_address:
         description: >-
           Address or DNS name at which clients and other hosts reach this Redis. The host's certificate must include it. Defaults to
-          C(ansible_host), or else the inventory host name.
+          C(site_internal_address).
         type: str
       redis_bind:
         description: >-

@@ -109,8 +109,7 @@ rules:
     that: redis_bind | select('in', __common_probe.host.foreign_binds) | length == 0
     found: redis_bind | select('in', __common_probe.host.foreign_binds)
     allowed: >-
-      addresses of the interfaces of {{ inventory_hostname }}. If other hosts reach it at a different address than Ansible does, set
-      redis_address
+      addresses of the interfaces of {{ inventory_hostname }}. {{ __site.address_advice }}
   - variable: redis_users
     that: redis_users | map(attribute='name') | unique | length == redis_users | length
     found: redis_users | map(attribute='name')

@@ -5,14 +5,19 @@ argument_specs:
     short_description: Shares variables between roles
     description:
       - Loads the defaults and variables of all other roles, so that every role can read their names, ports and users in any play.
-      - All roles depend on this role, which has no tasks. An inventory sets only C(site_allow_untested_releases) and C(site_takeover).
+      - All roles depend on this role, which has no tasks.
         C(site_keep_release) and C(site_abandon_data) apply to one run, and C(celery-stack rotate) writes C(site_previous_secrets).
       - The C(migrate_) variables describe the plain Celery deployment that C(celery-stack migrate) replaces.
     options:
+      site_internal_address:
+        description: >-
+          Address or DNS name of the host for traffic between hosts, such as its address in a private network. Listeners, certificates,
+          firewall rules and scrape targets default to it. Defaults to C(ansible_host), or else the inventory host name.
+        type: str
       site_allow_untested_releases:
         description: >-
-          Whether to accept untested operating system releases with a warning. These are Ubuntu 24.04 and, for roles that work with its
-          older packages, Ubuntu 22.04. There, workers and beat need Python 3.11 or later in both C(ansible_python_interpreter) and
+          Whether to accept untested operating system releases with a warning. These are Ubuntu 24.04, 26.04 and, for roles that work
+          with its older packages, Ubuntu 22.04. There, workers and beat need Python 3.11 or later in both C(ansible_python_interpreter) and
           C(celery_app_python).
         type: bool
         default: false

@@ -291,3 +291,17 @@ def test_alerts_are_kept_while_every_message_is_rejected(make, webhook):
     webhook.longest = 4000
     sender._post()
     assert [text.splitlines()[1:] for text in webhook.texts] == [["• pay failed: no stock"]]
+
+
+def test_repeated_failure_is_sent_less_and_less_often_and_a_new_failure_at_once(webhook, monkeypatch):
+    alerts = observability_webhook.Webhook(Settings(application="shop", broker_url="memory://"), SecretStr(webhook.url), str)
+    for now in range(0, 3600, 30):
+        monkeypatch.setattr(observability_webhook, "time", SimpleNamespace(monotonic=lambda now=now: now))
+        alerts.add("pay failed")
+        alerts._post()
+    assert len(webhook.texts) == 5
+
+    alerts.add("ship failed")
+    alerts._post()
+
+    assert webhook.texts[5].splitlines()[1:] == ["• 34 times pay failed", "• ship failed"]

@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from typing import Any, ClassVar
 from urllib.parse import quote, urlencode
 
+from ....module_utils.formats.receivers import Receiver
 from ...values.addresses import endpoint, local_address
 from ...values.containers import shell_exports
 from ..accounts import Login, of_purpose, shared_passwords
@@ -31,6 +32,7 @@ class Connections(Base):
             "result_backend_password": "celery_app_result_backend_password",
             "encryption_keys": "celery_app_encryption_keys",
             "alert_webhook": "celery_app_alert_webhook",
+            "alert_email": "celery_app_alert_webhook",
         },
     }
 
@@ -206,7 +208,13 @@ class Connections(Base):
 
     @derived
     def alert_webhook(self) -> str | None:
-        return self.settings.text("celery_app_alert_webhook") or None
+        return None if self.alert_email else self.settings.text("celery_app_alert_webhook") or None
+
+    @derived
+    def alert_email(self) -> str | None:
+        """A separate credential, because releases before 0.6.0 would refuse to start with this URL as their webhook."""
+        url = self.settings.text("celery_app_alert_webhook")
+        return url if Receiver(url).service == "email" else None
 
     @derived
     def service_credentials(self) -> dict[str, Any]:

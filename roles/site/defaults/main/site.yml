@@ -1,5 +1,7 @@
 ---
 # What is made of the variables of several roles. The other files here are links to the roles' defaults.
+# The host's address for traffic between hosts.
+site_internal_address: "{{ ansible_host | default(inventory_hostname) }}"
 # Whether hosts may have releases that no test has run on (vars/main/releases.yml). They are taken with a warning.
 site_allow_untested_releases: false
 # Services that are in use on a host and that a run may take over (vars/main/ownership.yml).

@@ -94,6 +94,9 @@ __site_claims:
   alertmanager:
     - {service: prometheus-alertmanager.service, takeover: alertmanager, packages: [prometheus-alertmanager]}
     - {port: "{{ alertmanager_port }}", variable: alertmanager_port, binds: [127.0.0.1], holders: [prometheus-alertmanager.service]}
+    - {unit: "{{ __alertmanager.relay }}"}
+    - {port: "{{ alertmanager_relay_port }}", variable: alertmanager_relay_port, binds: [127.0.0.1],
+       holders: ["{{ __alertmanager.relay }}"]}
   exporters: "{{ __exporters.claims }}"
   log_forwarder:
     - {service: rsyslog.service}

@@ -7,6 +7,8 @@
 site_releases:
   Debian 12: {redis: "7.0"}
   Debian 13: {redis: "8.0", valkey: "8.1", podman: "5.4"}
+  # RabbitMQ 4.0, Python 3.14
+  Ubuntu 26.04: {untested: true, redis: "8.0", podman: "5.7"}
   # RabbitMQ 3.12, Python 3.12
   Ubuntu 24.04: {untested: true, redis: "7.0", valkey: "7.2"}
   Ubuntu 22.04:

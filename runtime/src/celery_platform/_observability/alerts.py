@@ -209,9 +209,9 @@ def _alerting_service(base: Any, alerts: Webhook) -> type:
 
 def install(app: Celery, settings: Settings) -> None:
     """Set up alerts for a worker or beat, if a webhook is configured."""
-    if settings.alert_webhook is None:
+    if (url := settings.alert_webhook or settings.alert_email) is None:
         return
-    hooks = AlertHooks(Webhook(settings, settings.alert_webhook, masker(settings)))
+    hooks = AlertHooks(Webhook(settings, url, masker(settings)))
     patches.PROCESS_DOWN.require()
     hooks.failures()
     app.Beat.Service = _alerting_service(app.Beat.Service, hooks.alerts)

@@ -1,20 +1,17 @@
-"""Groups alerts and posts them to a Slack-compatible webhook, within a rate limit."""
+"""Groups alerts and sends them to their receiver, within a rate limit."""
 
 from __future__ import annotations
 
-import http.client
-import json
 import logging
 import socket
 import threading
 import time
-import urllib.request
 from collections import deque
 from dataclasses import dataclass, field
-from urllib.error import HTTPError
 
 from celery_platform import __version__
 from celery_platform._core.masking import Mask
+from celery_platform._core.receivers import DeliveryError, Receiver, slack_text
 from celery_platform.settings import SecretStr, Settings
 
 logger = logging.getLogger("celery_platform.alerts")
@@ -30,10 +27,10 @@ MAX_LINE_LENGTH = 500
 MESSAGE_LENGTHS = (4000, 2000, 1000, 500, 0)
 #: HTTP statuses with which services reject a message that is too long.
 REJECTED = frozenset({400, 413, 422})
-#: Some services block urllib's default User-Agent.
-HEADERS = {"Content-Type": "application/json", "User-Agent": f"celery-platform/{__version__}"}
 #: Seconds of the window in which `alert_rate` messages are allowed.
 HOUR = 3600
+#: The factor by which the pause grows while an alert repeats itself.
+BACKOFF = 4
 
 
 @dataclass(frozen=True)
@@ -54,19 +51,12 @@ class Group:
     ids: list[str] = field(default_factory=list)
 
 
-class _NoRedirect(urllib.request.HTTPRedirectHandler):
-    """Treats a redirect as an error. urllib would follow it with a GET request, and the alert would be lost."""
-
-    def redirect_request(self, *_: object) -> None:
-        return None
-
-
 class Webhook:
     """Collects alerts and posts them from a dedicated thread."""
 
     def __init__(self, settings: Settings, url: SecretStr, mask: Mask) -> None:
         self.source = socket.gethostname()
-        self._url = url
+        self.receiver = Receiver(url.get_secret_value(), settings.alert_timeout, f"celery-platform/{__version__}")
         self.mask = mask
         self._interval, self._timeout, self._rate = settings.alert_interval, settings.alert_timeout, settings.alert_rate
         # A deque needs no lock, so alerts can be added from any context without blocking.
@@ -76,7 +66,8 @@ class Webhook:
         self._suppressed = 0
         self._posted: deque[float] = deque()
         self._reachable = True
-        self._opener = urllib.request.build_opener(_NoRedirect)
+        #: For each recent title, when it was last sent, and the seconds until it causes another message.
+        self._pauses: dict[str, tuple[float, float]] = {}
         self._closing = threading.Event()
         self._thread = threading.Thread(target=self._run, name="alerts", daemon=True)
 
@@ -121,22 +112,26 @@ class Webhook:
             self._suppressed += sum(group.count for group in self._groups.values())
             self._groups.clear()
             return
-        if not self._groups and not self._suppressed:
+        now = time.monotonic()
+        self._pauses = {title: pause for title, pause in self._pauses.items() if now < sum(pause) + HOUR}
+        due = [title for title in self._groups if self._closing.is_set() or now >= sum(self._pauses.get(title, ()))]
+        if not due and not self._suppressed:
             return
         dropped = self._dropped
         try:
             self._send(list(dict.fromkeys(self._text(dropped, length) for length in MESSAGE_LENGTHS)))
-        except (OSError, http.client.HTTPException, ValueError) as error:
+        except DeliveryError as error:
             # The groups are kept for the next attempt, and new alerts are added to them.
             if self._reachable:
-                reason = f"HTTP {error.code}" if isinstance(error, HTTPError) else type(error).__name__
-                logger.warning("Cannot post alerts to the webhook (%s). Retrying every %s s", reason, self._interval)
+                logger.warning("Cannot post alerts to the webhook (%s). Retrying every %s s", error, self._interval)
             self._reachable = False
             return
         if not self._reachable:
             logger.warning("The alert webhook is reachable again")
         self._reachable = True
         self._posted.append(time.monotonic())
+        for title in due:
+            self._pauses[title] = now, min(self._pauses[title][1] * BACKOFF, HOUR) if title in self._pauses else self._interval
         self._groups.clear()
         self._suppressed = 0
         self._dropped -= dropped
@@ -144,14 +139,11 @@ class Webhook:
     def _send(self, texts: list[str]) -> None:
         """Post each text in turn, from longest to shortest, until the webhook accepts one."""
         for text in texts:
-            # The settings have validated the scheme (`http_url`).
-            request = urllib.request.Request(self._url.get_secret_value(), json.dumps({"text": text}).encode(), HEADERS)  # noqa: S310
             try:
-                with self._opener.open(request, timeout=self._timeout):
-                    return
-            except HTTPError as error:
-                error.close()
-                if error.code not in REJECTED or text == texts[-1]:
+                self.receiver.send(self.source, text)
+                return
+            except DeliveryError as error:
+                if error.status not in REJECTED or text == texts[-1]:
                     raise
 
     def _text(self, dropped: int, length: int) -> str:
@@ -169,9 +161,8 @@ class Webhook:
                 lines.append(f"• {self._suppressed} suppressed: the limit of {self._rate} messages per hour was reached")
             if dropped:
                 lines.append(f"• {dropped} dropped: more than {MAX_PENDING} alerts were waiting to be sent")
-            # Escape Slack's three control characters, with which a string could mention a channel or display a misleading link.
-            text = "\n".join([f"*{self.source}*", *lines]).replace("&", "&amp;").replace("<", "&lt;").replace(">", "&gt;")
-            if len(text) <= length:
+            text = "\n".join(lines)
+            if len(slack_text(self.source, text)) <= length:
                 break
         return text
 

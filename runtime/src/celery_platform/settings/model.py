@@ -250,7 +250,9 @@ class Settings:
 
     # --- Alerts ---
     alert_webhook: Annotated[SecretStr, http_url] | None = None
-    """URL of a Slack-compatible webhook that receives alerts. If unset, no alerts are sent."""
+    """URL of Discord, Teams, ntfy or a Slack-compatible webhook that receives alerts."""
+    alert_email: SecretStr | None = None
+    """An `smtp://` URL that receives alerts if `alert_webhook` is unset. Without either, no alerts are sent."""
     alert_interval: Seconds = 30
     """How long alerts are collected before they are sent together in one message."""
     alert_timeout: Seconds = 5

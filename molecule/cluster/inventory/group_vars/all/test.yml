@@ -1,12 +1,18 @@
 ---
 celery_broker: rabbitmq
+lab_two_networks: true
+# Ansible prefers this name to the lab's ansible_user. testinfra does not, and so keeps connecting as root.
+ansible_ssh_user: admin
 # The tests ask Redis and Sentinel from this machine which host is the master.
 firewall_flows:
   - name: tests of Redis
     port: 6379
-    from: &tests ["{{ ansible_host | regex_replace('[0-9]+$', '1') }}"]
+    from: &tests ["{{ site_internal_address | default(ansible_host) | regex_replace('[0-9]+$', '1') }}"]
     to: [redis]
   - name: tests of Sentinel
     port: 26379
     from: *tests
     to: [redis_sentinel]
+# The receiver of tests/support/host_checks.py.
+alertmanager_webhook: http://127.0.0.1:21080/#ntfy
+host_checks_webhook: ""

@@ -1,6 +1,7 @@
 """One module for each subcommand of `celery-platform`."""
 
 from celery_platform.cli.commands import (
+    _send_alert,
     backlog,
     batch,
     check,
@@ -48,5 +49,6 @@ ALL = [
     scheduled.scheduled,
     stream.stream,
     task.task,
+    _send_alert.send_alert,
     workers.workers,
 ]

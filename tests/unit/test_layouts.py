@@ -1,0 +1,45 @@
+"""Settings whose effect depends on the hosts in the inventory."""
+
+import pytest
+
+from support import preflight
+from support.preflight import ONE_HOST, site
+
+TWO_HOSTS = {"redis": ["one"], "rabbitmq": ["one"], "celery_worker": ["two"], "monitoring": ["one"], "pki": ["one", "two"]}
+INTERNAL = "{{ '10.0.0.1' if inventory_hostname == 'one' else '10.0.0.2' }}"
+
+
+def test_internal_address_is_used_between_hosts(tmp_path):
+    found = site(tmp_path, TWO_HOSTS, site_internal_address=INTERNAL, firewall_state="present")
+
+    assert found.value("[redis_bind[1], rabbitmq_bind[1], exporters_bind, __pki.addresses[-1]]") == ["10.0.0.1"] * 4
+    assert "ip saddr { 10.0.0.2 } tcp dport 6379" in found.render("firewall/templates/table.nft.j2")
+    assert "10.0.0.2:9100" in found.render("prometheus/templates/prometheus.yml.j2")
+    assert found.value("__firewall.brokers", "two") == [{"host": "one", "address": "10.0.0.1", "port": 6379}]
+
+
+def test_internal_address_is_proposed_behind_nat(tmp_path, monkeypatch):
+    monkeypatch.setitem(preflight.PROBE["host"], "foreign_binds", ["127.0.0.2"])
+    monkeypatch.setitem(preflight.FACTS, "all_ipv4_addresses", ["10.0.0.2"])
+    found = site(tmp_path, TWO_HOSTS, firewall_state="present")
+
+    found.judge("firewall", "two")
+
+    assert "set site_internal_address to the address at which the other hosts reach it, probably 10.0.0.2 on two" in found.warnings[0]
+
+
+@pytest.mark.parametrize(("url", "credential"), [("http://chat/", "alert_webhook"), ("smtp://mail?from=a@b&to=c@d", "alert_email")])
+@pytest.mark.parametrize("monitoring", [[], ["one"]])
+def test_hosts_send_all_alerts_unless_there_is_monitoring(tmp_path, monitoring, url, credential):
+    found = site(tmp_path, ONE_HOST | {"monitoring": monitoring}, alertmanager_webhook=url, alertmanager_watchdog_url="http://switch/")
+
+    assert found.value("__celery_app.credentials | select('match', 'alert')") == ([] if monitoring else [credential])
+    assert found.judge_roles(["celery_app", "host_checks"], "one") == []
+
+
+def test_settings_without_a_host_are_named(tmp_path):
+    found = site(tmp_path, alertmanager_webhook="http://chat/", alertmanager_receivers={"email_configs": []}, prometheus_queue_wait=60)
+
+    found.judge("host_checks")
+
+    assert found.warnings == ["Without a host in the group monitoring, these settings have no effect: alertmanager_receivers."]
