@@ -55,6 +55,7 @@ nav:
       - docs/reference/broker-data.md
       - docs/reference/patches.md
       - docs/reference/pools.md
+      - docs/reference/limits.md
       - docs/reference/promises.md
       - Roles: [roles/*/README.md]
       - Runtime package: runtime/README.md

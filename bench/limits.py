@@ -203,9 +203,37 @@ def mixed(deploy: Callable[[], Deployment], options: argparse.Namespace) -> Iter
     yield f"starts beside later slow tasks, against the rate limit: {started / (RATE * WINDOW):.2f}"
 
 
+def moves(deploy: Callable[[], Deployment], options: argparse.Namespace) -> Iterator[str]:
+    """Compare the rates of replaying and of holding on RabbitMQ with those of version 0.5.0."""
+    if not (first := deploy()).node:
+        return
+    released, count = released_runtime(first.site.folder, "4213a177"), options.rabbitmq_backlog
+
+    def replay(runtime: Path | None) -> float:
+        shop = deploy()
+        shop.store_dead_letters([str(number) for number in range(count)])
+        if runtime:
+            shop.site.environment["PYTHONPATH"] = f"{runtime}:{shop.site.folder}"
+        command, started = [sys.executable, "-m", "celery_platform.cli", "dead-letters", "replay", "--all", "--yes"], time.monotonic()
+        subprocess.run(command, env=shop.site.environment, capture_output=True, check=True)
+        return time.monotonic() - started
+
+    def hold(size: int, runtime: Path | None) -> float:
+        shop = deploy()
+        shop.limit(rate="1/h")
+        shop.fill(count)
+        last = shop.send(1, "free")
+        with shop.worker("prefork", size, runtime=runtime):
+            wait_for("the last task", lambda: shop.started(last), seconds=900, every=1)
+        return float(shop.start_times()[-1] - shop.start_times()[0])
+
+    for name, measure in {"replay": replay, **{f"holding with {size} processes": partial(hold, size) for size in (4, 16)}}.items():
+        yield f"rate of {name}, against 0.5.0: {paired(partial(measure, released), partial(measure, None), options.pairs)}"
+
+
 def main() -> None:
     """Print each measurement for each broker."""
-    measurements = {function.__name__: function for function in (backlog, serial, rate, mixed)}
+    measurements = {function.__name__: function for function in (backlog, serial, rate, mixed, moves)}
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--broker", choices=("redis", "rabbitmq"), action="append")
     parser.add_argument("--only", choices=measurements, action="append")

@@ -68,7 +68,7 @@ METRICS_NOTES = f"""
 | `queue` | The queue name, `{event_metrics.OTHER}` for an undeclared queue, or empty for a total across all queues |
 | `priority` | The priority level on Redis. It is empty on RabbitMQ |
 | `entry` | The name of a periodic entry. Only {periodic_report.MAX_ENTRIES} entries are reported |
-| `state` | {", ".join(f"`{state}`" for state in event_metrics.STATES.values())}, or `neutral` for an expected exception |
+| `state` | `{"`, `".join(dict.fromkeys(event_metrics.STATES.values()))}`, `skipped`. An expected exception is `neutral` |
 | `reason` | The [dead letter reason](../explanation/delivery.md#dead-letters) |
 | `worker`, `beat` | The node name of the worker or beat instance |
 

@@ -269,7 +269,8 @@ def test_held_tasks_are_returned_counted_kept_and_discarded(
             # RabbitMQ would drop the second return if it saw a dead-letter cycle.
             for ttl in (0, 0, 3600):
                 monkeypatch.setattr(rabbitmq_lanes, "MIN_TTL", ttl)
-                lanes.hold(wait_for("the task", Queue(queue)(connection.default_channel).get), queue, "shop.mail", 0)
+                lanes.hold(message := wait_for("the task", Queue(queue)(connection.default_channel).get), queue, "shop.mail", 0)
+                message.ack()
 
     def rabbit(*arguments: str, **_: object) -> str:
         # With a leading option, the fixture runs rabbitmqctl, which returns the printed lines too.

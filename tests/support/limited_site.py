@@ -23,7 +23,7 @@ def record(event, id):
     with open("events", "a") as file:
         file.write(f"{event} {id} {time.monotonic()}\\n")
 
-def run(self, *_, seconds=0, retries=0):
+def run(self, tenant=None, *_, seconds=0, retries=0):
     record("start", self.request.id)
     time.sleep(seconds)
     while os.path.exists(f"block-{self.request.id}"):
@@ -43,6 +43,21 @@ def record_signal(signal, sender, request=None, **_):
 if os.path.exists("signals"):
     for name in ("received", "prerun", "postrun", "success", "retry", "failure", "revoked"):
         getattr(signals, f"task_{name}").connect(record_signal)
+"""
+
+STORE_LETTERS = """
+import sys, time
+from celery_platform.worker import app
+from celery_platform._dead_letters.model import DeadLetter, Original
+from celery_platform._dead_letters.rabbitmq_store import RabbitStore, windowed
+
+def add(id):
+    content = dict(body=b"[[], {}, {}]", content_type="application/json", content_encoding="utf-8", properties={})
+    original = Original(queue="default", exchange="", routing_key="default", headers=app.amqp.as_task_v2(id, "free").headers, **content)
+    error = dict(reason="failed", exception="E", message="", traceback="x" * 1000, runs=1, retries=0, hostname="")
+    store.add(DeadLetter(id=id, task="free", original=original, received=time.time(), failed=time.time(), **error))
+
+list(windowed(store := RabbitStore(app), sys.argv[1:], add))
 """
 
 
@@ -85,6 +100,10 @@ class LimitedSite:
         ids = self.send(number, **options)
         self.wait_for(self.send(1, "free", queue=options.get("queue")))
         return ids
+
+    def store_dead_letters(self, ids: list[str]) -> None:
+        """Store a failed task for each ID in RabbitMQ."""
+        self.site.run("python", "-c", STORE_LETTERS, *ids)
 
     def events(self, ids: Iterable[str] | None = None) -> list[tuple[str, str, float]]:
         """Return the name, the task ID and the time (time.monotonic) of each event of these tasks, or of all tasks."""

@@ -17,6 +17,8 @@ class Relay:
         self.accepted = 0
         self._trigger: bytes | None = None
         self._released = threading.Event()
+        #: Set when a connection is first delayed.
+        self.holding = threading.Event()
         #: Set when the server has read a delayed connection to its end, and has closed it.
         self.delivered = threading.Event()
 
@@ -59,6 +61,7 @@ class Relay:
             while data := client.recv(65536):
                 if self._trigger is not None and self._trigger in data:
                     was_held.set()
+                    self.holding.set()
                     self._released.wait()
                 server.sendall(data)
         with suppress(OSError):

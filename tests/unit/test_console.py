@@ -7,7 +7,7 @@ from collections import Counter
 from datetime import UTC, datetime
 
 import pytest
-from ansible_collections.celery_platform.stack.plugins.plugin_utils.console import context, server, state
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.console import context, formats, server, state
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.console.readings import Readings
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.operations.fleet import Report
 from werkzeug.test import Client
@@ -18,6 +18,7 @@ MARKUP = "\"'><script>\ud800\x1b\n"
 EARLIER, NOW = "2020-01-01T00:00:00+00:00", datetime.now(UTC).isoformat(timespec="seconds")
 PAGES = ("/", "/failures", "/failure?id=1", "/task?id=1", "/workers", "/schedule", "/history")
 CHANGES = ("/pause?queue=a", "/resume?queue=a", "/run?entry=a", "/task/revoke?id=1", "/failure/replay?id=1&failed=1", "/failures/delete")
+CHANGES += ("/queue/set-aside?queue=a&task=b",)
 
 
 def group(task, *ids, reason="failed", failed=EARLIER, queue="default"):
@@ -223,3 +224,18 @@ def test_plot_is_bounded_and_keeps_its_start_peak_and_end():
 
     assert len(series.points) <= state.MAX_POINTS
     assert {(0, 0), (777, 900), (2999, 4)} <= {*series.points}
+
+
+@pytest.mark.parametrize(("stored", "shown"), [("0:00:10", "10 s"), ("0:00:00.500000", "0.5 s"), ("2 days, 1:30:00", "2 d 1 h 30 min")])
+def test_interval_is_shown_in_units(stored, shown):
+    assert formats.interval(f"every {stored}") == f"every {shown}"
+
+
+@pytest.mark.parametrize("directory", ["app", "venv/lib/python3.13/site-packages"])
+def test_traceback_opens_at_the_applications_frames_with_short_paths(directory):
+    frame = '  File "/opt/celery/shop/releases/1/{}", line 1\n    run()\n'
+    traceback = frame.format("venv/lib/python3.13/site-packages/celery/app/trace.py") * 2 + frame.format(f"{directory}/shop/tasks.py")
+
+    visible = [piece for part, folded in formats.frames(traceback) if not folded for piece in formats.paths(part)[::2]]
+
+    assert "".join(visible) == '  File "shop/tasks.py", line 1\n    run()\n'

@@ -43,3 +43,13 @@ def test_settings_without_a_host_are_named(tmp_path):
     found.judge("host_checks")
 
     assert found.warnings == ["Without a host in the group monitoring, these settings have no effect: alertmanager_receivers."]
+
+
+def test_settings_of_0_6_0_are_hidden_from_an_earlier_release(tmp_path):
+    found = site(tmp_path, celery_app_settings={"coalesce": ["a"], "concurrency_limits": {"a": {"slots": 2, "per": "id"}, "b": 3}})
+
+    variables = found.value("__celery_app.runtime_variables")
+
+    assert (variables["CELERY_PLATFORM_CONCURRENCY_LIMITS"], "CELERY_PLATFORM_COALESCE" in variables) == ({"a": 2, "b": 3}, False)
+    assert (variables["_CELERY_PLATFORM_CONCURRENCY_LIMITS"]["a"]["per"], variables["_CELERY_PLATFORM_COALESCE"]) == ("id", ["a"])
+    assert found.judge() == []

@@ -105,11 +105,32 @@ def test_failed_task_is_found_replayed_and_succeeds_and_markup_stays_text(browse
     assert all(text in recorded for text in ("dead-letters replay", "succeeded", f"{run_record.user()}@"))
 
 
+def test_flood_is_set_aside_and_brought_back_and_a_scheduled_task_is_cancelled(browser: Browser, node: Node) -> None:
+    browser.open("/")
+    press(browser, "#queues a", "batch")
+    if node.variables.get("celery_broker") == "rabbitmq":
+        see(browser, "#unlisted", "cannot list")
+        return
+    name = f"flood.{RUN}"
+    node.celery_python(f"for number in range(30): app.send_task({name!r}, queue='batch', countdown=900, task_id=f'{RUN}-{{number}}')")
+
+    def confirm(label: str, outcome: str) -> None:
+        press(browser, f"button[aria-label='{label}']")
+        press(browser, "#confirm")
+        see(browser, ".outcome.good", outcome)
+
+    see_after_refresh(browser, "#names", name)
+    confirm(f"Cancel: {RUN}-0", "cancelled")
+    for verb in ("Set aside", "Bring back", "Set aside", "Delete"):
+        confirm(f"{verb}: {name}", "29 tasks")
+
+
 @pytest.mark.parametrize(
     ("path", "selector", "text"),
     [
         ("/", "#queues", "critical"),
         ("/", "#hosts .badge", ""),
+        ("/queue?name=batch", "#held", "Held"),
         ("/workers", "h2", "celery@batch"),
         ("/schedule", "table", "expire_carts"),
         ("/history", "#releases", "current"),

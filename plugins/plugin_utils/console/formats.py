@@ -69,10 +69,28 @@ def plot(points: Sequence[tuple[float, int]]) -> str:
     return " ".join(f"{100 * (when - start) / (span or 1):.1f},{100 - 100 * value / (peak or 1):.1f}" for when, value in points)
 
 
-def frames(traceback: str) -> list[tuple[str, bool]]:
-    """Split a traceback into parts, each with whether it consists of frames in installed packages."""
-    parts = re.split(r'(?m)((?:^  File "(?=.*/site-packages/).*\n(?:    .*\n)*)+)', traceback)
-    return [(part, bool(index % 2)) for index, part in enumerate(parts)]
+def frames(traceback: str) -> list[tuple[str, int]]:
+    """Split a traceback into parts, each with its number of frames if it belongs to libraries."""
+    pattern = r'(?m)((?:^  File "(?=.*{}).*\n(?:    .*\n)*)+)'
+    parts = re.split(pattern.format(r"/(?:site-packages|lib/python3\.\d+)/"), traceback)
+    if '  File "' not in "".join(parts[::2]):
+        # The application is an installed package too.
+        parts = re.split(pattern.format("/site-packages/celery(?:_platform)?/"), traceback)
+    return [(part, part.count('  File "') * (index % 2)) for index, part in enumerate(parts)]
+
+
+def paths(traceback: str) -> list[str]:
+    """Split a traceback so that every second piece is the directory of a release or of its packages."""
+    return re.split(r'(?m)(?<=^  File ")([^"\n]*/site-packages/|[^"\n]*?/(?:releases/[^/"\n]+|release|current)/app/)', traceback)
+
+
+def interval(schedule: str) -> str:
+    """Return `every 10 s` for beat's `every 0:00:10`, and any other schedule unchanged."""
+    if not (found := re.fullmatch(r"every (?:(\d+) days?, )?(\d+):(\d\d):(\d\d(?:\.\d+)?)", schedule)):
+        return schedule
+    return "every " + " ".join(
+        f"{float(count):g} {name}" for count, (name, _) in zip(found.groups("0"), UNITS, strict=True) if float(count)
+    )
 
 
 def age(value: str) -> float:
@@ -95,4 +113,5 @@ def task_id(letter_id: str) -> str:
     return re.sub(r"~[0-9a-f]{32}$", "", letter_id)
 
 
-FILTERS: tuple[Callable[..., object], ...] = (number, counted, duration, moment, clock, plot, frames, age, pretty, encoded, task_id)
+FILTERS: tuple[Callable[..., object], ...] = (number, counted, duration, moment, clock, plot, age, interval)
+FILTERS += (frames, paths, pretty, encoded, task_id)

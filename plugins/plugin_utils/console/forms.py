@@ -65,6 +65,19 @@ def resume() -> Response:
     return _submit(Action(f"Resume {queue}", Command.of("resume", queue=queue, application=application()), url_for("pages.overview")))
 
 
+@forms.post("/queue/<any('set-aside', replay, delete):verb>")
+def backlog(verb: str) -> Response:
+    """Set aside the tasks of one name in a queue, bring them back, or delete them."""
+    queue, task = request.args["queue"], request.args["task"]
+    title, warning = {
+        "set-aside": ("Set aside", f"Its waiting and scheduled tasks leave {queue}, and are kept. Tasks that are sent later still run."),
+        "replay": ("Bring back", f"Its set-aside tasks return to the end of {queue}."),
+        "delete": ("Delete", f"This deletes all its tasks that were set aside from {queue}. {DELETE_WARNING}"),
+    }[verb]
+    command = Command.of("backlog", verb, "--", task, queue=queue, sure=True, application=application())
+    return _submit(Action(f"{title} {task}", command, url_for("pages.queue", name=queue), warning, verb == "delete"))
+
+
 @forms.post("/run")
 def run() -> Response:
     """Send a periodic task."""
@@ -80,7 +93,8 @@ def revoke(verb: str) -> Response:
     effect = "is interrupted, and may leave its work half done" if terminate else "will not run"
     command = Command.of("revoke", id=id_, terminate=terminate, application=application())
     warning = f"The task {id_} {effect}. It cannot be replayed afterwards."
-    return _submit(Action(f"{verb.capitalize()} the task", command, url_for("pages.task", id=id_), warning, is_destructive=True))
+    back = url_for("pages.queue", name=request.args["queue"]) if "queue" in request.args else url_for("pages.task", id=id_)
+    return _submit(Action(f"{verb.capitalize()} the task", command, back, warning, is_destructive=True))
 
 
 def _letter_command(verb: str, ids: list[str], latest: str) -> Command:

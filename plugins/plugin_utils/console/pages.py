@@ -49,6 +49,22 @@ def overview() -> str:
     return page("overview", counts=queues, status=status, details=details)
 
 
+@pages.get("/queue")
+def queue() -> str:
+    """Show a queue's waiting, held, scheduled and set-aside tasks."""
+    name, queues = request.args["name"], read(totals(application()), POLL_SECONDS)
+    own = next((one for one in queues.data["queues"] if one["name"] == name), None) if queues.data else {}
+    if own is None:
+        abort(404, f"This application has no queue {name}.")
+
+    def backlog(subcommand: str, max_age: float) -> Reading:
+        return read(Command.of("backlog", subcommand, queue=name, application=application()), max_age)
+
+    # Counting by name reads every waiting task.
+    lists = {"names": backlog("count", 15), "aside": backlog("list", 15)} if can_browse() else {}
+    return page("queue", name=name, queue=own, counts=queues, waits=backlog("waits", 5), most=PAGE_SIZE, **lists)
+
+
 @pages.get("/failures")
 def failures() -> str:
     """Show the groups of dead letters, or the dead letters of one group."""

@@ -68,6 +68,7 @@ RULES = {
         "-@all +select +info +time +sadd +smembers +sismember +zadd +zcard +zrange +get +mget +set +setex +del +exists +expire +pexpire "
         "+incr +incrby +lrange +llen +multi +exec +discard +watch +unwatch +evalsha +script|load +script|exists +wait "
         "+publish +subscribe +unsubscribe ({queues} +lpush +lrem +llen) ({scheduled} +hset +hdel +zadd +zrem) "
+        f"(%R{_keys(layout.COALESCE_CLOCK)} +get) "
         f"(%R~{{prefix}}* +llen +zcount) (~{{prefix}}* +evalsha) ({_channels(_PRODUCERS)} +publish) "
         f"({_keys(f'*.reply.{_PRODUCERS}*', f'{_BOUND}*reply.{_PRODUCERS}', _DEADLINES, f'{_PERMANENT}*reply.{_PRODUCERS}')} "
         "+sadd +srem +smembers +zadd +zrem +zrange +exists +del +pexpire +rpop +brpop +bzpopmin)"

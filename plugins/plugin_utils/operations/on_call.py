@@ -78,7 +78,7 @@ def _command(operation: Operation, options: Mapping[str, Any], check: bool, user
         subject, changes, deletes = [queue] if queue else [], bool(queue), False
         arguments = [f"--reason={options['reason']}", f"--by={user}"] if operation.name == "pause" else []
         arguments += ["--", queue] if queue else []
-    switches = _split(arguments)[0] if operation.name == "dead-letters" else arguments
+    switches = _split(arguments)[0]
     dry_run = changes and (check or (bool(operation.subcommands) and "--dry-run" in switches))
     record = {"name": " ".join(command), "subject": _subject(subject)}
     result = record | {"changes": changes, "deletes": deletes, "dry_run": dry_run, "json": as_json}

@@ -273,6 +273,7 @@ ON_CALL = (
         subcommands=(
             Subcommand("count", "Count the waiting tasks by name."),
             Subcommand("totals", "Count the waiting, held and scheduled tasks of each queue. This is fast with any backlog."),
+            Subcommand("waits", "Count the held tasks by name with their limits, and list the next scheduled tasks."),
             Subcommand("list", "Count the tasks that were set aside."),
             Subcommand("set-aside", "Take the waiting tasks of one name out of their queues.", "NAME", changes=True),
             Subcommand("replay", "Return set-aside tasks to their queues.", "NAME", changes=True),

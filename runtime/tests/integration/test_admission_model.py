@@ -159,7 +159,7 @@ class Machine(RuleBasedStateMachine):
             self.is_open |= permit.is_trial
             self.seen["trial"] += permit.is_trial
             stack.enter_context(permit.lock)
-            stack.enter_context(worker.runs.running(permit.gate, ticket_for(permit), id))
+            stack.enter_context(worker.runs.running(ticket_for(permit), id))
         worker.running.append((message, permit, stack))
 
     def step(self, worker: Worker) -> bool:
@@ -180,6 +180,7 @@ class Machine(RuleBasedStateMachine):
                 if isinstance(outcome, Refusal):
                     self.places.setdefault(id, now := self.clock.monotonic())
                     worker.lanes.hold(message, queue, name, now)
+                    message.ack()
                 else:
                     self.start(worker, message, outcome)
                 return True

@@ -32,6 +32,17 @@ class Runtime(Connections):
         return {name: value for layer in (*layers, self.connection) for name, value in layer.items()}
 
     @derived
+    def runtime_variables(self) -> dict[str, Any]:
+        """The settings as environment variables. After a rollback, version 0.5.0 ignores the names that begin with an underscore."""
+        found = {f"CELERY_PLATFORM_{name.upper()}": value for name, value in self.runtime_settings.items() if value is not None}
+        coalesce, limits = "CELERY_PLATFORM_COALESCE", "CELERY_PLATFORM_CONCURRENCY_LIMITS"
+        if coalesce in found:
+            found[f"_{coalesce}"] = found.pop(coalesce)
+        if isinstance(given := found.get(limits), Mapping) and any(isinstance(limit, Mapping) for limit in given.values()):
+            found |= {f"_{limits}": given, limits: {name: one["slots"] if isinstance(one, Mapping) else one for name, one in given.items()}}
+        return found
+
+    @derived
     def other_variables(self) -> list[str]:
         """The names of the application's environment variables that are not secret."""
         return [*self.settings.mapping("celery_app_environment"), *self.credential_variables]

@@ -40,3 +40,8 @@ def install_client(app: Celery, settings: Settings) -> None:
     chords.install(app, settings)
     redis_backend.install(app, settings)
     reuse.install(app, settings)
+    if settings.coalesce:
+        # It imports parts of the worker, which other producers do not need.
+        from celery_platform._resilience import coalescing
+
+        coalescing.install(app, settings)

@@ -6,16 +6,30 @@ A lane belongs to a queue and a task name, and not to a limit. It therefore stay
 from __future__ import annotations
 
 import math
+import re
 from collections.abc import Mapping, Sequence
 from datetime import datetime
 from typing import Any, NamedTuple, Protocol
 
 from celery_platform._core.messages import MALFORMED_ERRORS
+from celery_platform.settings.values import _KeyedLimit
 
 #: The task name of the lane in which a worker leaves prefetched tasks without limits to other workers.
 UNLIMITED = "celery_platform.unlimited"
+#: The end of a task name that stands for one bucket of its tasks (_resilience/buckets.py).
+BUCKET = re.compile(r"#(\d{1,3})$")
 #: In Redis, the priority of a countdown that is due.
 DUE = -1
+
+
+def divided(name: str, limit: object) -> list[str]:
+    """Return a name for each bucket of a limit, or the name itself if the limit has no buckets."""
+    return [f"{name}#{number}" for number in range(limit.buckets)] if isinstance(limit, _KeyedLimit) else [name]
+
+
+def task_of(name: str) -> str:
+    """Return a name without its bucket."""
+    return BUCKET.sub("", name)
 
 
 class Position(NamedTuple):
@@ -58,6 +72,8 @@ class Lanes(Protocol):
 
     #: The lanes that had tasks when they were last seen, each with the `Position.since` of its first task, or an earlier time.
     occupied: dict[Lane, float]
+    #: The store through which `hold` publishes, for `windowed`.
+    store: Any = None
 
     def key(self, task: str) -> str:
         """Return the key of a task name's lanes."""
@@ -74,7 +90,7 @@ class Lanes(Protocol):
         return Position(lane.priority, since=self.occupied[lane])
 
     def hold(self, message: Any, queue: str, task: str, since: float) -> None:
-        """Put a delivered message into its lane, and acknowledge it. It has waited since the Unix time `since`."""
+        """Put a message that has waited since the Unix time `since` into its lane. The caller acknowledges it."""
 
     def peek(self, lane: Lane) -> Lifetime:
         """Describe the first task of an occupied lane, if the broker can show it."""

@@ -24,6 +24,7 @@ COMMANDS = {
     "results": "DEL EXEC GET MGET MULTI PING PUBLISH SET SETEX SUBSCRIBE UNSUBSCRIBE",
     "concurrency_limits": "DEL EVALSHA GET HDEL HGET HSET HSETNX SCRIPT SET TIME ZADD ZCARD ZRANGE ZREM",
     "concurrency_limits with replicas": "WAIT",
+    "coalesce": "DEL EVALSHA EXPIRE GET HGET HSET INFO SCRIPT SET TIME",
     "rate_limits": "DEL EVALSHA GET SCRIPT SET TIME",
     "breakers": "DEL EVALSHA GET INCR SCRIPT SET TIME",
     "beat": "DEL EVALSHA GET MGET SCRIPT SET",
@@ -94,7 +95,7 @@ def _broker_features(settings: Settings) -> dict[str, bool]:
 
 def _store_features(settings: Settings, beat: Beat, has_replicas: bool) -> dict[str, bool]:
     """Return the same for the Redis that holds the workers' shared state."""
-    used = {name: getattr(settings, name) for name in ("concurrency_limits", "rate_limits", "breakers")}
+    used = {name: getattr(settings, name) for name in ("concurrency_limits", "rate_limits", "breakers", "coalesce")}
     features = {feature: True for feature, enabled in (used | {"beat": beat.runs, "RedBeat": beat.is_redbeat}).items() if enabled}
     return features | ({"concurrency_limits with replicas": has_replicas} if settings.concurrency_limits else {})
 

@@ -13,7 +13,7 @@ from celery_platform.settings import Settings
 def unused_patterns(tasks: Collection[str], settings: Settings) -> Iterator[str]:
     """Yield a warning for each pattern that applies to none of the task names."""
     own = [name for name in tasks if not name.startswith(BUILT_IN_PREFIXES)]
-    for setting in ("routes", "retry_tasks", "breakers", "rate_limits", "concurrency_limits"):
+    for setting in ("routes", "retry_tasks", "breakers", "rate_limits", "concurrency_limits", "coalesce"):
         patterns = getattr(settings, setting)
         # Only routes apply to built-in tasks.
         names = tasks if setting == "routes" else own

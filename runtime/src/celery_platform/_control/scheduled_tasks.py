@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 from collections.abc import Iterable
 from dataclasses import dataclass
+from datetime import UTC, datetime
 from typing import Any
 
 import redis
@@ -31,6 +32,11 @@ class ScheduledTask:
         """The task's ID."""
         return storable(self.original.id)
 
+    def as_json(self) -> dict[str, Any]:
+        """Describe the task without its arguments."""
+        when = datetime.fromtimestamp(self.time, UTC).isoformat(timespec="seconds")
+        return {"id": self.id, "task": self.original.task, "queue": self.original.queue, "time": when, "retries": self.original.retries}
+
 
 class ScheduledTasks:
     """The scheduled tasks of an application's queues."""
@@ -38,11 +44,11 @@ class ScheduledTasks:
     def __init__(self, channel: Any, client: Any, queues: Iterable[str]) -> None:
         self.channel, self.client, self.queues = channel, client, queues
 
-    def list(self) -> list[ScheduledTask]:
-        """Return all scheduled tasks, the earliest first. Held tasks have negative times, and are omitted."""
+    def list(self, most: int | None = None) -> list[ScheduledTask]:
+        """Return the scheduled tasks, the earliest first. Held tasks have negative times, and are omitted."""
         found = []
         for queue in self.queues:
-            times = self.client.zrange(times_key(queue), 0, "+inf", byscore=True, withscores=True)
+            times = self.client.zrange(times_key(queue), 0, "+inf", byscore=True, withscores=True, offset=0, num=most or -1)
             with self.client.pipeline(transaction=False) as pipe:
                 for tag, _ in times:
                     pipe.hget(tasks_key(queue), tag)
@@ -51,7 +57,7 @@ class ScheduledTasks:
                 # A task that became due in the meantime has no payload.
                 if payload:
                     found.append(ScheduledTask(tag, min(max(when, 0), MAX_TIMESTAMP), self._original(payload, queue)))
-        return sorted(found, key=lambda task: task.time)
+        return sorted(found, key=lambda task: task.time)[:most]
 
     def _original(self, payload: bytes, queue: str) -> Original:
         try:

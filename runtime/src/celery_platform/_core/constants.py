@@ -14,6 +14,9 @@ LIMITS_STATE_EVENT, HELD_LANE_EVENT = "limit-state", "limit-lane"
 #: The events that end a run for which Celery sends none.
 IGNORED_EVENT, REPLACED_EVENT = "task-ignored", "task-replaced"
 
+#: Begins the reason with which a redundant task is revoked.
+SKIPPED = "skipped, because the identical task"
+
 NO_PICKLE = "pickle is not supported, because anyone who can write to the broker could run arbitrary code"
 
 #: A retry policy with one immediate retry, for a pooled connection that was closed since its last use.

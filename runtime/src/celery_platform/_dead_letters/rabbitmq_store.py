@@ -21,6 +21,7 @@ from celery_platform._brokers.errors import OutcomeUnknown, is_permanent, is_too
 from celery_platform._brokers.publishing import pooled_producer
 from celery_platform._brokers.rabbitmq.browsing import QueueInUse, Snapshot
 from celery_platform._brokers.rabbitmq.encoding import amqp_properties, amqp_value
+from celery_platform._brokers.rabbitmq.window import Item, Result, Window
 from celery_platform._compat.delayed_delivery import MAX_LEVEL, calculate_routing_key, level_name
 from celery_platform._core.constants import RETRY_ONCE
 from celery_platform._core.layout import EXPECTED_LETTERS
@@ -90,10 +91,13 @@ class RabbitStore(DocumentStore):
 
     def __init__(self, app: Celery, expire: int = Settings.dead_letters_expire) -> None:
         super().__init__(app)
-        self.expire = expire
+        self.expire, self._window = expire, Window(app)
 
     def publish(self, body: str | bytes, **options: Any) -> None:
-        """Publish a persistent message with kombu's options, and wait for its confirmation."""
+        """Publish a persistent message with kombu's options, and wait for its confirmation, except within `windowed`."""
+        self._window.publish(self._publish_singly, body, options)
+
+    def _publish_singly(self, body: str | bytes, **options: Any) -> None:
         policy = RETRY_ONCE | {"errback": writes.check}
         options |= {"mandatory": True, "retry": True, "retry_policy": policy, "confirm_timeout": CONFIRM_TIMEOUT}
         with writes.Write(), pooled_producer(self.app) as producer:
@@ -229,12 +233,16 @@ class RabbitStore(DocumentStore):
         """See Store. Between the publish and the acknowledgement, a message is in both queues."""
         wanted, replayed = set(ids), set[str]()
         with writes.noting_progress(lambda: len(replayed), "replayed"), self._held() as held:
+            copies: dict[str, Held] = {}
             for messages, letter in reversed(held):
-                if letter.id in wanted and self._replayable(letter) and (letter.id in replayed or self._replay(letter)):
-                    progress(letter.id not in replayed)
+                if letter.id in wanted and self._replayable(letter):
+                    copies.setdefault(letter.id, []).append((messages, letter))
+            for letter, is_sent in windowed(self, (same[0][1] for same in copies.values()), self._replay):
+                if is_sent:
+                    progress(1)
                     replayed.add(letter.id)
                     with writes.unknown_if_interrupted(REMOVAL):
-                        for message in messages:
+                        for message in (message for messages, _ in copies[letter.id] for message in messages):
                             message.ack()
         return len(replayed)
 
@@ -271,3 +279,8 @@ class RabbitStore(DocumentStore):
     def publish_copy(self, original: Original, **options: Any) -> None:
         """Publish a message's body, headers and properties to the address in `options`."""
         self.publish(original.body, **options, **copy_options(original))
+
+
+def windowed(store: object, items: Iterable[Item], write: Callable[[Item], Result]) -> Iterator[tuple[Item, Result]]:
+    """Write items to any store, and yield each with its result when the broker has accepted it. See `Window.run`."""
+    return store._window.run(items, write) if isinstance(store, RabbitStore) else ((item, write(item)) for item in items)

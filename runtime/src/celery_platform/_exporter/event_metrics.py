@@ -172,7 +172,7 @@ class EventMetrics:
         if queue := event.get("queue") or DELAY_PREFIX.sub("", event.get("routing_key") or ""):
             task.queue = self._queue_label(queue)
         is_neutral = state == "failed" and event.get("outcome") == Outcome.NEUTRAL
-        self._counter_of(task.name, task.queue, Outcome.NEUTRAL.value if is_neutral else state).inc()
+        self._counter_of(task.name, task.queue, Outcome.NEUTRAL.value if is_neutral else "skipped" if event.get("skipped") else state).inc()
         # A task that is revoked or has expired leaves its queue without starting.
         if state == "started" or (state == "revoked" and not task.started):
             priority = event.get("priority")

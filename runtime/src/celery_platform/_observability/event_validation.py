@@ -43,7 +43,7 @@ NUMBER_FIELDS: dict[str, tuple[int, int]] = {
     "utcoffset": (-24, 24),
     "slots": (1, MAX_CLOCK),
 }
-BOOLEAN_FIELDS = frozenset({"terminated", "expired"})
+BOOLEAN_FIELDS = frozenset({"terminated", "expired", "skipped"})
 #: An event without these fields is invalid. A task event also needs `uuid`.
 REQUIRED_FIELDS = ("type", "hostname", "timestamp")
 

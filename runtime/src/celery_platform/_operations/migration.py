@@ -8,8 +8,10 @@ from __future__ import annotations
 
 import time
 from collections import Counter
-from collections.abc import Collection
+from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass, field
+from itertools import chain
+from typing import Any
 
 from celery import Celery
 from kombu import serialization
@@ -69,7 +71,7 @@ def move_in(
     queues = [queue.name for queue in settings.queues if queue.name not in ignored]
     accepted = serialization.prepare_accept_content(app.conf.accept_content)
 
-    def move(original: Original) -> bool:
+    def prepare(original: Original) -> bool:
         if original.queue in ignored or CONTROL_QUEUE.fullmatch(original.queue):
             return False
         if original.queue not in queues:
@@ -79,12 +81,15 @@ def move_in(
             outcome.remaining[original.queue, f"workers do not accept {str(original.content_type)[:60]}"] += 1
             return False
         outcome.imported_results += results.prepare_import(original) if results else 0
-        try:
-            outcome.tasks[original.queue if transfer.deliver(original, store) else "dead-letters"] += 1
-        except transfer.Unmovable as error:
-            outcome.remaining[original.queue, str(error)] += 1
-            return False
         return True
+
+    def move(originals: Mapping[Any, Original]) -> Iterator[Any]:
+        for key, place in transfer.deliver_all({key: original for key, original in originals.items() if prepare(original)}, store):
+            if isinstance(place, transfer.Unmovable):
+                outcome.remaining[originals[key].queue, str(place)] += 1
+            else:
+                outcome.tasks[place] += 1
+                yield key
 
     broker.drain(queues, move)
     end = time.monotonic() + follow
@@ -113,7 +118,8 @@ def move_back(broker: PlainBroker, results: Results | None, app: Celery, setting
     outcome = Outcome(exported_results=results.export_finished() if results else 0)
     password = settings.broker_password.get_secret_value() if settings.broker_password else ""
     unfinished: list[str] = []
-    for queue, message in transfer.waiting_messages(*transfer.source_app(settings, settings.broker_url, password), unfinished):
+    batches = transfer.waiting_messages(*transfer.source_app(settings, settings.broker_url, password), unfinished)
+    for queue, message in chain.from_iterable(batches):
         original = Original.of(message, queue).without(CODEC_HEADER)
         if original.content_type == encryption.CONTENT_TYPE:
             outcome.remaining[queue, "plain Celery cannot decrypt them"] += 1

@@ -8,8 +8,10 @@ from __future__ import annotations
 import re
 import ssl
 from base64 import b64decode, b64encode
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from contextlib import closing, contextmanager, suppress
+from functools import partial
+from itertools import islice
 from typing import Any
 from urllib.parse import unquote, urlsplit
 from uuid import uuid4
@@ -42,10 +44,10 @@ from celery_platform._dead_letters.model import Original
 from celery_platform._dead_letters.rabbitmq_store import copy_options
 from celery_platform.exceptions import BadSettings
 
-#: Receives a message, and returns whether it has been stored elsewhere and can be removed.
-Handler = Callable[[Original], bool]
+#: Receives messages by any key, and yields the key of each message that has been stored elsewhere and can be removed.
+Handler = Callable[[Mapping[Any, Original]], Iterable[Any]]
 
-#: Messages per Redis command.
+#: Messages per call of a handler.
 PAGE = 100
 
 
@@ -114,9 +116,10 @@ class PlainRedis:
     def drain(self, queues: Collection[str], handle: Handler) -> None:
         """Offer all unacknowledged messages, then the messages that these queues hold now, oldest first."""
         unacked, index = self.prefix + UNACKED, self.prefix + UNACKED_INDEX
-        for tag in dict.fromkeys([*self.client.zrange(index, 0, -1), *self.client.hkeys(unacked)]):
-            record = unacknowledged(_parsed(self.client.hget(unacked, tag) or b""), self._bindings)
-            if record and (original := _original(*record)) and handle(original):
+        tags = list(dict.fromkeys([*self.client.zrange(index, 0, -1), *self.client.hkeys(unacked)]))
+        for page in (tags[start : start + PAGE] for start in range(0, len(tags), PAGE)):
+            records = {tag: unacknowledged(_parsed(self.client.hget(unacked, tag) or b""), self._bindings) for tag in page}
+            for tag in handle({tag: original for tag, record in records.items() if record and (original := _original(*record))}):
                 self.client.pipeline().hdel(unacked, tag).zrem(index, tag).execute()
         for queue in queues:
             for key, length in self._lengths(queue).items():
@@ -137,12 +140,11 @@ class PlainRedis:
         # Producers push at the head, so positions that count from the tail stay valid.
         kept = 0
         while remaining and (page := self.client.lrange(key, -kept - min(PAGE, remaining), -kept - 1)):
-            remaining -= len(page)
-            for text in reversed(page):
-                if (original := _original(_parsed(text), queue)) and handle(original):
-                    self.client.lrem(key, -1, text)
-                else:
-                    kept += 1
+            remaining, kept = remaining - len(page), kept + len(page)
+            page.reverse()
+            for index in handle({index: original for index, text in enumerate(page) if (original := _original(_parsed(text), queue))}):
+                self.client.lrem(key, -1, page[index])
+                kept -= 1
 
     def other_queues(self, known: Collection[str]) -> dict[str, int]:
         """Return the length of each other queue that has tasks."""
@@ -189,13 +191,13 @@ class PlainRabbitMQ:
             if not (length := self._length(queue)):
                 continue
             with closing(self.connection.channel()) as channel:
-                for _ in range(length):
-                    if (received := channel.basic_get(queue)) is None:
-                        break
-                    message = channel.message_to_python(received)
-                    name = DELAY_PREFIX.sub("", message.delivery_info["routing_key"]) if queue in self._delay_queues else queue
-                    if handle(Original.of(message, name)):
+                messages = map(channel.message_to_python, islice(iter(partial(channel.basic_get, queue), None), length))
+                while page := list(islice(messages, PAGE)):
+                    for message in handle({message: self._original(message, queue) for message in page}):
                         message.ack()
+
+    def _original(self, message: Any, queue: str) -> Original:
+        return Original.of(message, DELAY_PREFIX.sub("", message.delivery_info["routing_key"]) if queue in self._delay_queues else queue)
 
     def other_queues(self, known: Collection[str]) -> dict[str, int]:
         """Return nothing, because AMQP cannot list queues."""

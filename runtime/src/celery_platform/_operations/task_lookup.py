@@ -12,6 +12,7 @@ from celery.backends.base import DisabledBackend
 from celery_platform._brokers.errors import BROKER_ERRORS
 from celery_platform._brokers.redis import search
 from celery_platform._brokers.redis.message import SENT_AT
+from celery_platform._core.constants import SKIPPED
 from celery_platform._core.masking import masker
 from celery_platform._core.messages import MAX_NAME_LENGTH, is_number
 from celery_platform._core.outcomes import RESULT_NOT_STORED
@@ -174,4 +175,6 @@ def _result(app: Celery, settings: Settings, id: str) -> Fields:
     value, ended = meta.get("result"), meta.get("date_done")
     failure = masker(settings)(f"{type(value).__name__}: {value}")[:ERROR_LENGTH] if isinstance(value, BaseException) else None
     stored = {"task": meta.get("name"), "worker": meta.get("worker"), "error": failure}
+    if failure and meta["status"] == states.REVOKED and SKIPPED in failure:
+        stored |= {"meaning": f"The task was {failure[failure.index(SKIPPED) :]}.", "reason": "skipped", "error": None}
     return {"result_state": _name(meta["status"]), "ended": ended.isoformat() if isinstance(ended, datetime) else ended} | stored

@@ -22,7 +22,7 @@ from celery_platform._brokers.redis.message import summarize
 from celery_platform.settings import Settings
 
 #: Reading RabbitMQ's index of held tasks delivers its entries, so a process and its children read them only once.
-_lanes = held.Index()
+lanes = held.Index()
 
 
 @dataclass(frozen=True)
@@ -42,7 +42,7 @@ def read_totals(app: Celery, settings: Settings) -> tuple[list[QueueTotals], int
     """Return the totals of all declared queues, and the number of dead letters if it is known. Raises the broker's errors."""
     poller, names = stats.poller_for(app, settings, verify=True), [queue.name for queue in settings.queues]
     if isinstance(poller, stats.RabbitMQPoller):
-        poller.list_lanes = partial(held.list_lanes, index=_lanes, verify=False)
+        poller.list_lanes = partial(held.list_lanes, index=lanes, verify=False)
     with closing(poller):
         found = poller.poll()
         ages = _ages(poller, found) if isinstance(poller, stats.RedisPoller) else {}

@@ -11,8 +11,8 @@ import logging
 import math
 import time
 from collections import Counter, deque
-from collections.abc import Iterator
-from contextlib import contextmanager
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager, suppress
 from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Any
@@ -25,13 +25,23 @@ from celery_platform._bootstrap import configuration
 from celery_platform._brokers import publishing, writes
 from celery_platform._brokers.errors import is_unacceptable
 from celery_platform._brokers.rabbitmq import held, transport
+from celery_platform._brokers.rabbitmq.window import Item
 from celery_platform._brokers.redis import scheduling
 from celery_platform._brokers.redis import transport as redis_transport
 from celery_platform._compat.delayed_delivery import DELAY_PREFIX, MAX_NUMBER_OF_BITS_TO_USE, level_name
 from celery_platform._core.layout import DELAY_PROBES, PRIORITIES
 from celery_platform._core.messages import storable
 from celery_platform._core.urls import parse_nodes
-from celery_platform._dead_letters.model import PARKED_HEADER, REJECTED, RUNS_HEADER, UNREADABLE_ERRORS, Original, unreadable_letter
+from celery_platform._dead_letters.model import (
+    PARKED_HEADER,
+    REJECTED,
+    RUNS_HEADER,
+    UNREADABLE_ERRORS,
+    DeadLetter,
+    Original,
+    unreadable_letter,
+)
+from celery_platform._dead_letters.rabbitmq_store import windowed
 from celery_platform._dead_letters.selection import store_for
 from celery_platform._dead_letters.store import Store
 from celery_platform._operations import backlog
@@ -49,6 +59,8 @@ logger = logging.getLogger("celery_platform.dead_letters")
 PREFETCH = 100
 #: Seconds without a delivery until a queue is considered drained. A broker normally delivers within milliseconds.
 IDLE_TIMEOUT = 3
+#: The same until a partial batch is moved.
+BATCH_TIMEOUT = 0.05
 
 
 class Unmovable(LookupError, PlatformError):
@@ -100,23 +112,19 @@ def transfer(url: str, password: str, app: Celery, store: Store, settings: Setti
     undeclared: set[str] = set()
     unfinished: list[str] = []
     refused: list[str] = []
-    for name, message in waiting_messages(source, source_settings, unfinished):
-        if name not in app.amqp.queues:
-            undeclared.add(name)
-            continue
-        try:
-            moved[name if deliver(Original.of(message, name), store) else "dead-letters"] += 1
-        except Unmovable as error:
-            refused.append(str(error))
-        else:
-            message.ack()
+    for batch in waiting_messages(source, source_settings, unfinished):
+        undeclared |= {name for name, _ in batch if name not in app.amqp.queues}
+        originals = {message: Original.of(message, name) for name, message in batch if name not in undeclared}
+        for message, place in deliver_all(originals, store):
+            if isinstance(place, Unmovable):
+                refused.append(str(place))
+            else:
+                moved[place] += 1
+                message.ack()
     copied = []
-    for letter in source_store.list():
-        try:
-            with moving(letter.original):
-                store.add(letter)
-        except Unmovable as error:
-            refused.append(str(error))
+    for letter, refusal in windowed(store, source_store.list(), partial(_copy_letter, store)):
+        if refusal:
+            refused.append(refusal)
         else:
             copied.append(letter.id)
     if copied:
@@ -140,8 +148,18 @@ def transfer(url: str, password: str, app: Celery, store: Store, settings: Setti
     return moved
 
 
-def waiting_messages(source: Celery, settings: Settings, unfinished: list[str]) -> Iterator[tuple[str, Message]]:
-    """Yield every held, delayed, unacknowledged and queued message of a broker, with its queue. For `unfinished`, see `_messages`."""
+def _copy_letter(store: Store, letter: DeadLetter) -> str:
+    """Return the reason why the store refuses a dead letter, or ''."""
+    try:
+        with moving(letter.original):
+            store.add(letter)
+    except Unmovable as error:
+        return str(error)
+    return ""
+
+
+def waiting_messages(source: Celery, settings: Settings, unfinished: list[str]) -> Iterator[list[tuple[str, Message]]]:
+    """Yield batches of all held, delayed, unacknowledged and queued messages, with their queues. For `unfinished`, see `_batches`."""
     with source.connection_for_read() as connection:
         connection.ensure_connection(max_retries=3)
         delayed, lanes = [], []
@@ -155,15 +173,16 @@ def waiting_messages(source: Celery, settings: Settings, unfinished: list[str]) 
             with connection.channel() as channel:
                 lanes = [lane for lane in held.list_lanes(channel) if held.length(channel, lane, verify=True)]
         for lane in lanes:
-            yield from ((lane.queue, message) for message in _messages(connection, held.name_of(lane), settings, unfinished))
+            for batch in _batches(connection, held.name_of(lane), settings, unfinished):
+                yield [(lane.queue, message) for message in batch]
         # Follow the direction in which delayed tasks travel, so that none moves into a queue that is already drained.
         for queue in (*delayed, *source.amqp.queues.values()):
-            for message in _messages(connection, queue.name, settings, unfinished):
-                name = DELAY_PREFIX.sub("", message.delivery_info["routing_key"]) if queue in delayed else queue.name
-                if name in DELAY_PROBES.values():
-                    message.ack()
-                else:
-                    yield name, message
+            for batch in _batches(connection, queue.name, settings, unfinished):
+                named = [(DELAY_PREFIX.sub("", one.delivery_info["routing_key"]) if queue in delayed else queue.name, one) for one in batch]
+                for name, message in named:
+                    if name in DELAY_PROBES.values():
+                        message.ack()
+                yield [(name, message) for name, message in named if not message.acknowledged]
 
 
 def endpoints(url: str) -> set[tuple[str | None, int, str]]:
@@ -185,7 +204,7 @@ def source_app(settings: Settings, url: str, password: str) -> tuple[Celery, Set
     return app, source_settings
 
 
-def _messages(connection: Connection, name: str, settings: Settings, unfinished: list[str]) -> Iterator[Message]:
+def _batches(connection: Connection, name: str, settings: Settings, unfinished: list[str]) -> Iterator[list[Message]]:
     """Yield as many messages as a queue holds now, and ignore later arrivals. Unacknowledged messages return to the queue.
 
     The queue's name is added to `unfinished` if the broker stops delivering before the queue is empty.
@@ -209,9 +228,12 @@ def _messages(connection: Connection, name: str, settings: Settings, unfinished:
                     if length():
                         unfinished.append(name)
                     return
-            while remaining and received:
-                yield (message := received.popleft())
-                remaining -= 1
+            with suppress(TimeoutError):
+                while len(received) < min(remaining, PREFETCH - kept % PREFETCH):
+                    connection.drain_events(timeout=BATCH_TIMEOUT)
+            yield (batch := [received.popleft() for _ in range(min(remaining, len(received)))])
+            remaining -= len(batch)
+            for message in batch:
                 # Messages that stay in the source fill the prefetch limit. On RabbitMQ, only a new consumer gets more.
                 if not message.acknowledged and (kept := kept + 1) % PREFETCH == 0:
                     if settings.uses_redis_broker:
@@ -230,6 +252,18 @@ def _requeue_unacknowledged(channel: Any) -> None:
 def deliver_delayed(message: Message, store: Store) -> bool:
     """Call `deliver` for a message from one of RabbitMQ's delay queues."""
     return deliver(Original.of(message, DELAY_PREFIX.sub("", message.delivery_info["routing_key"])), store)
+
+
+def deliver_all(originals: Mapping[Item, Original], store: Store) -> Iterator[tuple[Item, str | Unmovable]]:
+    """Call `deliver` for each task. Yield its key with its new queue or `dead-letters` once that is confirmed, or with the refusal."""
+
+    def write(key: Item) -> str | Unmovable:
+        try:
+            return originals[key].queue if deliver(originals[key], store) else "dead-letters"
+        except Unmovable as error:
+            return error
+
+    return windowed(store, originals, write)
 
 
 def deliver(original: Original, store: Store) -> bool:

@@ -130,7 +130,7 @@ class Capacity:
 
     def no_slot(self, gate: Gate) -> Refusal:
         """Return the refusal for a concurrency limit that is reached."""
-        slots = self._settings.concurrency_limits[str(gate.concurrency)]
+        slots = gate.slots(self._settings)
         return Refusal(f"the concurrency limit for {gate.concurrency} is {slots}", SLOT_INTERVAL)
 
     def probe(self) -> None:
@@ -180,7 +180,7 @@ class Capacity:
             ask |= {"failures": settings.breakers[gate.breaker].failures, "reset": settings.breakers[gate.breaker].reset}
         claim = None
         if gate.concurrency:
-            ask |= {"slots": settings.concurrency_limits[gate.concurrency], "lease": settings.lease}
+            ask |= {"slots": gate.slots(settings), "lease": settings.lease}
             if not (self._directory and self._directory.has_keeper()):
                 raise ProcessLookupError("this worker's slot keeper is not running")
             claim = permit.lock.enter_context(self._directory.claim(gate.concurrency, holder)) if holder else None

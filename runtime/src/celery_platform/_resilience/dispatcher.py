@@ -22,13 +22,14 @@ from celery.worker import state
 from celery.worker.request import Request
 
 from celery_platform._brokers.broadcast import is_broadcast
-from celery_platform._brokers.lanes import UNLIMITED, Lane, Lifetime
+from celery_platform._brokers.lanes import UNLIMITED, Lane, Lifetime, task_of
 from celery_platform._brokers.rabbitmq.alarms import alarm
 from celery_platform._core.constants import HELD_LANE_EVENT, LIMITS_STATE_EVENT
 from celery_platform._core.messages import MALFORMED_ERRORS
 from celery_platform._core.outcomes import outcome_of
 from celery_platform._dead_letters.model import RUNS_HEADER
 from celery_platform._execution.pausing import queue_of
+from celery_platform._resilience import buckets
 from celery_platform._resilience.admission import BEHIND_OTHERS, Admission, is_obsolete
 from celery_platform._resilience.capacity import SLACK, Capacity, Permit, Refusal
 from celery_platform._resilience.gates import Gate
@@ -53,6 +54,11 @@ NO_PROCESS = Refusal("earlier tasks occupy this worker")
 
 def _is_pending(request: Request) -> bool:
     return request in state.reserved_requests or request in state.active_requests
+
+
+def _name_of(request: Request) -> str:
+    """Return a task's name with any bucket (buckets.py)."""
+    return str(getattr(request.message, "limited_as", request.task.name))
 
 
 def _is_early(fields: Mapping[str, Any]) -> bool:
@@ -87,6 +93,7 @@ class Dispatcher:
 
     def __init__(self, consumer: Consumer, settings: Settings, gates: Mapping[str, Gate], capacity: Capacity) -> None:
         self._consumer, self._settings, self._gates, self._capacity = consumer, settings, gates, capacity
+        self._buckets = buckets.of_tasks(consumer.app, settings)
         self._execute: Callable[[Request], object] = consumer.on_task_request
         self._waiting: deque[Request] = deque()
         #: Refused tasks that no lane can hold, such as broadcasts.
@@ -141,12 +148,13 @@ class Dispatcher:
     def receive(self, task: str, strategy: Callable[..., Any], message: Any, body: Any, *arguments: Any, **options: Any) -> Any:
         """Hold a limited task's message, or pass it to Celery's strategy. `body` is None except in message protocol 1."""
         self._note_arrival(message)
+        message.limited_as = task = self._buckets[task].name_of(message) if task in self._buckets else task
         skips = message.was_held or not self._can_hold(message) or self._is_recounted(message) or _is_early(body or message.headers)
         if not (skips or is_obsolete(Lifetime.of(message.headers))):
             queue = queue_of(message)
             if refusal := BEHIND_OTHERS if self._writer.is_holding(task) else self._admission.check(task, queue):
                 # A RabbitMQ lane keeps the order in which it is written.
-                for earlier in [request for request in self._waiting if request.task.name == task and queue_of(request.message) == queue]:
+                for earlier in [request for request in self._waiting if _name_of(request) == task and queue_of(request.message) == queue]:
                     self._hold_waiting(earlier, refusal)
                 self._writer.hold(message, task, refusal.reason)
                 return self._plan()
@@ -281,7 +289,8 @@ class Dispatcher:
         return [
             lane
             for lane in (admission.lanes.occupied if time.monotonic() >= self._release_at else ())
-            if self._intake.serves(lane.queue) and not getattr(consumer.task_buckets.get(admission.task_of(lane)), "contents", None)
+            if self._intake.serves(lane.queue)
+            and not getattr(consumer.task_buckets.get(task_of(admission.task_of(lane))), "contents", None)
         ]
 
     def _load(self) -> Load:
@@ -361,7 +370,7 @@ class Dispatcher:
             queue, position = message.place
             if (kind := (queue, position.priority, position.rank)) not in seen:
                 seen.add(kind)
-                yield self._admission.candidate(request, request.task.name, queue, position)
+                yield self._admission.candidate(request, _name_of(request), queue, position)
 
     def _from_broker(self, call: Callable[..., Any], *arguments: Any, **options: Any) -> Any:
         """Return the result of a call. After an error, return None and leave the lanes alone for a while."""
@@ -385,7 +394,7 @@ class Dispatcher:
 
     def _hold(self, request: Request, refusal: Refusal) -> None:
         state.task_ready(request)
-        self._writer.hold(request.message, request.task.name if request.task.name in self._gates else UNLIMITED, refusal.reason)
+        self._writer.hold(request.message, _name_of(request) if _name_of(request) in self._gates else UNLIMITED, refusal.reason)
 
     def _hold_waiting(self, request: Request, refusal: Refusal) -> None:
         if request in state.reserved_requests and self._can_hold(request.message) and not self._is_recounted(request.message):
@@ -409,7 +418,7 @@ class Dispatcher:
         return True
 
     def _start_received(self, request: Request) -> None:
-        message, task = request.message, request.task.name
+        message, task = request.message, _name_of(request)
         # A pause or a lost connection has withdrawn it.
         if request not in state.reserved_requests:
             return
@@ -440,23 +449,23 @@ class Dispatcher:
             raise
         finally:
             self._delivered = None
-        if requests and self._gates.get(requests[0].task.name) == (permit and permit.gate):
+        if requests and self._gates.get(_name_of(requests[0])) == (permit and permit.gate):
             self._run(requests.pop(0), permit)
         elif permit:
             # The task has expired, is revoked or invalid, or waits for Celery's own rate limit.
             self._capacity.refund(permit)
         self._waiting.extend(requests)
 
-    def _has_all_slots(self, limit: str) -> bool:
-        used = sum(permit.gate.concurrency == limit for permit in self._running.values() if permit)
-        return used >= self._settings.concurrency_limits[limit]
+    def _has_all_slots(self, gate: Gate) -> bool:
+        used = sum(permit.gate.concurrency == gate.concurrency for permit in self._running.values() if permit)
+        return used >= gate.slots(self._settings)
 
     def _run(self, request: Request, permit: Permit | None) -> None:
         self._running[request] = permit
         self._owes_poll = bool(self._consumer.hub) and isinstance(self._consumer.pool, solo.TaskPool)
         if permit:
             request.request_dict[TICKET] = ticket_for(permit)
-            if (limit := permit.gate.concurrency) and self._has_all_slots(limit):
+            if permit.gate.concurrency and self._has_all_slots(permit.gate):
                 self._admission.slots_filled(permit.gate)
             if permit.gate.rate:
                 self._starting.append((request, time.monotonic()))
@@ -469,4 +478,5 @@ class Dispatcher:
             if permit and not request.time_start:
                 del self._running[request]
                 self._capacity.refund(permit)
+                self._admission.task_ended()
             self._forget(request)

@@ -47,3 +47,8 @@ class Gate(NamedTuple):
     def interval(self, settings: Settings) -> float:
         """Return the seconds between two tokens, or 0 without a rate limit."""
         return interval_of(settings.rate_limits[self.rate]) if self.rate else 0
+
+    def slots(self, settings: Settings) -> int:
+        """Return the number of slots of the concurrency limit, or of its bucket (buckets.py)."""
+        limits, name = settings.concurrency_limits, str(self.concurrency)
+        return int(limits.get(name) or limits[name.rpartition("#")[0]])

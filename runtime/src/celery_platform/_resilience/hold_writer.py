@@ -7,13 +7,15 @@ import math
 import time
 from collections import deque
 from functools import partial
+from itertools import islice
 from typing import TYPE_CHECKING, Any
 
 from celery_platform._brokers.errors import is_permanent
 from celery_platform._brokers.lanes import Lane, Lanes
+from celery_platform._brokers.rabbitmq import window
 from celery_platform._brokers.rabbitmq.alarms import Blocked, no_wait
 from celery_platform._dead_letters.model import REJECTED, Original
-from celery_platform._dead_letters.rabbitmq_store import RabbitStore
+from celery_platform._dead_letters.rabbitmq_store import RabbitStore, windowed
 from celery_platform._execution.pausing import queue_of
 from celery_platform.settings import Settings
 
@@ -54,7 +56,7 @@ class HoldWriter:
     def hold(self, message: Any, task: str, reason: str) -> None:
         """Hold a message, after any that are still pending.
 
-        On RabbitMQ, only a lane's first message is written now. Each write waits for the disk, and deliveries arrive in bursts.
+        On RabbitMQ, only a lane's first message is written now. A window waits for the disk once, and deliveries arrive in bursts.
         """
         if self._may_log((task, queue_of(message))):
             logger.info("Holding tasks %s of queue %s: %s", task, queue_of(message), reason)
@@ -76,24 +78,35 @@ class HoldWriter:
         self.is_behind, deadline = False, time.monotonic() + seconds
         while self._pending and not self.is_behind:
             try:
-                self._write(*self._pending[0])
+                self._write_window()
             except Exception as error:
                 self.warn("Cannot hold tasks in the broker yet", error)
                 return
-            self._pending.popleft()
             self.is_behind = bool(self._pending) and time.monotonic() > deadline
 
-    def _write(self, message: Any, task: str) -> None:
+    def _write_window(self) -> None:
+        with no_wait():
+            for entry, delay in windowed(self._lanes.store, list(islice(self._pending, window.SIZE)), self._write):
+                if delay is None:
+                    entry[0].ack()
+                else:
+                    self._republish(entry[0], delay)
+                self._pending.remove(entry)
+
+    def _write(self, entry: tuple[Any, str]) -> int | None:
+        """Copy a message into its lane. If that is impossible, return the delay with which it must return to its queue."""
+        message, task = entry
         try:
             self._lanes.hold(message, queue_of(message), task, message.arrived)
         except Blocked:
             # _execution/holding.py keeps the worker consuming until the alarm ends.
-            self._republish(message, 0)
+            return 0
         except Exception as error:
             if not (self._settings.uses_rabbitmq and is_permanent(error)):
                 raise
             self.warn(NO_LANE, error)
-            self._republish(message, FALLBACK_DELAY)
+            return FALLBACK_DELAY
+        return None
 
     def _republish(self, message: Any, delay: int) -> None:
         consumer, original = self._consumer, Original.of(message, queue_of(message))
@@ -101,6 +114,5 @@ class HoldWriter:
         if self._settings.dead_letters:
             consumer.send(original, delay, acknowledge, lambda error: consumer._store_invalid(message, REJECTED, error, acknowledge))
         else:
-            with no_wait():
-                RabbitStore(consumer.app).send(original, delay)
+            RabbitStore(consumer.app).send(original, delay)
             acknowledge()

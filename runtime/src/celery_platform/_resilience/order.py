@@ -1,4 +1,4 @@
-"""Chooses the task for a free process, by the rules in docs/how-to/limits.md. It uses no broker and no clock."""
+"""Chooses the task for a free process, by the rules in docs/reference/limits.md. It uses no broker and no clock."""
 
 from __future__ import annotations
 

@@ -14,7 +14,7 @@ from celery.app.task import Task
 
 from celery_platform._compat import tracer
 from celery_platform._core.constants import BUILT_IN_PREFIXES
-from celery_platform._resilience import slot_supervisor, worker_hooks
+from celery_platform._resilience import buckets, slot_supervisor, worker_hooks
 from celery_platform._resilience.capacity import Capacity
 from celery_platform._resilience.gates import Gate, first_match
 from celery_platform._resilience.rabbitmq_lanes import RequeueHeld
@@ -35,16 +35,17 @@ def protect_tasks(app: Celery, settings: Settings, directory: SlotDirectory | No
     if settings.redis_store is None and (settings.breakers or settings.rate_limits):
         logger.warning("Without Redis, circuit breakers and rate limits apply per worker")
     tasks = [task for task in app.tasks.values() if not task.name.startswith(BUILT_IN_PREFIXES)]
-    gates = {task.name: gate for task in tasks if any(gate := Gate.of(task.name, settings))}
+    gates = {name: gate for task in tasks for name, gate in buckets.gates_of(task.name, settings).items()}
+    limited = {task.name for task in tasks if any(Gate.of(task.name, settings))}
     capacity = Capacity(settings, directory)
     runs = Runs(settings, directory)
 
     def layer(task: Task, run: tracer.Body) -> tracer.Body:
-        body = partial(runs.call, task, gates[task.name], run) if task.name in gates else run
+        body = partial(runs.call, task, run) if task.name in limited else run
         return partial(run_with_retries, task, retries_of(task, settings), body)
 
     for task in tasks:
-        if task.name in gates or retries_of(task, settings):
+        if task.name in limited or retries_of(task, settings):
             tracer.wrap(task, layer)
         if settings.redis_store is None and (glob := first_match(task.name, settings.rate_limits)):
             task.rate_limit = settings.rate_limits[glob]

@@ -1,6 +1,6 @@
 """Holds tasks in RabbitMQ, in a quorum queue for each lane (_brokers/rabbitmq/held.py).
 
-A message is acknowledged after RabbitMQ has confirmed its copy, so a crash in between duplicates the task. Workers of version 0.3.0 do
+A message is acknowledged after RabbitMQ has confirmed its copy, so a crash in between duplicates a window. Workers of version 0.3.0 do
 not read lanes. Each held message therefore has a TTL, after which RabbitMQ returns it to its queue. The TTL grows with the message's
 position, so the rate of these returns does not grow with the backlog.
 """
@@ -72,7 +72,7 @@ class RabbitLanes(Lanes):
     key = staticmethod(held.key_of)
 
     def __init__(self, app: Celery, channel: Any, intervals: Mapping[str, float]) -> None:
-        self._app, self._deliveries, self._intervals, self._store = app, channel, intervals, RabbitStore(app)
+        self._app, self._deliveries, self._intervals, self.store = app, channel, intervals, RabbitStore(app)
         self._version = str(channel and channel.connection.server_properties.get("version"))
         self._connection: Any = None
         self._index = held.Index()
@@ -159,7 +159,9 @@ class RabbitLanes(Lanes):
             pyamqp.Channel.queue_bind(channel, name, held.EXCHANGE, name)
             self._index.update(channel)
         if lane not in self._index.lanes:
-            self._store.publish(name, exchange=held.EXCHANGE, routing_key=held.INDEX, content_type="text/plain", content_encoding="utf-8")
+            # The entry must be confirmed before any task is in the lane.
+            self.store._window.reset()
+            self.store.publish(name, exchange=held.EXCHANGE, routing_key=held.INDEX, content_type="text/plain", content_encoding="utf-8")
             self._index.lanes.add(lane)
         self._declared.add(lane)
 
@@ -169,7 +171,7 @@ class RabbitLanes(Lanes):
         ttl = min(MAX_TTL, MIN_TTL + (self._lengths[lane] + 1) * max(TTL_STEP, 2 * self._intervals.get(task, 0)))
         # A worker reports the expiry when the task returns to its queue.
         ttl = min(ttl, max(0, Lifetime.of(message.headers).expires - time.time()) + 1)
-        publish = partial(self._store.publish_copy, exchange=held.EXCHANGE, routing_key=held.name_of(lane), expiration=ttl)
+        publish = partial(self.store.publish_copy, exchange=held.EXCHANGE, routing_key=held.name_of(lane), expiration=ttl)
         try:
             with no_wait():
                 if lane not in self._declared:
@@ -181,7 +183,6 @@ class RabbitLanes(Lanes):
             raise
         self._ranks[lane] = min(rank, self.front(lane).rank) if lane in self.occupied else rank
         self._record(lane, self._lengths[lane] + 1, since)
-        message.ack()
 
     def get(self, name: str) -> Any:
         """Return the first message of any queue as a delivery to the task consumer's channel, or None."""

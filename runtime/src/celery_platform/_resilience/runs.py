@@ -14,7 +14,6 @@ from celery.app.task import Task
 from celery.exceptions import Reject, SoftTimeLimitExceeded
 
 from celery_platform._resilience.capacity import Permit
-from celery_platform._resilience.gates import Gate
 from celery_platform._resilience.slot_files import SlotDirectory
 from celery_platform._resilience.slot_store import TIMEOUT, Holder, SlotStore
 from celery_platform.exceptions import SlotsUnavailable
@@ -30,7 +29,7 @@ MAX_CONNECTIONS = 8
 
 def ticket_for(permit: Permit) -> tuple[Any, ...]:
     """Return the part of a permit that the pool needs."""
-    return tuple(permit.holder or ())
+    return (permit.gate.concurrency, *(permit.holder or ()))
 
 
 class Runs:
@@ -42,25 +41,26 @@ class Runs:
         self._connections = threading.BoundedSemaphore(MAX_CONNECTIONS)
         self._skip_until = -math.inf
 
-    def call(self, task: Task, gate: Gate, run: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
+    def call(self, task: Task, run: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Any:
         """Run a task's body. Raises Reject if the task was not admitted or has lost its slot."""
         request = task.request
         # A header is normally in both places, but tracing tools may replace `request.headers` with their own.
         (request.headers or {}).pop(TICKET, None)
         with ExitStack() as stack:
             try:
-                stack.enter_context(self.running(gate, vars(request).pop(TICKET), request.id))
+                stack.enter_context(self.running(vars(request).pop(TICKET), request.id))
             except (KeyError, FileNotFoundError) as error:
                 # An acknowledged message cannot be requeued, so it becomes a dead letter.
                 raise Reject("The task's admission is no longer valid", requeue=bool(task.acks_late)) from error
             return run(*args, **kwargs)
 
     @contextmanager
-    def running(self, gate: Gate, ticket: tuple[Any, ...], id: str) -> Iterator[None]:
+    def running(self, ticket: tuple[Any, ...], id: str) -> Iterator[None]:
         """Use a ticket until the block ends. Raises FileNotFoundError if the slot is lost."""
         with ExitStack() as stack:
-            if gate.concurrency and self._directory:
-                self._take_over(stack, self._directory, gate.concurrency, Holder(*ticket), id)
+            limit, *holder = ticket
+            if limit and self._directory:
+                self._take_over(stack, self._directory, limit, Holder(*holder), id)
             yield
 
     def _take_over(self, stack: ExitStack, directory: SlotDirectory, limit: str, holder: Holder, id: str) -> None:

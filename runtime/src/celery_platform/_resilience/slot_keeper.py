@@ -16,6 +16,7 @@ from collections import defaultdict
 from contextlib import suppress
 from pathlib import Path
 
+from celery_platform._brokers.lanes import divided
 from celery_platform._resilience.slot_files import SlotDirectory, SlotFile
 from celery_platform._resilience.slot_store import SlotStore
 from celery_platform.exceptions import SlotsUnavailable
@@ -78,7 +79,8 @@ class Keeper:
             self._reported_at = time.monotonic()
             # A full disk must not stop the renewals.
             with suppress(OSError):
-                self._directory.write_usage({limit: self._store.used(limit) for limit in self._settings.concurrency_limits})
+                limits = self._settings.concurrency_limits.items()
+                self._directory.write_usage({name: sum(map(self._store.used, divided(name, limit))) for name, limit in limits})
 
 
 def main(path: str) -> None:

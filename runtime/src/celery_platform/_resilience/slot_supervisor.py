@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 
 from celery import Celery, bootsteps
 
+from celery_platform._brokers.lanes import divided
 from celery_platform._core.constants import SLOT_USAGE_EVENT
 from celery_platform._resilience import slot_keeper
 from celery_platform._resilience.slot_files import SlotDirectory
@@ -95,4 +96,5 @@ def supervise(app: Celery, settings: Settings, directory: SlotDirectory) -> None
     """Start the keeper for the worker of this process, and keep it running."""
     keeper = KeeperProcess(directory)
     keeper.start()
-    app.steps["consumer"].add(type("SlotKeeper", (Supervisor,), {"keeper": keeper, "limits": settings.concurrency_limits}))
+    limits = {name: int(limit) * len(divided(name, limit)) for name, limit in settings.concurrency_limits.items()}
+    app.steps["consumer"].add(type("SlotKeeper", (Supervisor,), {"keeper": keeper, "limits": limits}))

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 from celery import Celery, bootsteps
 
-from celery_platform._brokers.lanes import NoLanes
+from celery_platform._brokers.lanes import NoLanes, task_of
 from celery_platform._compat import extensions
 from celery_platform._resilience.capacity import Capacity
 from celery_platform._resilience.dispatcher import Dispatcher
@@ -30,7 +30,7 @@ _DISPATCHER = "_celery_platform_dispatcher"
 def install(app: Celery, settings: Settings, gates: Mapping[str, Gate], capacity: Capacity) -> None:
     """Give a dispatcher to the worker that this process creates."""
     app.steps["consumer"].add(type("Admission", (_Step,), {"settings": settings, "gates": gates, "capacity": capacity}))
-    extensions.add("consumer", type("Consumer", (_Consumer, extensions.Wrapper), {"_limited_tasks": tuple(gates)}), app)
+    extensions.add("consumer", type("Consumer", (_Consumer, extensions.Wrapper), {"_limited_tasks": {*gates, *map(task_of, gates)}}), app)
     extensions.add("request", _Request, app)
 
 
@@ -61,7 +61,7 @@ class _Step(bootsteps.StartStopStep):
 
 
 class _Consumer(extensions.Wrapper):
-    _limited_tasks: tuple[str, ...]
+    _limited_tasks: set[str]
 
     def update_strategies(self) -> None:
         super().update_strategies()

@@ -52,6 +52,9 @@ def find_conflicts(settings: Settings) -> Iterator[Conflict]:
         found = f"is {settings.concurrency_limits}, but the deployment has no Redis to hold the slots"
         allowed = f"no limits, unless the broker or {PREFIX}RESULT_BACKEND is Redis (add a host to the group redis)"
         yield Conflict({"broker_url", "concurrency_limits", "result_backend"}, problem("CONCURRENCY_LIMITS", found, allowed))
+    if settings.coalesce and settings.redis_store is None:
+        allowed = f"an empty list, unless the broker or {PREFIX}RESULT_BACKEND is Redis (add a host to the group redis)"
+        yield Conflict({"broker_url", "coalesce", "result_backend"}, problem("COALESCE", f"is {settings.coalesce}", allowed))
     if settings.uses_redis_broker and settings.redis_transport == "kombu":
         yield from _kombu_transport_conflicts(settings)
     if settings.uses_rabbitmq:

@@ -24,6 +24,7 @@ from celery_platform.settings.values import (
     Seconds,
     SecretStr,
     Url,
+    _KeyedLimit,
     callable_path,
     http_url,
     known_broker,
@@ -175,10 +176,16 @@ class Settings:
     The first match wins, and matching tasks share one limit. Tasks over the limit are held. If neither the broker nor the result
     backend is Redis, the limit applies to each worker separately.
     """
-    concurrency_limits: dict[str, Count] = field(default_factory=dict)
+    concurrency_limits: dict[str, Count | _KeyedLimit] = field(default_factory=dict)
     """Maximum number of tasks that run at once across all workers, as `{task name pattern: number}`. A limit of 1 prevents overlap.
 
     The first match wins, and matching tasks share one limit. Tasks are held while the limit is reached or Redis is unavailable.
+    `{slots: 1, per: account_id, buckets: 16}` in place of a number limits each value of an argument; values in one bucket share its slots.
+    Requires Redis as the broker or the result backend.
+    """
+    coalesce: list[str] = field(default_factory=list)
+    """Task name patterns. Such a task is skipped if an identical task started after it was sent, and succeeded.
+
     Requires Redis as the broker or the result backend.
     """
 

@@ -10,7 +10,7 @@ from pathlib import Path
 from types import UnionType
 from typing import Annotated, Any, Literal, NamedTuple, Union, get_args, get_origin, get_type_hints
 
-from celery_platform.settings.values import Between, Breaker, QueueSetting, Route, SecretStr
+from celery_platform.settings.values import Between, Breaker, QueueSetting, Route, SecretStr, _KeyedLimit
 
 #: The accepted spellings of true and false. They are case-insensitive.
 BOOLEANS = {"true": True, "yes": True, "on": True, "1": True, "false": False, "no": False, "off": False, "0": False}
@@ -35,12 +35,13 @@ def parse_value(kind: Any, value: object, path: tuple[Any, ...], errors: list[In
                 check(parsed)
         return parsed
     if origin in (Union, UnionType):
-        return None if value is None else parse_value(arguments[0], value, path, errors)
+        chosen = _KeyedLimit if _KeyedLimit in arguments and isinstance(value, Mapping | _KeyedLimit) else arguments[0]
+        return None if value is None and type(None) in arguments else parse_value(chosen, value, path, errors)
     if origin is list and isinstance(value, list | tuple):
         return [parse_value(arguments[0], item, (*path, index), errors) for index, item in enumerate(value)]
     if origin is dict and isinstance(value, Mapping):
         return {str(key): parse_value(arguments[1], item, (*path, key), errors) for key, item in value.items()}
-    if kind in (QueueSetting, Route, Breaker) and not isinstance(value, kind):
+    if kind in (QueueSetting, Route, Breaker, _KeyedLimit) and not isinstance(value, kind):
         return _parse_dataclass(kind, {"name": value} if kind is QueueSetting and isinstance(value, str) else value, path, errors)
     with _collecting(errors, path, value):
         return _parse_scalar(kind, value)

@@ -160,6 +160,18 @@ class Breaker:
     reset: Seconds = 60
 
 
+@dataclass(frozen=True)
+class _KeyedLimit:
+    """A concurrency limit for each value of the argument `per`. Values that hash to the same bucket share their slots."""
+
+    slots: Count
+    per: str
+    buckets: Annotated[int, Between(1, 256)] = 16
+
+    def __int__(self) -> int:
+        return self.slots
+
+
 def parse_keys(text: str) -> list[bytes]:
     """Parse the `encryption_keys` credential. Each line holds 32 bytes in base64url, optionally followed by a space and a comment.
 

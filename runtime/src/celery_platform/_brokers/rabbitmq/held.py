@@ -18,7 +18,7 @@ from amqp.exceptions import AccessRefused, NotFound
 from celery import Celery
 from kombu.exceptions import OperationalError
 
-from celery_platform._brokers.lanes import UNLIMITED, Lane
+from celery_platform._brokers.lanes import BUCKET, UNLIMITED, Lane, divided
 from celery_platform._compat.queue_counts import declare_passively as declare_passively
 from celery_platform._compat.queue_counts import verified_counts as verified_counts
 from celery_platform._core import layout
@@ -31,6 +31,7 @@ INDEX_TIMEOUT = 5
 
 def key_of(task: str) -> str:
     """Return the part of a lane's name that stands for a task name."""
+    task = BUCKET.sub(r"--\1", task)
     return task if layout.LANE_KEY.fullmatch(task) else hashlib.sha256(task.encode(errors="replace")).hexdigest()[:32]
 
 
@@ -121,6 +122,8 @@ def count(channel: Any, queue: str, app: Celery, settings: Settings) -> int:
         except AccessRefused:
             # A producer may not read the index, because that permission includes purging it.
             names = {name for name in (*app.tasks, *patterns) if any(fnmatchcase(name, pattern) for pattern in patterns)}
+            for pattern, limit in settings.concurrency_limits.items():
+                names |= {bucket for name in (*app.tasks, pattern) if fnmatchcase(name, pattern) for bucket in divided(name, limit)}
             index.probe(spare, [Lane(origin, key_of(name)) for origin in app.amqp.queues for name in (*names, UNLIMITED)])
         return sum(length(spare, lane) for lane in tuple(index.lanes) if lane.queue == queue)
 

@@ -54,6 +54,8 @@ class Connection(SilenceDetection, ReplyTimeout, pyamqp.Connection):
 
     Channel = Channel
     event_channel: EventChannel | None = None
+    #: The channel of window.py.
+    window_channel: Any = None
     #: Whether RabbitMQ has stopped reading from this connection because of an alarm, and since when (time.monotonic).
     blocked, blocked_at = False, 0.0
     #: Whether this connection has checked for an alarm (probe.py).

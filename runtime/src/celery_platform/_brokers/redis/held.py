@@ -10,6 +10,7 @@ import hashlib
 import json
 import math
 import re
+from collections import Counter
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from typing import Any
@@ -54,6 +55,15 @@ def list_lanes(client: Any, prefix: str, queues: Sequence[str]) -> Iterator[tupl
     """Yield each lane that has tasks, and the Unix time since which its first task has waited. No message is read."""
     for position, score, tag in LIST_LANES.run(client, [prefix + times_key(queue) for queue in queues]) if queues else ():
         yield _lane(queues[position], float(score)), _since(tag)
+
+
+def count_by_name(client: Any, prefix: str, queues: Sequence[str]) -> Counter[tuple[str, str]]:
+    """Count the held tasks by queue and name. Only the first message of each lane is read."""
+    counts = Counter[tuple[str, str]]()
+    for position, score, tag in LIST_LANES.run(client, [prefix + times_key(queue) for queue in queues]):
+        if text := client.hget(prefix + tasks_key(queue := queues[position]), tag):
+            counts[queue, summarize(text).task] += client.zcount(prefix + times_key(queue), score, score)
+    return counts
 
 
 class RedisLanes(Lanes):
@@ -105,7 +115,6 @@ class RedisLanes(Lanes):
         recorded = message.delivery_tag if channel.ack_emulation else ""
         self._run(HOLD, queue, recorded, _score(lane), tag, *pieces(dumps({HELD_AT: since} | payload)))
         self.occupied[lane] = min(since, self.occupied.get(lane, since))
-        message.ack()
 
     def peek(self, lane: Lane) -> Lifetime:
         """See Lanes. Each first message is read once."""

@@ -20,6 +20,7 @@ from celery_platform._brokers.redis.backlog import RedisBacklog
 from celery_platform._brokers.redis.message import bounded_name
 from celery_platform._brokers.redis.set_aside import SetAsideStore, StoredGroup
 from celery_platform._brokers.redis.walking import WalkInterrupted
+from celery_platform._operations import waits
 from celery_platform._operations.backlog import MAX_NAMES, Row, Tally, open_store
 from celery_platform._operations.pausing import current_pauses
 from celery_platform._operations.totals import read_totals
@@ -112,6 +113,29 @@ def totals(queue: str | None, as_json: bool) -> None:
     ]
     print_table(("Queue", "Waiting", "Held", "Scheduled", "Oldest", ""), table)
     click.echo("The dead letters cannot be counted while another client reads them" if dead is None else f"{dead} dead letters")
+
+
+@backlog.command("waits")
+@queue_option
+@json_option
+def _waits(queue: str | None, as_json: bool) -> None:
+    """Count the held tasks by name with their limits, and list the next scheduled tasks, which RabbitMQ cannot show."""
+    settings = read_settings()
+    queues = _declared(settings, queue)
+    with open_deployment() as (app, _):
+        held = waits.held_tasks(app, settings, queues)
+        scheduled = waits.next_tasks(app, queues) if settings.uses_redis_broker and settings.redis_transport == "atomic" else None
+    if as_json:
+        click.echo(json.dumps({"held": held, "scheduled": scheduled}, indent=2))
+        return
+    print_table(
+        ("Queue", "Task", "Held", "Limits"), [[row["queue"], row["task"], str(row["count"]), ", ".join(row["limits"])] for row in held]
+    )
+    click.echo(f"{sum(row['count'] for row in held)} held tasks")
+    if scheduled is None:
+        click.echo("This broker cannot list scheduled tasks.")
+    else:
+        print_table(("Id", "Task", "Queue", "Time", "Retries"), [[*map(str, row.values())] for row in scheduled])
 
 
 @backlog.command("set-aside")

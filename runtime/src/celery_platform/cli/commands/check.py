@@ -19,6 +19,7 @@ from celery_platform._core.masking import masker
 from celery_platform._dead_letters.model import UNKNOWN_TASK, UNREADABLE_LETTER
 from celery_platform._execution import strategies
 from celery_platform._operations import backlog, queue_status
+from celery_platform._resilience import buckets
 from celery_platform.cli._answers import answer_option
 from celery_platform.cli.commands.describe import print_code
 from celery_platform.cli.console import open_deployment, printable, read_settings
@@ -134,6 +135,8 @@ def check(
     if scheduler is not None:
         with diagnostics.exit_on_error():
             preload.check_scheduler(app, scheduler)
+    if missing := list(buckets.missing_arguments(app, settings)):
+        raise click.ClickException("\n".join(map(printable, missing)))
     _report_differences(app, settings)
     if connects:
         _check_database(settings)

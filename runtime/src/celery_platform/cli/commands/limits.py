@@ -8,6 +8,7 @@ from typing import Any
 
 import click
 
+from celery_platform._brokers.lanes import divided
 from celery_platform._brokers.rabbitmq import held
 from celery_platform._core.masking import masker
 from celery_platform._resilience import rabbitmq_lanes
@@ -52,10 +53,13 @@ def _requeue() -> int:
 
 def _read_limits(settings: Settings) -> list[dict[str, Any]]:
     store, found = SlotStore(settings), []
-    for limit, slots in settings.concurrency_limits.items():
+    for limit, setting in settings.concurrency_limits.items():
+        buckets = divided(limit, setting)
+        slots = int(setting) * len(buckets)
         holders = [
             {"id": holder.id, "task": holder.task, "worker": holder.worker, "since": _format_time(holder.since), "expired": expired}
-            for holder, expired in store.holders(limit)
+            for bucket in buckets
+            for holder, expired in store.holders(bucket)
         ]
         found.append({"limit": limit, "slots": slots, "used": sum(not holder["expired"] for holder in holders), "holders": holders})
     return found

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from contextlib import suppress
 
 import click
@@ -79,10 +80,10 @@ def _unprefixed_tasks(url: str, password: str, settings: Settings) -> int:
     queues = [queue.name for queue in settings.queues]
     total = 0
 
-    def count(original: Original) -> bool:
+    def count(originals: Mapping[object, Original]) -> tuple[()]:
         nonlocal total
-        total += original.queue in queues
-        return False
+        total += sum(original.queue in queues for original in originals.values())
+        return ()
 
     # The application's own user may only read keys with its prefix.
     if settings.key_prefix and parse_nodes(url)[0].user != settings.key_prefix.removesuffix(":"):

@@ -9,7 +9,6 @@ import json
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from datetime import UTC, datetime
 from fnmatch import fnmatchcase
 from typing import Any
 
@@ -86,18 +85,13 @@ def _filtered(tasks: ScheduledTasks, queue: str | None, task: str | None, within
     ]
 
 
-def _describe(task: ScheduledTask) -> dict[str, Any]:
-    when = datetime.fromtimestamp(task.time, UTC).isoformat(timespec="seconds")
-    return {"id": task.id, "task": task.original.task, "queue": task.original.queue, "time": when, "retries": task.original.retries}
-
-
 @scheduled.command("list")
 @_filters
 @click.option("--json", "as_json", is_flag=True, help="Print JSON.")
 def list_(as_json: bool, **filters: Any) -> None:
     """List scheduled tasks, earliest first."""
     with _tasks() as (_, tasks):
-        rows = [_describe(task) for task in _filtered(_require_redis(tasks), **filters)]
+        rows = [task.as_json() for task in _filtered(_require_redis(tasks), **filters)]
     if as_json:
         click.echo(json.dumps(rows, indent=2))
         return
@@ -115,7 +109,7 @@ def show(id: str, as_json: bool) -> None:
         if not found:
             raise click.ClickException(f"There is no scheduled task {printable(id)}.")
         args, kwargs = read_arguments(found[0].original, app)
-    fields = _describe(found[0]) | {"args": args, "kwargs": kwargs}
+    fields = found[0].as_json() | {"args": args, "kwargs": kwargs}
     if as_json:
         click.echo(json.dumps(fields, indent=2))
         return

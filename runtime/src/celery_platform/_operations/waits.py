@@ -1,0 +1,55 @@
+"""Lists the limits and the times that tasks wait for (`celery-platform backlog waits`). The cost does not depend on the backlog."""
+
+from __future__ import annotations
+
+import re
+from collections import Counter
+from collections.abc import Iterator
+from typing import Any
+
+from celery import Celery
+
+from celery_platform._brokers.lanes import UNLIMITED
+from celery_platform._brokers.rabbitmq import held
+from celery_platform._brokers.redis.held import count_by_name
+from celery_platform._control.scheduled_tasks import ScheduledTasks
+from celery_platform._operations import totals
+from celery_platform._operations.backlog import open_store
+from celery_platform._resilience.gates import Gate
+from celery_platform.settings import Settings
+
+#: The scheduled tasks that are listed.
+MAX_SCHEDULED = 20
+
+
+def _limits(task: str, settings: Settings) -> Iterator[str]:
+    gate = Gate() if task == UNLIMITED else Gate.of(task, settings)
+    if gate.concurrency:
+        limit = settings.concurrency_limits[gate.concurrency]
+        yield f"concurrency limit of {int(limit)}" + ("" if isinstance(limit, int) else f" per {limit.per}")
+    if gate.rate:
+        yield f"rate limit of {settings.rate_limits[gate.rate]}"
+    if gate.breaker:
+        yield f"circuit breaker {gate.breaker}"
+
+
+def held_tasks(app: Celery, settings: Settings, queues: list[str]) -> list[dict[str, Any]]:
+    """Return the number of held tasks by queue and name, with the limits that apply to them."""
+    counts = Counter[tuple[str, str]]()
+    if settings.uses_rabbitmq:
+        with app.connection_for_read(heartbeat=0) as connection:
+            channel = connection.ensure_connection(max_retries=3).default_channel
+            for lane in held.list_lanes(channel, totals.lanes, verify=False):
+                if lane.queue in queues:
+                    counts[lane.queue, re.sub(r"--\d{1,3}$", "", lane.key)] += held.length(channel, lane)
+    else:
+        with open_store(settings) as store:
+            counts = count_by_name(store.client, settings.key_prefix, queues)
+    rows = (+counts).most_common()
+    return [{"queue": queue, "task": task, "count": count, "limits": [*_limits(task, settings)]} for (queue, task), count in rows]
+
+
+def next_tasks(app: Celery, queues: list[str]) -> list[dict[str, Any]]:
+    """Return the next scheduled tasks and retries in Redis."""
+    with app.pool.acquire(block=True) as connection, connection.default_channel.conn_or_acquire() as client:
+        return [task.as_json() for task in ScheduledTasks(connection.default_channel, client, queues).list(MAX_SCHEDULED)]
