@@ -146,4 +146,4 @@ $(VENV)/drill: requirements-drill.txt $(VENV)/controller
 	@$(PIP_INSTALL) -r requirements-drill.txt
 	@touch $@
 
--include development.mk
+-include .config/development.mk

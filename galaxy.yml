@@ -17,8 +17,8 @@ build_ignore: [
   # Hidden files, including lab state and .venv
   ".*", "*/.*",
   # Tests and development tools
-  tests, "*/tests", molecule, bench, scripts, "docs/*.py", conftest.py, CONTRIBUTING.md,
-  development.mk, mkdocs.yml, mypy.ini, pyproject.toml, "requirements-*.txt",
+  tests, "*/tests", molecule, bench, scripts, conftest.py, CONTRIBUTING.md,
+  mkdocs.yml, mypy.ini, pyproject.toml, "requirements-*.txt",
   # The entry points of a clone
   Makefile, ansible.cfg, collections, site.yml,
   # Inventories

@@ -3,7 +3,7 @@ site_name: Celery Platform
 site_dir: .lab/site
 strict: true
 use_directory_urls: false
-hooks: [docs/mkdocs_hooks.py]
+hooks: [scripts/mkdocs_hooks.py]
 theme:
   name: readthedocs
   # It would be loaded from a CDN.
@@ -17,7 +17,7 @@ validation:
   anchors: warn
   unrecognized_links: warn
 
-# Paths are relative to the repository, and may be glob patterns (docs/mkdocs_hooks.py).
+# Paths are relative to the repository, and may be glob patterns (scripts/mkdocs_hooks.py).
 nav:
   - Overview: README.md
   - Documentation index: docs/README.md
@@ -26,6 +26,7 @@ nav:
   - How-to guides:
       - docs/how-to/installation.md
       - docs/how-to/application.md
+      - docs/how-to/inventories.md
       - docs/how-to/packaged-applications.md
       - docs/how-to/local-testing.md
       - docs/how-to/migration.md

@@ -227,7 +227,8 @@ def moves(deploy: Callable[[], Deployment], options: argparse.Namespace) -> Iter
             wait_for("the last task", lambda: shop.started(last), seconds=900, every=1)
         return float(shop.start_times()[-1] - shop.start_times()[0])
 
-    for name, measure in {"replay": replay, **{f"holding with {size} processes": partial(hold, size) for size in (4, 16)}}.items():
+    holds = {f"holding with {size} processes": partial(hold, size) for size in (4, 16)}
+    for name, measure in ({"replay": partial(replay)} | holds).items():
         yield f"rate of {name}, against 0.5.0: {paired(partial(measure, released), partial(measure, None), options.pairs)}"
 
 

@@ -168,6 +168,12 @@ import_redirection:
     redirect: ansible_collections.celery_platform.stack.plugins.plugin_utils.run.run_state
   ansible_collections.celery_platform.stack.plugins.plugin_utils.text_files:
     redirect: ansible_collections.celery_platform.stack.plugins.plugin_utils.inventories.text_files
+  ansible_collections.celery_platform.stack.plugins.plugin_utils.filters.on_call:
+    redirect: ansible_collections.celery_platform.stack.plugins.plugin_utils.filters.released.on_call
+  ansible_collections.celery_platform.stack.plugins.plugin_utils.filters.releases:
+    redirect: ansible_collections.celery_platform.stack.plugins.plugin_utils.filters.released.releases
+  ansible_collections.celery_platform.stack.plugins.plugin_utils.filters.status:
+    redirect: ansible_collections.celery_platform.stack.plugins.plugin_utils.filters.released.status
   ansible_collections.celery_platform.stack.plugins.plugin_utils.filters.addresses:
     redirect: ansible_collections.celery_platform.stack.plugins.plugin_utils.values.addresses
   ansible_collections.celery_platform.stack.plugins.plugin_utils.filters.backups:

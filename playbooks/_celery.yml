@@ -18,7 +18,7 @@
         apply:
           tags: [always]
       when:
-        - not __common_probe.ownership.deployed
+        - not __probe.deployed
         - not ansible_check_mode
       tags: [celery_app, celery_worker, celery_beat, celery_worker_start, celery_beat_start]
 
@@ -41,7 +41,7 @@
           - {name: "celery-{{ celery_app_name }}-beat.service", state: stopped}
       when:
         - celery_app_name is defined
-        - __site_probe.ownership is not defined or 'celery-' ~ celery_app_name ~ '-beat.service' in __site_probe.ownership.traced_units
+        - __fresh_probe.traced_units is not defined or 'celery-' ~ celery_app_name ~ '-beat.service' in __fresh_probe.traced_units
       tags: [celery_beat, celery_beat_start]
 
 - name: Start the new revision, host by host

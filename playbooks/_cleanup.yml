@@ -44,11 +44,11 @@
     __strangers: "{{ groups['redis_sentinel'] | default([]) | map('extract', hostvars)
       | map(attribute='__redis_sentinel_live.strangers', default=[]) | flatten }}"
     # Where the host has a node of RabbitMQ, the file that names those of its cluster.
-    __clusters: "{{ __common_probe.host.paths | default([]) | select('match', __rabbitmq.data) }}"
+    __clusters: "{{ __probe.paths | default([]) | select('match', __rabbitmq.data) }}"
     __unwanted: "{{ __services | rejectattr('name', 'in', __wanted) }}"
-    __has_unwanted_units: "{{ __site_probe.ownership is not defined or __site_probe.ownership.traced_units
+    __has_unwanted_units: "{{ __fresh_probe.traced_units is not defined or __fresh_probe.traced_units
       | select('match', __unwanted | map(attribute='name') | map('replace', '*', '.*') | join('|') or '$') | length > 0 }}"
-    __has_unused_producers: "{{ __common_probe.host.paths | default([]) | select('match', '/opt/celery-producer/') | map('basename')
+    __has_unused_producers: "{{ __probe.paths | default([]) | select('match', '/opt/celery-producer/') | map('basename')
       | reject('in', __senders) | length > 0 }}"
     __is_retired_redis: "{{ 'redis' not in group_names and __strangers | length > 0
       and redis_address | celery_platform.stack.endpoint(redis_port) in __strangers }}"

@@ -18,7 +18,7 @@
         tasks_from: hand_over.yml
       when:
         - "'redis' not in group_names"
-        - __redis.drop_in_file in __common_probe.host.paths | default([])
+        - __redis.drop_in_file in __probe.paths | default([])
 
 - name: Configure the firewall
   hosts: "{{ groups | celery_platform.stack._hosts('celery_platform:!celery_alias') }}"

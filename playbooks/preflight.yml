@@ -112,7 +112,7 @@
     - name: Read the deployed and the new settings
       ansible.builtin.set_fact:
         __stored_revisions:
-          applications: "{{ __common_probe.ownership.applications }}"
+          applications: "{{ __probe.applications }}"
           wanted: "{{ {celery_app_name: site_app_storage} if 'celery_worker' in group_names or 'celery_beat' in group_names else {} }}"
       when: not check_settings_without_hosts | default(false)
 

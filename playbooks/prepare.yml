@@ -28,7 +28,7 @@
         name: celery_platform.stack.celery_app
         tasks_from: check.yml
       when:
-        - __common_probe.ownership.deployed
+        - __probe.deployed
         - not ansible_check_mode or __celery_app.deployed
       tags: [celery_app, celery_worker, celery_beat, celery_worker_start, celery_beat_start]
 

@@ -6,7 +6,7 @@
   import_playbook: _servers.yml
   # The other playbooks can also run alone, or long after a preflight. Here they directly follow it, and can rely on its results.
   vars: &after_preflight
-    __site_probe: "{{ __common_probe | default({}) }}"
+    __site_follows_preflight: true
     # A tag for the tasks with which a role repeats the work of preflight.yml and packages.yml. Unlike a condition, it starts no process.
     __site_covered: "{{ [] if ansible_skip_tags or ansible_run_tags | reject('eq', 'all') else ['never'] }}"
 

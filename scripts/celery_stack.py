@@ -21,7 +21,7 @@ HERE = Path(__file__).resolve().parent
 
 def project_config() -> str:
     """Return the ansible.cfg that the command will give Ansible, if it is outside the current directory; otherwise an empty string."""
-    project = runpy.run_path(str(HERE / COLLECTION / "plugins/plugin_utils/cli/project.py"))["nearest"]()
+    project = runpy.run_path(str(HERE / COLLECTION / "celery_stack/project.py"))["nearest"]()
     return "" if project == Path.cwd() else str(project / "ansible.cfg")
 
 
@@ -53,14 +53,15 @@ def collection() -> Path:
 def main() -> None:
     """Run the command line."""
     root = collection()
-    if not (root / "plugins/plugin_utils/cli").is_dir():
+    if (start := root / "celery_stack/start.py").is_file():
+        runpy.run_path(str(start))["main"]()
+    elif (root / "plugins/plugin_utils/cli").is_dir():
+        # The layout of 0.5.0 and earlier.
+        package = sys.modules["_celery_stack"] = ModuleType("_celery_stack")
+        package.__path__ = [str(root / "plugins/plugin_utils")]
+        importlib.import_module("_celery_stack.cli.main").main()
+    else:
         sys.exit(f"Ansible would use the collection in {root}, which is too old for celery-stack. Upgrade or remove it.")
-    # Importing it as a collection would load Ansible.
-    package = sys.modules["_celery_stack"] = ModuleType("_celery_stack")
-    package.__path__ = [str(root / "plugins/plugin_utils")]
-    if sys.argv[1:2] == ["make"]:
-        sys.exit(importlib.import_module("_celery_stack.cli.make").main(*sys.argv[2:]))
-    importlib.import_module("_celery_stack.cli.main").main()
 
 
 if __name__ == "__main__":

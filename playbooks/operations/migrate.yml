@@ -128,7 +128,7 @@
 
     - name: Read the state before the switch
       ansible.builtin.set_fact:
-        __migrate_has_firewall: "{{ __firewall.unit_file in __common_probe.host.paths | default([]) }}"
+        __migrate_has_firewall: "{{ __firewall.unit_file in __probe.paths | default([]) }}"
         __site_failure_note: "{{ __migrate_switch.notes.before }}"
       when: __migrate.confirmed
 
@@ -156,7 +156,7 @@
         tasks_from: check.yml
         apply:
           become: true
-      when: __migrate.deploys and not __common_probe.ownership.deployed
+      when: __migrate.deploys and not __probe.deployed
 
 - name: Replace the old workers
   import_playbook: _cutover.yml

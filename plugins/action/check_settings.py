@@ -355,11 +355,11 @@ class ActionModule(ActionBase):
         # Those that break a rule: what the runtime package is given of them (a port in a URL) is wrong for no reason of its own.
         self._wrong: set[str] = set()
         self._warnings: list[str] = []
-        self._probe = self._vars.get("__common_probe", {})
+        self._probe = self._inputs.model.probe.optional
         found = self._misfits(roles), self._problems_of_host(), *map(self._problems, roles)
         problems = list(dict.fromkeys(itertools.chain(*found)))
         if not problems:
-            problems = [self._problem(name, f"cannot be validated: {error}", "") for name, error in self._probe.get("unmade", {}).items()]
+            problems = [self._problem(name, f"cannot be validated: {error}", "") for name, error in self._probe.unmade.items()]
         if self._warnings:
             result["warnings"] = self._warnings
         if not self._vars.get("check_settings_collect", False):
@@ -537,7 +537,7 @@ class ActionModule(ActionBase):
         if not HOST_NAME.fullmatch(name := self._vars["inventory_hostname"]):
             yield self._problem(name, "is not a valid host name", "names of letters, digits, . _ and -", file="hosts.yml")
 
-        for disk in self._probe.get("host", {}).get("disks", []):
+        for disk in self._probe.disks:
             if disk["writable"] and disk.get("deployed") and REPAIR_SPACE_MB <= disk["free_mb"] < disk["needed_mb"]:
                 self._warnings.append(f"{disk['path']} on {name} has only {disk['free_mb']} MB free, but needs {disk['needed_mb']} MB.")
             elif not disk["writable"] or disk["free_mb"] < disk["needed_mb"]:
@@ -629,7 +629,9 @@ class ActionModule(ActionBase):
 
     def _unprobed(self) -> bool:
         """Tell whether the host was not looked at as the rules demand."""
-        return bool(self._vars.get("check_settings_without_hosts") or "unmade" not in self._probe or self._probe["unmade"])
+        return bool(
+            self._vars.get("check_settings_without_hosts") or "unmade" not in self._vars.get("__common_probe", {}) or self._probe.unmade
+        )
 
     def _can_judge(self, condition: str) -> bool:
         """Return whether a condition uses no invalid variable. Parsing it is slow, and unnecessary while all are valid."""

@@ -85,7 +85,7 @@ class ActionModule(ActionBase):
 
     def _digest(self, payload: str) -> str | None:
         """Return the name of the host's record of these files; None outside site.yml, which alone keeps such records."""
-        return hashlib.sha256(payload.encode()).hexdigest() if "__site_probe" in self._variables else None
+        return hashlib.sha256(payload.encode()).hexdigest() if "__site_follows_preflight" in self._variables else None
 
     def _is_verified(self, digest: str) -> bool:
         """Return whether the probe has found these files untouched, and no task can have changed them since."""

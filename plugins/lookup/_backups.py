@@ -12,12 +12,6 @@ description:
   - The keyword C(recorded) takes the hosts' backup records. C(file) and C(origin) take the options of a restore.
 """
 
-EXAMPLES = r"""
-- name: Show this deployment's backups
-  ansible.builtin.debug:
-    msg: "{{ lookup('celery_platform.stack._backups', redis_backup_directory).own }}"
-"""
-
 RETURN = r"""
 _raw:
   description: One mapping with lists of backups, newest first, and the inputs of a backup and a restore.

@@ -16,12 +16,6 @@ description:
   - Private to the collection. The result is the same for every host, and does not depend on hosts outside the deployment.
 """
 
-EXAMPLES = r"""
-- name: Show the environment's name
-  ansible.builtin.debug:
-    msg: "{{ lookup('celery_platform.stack._environment').name }}"
-"""
-
 RETURN = r"""
 _raw:
   description:

@@ -25,12 +25,6 @@ options:
     required: true
 """
 
-EXAMPLES = r"""
-- name: Show the unit of Redis
-  ansible.builtin.debug:
-    msg: "{{ lookup('celery_platform.stack._model', undef).redis.service }}"
-"""
-
 RETURN = r"""
 _raw:
   description: One mapping of the sections by name. Only the attributes of a section can be printed or stored, not the section itself.
@@ -47,8 +41,11 @@ class SectionView:
         self._undef = undef
 
     def __getattr__(self, name: str) -> Any:
-        if name.startswith("_") or name not in attributes(type(self._section)):
+        if name.startswith("_"):
             raise AttributeError(name)
+        if name not in attributes(type(self._section)):
+            # Jinja's `default` would hide an AttributeError.
+            raise AnsibleError(f"__{self._section.role} has no attribute {name}.")
         try:
             return as_data(getattr(self._section, name))
         except UndefinedError as error:

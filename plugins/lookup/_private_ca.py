@@ -24,12 +24,6 @@ options:
     required: true
 """
 
-EXAMPLES = r"""
-- name: Show the default CA directory
-  ansible.builtin.debug:
-    msg: "{{ lookup('celery_platform.stack._private_ca', 'directory') }}"
-"""
-
 RETURN = r"""
 _raw:
   description:

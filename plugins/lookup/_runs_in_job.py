@@ -16,12 +16,6 @@ description:
   - Private. Recognises GitHub Actions, GitLab CI, Jenkins, Azure Pipelines, TeamCity, AWX, and any system that sets C(CI).
 """
 
-EXAMPLES = r"""
-- name: Show whether this run is a job
-  ansible.builtin.debug:
-    msg: "{{ lookup('celery_platform.stack._runs_in_job') }}"
-"""
-
 RETURN = r"""
 _raw:
   description: Whether the run is a job.

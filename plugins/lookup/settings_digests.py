@@ -16,12 +16,6 @@ options:
     elements: dict
 """
 
-EXAMPLES = r"""
-- name: Show the digests of this host's settings
-  ansible.builtin.debug:
-    msg: "{{ lookup('celery_platform.stack.settings_digests') }}"
-"""
-
 RETURN = r"""
 _raw:
   description: One mapping from the names of settings to digests, with the salt under C(the salt).

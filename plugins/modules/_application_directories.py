@@ -21,15 +21,6 @@ options:
 author: Celery Platform
 """
 
-EXAMPLES = r"""
-- name: Create missing writable directories
-  celery_platform.stack._application_directories:
-    user: celery-shop
-    writable: [/srv/uploads]
-    state: /var/lib/celery/shop
-    private: [/var/lib/celery/shop/tmp]
-"""
-
 RETURN = r"""
 paths:
   description: The directories that were created.

@@ -15,14 +15,6 @@ options:
 author: Celery Platform
 """
 
-EXAMPLES = r"""
-- name: Run the build commands
-  celery_platform.stack._build_commands:
-    application: shop
-    release: /etc/celery/shop/next/release
-    user: celery-shop
-"""
-
 RETURN = r"""
 commands: {description: The number of commands that ran., returned: success, type: int}
 """

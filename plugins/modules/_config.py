@@ -12,14 +12,6 @@ options:
   only_set: {description: Whether to omit defaults and derived values., type: bool, required: true}
 """
 
-EXAMPLES = r"""
-- name: Read the settings of Redis
-  celery_platform.stack._config:
-    roles: [redis]
-    pattern: "*"
-    only_set: false
-"""
-
 RETURN = r"""
 settings:
   description: The C(source) and the C(value) of each variable and of each attribute (C(redis.service)), by name.

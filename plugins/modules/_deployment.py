@@ -24,14 +24,6 @@ options:
 author: Celery Platform
 """
 
-EXAMPLES = r"""
-- name: Read the deployment ID
-  celery_platform.stack._deployment:
-    step: read
-  become: true
-  register: __site_identity
-"""
-
 RETURN = r"""
 record: {description: "The record; empty if the host has no ID.", returned: by C(read) and C(identify), type: dict}
 id: {description: "The ID for the audit log; empty if no host has or will get it.", returned: by C(identify), type: str}

@@ -14,15 +14,6 @@ options:
 author: Celery Platform
 """
 
-EXAMPLES = r"""
-- name: Read which vault supplies the secrets
-  celery_platform.stack._find_vault:
-    passwords: ["{{ redis_requirepass }}"]
-    keys: []
-    names: ["*"]
-  run_once: true
-"""
-
 RETURN = r"""
 vault: {description: The path of the file., returned: success, type: str}
 names: {description: The variables to rotate., returned: success, type: list, elements: str}

@@ -17,14 +17,6 @@ options:
 author: Celery Platform
 """
 
-EXAMPLES = r"""
-- name: Check the host
-  celery_platform.stack._health:
-    expected: {host: app1}
-    servers: "{}"
-    sent: "{{ now().timestamp() }}"
-"""
-
 RETURN = r"""
 findings: {description: The fields of each finding., returned: always, type: list}
 rows: {description: "Fields for the table of services, by the name of the row.", returned: always, type: dict}

@@ -15,13 +15,6 @@ options:
     required: true
 """
 
-EXAMPLES = r"""
-- name: Create the report directory
-  celery_platform.stack._ignored_directory:
-    path: /srv/shop/reports
-    generated: ["*.html"]
-"""
-
 RETURN = r"""
 changed:
   description: Whether the directory had no C(.gitignore).

@@ -19,12 +19,6 @@ options:
 author: Celery Platform
 """
 
-EXAMPLES = r"""
-- name: Read the application
-  celery_platform.stack._inspect_application:
-    source: ../shop
-"""
-
 RETURN = r"""
 proposal: {description: The proposed settings and pins., returned: with source, type: str}
 asks: {description: Whether I(questions) was written., returned: instead of a report, type: bool}

@@ -20,14 +20,6 @@ options:
 author: Celery Platform
 """
 
-EXAMPLES = r"""
-- name: Reload the certificates
-  celery_platform.stack._load_certificates:
-    ca: /etc/ssl/site/ca.crt
-    host: {certificate: /etc/ssl/site/host.crt, key: /etc/ssl/site/host.key}
-    client: {certificate: /etc/ssl/site/client.crt, key: /etc/ssl/site/client.key}
-"""
-
 RETURN = r"""
 loaded: {description: The units that have loaded the files in this run., returned: success, type: list, elements: str}
 problems: {description: Why files or services were left out., returned: success, type: list, elements: str}

@@ -22,13 +22,6 @@ options:
 author: Celery Platform
 """
 
-EXAMPLES = r"""
-- name: Restore the held tasks to their queues
-  celery_platform.stack._move_tasks:
-    application: shop
-    source: held
-"""
-
 RETURN = r"""
 moved:
   description: The number of tasks. For another broker, a dictionary with the number for each queue.

@@ -20,14 +20,6 @@ options:
     required: true
 """
 
-EXAMPLES = r"""
-- name: Read which hosts to ask
-  celery_platform.stack._operate:
-    step: plan
-  vars: {__operation_name: history}
-  register: __operation
-"""
-
 RETURN = r"""
 asked: {description: "The hosts of the next round; empty at the end.", returned: by C(plan), type: list}
 output: {description: The text to show., returned: at the end, type: str}

@@ -18,13 +18,6 @@ options:
     type: dict
 """
 
-EXAMPLES = r"""
-- name: Check the options
-  celery_platform.stack._operation:
-    name: history
-  register: checked
-"""
-
 RETURN = r"""
 options:
   description: The typed options with their defaults. The function's result is returned beside them.

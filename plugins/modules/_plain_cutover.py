@@ -35,11 +35,6 @@ options:
 author: Celery Platform
 """
 
-EXAMPLES = r"""
-- name: Restart the old services
-  celery_platform.stack._plain_cutover: {step: rollback, application: shop, host: app1}
-"""
-
 RETURN = r"""
 report:
   description: The state of the old and the new services, as sentences.

@@ -17,12 +17,6 @@ options:
     required: true
 """
 
-EXAMPLES = r"""
-- name: Look for a path
-  celery_platform.stack._probes:
-    probes: "{{ {'host': {'module': 'probe_host', 'arguments': {'paths': ['/opt/celery']}}} | to_json }}"
-"""
-
 RETURN = r"""
 found:
   description: The result of each probe, by name.

@@ -15,12 +15,6 @@ options:
 extends_documentation_fragment: celery_platform.stack.redis_server.optional
 """
 
-EXAMPLES = r"""
-- name: Count the messages of all vhosts
-  celery_platform.stack._purged_data:
-    rabbitmq: rabbit@mq1
-"""
-
 RETURN = r"""
 answers:
   description: >-

@@ -19,16 +19,6 @@ options:
 author: Celery Platform
 """
 
-EXAMPLES = r"""
-- name: Create the Python archive
-  celery_platform.stack._python_archive:
-    version: "3.12"
-    architecture: x86_64
-    prefix: /opt/celery/shop/py3.12-uv
-    dest: ~/.cache/celery-platform
-  delegate_to: localhost
-"""
-
 RETURN = r"""
 path: {description: The archive for the host., returned: success, type: str}
 """

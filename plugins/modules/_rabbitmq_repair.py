@@ -18,14 +18,6 @@ options:
 author: Celery Platform
 """
 
-EXAMPLES = r"""
-- name: Recover the node
-  celery_platform.stack._rabbitmq_repair:
-    node: rabbit@mq1
-    cluster: [rabbit@mq1, rabbit@mq2, rabbit@mq3]
-    fault: "{{ checked.fault }}"
-"""
-
 RETURN = r"""
 running: {description: "Whether the node is running, and so must not restart together with another.", returned: success, type: bool}
 fault: {description: "The fault that remains for a start or restart to repair, or an empty string.", returned: success, type: str}

@@ -19,19 +19,6 @@ extends_documentation_fragment: celery_platform.stack.redis_server
 author: Celery Platform
 """
 
-EXAMPLES = r"""
-- name: Repair Redis
-  celery_platform.stack._redis_repair:
-    server:
-      address: 127.0.0.1
-      port: 6379
-      service: redis-server.service
-      user: redis
-      passwords: ["{{ vault_redis_requirepass }}"]
-    fault: "{{ prepared.fault }}"
-    transaction: redis
-"""
-
 RETURN = r"""
 done: {description: "One of resumed, reloaded, restarted, stopped and deferred, or an empty string.", returned: success, type: str}
 """

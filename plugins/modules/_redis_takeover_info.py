@@ -22,14 +22,6 @@ extends_documentation_fragment: celery_platform.stack.redis_server
 author: Celery Platform
 """
 
-EXAMPLES = r"""
-- name: Preview the takeover
-  celery_platform.stack._redis_takeover_info:
-    server: {address: 127.0.0.1, port: 6379, service: redis-server.service, user: redis, passwords: ["{{ vault_redis_requirepass }}"]}
-    base: /etc/redis/redis.conf
-    bind: [127.0.0.1]
-"""
-
 RETURN = r"""
 report: {description: "The effects, as lines of text.", returned: always, type: list, elements: str}
 problems: {description: "The reasons not to migrate, each with its fix.", returned: always, type: list, elements: str}

@@ -15,12 +15,6 @@ options:
 author: Celery Platform
 """
 
-EXAMPLES = r"""
-- name: Check for revoked secrets
-  celery_platform.stack._secret_history:
-    roles: [redis]
-"""
-
 RETURN = r"""
 unchanged: {description: The roles whose secrets match the host's records., returned: success, type: list, elements: str}
 revoking: {description: Whether the vault's unfinished rotation has begun to revoke secrets., returned: success, type: bool}

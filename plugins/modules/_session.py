@@ -12,13 +12,6 @@ options:
   dest: {description: The file on the controller that receives the command line as JSON., type: path, required: true}
 """
 
-EXAMPLES = r"""
-- name: Create the command for a shell
-  celery_platform.stack._session:
-    argv: [bash]
-    dest: /run/user/1000/session.json
-"""
-
 RETURN = r"""
 changed:
   description: Always false.

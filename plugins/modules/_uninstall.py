@@ -22,14 +22,6 @@ options:
   purge: {description: Whether to delete the data and the logs too., type: bool, default: false}
 """
 
-EXAMPLES = r"""
-- name: Remove everything but the data
-  celery_platform.stack._uninstall:
-    part: "{{ item }}"
-    homes: {orders: /opt/celery/orders}
-  loop: [applications, rest]
-"""
-
 RETURN = r"""
 applications:
   description: The applications whose workers, beat and revisions were removed.

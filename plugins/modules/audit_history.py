@@ -13,14 +13,6 @@ options:
 author: Celery Platform
 """
 
-EXAMPLES = r"""
-- name: Read the audit log
-  celery_platform.stack.audit_history:
-    count: 10
-  become: true
-  register: audit
-"""
-
 RETURN = r"""
 runs:
   description: The runs, oldest first. docs/reference/operation-details.md describes their fields.

@@ -15,14 +15,6 @@ options:
 author: Celery Platform
 """
 
-EXAMPLES = r"""
-- name: Create the audit record
-  celery_platform.stack.audit_record:
-    operation: pause
-    details: "orders: mail"
-  become: true
-"""
-
 RETURN = r"""
 changed:
   description: Always false.

@@ -13,13 +13,6 @@ extends_documentation_fragment: celery_platform.stack.redis_server.optional
 author: Celery Platform
 """
 
-EXAMPLES = r"""
-- name: Read the state of RabbitMQ
-  celery_platform.stack.broker_status:
-    rabbitmq: rabbit@mq1
-  register: brokers
-"""
-
 RETURN = r"""
 redis:
   description: The version, replication role, memory usage, and the last repair of the append-only file.

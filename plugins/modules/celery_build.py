@@ -70,14 +70,6 @@ options:
 author: Celery Platform
 """
 
-EXAMPLES = r"""
-- name: Build a release
-  celery_platform.stack.celery_build:
-    path: /opt/celery/shop/releases/0123abcd-py3.13
-    archive: /var/tmp/shop.tar.gz
-    packages: [gcc, libpq-dev]
-"""
-
 RETURN = r"""
 path:
   description: The directory.

@@ -17,12 +17,6 @@ options:
 author: Celery Platform
 """
 
-EXAMPLES = r"""
-- name: Compare the next revision with the current revision
-  celery_platform.stack.celery_deployed:
-    compare: orders
-"""
-
 RETURN = r"""
 applications:
   description: The profile of each application's current revision, by name. With I(compare), only that application's.

@@ -26,13 +26,6 @@ options:
 author: Celery Platform
 """
 
-EXAMPLES = r"""
-- name: Drain the host
-  celery_platform.stack.celery_drain:
-    state: drained
-    note: by admin, to replace a disk
-"""
-
 RETURN = r"""
 units:
   description: The units that were stopped or started.

@@ -137,28 +137,6 @@ options:
 author: Celery Platform
 """
 
-EXAMPLES = r"""
-- name: Create the archive of a local project
-  celery_platform.stack.celery_release:
-    source: /srv/shop
-    requirements: /srv/shop/uv.lock
-    runtime: "{{ 'runtime' | celery_platform.stack.collection_path }}"
-    dest: ~/.cache/celery-platform
-  delegate_to: localhost
-  register: release
-
-- name: Create the archive of a directory in a Git repository
-  celery_platform.stack.celery_release:
-    repository: git@git.example.org:team/shop.git
-    version: v1.4
-    subdirectory: backend
-    source: ~/.cache/celery-platform/shop.git
-    requirements: ~/.cache/celery-platform/shop.git/backend/requirements.txt
-    runtime: "{{ 'runtime' | celery_platform.stack.collection_path }}"
-    dest: ~/.cache/celery-platform
-  delegate_to: localhost
-"""
-
 RETURN = r"""
 id:
   description: The first 12 hexadecimal digits of the SHA-256 of the packaged content.

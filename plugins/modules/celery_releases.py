@@ -20,14 +20,6 @@ options:
 author: Celery Platform
 """
 
-EXAMPLES = r"""
-- name: List the releases
-  celery_platform.stack.celery_releases:
-    application: shop
-    releases: /opt/celery/shop/releases
-  register: listing
-"""
-
 RETURN = r"""
 releases:
   description: >-

@@ -130,15 +130,6 @@ options:
 author: Celery Platform
 """
 
-EXAMPLES = r"""
-- name: Activate the next revision
-  celery_platform.stack.celery_revision:
-    application: shop
-    releases: /opt/celery/shop/releases
-    user: celery-shop
-    state: active
-"""
-
 RETURN = r"""
 revision:
   description: The digest of the desired revision.

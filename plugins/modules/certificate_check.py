@@ -45,16 +45,6 @@ options:
 author: Celery Platform
 """
 
-EXAMPLES = r"""
-- name: Check the host's certificate
-  celery_platform.stack.certificate_check:
-    certificate: /etc/ssl/shop/host.crt
-    key: /etc/ssl/shop/host.key
-    ca: /etc/ssl/shop/ca.crt
-    names: [app1]
-  register: checked
-"""
-
 RETURN = r"""
 problems:
   description: Error messages under the keys C(ca), C(certificate) and C(key). Empty if there are no problems.

@@ -13,12 +13,6 @@ description:
 author: Celery Platform
 """
 
-EXAMPLES = r"""
-- name: Check the inventory
-  celery_platform.stack.check_inventory:
-  run_once: true
-"""
-
 RETURN = r"""
 msg:
   description: The problems, by file and line.

@@ -47,14 +47,6 @@ options:
 author: Celery Platform
 """
 
-EXAMPLES = r"""
-- name: Check the Python version
-  celery_platform.stack.check_python:
-    required: "{{ release.required_python }}"
-    source: /srv/shop
-    version: "{{ ansible_facts['python_version'] }}"
-"""
-
 RETURN = r"""
 msg:
   description: The required and the found version, the file that states the requirement, and the fix.

@@ -27,12 +27,6 @@ options:
 author: Celery Platform
 """
 
-EXAMPLES = r"""
-- name: Validate the Redis settings
-  celery_platform.stack.check_settings:
-    roles: [redis]
-"""
-
 RETURN = r"""
 msg:
   description: The problems.

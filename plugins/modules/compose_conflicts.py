@@ -19,17 +19,6 @@ options:
 author: Celery Platform
 """
 
-EXAMPLES = r"""
-- name: Find other projects with the same name
-  celery_platform.stack.compose_conflicts:
-    engine: podman
-    name: shop
-    directory: /srv/shop/compose
-    volumes: [redis]
-    established: false
-  register: project
-"""
-
 RETURN = r"""
 conflicts:
   description: Kind and name of each foreign object, such as C(volume shop_redis).

@@ -22,13 +22,6 @@ options:
     type: str
 """
 
-EXAMPLES = r"""
-- name: Copy the example inventory
-  celery_platform.stack.create_environment:
-    name: shop
-    source: production
-"""
-
 RETURN = r"""
 fill_in:
   description: The file, line, name and meaning of each setting that you must review.

@@ -17,17 +17,6 @@ options:
 author: Celery Platform
 """
 
-EXAMPLES = r"""
-- name: Write the report
-  celery_platform.stack.drill_report:
-    tasks: "{{ stream.stdout_lines | map('from_json') }}"
-    title: Redis master killed
-    begun: 1700000010.0
-    ended: 1700000040.0
-    dest: reports/redis
-  delegate_to: localhost
-"""
-
 RETURN = r"""
 summary:
   description: The figures of the report, by label.

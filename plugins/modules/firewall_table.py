@@ -36,25 +36,6 @@ options:
 author: Celery Platform
 """
 
-EXAMPLES = r"""
-- name: Try the new rules
-  celery_platform.stack.firewall_table:
-    table: inet example
-    path: /etc/nftables-example.nft
-    content: "{{ rules }}"
-    state: tried
-
-- name: Close the existing connection, so that the next task tests a new one
-  ansible.builtin.meta: reset_connection
-
-- name: Keep the new rules
-  celery_platform.stack.firewall_table:
-    table: inet example
-    path: /etc/nftables-example.nft
-    content: "{{ rules }}"
-    state: kept
-"""
-
 RETURN = r"""
 diff:
   description: The rules C(before) and C(after) the change.

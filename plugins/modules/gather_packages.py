@@ -20,17 +20,6 @@ options:
 author: Celery Platform
 """
 
-EXAMPLES = r"""
-- name: Download a host's missing packages
-  celery_platform.stack.gather_packages:
-    names: [redis-server]
-    status: /tmp/status
-    sources: [deb https://mirror.example.org/debian trixie main]
-    cache: /tmp/apt
-    dest: /tmp/one
-  delegate_to: localhost
-"""
-
 RETURN = r"""
 changed:
   description: Whether a new archive was written.

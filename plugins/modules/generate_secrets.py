@@ -46,13 +46,6 @@ options:
 author: Celery Platform
 """
 
-EXAMPLES = r"""
-- name: Generate the missing secrets
-  celery_platform.stack.generate_secrets:
-    inventory: "{{ inventory_dir }}"
-  run_once: true
-"""
-
 RETURN = r"""
 missing:
   description: The names of the variables that were added.

@@ -29,21 +29,6 @@ options:
     default: false
 """
 
-EXAMPLES = r"""
-- name: Check the play against the inventory
-  celery_platform.stack.join_groups:
-    roles: [redis]
-  register: __common_play
-
-- name: Create the groups
-  celery_platform.stack.join_groups:
-    step: join
-    host: "{{ item }}"
-  loop: "{{ __common_play.hosts }}"
-  run_once: true
-  no_log: true
-"""
-
 RETURN = r"""
 groups:
   description: The groups that this host must join.

@@ -19,12 +19,6 @@ options:
 author: Celery Platform
 """
 
-EXAMPLES = r"""
-- name: Restart outdated services, except for Redis
-  celery_platform.stack.outdated_services:
-    exclude: [redis-server.service]
-"""
-
 RETURN = r"""
 units:
   description: The units that were restarted, or waited for.

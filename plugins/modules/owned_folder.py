@@ -22,13 +22,6 @@ options:
 author: Celery Platform
 """
 
-EXAMPLES = r"""
-- name: Claim the output directory
-  celery_platform.stack.owned_folder:
-    path: /srv/shop/compose
-    setting: compose_directory
-"""
-
 RETURN = r"""
 removed:
   description: The paths that were removed.

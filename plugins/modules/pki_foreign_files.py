@@ -17,15 +17,6 @@ options:
 author: Celery Platform
 """
 
-EXAMPLES = r"""
-- name: Find certificates from another CA
-  celery_platform.stack.pki_foreign_files:
-    ca: /etc/ssl/shop/ca.crt
-    certificates: [/etc/ssl/shop/host.crt]
-    keys: [/etc/ssl/shop/host.key]
-  register: foreign
-"""
-
 RETURN = r"""
 paths:
   description: The files that exist and belong to someone else.

@@ -67,16 +67,6 @@ options:
 author: Celery Platform
 """
 
-EXAMPLES = r"""
-- name: Read the old deployment
-  celery_platform.stack.plain_celery_info:
-    broker: {url: "redis://legacy@127.0.0.1:6379/0", password: "{{ vault_legacy_password }}"}
-    results: {url: "redis://legacy@127.0.0.1:6379/1", password: "{{ vault_legacy_password }}"}
-    queues: [celery, mail]
-    target: {application: shop, result_backend: "redis://shop@127.0.0.1:6379/1"}
-  register: old
-"""
-
 RETURN = r"""
 report:
   description: The units, workers, queues and results that were found, as lines of text.

@@ -34,14 +34,6 @@ options:
 author: Celery Platform
 """
 
-EXAMPLES = r"""
-- name: Move the old tasks
-  celery_platform.stack.plain_celery_move:
-    application: shop
-    broker: {url: "amqp://shop@127.0.0.1:5672/legacy", password: "{{ vault_legacy_password }}"}
-    results: {url: ""}
-"""
-
 RETURN = r"""
 moved:
   description: One line for each queue and for the results, each with its count. Empty if there was nothing to move.

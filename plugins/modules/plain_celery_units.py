@@ -29,13 +29,6 @@ options:
 author: Celery Platform
 """
 
-EXAMPLES = r"""
-- name: Stop the old worker and the old beat
-  celery_platform.stack.plain_celery_units:
-    names: [celery, celerybeat]
-    state: stopped
-"""
-
 RETURN = r"""
 units:
   description: The named services, and all other services and unmanaged processes that run Celery, as they were before any change.

@@ -36,16 +36,6 @@ options:
 author: Celery Platform
 """
 
-EXAMPLES = r"""
-- name: Check the host
-  celery_platform.stack.probe_host:
-    disks: [{path: /var/lib/redis, needed_mb: 256}]
-    packages: [redis-server]
-    pythons: [python3, /opt/python3.14/bin/python3.14]
-  become: true
-  register: host
-"""
-
 RETURN = r"""
 disks:
   description: For each directory, also its mount point, whether it is writable, and free_mb.

@@ -27,14 +27,6 @@ options:
 author: Celery Platform
 """
 
-EXAMPLES = r"""
-- name: Check that Prometheus is free
-  celery_platform.stack.probe_ownership:
-    claims:
-      - {service: prometheus.service, takeover: prometheus, packages: [prometheus], data: [/var/lib/prometheus/metrics2/*]}
-      - {port: 9090, binds: [127.0.0.1], holders: [prometheus.service], variable: prometheus_port}
-"""
-
 RETURN = r"""
 in_use:
   description: Why a service counts as in use, as a list of reasons for each C(takeover) name.

@@ -18,13 +18,6 @@ options:
 author: Celery Platform
 """
 
-EXAMPLES = r"""
-- name: Inspect the host for Redis
-  celery_platform.stack.probe_roles:
-    roles: [redis]
-  register: __common_probe
-"""
-
 RETURN = r"""
 unmade:
   description: For each probe whose arguments could not be rendered, the error.

@@ -18,17 +18,6 @@ options:
 author: Celery Platform
 """
 
-EXAMPLES = r"""
-- name: Check the new configuration
-  celery_platform.stack.rabbitmq_check:
-    node: rabbit@mq1
-    nodes: [rabbit@mq1]
-    settings: |
-      listeners.tcp.1 = 127.0.0.1:5672
-    plugins: [rabbitmq_prometheus]
-  register: checked
-"""
-
 RETURN = r"""
 problems:
   description: The first problem of each topic (data, takeover, settings), with C(variable), C(found) and C(allowed).

@@ -31,16 +31,6 @@ options:
 author: Celery Platform
 """
 
-EXAMPLES = r"""
-- name: Apply the definitions
-  celery_platform.stack.rabbitmq_definitions:
-    node: rabbit@mq1
-    definitions: "{{ __rabbitmq.definitions }}"
-    passwords:
-      shop: "{{ vault_shop_password }}"
-  run_once: true
-"""
-
 RETURN = r"""
 changes:
   description: A line for each object that was added, changed or removed.

@@ -16,15 +16,6 @@ options:
 author: Celery Platform
 """
 
-EXAMPLES = r"""
-- name: Remove the fourth node
-  celery_platform.stack.rabbitmq_forget:
-    node: rabbit@mq1
-    nodes: [rabbit@mq1, rabbit@mq2, rabbit@mq3]
-    members: [rabbit@mq1, rabbit@mq2, rabbit@mq3, rabbit@mq4]
-  run_once: true
-"""
-
 RETURN = r"""
 forgotten:
   description: The nodes that were removed from the cluster.

@@ -15,14 +15,6 @@ options:
 author: Celery Platform
 """
 
-EXAMPLES = r"""
-- name: Read the version and the cluster members
-  celery_platform.stack.rabbitmq_info:
-    node: rabbit@mq1
-    package: rabbitmq-server
-  register: node_info
-"""
-
 RETURN = r"""
 node:
   description: The node's name.

@@ -19,16 +19,6 @@ options:
 author: Celery Platform
 """
 
-EXAMPLES = r"""
-- name: Join the cluster
-  celery_platform.stack.rabbitmq_join:
-    node: rabbit@{{ inventory_hostname }}
-    nodes: [rabbit@mq1, rabbit@mq2, rabbit@mq3]
-    known: "{{ ansible_play_hosts | map('extract', hostvars, 'node_info') }}"
-    names_file: /etc/rabbitmq/inetrc
-  throttle: 1
-"""
-
 RETURN = r"""
 joined:
   description: The node whose cluster was joined, or an empty string.

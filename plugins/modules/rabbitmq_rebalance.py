@@ -22,14 +22,6 @@ options:
 author: Celery Platform
 """
 
-EXAMPLES = r"""
-- name: Spread the queue leaders
-  celery_platform.stack.rabbitmq_rebalance:
-    node: rabbit@mq1
-    task_queues: {shop: [critical, default]}
-  run_once: true
-"""
-
 RETURN = r"""
 leaders:
   description: The number of queues that each node leads.

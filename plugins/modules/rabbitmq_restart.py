@@ -28,15 +28,6 @@ options:
 author: Celery Platform
 """
 
-EXAMPLES = r"""
-- name: Restart the node if its configuration has changed
-  celery_platform.stack.rabbitmq_restart:
-    service: rabbitmq-server.service
-    node: rabbit@{{ inventory_hostname }}
-    files: [/etc/rabbitmq/rabbitmq.conf]
-  throttle: 1
-"""
-
 RETURN = r"""
 because:
   description: The O(files) that were newer than the node's process.

@@ -17,15 +17,6 @@ options:
 author: Celery Platform
 """
 
-EXAMPLES = r"""
-- name: Remove the node if it has left the cluster
-  celery_platform.stack.rabbitmq_retire:
-    cluster: [rabbit@mq1, rabbit@mq2, rabbit@mq3]
-    cookie: "{{ vault_rabbitmq_cookie }}"
-    cookie_file: /var/lib/rabbitmq/.erlang.cookie
-    files: [/etc/rabbitmq/rabbitmq.conf]
-"""
-
 RETURN = r"""
 changed:
   description: Whether the node was removed.

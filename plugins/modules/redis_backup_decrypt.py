@@ -24,15 +24,6 @@ options:
 author: Celery Platform
 """
 
-EXAMPLES = r"""
-- name: Decrypt the backup
-  celery_platform.stack.redis_backup_decrypt:
-    src: backups/redis-2023-11-14T221320Z.rdb.age
-    identity: ~/.ssh/id_ed25519
-    owner: "{{ inventory_dir }}"
-  register: decrypted
-"""
-
 RETURN = r"""
 path:
   description: The temporary file with the decrypted backup.

@@ -21,13 +21,6 @@ options:
 author: Celery Platform
 """
 
-EXAMPLES = r"""
-- name: Read the backup record
-  celery_platform.stack.redis_backup_record:
-    path: /var/lib/prometheus/node-exporter/redis_backup.prom
-  register: backup
-"""
-
 RETURN = r"""
 record: {description: "C(deployed), C(last) (0 if never), C(location) (empty if inherited) and C(max_age).", returned: success, type: dict}
 """

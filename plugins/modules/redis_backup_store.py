@@ -20,18 +20,6 @@ options:
 author: Celery Platform
 """
 
-EXAMPLES = r"""
-- name: Store the backup
-  celery_platform.stack.redis_backup_store:
-    src: backups/download.partial
-    dest: backups/redis-2023-11-14T221320Z.rdb.age
-    saved: "{{ dump.saved }}"
-    older: "{{ 'backups' | celery_platform.stack.backup_files }}"
-    keep: 7
-    index: backups/index.json
-  delegate_to: localhost
-"""
-
 RETURN = r"""
 path: {description: The final path., returned: success, type: str}
 """

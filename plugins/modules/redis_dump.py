@@ -16,20 +16,6 @@ extends_documentation_fragment: celery_platform.stack.redis_server
 author: Celery Platform
 """
 
-EXAMPLES = r"""
-- name: Create an encrypted backup
-  celery_platform.stack.redis_dump:
-    server:
-      address: 127.0.0.1
-      port: 6379
-      service: redis-server.service
-      user: redis
-      passwords: ["{{ vault_redis_requirepass }}"]
-    dest: /var/backups/redis/backup.rdb.age
-    recipients: ["{{ backup_public_key }}"]
-  register: dump
-"""
-
 RETURN = r"""
 rank:
   description: 0 for a connected replica, where a backup does not slow down clients; 1 for a master; 2 otherwise.

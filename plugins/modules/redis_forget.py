@@ -16,20 +16,6 @@ extends_documentation_fragment: celery_platform.stack.redis_server
 author: Celery Platform
 """
 
-EXAMPLES = r"""
-- name: Remove obsolete servers from Sentinel
-  celery_platform.stack.redis_forget:
-    server:
-      address: 127.0.0.1
-      port: 26379
-      service: redis-sentinel.service
-      user: redis
-      passwords: ["{{ sentinel_password }}"]
-    master_name: celery
-    known: "{{ redis_endpoints + redis_sentinel_endpoints }}"
-  throttle: 1
-"""
-
 RETURN = r"""
 left:
   description: Servers that are no longer in the inventory but still respond, so that Sentinel would rediscover them.

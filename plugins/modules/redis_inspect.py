@@ -22,22 +22,6 @@ extends_documentation_fragment: celery_platform.stack.redis_server
 author: Celery Platform
 """
 
-EXAMPLES = r"""
-- name: Inspect the existing Redis
-  celery_platform.stack.redis_inspect:
-    server:
-      address: 127.0.0.1
-      port: 6379
-      service: redis-server.service
-      user: redis
-      passwords: ["{{ vault_redis_requirepass }}"]
-    base: /etc/redis/redis.conf
-    config: /etc/redis/celery-platform.conf
-    state: /var/lib/redis/state.conf
-    acl: [/etc/redis/users.acl, /etc/redis/celery-platform.acl]
-  register: existing
-"""
-
 RETURN = r"""
 acl: {description: The path of the role's ACL file., returned: when the configuration is readable, type: str}
 removable: {description: "That file and its record, if a role wrote it and it holds only managed users.", returned: always, type: list}

@@ -29,20 +29,6 @@ extends_documentation_fragment: celery_platform.stack.redis_server
 author: Celery Platform
 """
 
-EXAMPLES = r"""
-- name: Apply the configuration without a restart
-  celery_platform.stack.redis_live:
-    server:
-      address: 127.0.0.1
-      port: 6379
-      service: redis-server.service
-      user: redis
-      passwords: ["{{ vault_redis_requirepass }}"]
-    settings: [/etc/redis/celery-platform.conf]
-    acl: /etc/redis/users.acl
-  register: applied
-"""
-
 RETURN = r"""
 settings:
   description: The settings and users that were changed, and the actions taken to start the service.

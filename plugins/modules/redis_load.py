@@ -22,20 +22,6 @@ extends_documentation_fragment: celery_platform.stack.redis_server
 author: Celery Platform
 """
 
-EXAMPLES = r"""
-- name: Restore a backup
-  celery_platform.stack.redis_load:
-    server:
-      address: 127.0.0.1
-      port: 6379
-      service: redis-server.service
-      user: redis
-      passwords: ["{{ vault_redis_requirepass }}"]
-    path: /var/lib/restore/backup.rdb
-    backup: redis-2023-11-14T221320Z
-  register: restored
-"""
-
 RETURN = r"""
 created: {description: "When the backup was taken, in seconds since the epoch; 0 if the file does not say.", returned: success, type: int}
 saved: {description: "The backup's queued, scheduled, unacknowledged, dead_letters and results, by application.", returned: success,

@@ -25,21 +25,6 @@ extends_documentation_fragment: celery_platform.stack.redis_server
 author: Celery Platform
 """
 
-EXAMPLES = r"""
-- name: Validate the configuration and write the users
-  celery_platform.stack.redis_prepare:
-    server:
-      address: 127.0.0.1
-      port: 6379
-      service: redis-server.service
-      user: redis
-      passwords: ["{{ vault_redis_requirepass }}"]
-    settings: "{{ lookup('ansible.builtin.template', 'redis.conf.j2') }}"
-    users: "{{ lookup('ansible.builtin.template', 'users.acl.j2') }}"
-    config: /etc/redis/celery-platform.conf
-    acl: /etc/redis/users.acl
-"""
-
 RETURN = r"""
 configured: {description: Whether there is a configuration in use that a failed run can return to., returned: success, type: bool}
 fault: {description: "Why the deployed server does not accept connections, or an empty string.", returned: success, type: str}

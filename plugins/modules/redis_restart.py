@@ -26,20 +26,6 @@ extends_documentation_fragment: celery_platform.stack.redis_server
 author: Celery Platform
 """
 
-EXAMPLES = r"""
-- name: Restart Redis after a failover
-  celery_platform.stack.redis_restart:
-    server:
-      address: 127.0.0.1
-      port: 6379
-      service: redis-server.service
-      user: redis
-      passwords: ["{{ vault_redis_requirepass }}"]
-    master_name: celery
-    sentinels: "{{ redis_sentinel_endpoints }}"
-  throttle: 1
-"""
-
 RETURN = r"""
 handed_over:
   description: Whether the server was the master and failed over to a replica.

@@ -19,15 +19,6 @@ options:
 author: Celery Platform
 """
 
-EXAMPLES = r"""
-- name: Restore the previous configuration, in a rescue section
-  celery_platform.stack.redis_rollback:
-    service: redis-server.service
-    acl: /etc/redis/users.acl
-    transactions: [redis]
-    reason: "{{ ansible_failed_result.msg }}"
-"""
-
 RETURN = r"""
 msg:
   description: The original error, followed by the restored files and the state of the service.

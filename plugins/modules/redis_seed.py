@@ -24,24 +24,6 @@ extends_documentation_fragment: celery_platform.stack.redis_server
 author: Celery Platform
 """
 
-EXAMPLES = r"""
-- name: Point a new Redis at the master
-  celery_platform.stack.redis_seed:
-    server:
-      address: 127.0.0.1
-      port: 6379
-      service: redis-server.service
-      user: redis
-      passwords: ["{{ vault_redis_requirepass }}"]
-    path: /var/lib/redis/state.conf
-    content: |
-      replicaof {address} {port}
-    content_of_master: ""
-    itself: 192.0.2.2:6379
-    nodes: ["192.0.2.1:6379", "192.0.2.2:6379"]
-    master_name: celery
-"""
-
 RETURN = r"""
 master:
   description: The master, as C(address:port).

@@ -12,13 +12,6 @@ options:
 author: Celery Platform
 """
 
-EXAMPLES = r"""
-- name: Read the task names
-  celery_platform.stack.registered_tasks:
-    application: shop
-  register: shop
-"""
-
 RETURN = r"""
 tasks:
   description: The task names without Celery's built-in tasks, or null if the application cannot be imported.

@@ -19,13 +19,6 @@ options:
 author: Celery Platform
 """
 
-EXAMPLES = r"""
-- name: Read the state of the services
-  celery_platform.stack.service_status:
-    units: [celery-*, redis-server]
-  register: status
-"""
-
 RETURN = r"""
 services:
   description: >-

@@ -22,16 +22,6 @@ options:
 author: Celery Platform
 """
 
-EXAMPLES = r"""
-- name: Share the uploads with the web server
-  celery_platform.stack.shared_state:
-    path: /var/lib/celery-shop
-    user: celery-shop
-    group: www-data
-    umask: "0027"
-    shared: [/var/lib/celery-shop/uploads]
-"""
-
 RETURN = r"""
 paths:
   description: The paths that were created or changed.

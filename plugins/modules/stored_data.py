@@ -33,14 +33,6 @@ extends_documentation_fragment: celery_platform.stack.redis_server.optional
 author: Celery Platform
 """
 
-EXAMPLES = r"""
-- name: Count the tasks of an application
-  celery_platform.stack.stored_data:
-    surveys:
-      - {id: orders, broker: rabbitmq, local: true, data: tasks, application: orders, database: orders, queues: [default]}
-    rabbitmq: rabbit@mq1
-"""
-
 RETURN = r"""
 answers:
   description: >-

@@ -15,13 +15,6 @@ options:
 author: Celery Platform
 """
 
-EXAMPLES = r"""
-- name: Check the order of the workers
-  celery_platform.stack.unit_order:
-    after: [postgresql.service]
-    services: [celery-shop-worker@*.service, multi-user.target]
-"""
-
 RETURN = r"""
 missing:
   description: The units of I(after) that are not installed.

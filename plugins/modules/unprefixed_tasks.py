@@ -17,13 +17,6 @@ extends_documentation_fragment: celery_platform.stack.redis_server
 author: Celery Platform
 """
 
-EXAMPLES = r"""
-- name: Read the tasks without a key prefix
-  celery_platform.stack.unprefixed_tasks:
-    server: {address: 127.0.0.1, port: 6379, service: redis-server.service, user: redis, passwords: ["{{ redis_requirepass }}"]}
-    queues: [celery, mail]
-"""
-
 RETURN = r"""
 found:
   description: One entry for each database and queue that has such tasks.

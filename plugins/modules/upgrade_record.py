@@ -17,17 +17,6 @@ options:
 author: Celery Platform
 """
 
-EXAMPLES = r"""
-- name: Record the packages before an upgrade
-  celery_platform.stack.upgrade_record:
-    state: started
-
-- name: List the changes afterwards
-  celery_platform.stack.upgrade_record:
-    state: finished
-  register: upgraded
-"""
-
 RETURN = r"""
 packages:
   description: The C(name), C(old) version and C(new) version of each package that changed. C(old) is empty for a new package.

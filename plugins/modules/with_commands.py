@@ -8,14 +8,6 @@ description:
   - Tasks do not name this action, and the collection no longer routes modules to it.
 """
 
-EXAMPLES = r"""
-# In meta/runtime.yml:
-# plugin_routing:
-#   modules:
-#     celery_drain:
-#       action_plugin: celery_platform.stack.with_commands
-"""
-
 RETURN = r"""
 msg:
   description: The module's message.

@@ -41,7 +41,7 @@ def _playbooks() -> list[Path]:
 @functools.cache
 def _source() -> str:
     """Return the text of all roles, playbooks and plugins, without comment lines."""
-    files = _files("site.yml", "playbooks/**/*.yml", "roles/**/*.yml", "roles/**/*.j2", "plugins/**/*.py")
+    files = _files("site.yml", "playbooks/**/*.yml", "roles/**/*.yml", "roles/**/*.j2", "plugins/**/*.py", "celery_stack/*.py")
     return re.sub(r"(?m)^\s*#.*", "", "\n".join(file.read_text() for file in files if "tests" not in file.parts))
 
 
@@ -141,7 +141,7 @@ def _variables() -> Iterator[tuple[str, str]]:
     others |= {name for name in _words() if name.startswith("check_settings_")}
     # Only the inventory itself refers to its vault_ names.
     yield from (("playbook-variable", name) for name in (others - declared) & _words() if not name.startswith(("ansible_", "vault_")))
-    yield from (("environment", name) for file in _files("plugins/**/*.py") for name in _controller_environment(file))
+    yield from (("environment", name) for file in _files("plugins/**/*.py", "celery_stack/*.py") for name in _controller_environment(file))
 
 
 def _controller_environment(file: Path) -> list[str]:

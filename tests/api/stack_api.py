@@ -25,12 +25,12 @@ SAMPLES = (
 
 
 def _module(name: str) -> Any:
-    return importlib.import_module(f"{PLUGINS}.plugin_utils.{name}")
+    return importlib.import_module(f"..{name}", PLUGINS)
 
 
 @functools.cache
 def _commands() -> set[tuple[str, str]]:
-    return {(f"stack-{kind}", entry) for kind, entry in commands(_module("cli.main").stack, "celery-stack")}
+    return {(f"stack-{kind}", entry) for kind, entry in commands(_module("celery_stack.main").stack, "celery-stack")}
 
 
 def _fields(value: Any, path: str = "") -> Iterator[str]:
@@ -66,15 +66,15 @@ def has_field(entry: str) -> bool:
 def names() -> Iterator[tuple[str, str]]:
     """Yield the kind and name of each part of the interface of the tree in the current directory."""
     # Every operation takes the options of ansible-playbook. Those of `deploy` stand for all.
-    passed_on = {flag for option in _module("cli.ansible_options").parameters(()) for flag in option.opts}
-    operations = _module("operations.registry").OPERATIONS
+    passed_on = {flag for option in _module("celery_stack.ansible_options").parameters(()) for flag in option.opts}
+    operations = _module("plugins.plugin_utils.operations.registry").OPERATIONS
     for kind, entry in _commands():
         command, flag = [*entry.split(), ""][1], entry.split()[-1]
         if command == "deploy" or command not in operations or flag not in passed_on:
             yield kind, entry
     variables = {option.variable for operation in operations.values() for option in operation.options}
     yield from (("playbook-variable", name) for name in variables if re.fullmatch(r"[a-z]\w+", name))
-    yield from (("environment", option.envvar) for option in _module("cli.main").stack.params if option.envvar)
+    yield from (("environment", option.envvar) for option in _module("celery_stack.main").stack.params if option.envvar)
     for command in SAMPLES:
         status, fields = _outcome(command)
         yield "exit-status", f"{command} -> {status}"

@@ -43,7 +43,7 @@ UNTRACKED = ["do-token", "docs/logins.txt", "playbooks/secrets.yml", "playbooks/
 #: The top-level entries of the collection.
 CONTENTS = (
     *("CHANGELOG.md", "LICENSE", "README.md", "SECURITY.md", "requirements.txt", "requirements.yml"),
-    *("containers", "docs", "examples", "meta", "playbooks", "plugins", "roles", "runtime"),
+    *("celery_stack", "containers", "docs", "examples", "meta", "playbooks", "plugins", "roles", "runtime"),
 )
 
 

@@ -185,7 +185,7 @@ def test_both_paths_show_the_same_history_with_former_hosts(site):
 SESSION = """
 import json, os, pathlib, time
 from concurrent.futures import ThreadPoolExecutor
-from plugins.plugin_utils.cli import direct, project, runner
+from ansible_collections.celery_platform.stack.celery_stack import direct, project, runner
 
 session = direct.session(runner.Request(None, project.Site("hosts.yml", ())))
 def agent(_=None):
@@ -201,7 +201,7 @@ assert agent() != first
 
 @slow
 def test_session_serves_several_threads_and_reconnects(site):
-    environment = site.environment | {"PYTHONPATH": str(REPOSITORY)}
+    environment = site.environment | {"PYTHONPATH": str(REPOSITORY / "collections")}
 
     subprocess.run([sys.executable, "-c", SESSION], cwd=site.folder, env=environment, stdin=subprocess.DEVNULL, check=True, timeout=300)
 

@@ -43,8 +43,8 @@ def test_every_guarantee_names_the_run_that_tests_it() -> None:
     assert checked.returncode == 0, checked.stderr
 
 
-def test_readme_inventory_passes_preflight(tmp_path: Path) -> None:
-    blocks = re.findall(r"```yaml\n# inventories/shop/(\S+)\n(.*?)```", (REPOSITORY / "README.md").read_text(), re.DOTALL)
+def test_documented_inventory_passes_preflight(tmp_path: Path) -> None:
+    blocks = re.findall(r"```yaml\n# inventories/shop/(\S+)\n(.*?)```", (REPOSITORY / "docs/how-to/inventories.md").read_text(), re.DOTALL)
     files = {name: yaml.safe_load(text) for name, text in blocks}
     files["group_vars/all/main.yml"] |= {"celery_app_source": MAIN["celery_app_source"], "__common_probe": PROBE}
     secrets = yaml.safe_load((REPOSITORY / "inventories/quickstart/group_vars/all/vault.yml.example").read_text())

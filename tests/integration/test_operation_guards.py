@@ -50,7 +50,7 @@ def dead_letters(folder, do, *options, inventory=SITE):
     ("do", "expected"),
     [
         ("purge 7", "purge --yes 7"),
-        ("replay --all --task 'orders.*'", "replay --yes --all --task orders.*"),
+        ("replay --all --task 'orders.*'", "replay --yes --all --task=orders.*"),
         ("purge --all --yes", "purge --yes --all --yes"),
     ],
 )

@@ -1,4 +1,4 @@
-"""`ansible-doc` documents every plugin except the private filters, and the documentation agrees with the code."""
+"""`ansible-doc` documents every plugin except the internal filters, and the documentation agrees with the code."""
 
 from __future__ import annotations
 
@@ -24,8 +24,6 @@ from support.targets import only_in_test_all
 COLLECTION = "celery_platform.stack"
 PLUGINS = REPOSITORY / "plugins"
 KINDS = ["module", "filter", "lookup", "callback", "vars"]
-#: Tasks cannot name this action. 0.3.0 routed modules to it.
-WRAPPER = "with_commands"
 
 
 def names_in(directory: str, suffix: str = "py") -> set[str]:
@@ -37,7 +35,7 @@ def load(directory: str, name: str) -> Any:
 
 
 def filters() -> dict[str, Callable[..., Any]]:
-    return {name: function for name, function in load("filter", "index").FilterModule().filters().items() if not name.startswith("_")}
+    return {name: load("filter", "index").FilterModule().filters()[name] for name in names_in("filter", "yml")}
 
 
 def defined(kind: str) -> set[str]:
@@ -77,19 +75,20 @@ def comparable(options: Mapping[str, Any]) -> dict[str, Any]:
 @only_in_test_all
 def test_every_plugin_is_listed_with_a_summary(kind: str) -> None:
     listed = ansible_doc(kind, "--list", COLLECTION)
-    listed = {name: summary for name, summary in listed.items() if kind != "filter" or not name.startswith("_")}
+    listed = {name: summary for name, summary in listed.items() if kind != "filter" or name in filters()}
     assert set(listed) == defined(kind)
     assert [name for name, summary in listed.items() if not summary or "UNDOCUMENTED" in summary] == []
 
 
 @pytest.mark.parametrize("kind", KINDS)
-def test_every_plugin_has_a_description_an_author_examples_and_return_values(kind: str) -> None:
+def test_every_plugin_has_a_description_and_public_plugins_have_examples(kind: str) -> None:
     assert set(documented(kind)) == defined(kind)
     missing = []
     for name, entry in documented(kind).items():
-        parts = {key: entry["doc"].get(key) for key in ("description", "author")} | {"examples": entry["examples"]}
+        parts = {key: entry["doc"].get(key) for key in ("description", "author")}
         if kind in ("module", "filter", "lookup"):
             parts["return values"] = entry["return"]
+        if "return values" in parts and name[0] != "_" and not entry["doc"]["short_description"].endswith("(internal)"):
             parts["example with its full name"] = f"{COLLECTION}.{name}" in (entry["examples"] or "")
         missing += [f"{name}: {part}" for part, value in parts.items() if not value]
     assert missing == []
@@ -103,9 +102,9 @@ def test_module_options_match_the_argument_spec() -> None:
 
 def test_module_examples_are_tasks_with_valid_options() -> None:
     for name, entry in documented("module").items():
-        if name == WRAPPER:
+        if not entry["examples"]:
             continue
-        calls = [task[f"{COLLECTION}.{name}"] or {} for task in yaml.safe_load(entry["examples"] or "[]") if f"{COLLECTION}.{name}" in task]
+        calls = [task[f"{COLLECTION}.{name}"] or {} for task in yaml.safe_load(entry["examples"]) if f"{COLLECTION}.{name}" in task]
         assert calls, name
         for arguments in calls:
             options = comparable(entry["doc"].get("options", {}))
@@ -125,10 +124,6 @@ def test_filter_options_match_the_signature() -> None:
             for key, option in doc["options"].items()
         }
         assert actual == {key: [] if one.default == () else one.default for key, one in parameters.items()}, name
-
-
-def test_every_filter_sidecar_belongs_to_a_public_filter() -> None:
-    assert names_in("filter", "yml") == set(filters())
 
 
 def test_released_plugins_are_internal_unless_the_manual_offers_them() -> None:

@@ -14,7 +14,7 @@ import pytest
 import redis
 from ansible_collections.celery_platform.stack.plugins.module_utils.probes import broker_status
 from ansible_collections.celery_platform.stack.plugins.module_utils.probes import host as probe_host
-from ansible_collections.celery_platform.stack.plugins.plugin_utils.filters.status import site_status
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.filters.released.status import site_status
 
 from celery_platform._brokers.redis.lua import CLAIM
 from support import REPOSITORY

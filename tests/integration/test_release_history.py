@@ -23,7 +23,7 @@ from ansible_collections.celery_platform.stack.plugins.module_utils.releases imp
     service_switch,
 )
 from ansible_collections.celery_platform.stack.plugins.modules import celery_drain, celery_releases, celery_revision
-from ansible_collections.celery_platform.stack.plugins.plugin_utils.filters.releases import release_table, rollback_plan
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.filters.released.releases import release_table, rollback_plan
 
 UNIT = "celery-shop-worker@default.service"
 WEB, TIMER = "celery-shop-companion@web.service", "celery-shop-timer@clean.timer"

@@ -8,7 +8,7 @@ import sys
 
 import pytest
 from ansible.cli.playbook import PlaybookCLI
-from ansible_collections.celery_platform.stack.plugins.plugin_utils.cli import ansible_options
+from ansible_collections.celery_platform.stack.celery_stack import ansible_options
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.operations.registry import OPERATIONS
 
 from support import REPOSITORY
@@ -27,8 +27,8 @@ COLLECTION = "ansible_collections/celery_platform/stack"
 @pytest.fixture(scope="module")
 def installation(tmp_path_factory):
     folder = tmp_path_factory.mktemp("installation")
-    for name in ("cli", "inventories", "operations"):
-        shutil.copytree(REPOSITORY / "plugins/plugin_utils" / name, folder / COLLECTION / "plugins/plugin_utils" / name)
+    for name in ("celery_stack", *(f"plugins/plugin_utils/{name}" for name in ("cli", "inventories", "operations"))):
+        shutil.copytree(REPOSITORY / name, folder / COLLECTION / name)
     shutil.copy(REPOSITORY / "plugins/plugin_utils/typos.py", folder / COLLECTION / "plugins/plugin_utils")
     (folder / COLLECTION / "MANIFEST.json").write_text("{}")
     shutil.copy(REPOSITORY / "scripts/celery_stack.py", folder)
@@ -54,8 +54,10 @@ class Project:
         """Return the variables and the other words of each run of Ansible."""
         found = []
         for words in map(json.loads, (self.folder / "calls").read_text().splitlines()):
-            documents = [json.loads(word.replace('{"__ansible_unsafe": ', '{"text": ')) for word in words if word.startswith("{")]
-            values = {name: value["text"] if isinstance(value, dict) else value for one in documents for name, value in one.items()}
+            documents = [
+                json.loads(word, object_hook=lambda one: one.get("__ansible_unsafe", one)) for word in words if word.startswith("{")
+            ]
+            values = {name: value for one in documents for name, value in one.items()}
             found.append((values, " ".join(word for word in words if word != "-e" and not word.startswith("{"))))
         return found
 
@@ -71,11 +73,19 @@ def project(installation, tmp_path):
         (["pause", "batch", "--reason", "a {{ b }}"], {"pause_queue": "batch", "pause_reason": "a {{ b }}"}, "pause"),
         (["status", "--json", "--no-strict", "-vv"], {"status_format": "json", "status_strict": False}, "status --verbose --verbose"),
         (["undrain", "app1", "--check", "-e", "a=b"], {"drain_state": "active"}, "drain --limit=app1 --check --extra-vars=a=b"),
-        (["dead-letters", "--task", "a b"], {"dead_letters_do": "list '--task=a b'"}, "dead_letters"),
+        (
+            ["dead-letters", "--task", "a b"],
+            {"dead_letters_do": {"name": "list", "flags": {"task": "a b"}, "arguments": []}},
+            "dead_letters",
+        ),
         (["logs", "-f", "-n", "5"], {"logs_follow": True, "logs_lines": 5}, "logs --forks=500"),
         (["logs", "-f", "3", "-f4"], {}, "logs --forks=3 --forks=4"),
         (["rollback", "0a1b", "--yes"], {"rollback_to": "0a1b"}, "rollback"),
-        (["backlog", "delete", "x", "--yes"], {"backlog_do": "delete x", "backlog_sure": True}, "backlog"),
+        (
+            ["backlog", "delete", "--yes", "--", "--x"],
+            {"backlog_do": {"name": "delete", "flags": {}, "arguments": ["--x"]}, "backlog_sure": True},
+            "backlog",
+        ),
     ],
 )
 def test_command_line_becomes_a_playbook_run(project, words, values, rest):
@@ -146,6 +156,22 @@ def test_project_with_its_own_collection_gets_that_collections_commands(project,
     (project.folder / "ansible.cfg").write_text("[defaults]\ncollections_path = absent:mine\n")
 
     assert "9.9.9" in project.run("--version").stdout
+
+
+@pytest.mark.needs("history")
+@pytest.mark.parametrize("older", ["launcher", "collection"])
+def test_launcher_and_collection_of_different_versions_work_together(project, installation, older):
+    released = project.folder / "released"
+    (released / COLLECTION).mkdir(parents=True)
+    archive = subprocess.check_output(["git", "archive", "4213a177", "plugins/plugin_utils", "scripts"], cwd=REPOSITORY)
+    subprocess.run(["tar", "-x"], input=archive, cwd=released / COLLECTION, check=True)
+    (released / COLLECTION / "MANIFEST.json").write_text("{}")
+    if older == "launcher":
+        project.program[1] = shutil.copy(released / COLLECTION / "scripts/celery_stack.py", released)
+
+    shown = project.run("--help", ANSIBLE_COLLECTIONS_PATH=str(installation if older == "launcher" else released))
+
+    assert (shown.returncode, "test-alert" in shown.stdout) == (0, older == "launcher"), shown.stderr
 
 
 def test_every_option_of_ansible_playbook_is_passed_on():

@@ -7,9 +7,10 @@ from collections import Counter
 from datetime import UTC, datetime
 
 import pytest
-from ansible_collections.celery_platform.stack.plugins.plugin_utils.console import context, formats, server, state
-from ansible_collections.celery_platform.stack.plugins.plugin_utils.console.readings import Readings
+from ansible_collections.celery_platform.stack.celery_stack.console import context, formats, server, state
+from ansible_collections.celery_platform.stack.celery_stack.console.readings import Readings
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.operations.fleet import Report
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.operations.invocation import as_words
 from werkzeug.test import Client
 
 from support.waiting import wait_for
@@ -40,10 +41,11 @@ class Site:
         self.client = Client(self.gate)
         self.pass_time(0)
 
-    def run(self, operation, application=None, progress=None, do=("",), **_):
+    def run(self, operation, application=None, progress=None, do=None, **_):
+        do = [do["name"], *as_words(do["flags"]), "--", *do["arguments"]] if do else [""]
         if progress:
             self.changes.append([application, operation, *do])
-            progress({"line": "Replayed 1 of 2 tasks\n"})
+            progress(1)
             self.may_end.wait(60)
             return Report({application: {"output": "2 replayed"}}, problems=self.problems, changed=True)
         self.reads[do[0] or operation] += 1

@@ -4,8 +4,8 @@ import json
 import os
 
 import pytest
+from ansible_collections.celery_platform.stack.celery_stack import init, project
 from ansible_collections.celery_platform.stack.plugins.modules import celery_release
-from ansible_collections.celery_platform.stack.plugins.plugin_utils.cli import init, project
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.inspection import env_file, evidence, installation, manifests, workers
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.inspection.questions import Answers, InspectionError
 

@@ -38,7 +38,7 @@ def checkout(tmp_path):
     for name in (".venv/bin", "inventories/quickstart", "inventories/shop", "../my site"):
         (folder / name).mkdir(parents=True)
     shutil.copy(REPOSITORY / "Makefile", folder)
-    for name in ("scripts", "plugins/plugin_utils/cli", "plugins/plugin_utils/inventories", "plugins/plugin_utils/operations"):
+    for name in ("scripts", "celery_stack", "plugins/plugin_utils/inventories", "plugins/plugin_utils/operations"):
         shutil.copytree(REPOSITORY / name, folder / name)
     shutil.copy(REPOSITORY / "plugins/plugin_utils/typos.py", folder / "plugins/plugin_utils")
     (folder / ".venv/bin/python").symlink_to(sys.executable)

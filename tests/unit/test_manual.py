@@ -12,7 +12,7 @@ from pathlib import Path
 
 import click
 import pytest
-from ansible_collections.celery_platform.stack.plugins.plugin_utils.cli.main import stack
+from ansible_collections.celery_platform.stack.celery_stack.main import stack
 
 from support import REPOSITORY
 from support.incidents import runbook
@@ -52,7 +52,8 @@ def test_site_builds_with_every_page_in_the_search_index(tmp_path: Path) -> None
 
 @pytest.mark.parametrize("link", ["missing.md", "missing.yml", "README.md#missing"])
 def test_dead_link_fails_the_build(tmp_path: Path, link: str) -> None:
-    (tmp_path / "docs").symlink_to(DOCS)
+    for name in ("docs", "scripts"):
+        (tmp_path / name).symlink_to(REPOSITORY / name)
     (tmp_path / "mkdocs.yml").write_text(f"INHERIT: {REPOSITORY / 'mkdocs.yml'}\nnav: [README.md]\nextra_css: []\n")
     (tmp_path / "README.md").write_text(f"# Title\n\n[Link]({link})\n")
 
@@ -69,7 +70,7 @@ def test_index_links_to_every_page() -> None:
 
 
 def test_messages_and_comments_name_existing_pages() -> None:
-    sources = ["plugins", "playbooks", "roles", "runtime/src", "inventories", "examples", "docs/runbooks"]
+    sources = ["celery_stack", "plugins", "playbooks", "roles", "runtime/src", "inventories", "examples", "docs/runbooks"]
     files = (file for source in sources for file in (REPOSITORY / source).rglob("*") if file.is_file() and file.suffix != ".pyc")
     pages = {page for file in files for page in re.findall(r"docs/[A-Za-z/-]+\.md", file.read_text(errors="replace"))}
     assert len(pages) > 15
@@ -79,7 +80,7 @@ def test_messages_and_comments_name_existing_pages() -> None:
 
 @pytest.mark.parametrize("name", ["cli.md", "commands.md", "metrics.md"])
 def test_generated_reference_is_current(name: str) -> None:
-    generate = runpy.run_path(str(DOCS / "generate_reference.py"))["PAGES"][name]
+    generate = runpy.run_path(str(REPOSITORY / "scripts/generate_reference.py"))["PAGES"][name]
 
     assert (DOCS / "reference" / name).read_text() == generate(), "Run `make docs`."
 

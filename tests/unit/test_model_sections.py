@@ -38,6 +38,8 @@ def probe(**ownership):
 
 #: The attribute, the variables that it needs, and its value.
 CASES = [
+    ("probe.used_ports", {"__common_probe": {"ownership": {"ports": [80]}}}, [80]),
+    ("fresh_probe.paths", {"__common_probe": {"host": {"paths": ["/a"]}}, "__site_follows_preflight": True}, ["/a"]),
     ("site.machine", {"inventory_hostname": "alias"}, "app"),
     ("site.hosts_by_application", {}, {"shop": ["app"], "billing": ["alias"]}),
     ("site.reads_source", {"ansible_run_tags": ["redis", "prometheus_rules"], "site_keep_release": False}, False),

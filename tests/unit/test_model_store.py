@@ -148,3 +148,11 @@ def test_results_of_other_hosts_are_read_again(site: Site) -> None:
 def test_missing_variable_is_named(site: Site) -> None:
     with pytest.raises(AnsibleUndefinedVariable, match="'celery_app_rabbitmq_password' is undefined"):
         task(site, "__celery_app.credentials", celery_broker="rabbitmq")
+
+
+def test_default_replaces_a_missing_probe_but_not_a_misspelled_name(site):
+    templar = Templar(site.loader, variables=site.variables() | {"__common_probe": PROBE})
+
+    assert templar.evaluate_expression(trust_as_template("[__probe.order_cycles | default(1), __fresh_probe.paths | default(2)]")) == [1, 2]
+    with pytest.raises(Exception, match="__probe has no attribute pahts"):
+        templar.evaluate_expression(trust_as_template("__probe.pahts | default([])"))

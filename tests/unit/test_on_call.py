@@ -4,9 +4,13 @@ from __future__ import annotations
 
 import json
 
+import click
 import pytest
-from ansible_collections.celery_platform.stack.plugins.plugin_utils.filters import on_call
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.filters.released import on_call
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.operations.invocation import SWITCHES
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.operations.on_call import ERROR_LENGTH
+
+from celery_platform.cli import console, main
 
 SHOP = {"name": "shop", "hosts": ["shop1", "shop2"], "queues": ["default", "payments"]}
 MAIL = {"name": "mail", "hosts": ["mail1"], "queues": ["default", "outbox"]}
@@ -29,12 +33,12 @@ def result(document, **fields):
         ("resume", {"queue": 7, "check": True}, "resume --json --dry-run -- 7"),
         ("resume", {"queue": "--dry-run"}, "resume --json -- --dry-run"),
         ("backlog", {}, "backlog count"),
-        ("backlog", {"do": "--queue a", "format": "json", "check": True}, "backlog count --json --queue a"),
+        ("backlog", {"do": "--queue a", "format": "json", "check": True}, "backlog count --json --queue=a"),
         ("backlog", {"do": "set-aside 'shop.*'", "queue": "a"}, "backlog set-aside --json --yes --queue=a shop.*"),
         ("backlog", {"do": "replay x", "check": True}, "backlog replay --json --dry-run x"),
         ("backlog", {"do": "delete x", "sure": True}, "backlog delete --json --yes x"),
         ("backlog", {"do": "delete x", "check": True}, "backlog delete --json --dry-run x"),
-        ("backlog", {"do": "delete --yes -- --dry-run"}, "backlog delete --json --dry-run --yes -- --dry-run"),
+        ("backlog", {"do": "delete --yes -- --dry-run", "sure": True}, "backlog delete --json --yes -- --dry-run"),
         ("periodic", {}, "periodic list"),
         ("periodic", {"do": "run x"}, "periodic run --json x"),
         ("limits", {"check": True}, "limits"),
@@ -44,11 +48,25 @@ def result(document, **fields):
         ("dead-letters", {"do": "replay --until=2026-01-01 7"}, "dead-letters replay --yes --stdin --until=2026-01-01"),
         ("dead-letters", {"do": "purge 7"}, "dead-letters purge --yes 7"),
         ("dead-letters", {"do": "purge --all", "sure": "yes"}, "dead-letters purge --yes --all"),
-        ("dead-letters", {"do": "purge --all --task x --queue=a", "check": True}, "dead-letters list --json --task x --queue=a"),
+        ("dead-letters", {"do": "purge --all --task x --queue=a", "check": True}, "dead-letters list --json --task=x --queue=a"),
     ],
 )
 def test_options_become_arguments(operation, options, expected):
     assert plan(operation, **options)["arguments"] == expected.split()
+
+
+def test_switches_of_the_runtime_are_known():
+    groups = [main.get_command(click.Context(main), name) for name in ("backlog", "dead-letters", "periodic")]
+    options = [option for group in groups for command in group.commands.values() for option in command.params]
+
+    assert {name[2:] for option in options if getattr(option, "is_flag", False) for name in option.opts} == SWITCHES - {"help"}
+
+
+def test_progress_of_the_runtime_is_recognised(monkeypatch, capsys):
+    monkeypatch.setattr(console, "PROGRESS_INTERVAL", 0)
+    console.Progress("Replayed", 9).add(4)
+
+    assert on_call.PROGRESS.fullmatch(capsys.readouterr().err)[1] == "4"
 
 
 def test_pause_names_the_operator(monkeypatch):
@@ -65,7 +83,7 @@ def test_pause_names_the_operator(monkeypatch):
         ("limits", {"format": "yaml"}, "limits_format (--json) must be one of table, json, not 'yaml'"),
         ("limits", {"application": "web"}, "Set limits_application (--application) to one of: shop."),
         ("backlog", {"do": "replay 'x"}, "balanced quotes"),
-        ("backlog", {"do": "drop x"}, "subcommand must be one of count, totals, list, set-aside, replay, delete"),
+        ("backlog", {"do": "drop x"}, "subcommand must be one of count, totals, waits, list, set-aside, replay, delete"),
         ("dead-letters", {"do": "purge --all"}, "add --yes"),
         ("dead-letters", {"do": "purge", "check": True}, "either task IDs or --all"),
         ("backlog", {"do": "delete x"}, "set backlog_sure (--yes)"),

@@ -72,7 +72,7 @@ def test_registry_has_the_drills_faults():
         ("history", {"history_count": "7", "history_format": ""}, {"count": 7, "format": "table"}),
         ("rollback", {"site_abandon_data": "a, 012", "rollback_to": 7}, {"abandon": ["a", "012"], "to": "7"}),
         ("restore", {"redis_restore_merge": "Yes", "redis_restore_again": False}, {"merge": True, "again": False}),
-        ("periodic", {"periodic_do": "run 'a b'"}, {"do": ["run", "a b"]}),
+        ("periodic", {"periodic_do": "run 'a b'"}, {"do": {"name": "run", "flags": {}, "arguments": ["a b"]}}),
     ],
 )
 def test_options_are_typed(name, values, expected):

@@ -66,20 +66,20 @@ def test_defaults_and_argument_specs_agree(role: str) -> None:
 def test_the_readme_is_what_make_docs_writes(role: str, tmp_path: Path) -> None:
     copy = tmp_path / role
     shutil.copytree(REPOSITORY / "roles" / role, copy)
-    aar_doc(["--output-template", str(REPOSITORY / "docs/role-variables.md.j2"), str(copy), "markdown"], standalone_mode=False)
+    aar_doc(["--output-template", str(REPOSITORY / "scripts/role-variables.md.j2"), str(copy), "markdown"], standalone_mode=False)
 
     assert (copy / "README.md").read_text() == (REPOSITORY / "roles" / role / "README.md").read_text()
 
 
 def test_the_runtimes_settings_are_what_make_docs_writes() -> None:
-    written = runpy.run_path(str(REPOSITORY / "docs/runtime_settings.py"))
+    written = runpy.run_path(str(REPOSITORY / "scripts/runtime_settings.py"))
 
     for page, table in written["TABLES"].items():
         assert written["BEGIN"] + table() + written["END"] in page.read_text()
 
 
 def test_the_page_of_all_settings_is_what_make_docs_writes() -> None:
-    page = runpy.run_path(str(REPOSITORY / "docs/all_settings.py"))["page"]()
+    page = runpy.run_path(str(REPOSITORY / "scripts/all_settings.py"))["page"]()
 
     assert page == (REPOSITORY / "docs/reference/settings.md").read_text()
     variables = set(re.findall(r"^\| `([\w.]+)`", page, re.MULTILINE))

@@ -10,7 +10,7 @@ from ansible_collections.celery_platform.stack.plugins.module_utils.health.findi
 from ansible_collections.celery_platform.stack.plugins.module_utils.health.units import describe, judge, plain
 from ansible_collections.celery_platform.stack.plugins.module_utils.host.systemctl import parse_properties
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.commands import command
-from ansible_collections.celery_platform.stack.plugins.plugin_utils.filters.status import site_status, status_table
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.filters.released.status import site_status, status_table
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.reports.text import aligned, running_tasks
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.status.applications import (
     Application,

@@ -17,7 +17,7 @@ NEW_FILES = {
     "plugins/modules/caller.py": "from ..module_utils.builds.logins import login\n\nlogin(1)\n",
 }
 OLD_FILES = {
-    "plugins/plugin_utils/filters/status.py": WRONG,
+    "plugins/plugin_utils/filters/released/status.py": WRONG,
     "plugins/module_utils/builds/logins.py": WRONG + "def login(user: str) -> None: ...\n",
 }
 

@@ -47,7 +47,7 @@ def test_every_internal_variable_is_defined_where_it_is_read() -> None:
     # Plugins and the command line set these.
     programs = [
         REPOSITORY / "Makefile",
-        *(path for name in ("plugins", "playbooks", "scripts") for path in (REPOSITORY / name).rglob("*.py")),
+        *(path for name in ("celery_stack", "plugins", "playbooks", "scripts") for path in (REPOSITORY / name).rglob("*.py")),
     ]
     shared |= {name for path in programs for name in re.findall(r'["(,](__[a-z]\w*)[",]', path.read_text())} - set().union(
         *of_role.values()

@@ -44,7 +44,7 @@ def shop(node: Node) -> Iterator[Path]:
 
 @only_in_test_all
 def test_secrets_are_encrypted_and_deployed_with_their_password(shop: Path) -> None:
-    section = (REPOSITORY / "README.md").read_text().partition("\n## With your own inventories")[2].partition("\nA mistake in")[0]
+    section = (REPOSITORY / "docs/how-to/inventories.md").read_text().partition("\nA mistake in")[0]
     blocks = [block for language, block in re.findall(r"```(\w*)\n(.*?)```", section, re.DOTALL) if not language]
     lines = [line.partition("#")[0].split() for block in blocks for line in block.splitlines()]
     commands = [words for words in lines if words and words[1] != "environment"]

@@ -31,7 +31,7 @@
     keep_default_login: "{{ redis_keep_default_login }}"
     services: "{{ __migrate_switch.services }}"
   become: true
-  when: "'redis' in __common_probe.ownership.in_use | default([])"
+  when: "'redis' in __probe.in_use | default([])"
   register: __migrate_redis
 
 - name: Show the old deployment
@@ -55,8 +55,8 @@
     __deploys: "{{ __migrate.is_new and 'celery_platform' in group_names }}"
     __deploy:
       roles: "{{ site_roles }}"
-      packages: "{{ __common_probe.host.missing_packages | default([]) }}"
-      in_use: "{{ __common_probe.ownership.in_use | list }}"
+      packages: "{{ __probe.missing_packages | default([]) }}"
+      in_use: "{{ __probe.in_use | list }}"
       effects: "{{ __site_takeover_effects }}"
       redis_report: "{{ __migrate_redis.report | default([]) }}"
       firewall: "{{ firewall_state == 'present' }}"

@@ -1,4 +1,4 @@
-"""Pass data to the Erlang programs in erl/, which `programs` provides to modules."""
+"""Pass data to the Erlang programs in `programs`."""
 
 from __future__ import annotations
 

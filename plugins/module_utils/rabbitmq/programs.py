@@ -1,5 +1,6 @@
-"""Generated from erl/*.erl by scripts/embed_erlang.py (`make docs`). Do not edit."""
+"""The Erlang programs that modules run. They are in a Python file, because Ansible sends no other files to a host with a module."""
 
+#: Defines Applied(Replica): the index of the last log entry that a replica has applied, or -1 if it is offline.
 APPLIED_INDEX = r"""
 Applied = fun({_, Node} = Replica) ->
     case lists:member(Node, [node() | nodes()]) andalso (catch ra:local_query(Replica, fun erlang:is_map/1, 1000)) of
@@ -7,6 +8,8 @@ Applied = fun({_, Node} = Replica) ->
         _ -> -1 end end
 """
 
+#: Prints a line for each queue of each vhost: the vhost in base64, the queue's state, and its messages, including unacknowledged ones.
+#: RabbitMQ updates a quorum queue's counts every five seconds, so `stat` is asked too. Exclusive queues end with their clients anyway.
 COUNT_MESSAGES = r"""
 [begin
     {ok, Ready, _} = rabbit_amqqueue:stat(Queue),
@@ -17,6 +20,8 @@ COUNT_MESSAGES = r"""
 done
 """
 
+#: Calls the function that a node calls at its start, and prints a summary as JSON. It runs in an Erlang VM of its own.
+#: Arguments: the plugin path, advanced.config or "none", and the other configuration files.
 EVALUATE_SETTINGS = r"""
 [Plugins, Advanced | Files] = init:get_plain_arguments(),
 logger:update_formatter_config(default, #{template => [msg, "\n"], legacy_header => false}),
@@ -49,12 +54,16 @@ logger_std_h:filesync(default),
 halt(Status)
 """
 
+#: Returns the user who declared each exchange in Keys, as bytes after a 0, which keeps Erlang from printing them as text.
+#: The last field of an exchange holds its options.
 EXCHANGE_CREATORS = r"""
 [case rabbit_exchange:lookup(rabbit_misc:r(VHost, exchange, Name)) of
     {ok, X} -> [0 | binary_to_list(maps:get(user, element(tuple_size(X), X), <<>>))]; _ -> [0] end
  || {VHost, Name} <- Keys]
 """
 
+#: Prints one line of JSON with the fields of `Node` and `Cluster` in health/rabbitmq.py. The object is empty if RabbitMQ is stopped.
+#: Later versions have renamed the functions that list the members.
 NODE_SUMMARY = r"""
 Nodes = fun(New, Old) ->
     apply(rabbit_nodes, case erlang:function_exported(rabbit_nodes, New, 0) of true -> New; false -> Old end, []) end,
@@ -80,17 +89,22 @@ Summary = fun() ->
 io:format("~s~n", [rabbit_json:encode(case rabbit:is_running() of true -> Summary(); false -> #{} end)])
 """
 
+#: Purges the queues of VHost whose names match Pattern.
 PURGE_QUEUES = r"""
 [{ok, _} = rabbit_amqqueue:purge(Queue)
  || Queue <- rabbit_amqqueue:list(VHost), re:run(element(4, amqqueue:get_name(Queue)), Pattern) =/= nomatch]
 """
 
+#: Returns the user who declared each queue in Keys, as bytes after a 0, which keeps Erlang from printing them as text.
 QUEUE_CREATORS = r"""
 [case rabbit_amqqueue:lookup(rabbit_misc:r(VHost, queue, Name)) of
     {ok, Queue} -> [0 | binary_to_list(maps:get(user, amqqueue:get_options(Queue), <<>>))]; _ -> [0] end
  || {VHost, Name} <- Keys]
 """
 
+#: Returns the vhost, name, leader and online replicas of each quorum queue in VHosts. Needs APPLIED_INDEX.
+#: Names are bytes after a 0, which keeps Erlang from printing them as text.
+#: Raft is asked for the leader, because RabbitMQ's queue record is updated only some time after an election.
 QUEUE_LEADERS = r"""
 [begin
     {Server, _} = amqqueue:get_pid(Queue),
@@ -101,6 +115,8 @@ QUEUE_LEADERS = r"""
     end || VHost <- VHosts, Queue <- rabbit_amqqueue:list(VHost), amqqueue:get_type(Queue) =:= rabbit_quorum_queue]
 """
 
+#: Returns the consumers and the state of each queue in Keys, and whether it is empty; null for a missing queue.
+#: RabbitMQ updates a quorum queue's counts every five seconds, so `stat` is asked too. That call omits unacknowledged messages.
 QUEUE_STATES = r"""
 [case rabbit_amqqueue:lookup(rabbit_misc:r(VHost, queue, Name)) of
     {ok, Queue} ->
@@ -112,6 +128,7 @@ QUEUE_STATES = r"""
  || {VHost, Name} <- Keys]
 """
 
+#: Removes the bindings in Keys, as User. Arguments are given as JSON, and compared only by whether there are any.
 REMOVE_BINDINGS = r"""
 [[rabbit_binding:remove(Binding, User)
   || {binding, {_, _, _, Source}, Key, {_, _, Kind, Name}, Arguments} = Binding <- rabbit_binding:list(VHost),
@@ -119,11 +136,13 @@ REMOVE_BINDINGS = r"""
  || {VHost, WantedSource, WantedKey, WantedKind, WantedName, Json} <- Keys]
 """
 
+#: Removes the exchanges in Keys, as User.
 REMOVE_EXCHANGES = r"""
 [rabbit_exchange:delete(rabbit_misc:r(VHost, exchange, Name), false, User)
  || {VHost, Name} <- Keys]
 """
 
+#: Removes each queue in Keys that is still empty, as User. rabbitmqctl cannot check that for a quorum queue.
 REMOVE_QUEUES = r"""
 [case rabbit_amqqueue:lookup(rabbit_misc:r(VHost, queue, Name)) of
     {ok, Queue} -> case rabbit_amqqueue:stat(Queue) of {ok, 0, _} -> rabbit_amqqueue:delete(Queue, false, false, User); _ -> full end;
@@ -131,6 +150,11 @@ REMOVE_QUEUES = r"""
  || {VHost, Name} <- Keys]
 """
 
+#: Prints a line `queue` for each task queue, and a line `message` for each message that was read. Fields are in base64.
+#: The last message is read first, because consumers move the others towards the front. Before 3.13, a message is a basic_message record.
+#: OnlyVHost: the vhost to read, or <<>> for all vhosts that have the policy Mark.
+#: Queues, QueuePattern, ExchangePrefix: a queue is read if it is listed, if its name matches, or if an exchange is named after it.
+#: DeadLetters: the queues of dead letters. MostRead: messages per queue. TaskBytes, LetterBytes: bytes of each body.
 SURVEY_TASKS = r"""
 Print = fun(Tag, Fields) -> io:format("~s~s~n", [Tag, [[" .", base64:encode(Field)] || Field <- Fields]]) end,
 Text = fun(Value) when is_binary(Value) -> Value; (_) -> <<>> end,
@@ -173,6 +197,7 @@ Unforwarded = fun(Queue) ->
 done
 """
 
+#: Makes Node the leader of each queue in Moves, if it reaches the leader's position within half a second. Needs APPLIED_INDEX.
 TRANSFER_LEADERS = r"""
 CaughtUp = fun Wait(_, _, 0) -> false;
     Wait(Replica, Index, Tries) -> Applied(Replica) >= Index orelse (timer:sleep(50) =:= ok andalso Wait(Replica, Index, Tries - 1)) end,
@@ -186,6 +211,7 @@ CaughtUp = fun Wait(_, _, 0) -> false;
     end || {VHost, Name, Node} <- Moves]
 """
 
+#: Returns up to ten queues whose messages a restart would drop. Exclusive and auto-delete queues end with their clients anyway.
 VOLATILE_QUEUES = r"""
 lists:sublist([unicode:characters_to_list([VHost, "/", Name]) || Queue <- rabbit_amqqueue:list(),
     amqqueue:get_type(Queue) =:= rabbit_classic_queue, amqqueue:get_exclusive_owner(Queue) =:= none, not amqqueue:is_auto_delete(Queue),

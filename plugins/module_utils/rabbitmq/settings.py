@@ -53,7 +53,7 @@ def with_dependencies(names: set[str], path: str) -> set[str]:
 
 
 def evaluate(files: list[str | dict[str, str]], advanced: str, plugin_path: str) -> dict[str, Any]:
-    """Return the summary (see erl/evaluate_settings.erl) of the configuration that a node would start with.
+    """Return the summary (see programs.EVALUATE_SETTINGS) of the configuration that a node would start with.
 
     Args:
         files: in order, each the path of a file, or the settings of a file that is not written yet.

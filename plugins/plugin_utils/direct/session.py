@@ -20,6 +20,7 @@ from ..ansible_patches import TESTED_VERSIONS
 from ..identity.run import Checks, parsed
 from ..operations.fleet import Answers, Call, Fleet, Report, Result, error_of
 from ..operations.given import options_of
+from ..operations.on_call import PROGRESS
 from ..operations.options import Operation, RefusedError
 from ..operations.registry import OPERATIONS
 from ..values.addresses import EXAMPLE
@@ -33,6 +34,11 @@ from .route import Route, UnsupportedError, plugin_for, route_of
 RETRY_SECONDS = 0.3
 #: The error of sudo with `requiretty`.
 _NEEDS_TERMINAL = re.compile(r"sudo:.*\btty\b")
+
+
+def _report_progress(progress: Callable[[int], None], event: Mapping[str, Any]) -> None:
+    if found := PROGRESS.match(event["line"]):
+        progress(int(found[1]))
 
 
 class Session:
@@ -65,7 +71,7 @@ class Session:
         check: bool = False,
         coloured: bool = False,
         attach: bool = False,
-        progress: Listener | None = None,
+        progress: Callable[[int], None] | None = None,
         **given: Any,
     ) -> Report:
         """Check the hosts' identity, and run an operation. The report's `extra` has the reason for each host that is `down`.
@@ -75,7 +81,7 @@ class Session:
             check: whether to change nothing.
             coloured: whether the output may have colours.
             attach: see `operations.execute.run`.
-            progress: receives each `line` that an audited command writes to standard error.
+            progress: receives the number of tasks that a long change has handled so far.
             given: the operation's options, by their keys in the registry.
 
         Raises:
@@ -90,7 +96,7 @@ class Session:
             options = options_of(operation, inventory.loader, inventory.variables_of(self._hosts[0]) | values)
             hosts, down, deployment = self._identify(operation)
             check = check or inventory.check
-            exchange = functools.partial(self._exchange, progress=progress)
+            exchange = functools.partial(self._exchange, progress=functools.partial(_report_progress, progress) if progress else None)
             warm = [host for host, batch in self._batches.items() if batch.is_open and host not in down]
             fleet = Fleet(operation, hosts, down, deployment, check, inventory.loader, inventory.variables_of, exchange, coloured, warm)
             report = fleet.run(options | {"attach": attach})

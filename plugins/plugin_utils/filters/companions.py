@@ -31,7 +31,7 @@ def _listed(value: str | Iterable[str] | None) -> list[str]:
 def companion_units(
     companions: Iterable[Entry], prefix: str, names: Sequence[str], first_host: str, directory: str = ""
 ) -> list[dict[str, Any]]:
-    """See _companion_units.yml."""
+    """Return the unit files of the companions and timers that a host runs."""
     units = []
     for companion in companions:
         schedule = companion.get("schedule")
@@ -49,7 +49,7 @@ def _repeated(names: Iterable[str]) -> list[str]:
 
 
 def companion_problems(companions: Sequence[Entry], hosts: Collection[str], groups: Mapping[str, Collection[str]]) -> list[str]:
-    """See _companion_problems.yml."""
+    """Return a message for each mistake in `celery_app_companions`."""
 
     def problems(companion: Entry) -> Iterator[str]:
         if not COMPANION_NAME.fullmatch(companion["name"]):
@@ -72,12 +72,12 @@ def _variables(files: Iterable[Entry], directory: str) -> list[tuple[str, str]]:
 
 
 def config_variables(files: Sequence[Entry], directory: str) -> dict[str, str]:
-    """See _config_variables.yml."""
+    """Return the environment variables that point to the configuration files in a directory."""
     return dict(_variables(files, directory))
 
 
 def config_file_problems(files: Sequence[Entry], taken_names: Collection[str], taken_variables: Collection[str]) -> list[str]:
-    """See _config_file_problems.yml."""
+    """Return a message for each mistake in `celery_app_config_files`."""
     names, variables = [file["name"] for file in files], [name for name, _ in _variables(files, "")]
     found = [f"{name}: the name may contain only letters, digits, _ . and -" for name in names if not FILE_NAME.fullmatch(name)]
     found += [

@@ -13,6 +13,7 @@ from .metrics import Alertmanager, Exporters, LogForwarder, Prometheus
 from .migration import Migration
 from .monitors import CeleryFlower, CeleryMonitor, MonitoringProxy
 from .network import Firewall
+from .probe import FreshProbe, Probe
 from .rabbitmq import Rabbitmq
 from .redis import Redis, RedisSentinel
 from .section import Section, part
@@ -26,6 +27,8 @@ class Deployment:
 
     inputs: Inputs
 
+    probe = part(Probe)
+    fresh_probe = part(FreshProbe)
     site = part(Site)
     packages = part(Packages)
     pki = part(Pki)

@@ -87,7 +87,7 @@ class Pki(Section):
 
     @derived
     def foreign_files(self) -> list[str]:
-        return self.settings.items("__common_probe", "pki_foreign_files", "paths", default=[])
+        return self.model.probe.optional.foreign_certificates
 
     @derived
     def host(self) -> Certificate:
@@ -175,15 +175,13 @@ class Packages(Section):
 
     @derived
     def wanted(self) -> list[str]:
-        return self.settings.items("__common_probe", "host", "missing_packages", default=[])
+        return self.model.probe.optional.missing_packages
 
     @derived
     def missing(self) -> list[str]:
         """The packages that the machine lacks, under all its names in the inventory."""
         hosts = self.model.site.machine_names
-        return sorted(
-            {name for host in hosts for name in self.settings.items("__common_probe", "host", "missing_packages", host=host, default=[])}
-        )
+        return sorted({name for host in hosts for name in self.model.probe.optional.of(host).missing_packages})
 
     @derived
     def lines(self) -> list[str]:

@@ -156,7 +156,7 @@ class CeleryFlower(Section):
     @derived
     def name(self) -> str:
         """The name of Flower's units and directories, which yields to a Flower that the host already has."""
-        ownership = {key: self.settings.items("__common_probe", "ownership", key, default=[]) for key in ("avoided", "units")}
+        ownership = {"avoided": self.model.probe.optional.avoided, "units": self.model.probe.optional.own_units}
         is_taken = "flower" in ownership["avoided"] or "celery-platform-flower.service" in ownership["units"]
         return "celery-platform-flower" if is_taken else "flower"
 

@@ -11,6 +11,7 @@ from ..values.addresses import endpoints, local_address
 from .accounts import Account, Login, Secret, merged
 from .inputs import Port, as_number, unique
 from .network import Flow
+from .probe import Probe
 from .rabbitmq_definitions import MARK, Limits, Vhost, definitions
 from .section import Section, derived
 
@@ -190,7 +191,7 @@ class Rabbitmq(Section):
     def checked(self) -> dict[str, Any]:
         """The result of rabbitmq_check: from the preflight, or from after the installation of the package."""
         again = self.settings.mapping("__rabbitmq_rechecked", default={})
-        return again if "adopted" in again else self.settings.mapping("__common_probe", "rabbitmq_check", default={})
+        return again if "adopted" in again else self.model.probe.optional.rabbitmq_check
 
     @derived
     def problems(self) -> dict[str, Any]:
@@ -203,7 +204,7 @@ class Rabbitmq(Section):
 
     @derived
     def info(self) -> dict[str, Any]:
-        return self.settings.mapping("__common_probe", "rabbitmq")
+        return self.model.probe.rabbitmq
 
     @derived
     def present(self) -> list[str]:
@@ -212,25 +213,25 @@ class Rabbitmq(Section):
 
     @derived
     def infos(self) -> list[dict[str, Any]]:
-        return [self.settings.mapping("__common_probe", "rabbitmq", host=host) for host in self.present]
+        return [self.model.probe.of(host).rabbitmq for host in self.present]
 
-    def _checks(self, key: str, default: Any) -> list[Any]:
-        return [self.settings.value("__common_probe", "rabbitmq_check", key, host=host, default=default) for host in self.present]
+    def _probes(self) -> list[Probe]:
+        return [self.model.probe.optional.of(host) for host in self.present]
 
     @derived
     def faults(self) -> list[str]:
-        return list(filter(None, self._checks("fault", "")))
+        return [probe.rabbitmq_fault for probe in self._probes() if probe.rabbitmq_fault]
 
     @derived
     def wrong_names(self) -> list[str]:
-        without_ipv4 = self.settings.items("__common_probe", "host", "without_ipv4") if self.resolved_names else []
+        without_ipv4 = self.model.probe.without_ipv4 if self.resolved_names else []
         unusable = [f"{name} has no IPv4 address" for name in self.resolved_names if name in without_ipv4]
         return self.model.site.wrong_names(self.resolved_names) + unusable
 
     @derived
     def takes_turn(self) -> bool:
         """Running nodes of a cluster get their files one at a time. Stopped nodes start together, because each may wait for the others."""
-        was_running = self.settings.flag("__common_probe", "rabbitmq", "running", default=False)
+        was_running = self.model.probe.optional.rabbitmq_running
         return len(self.nodes) > 1 and self.settings.flag("__rabbitmq_repaired", "running", default=was_running)
 
     def _found_nodes(self) -> list[str]:
@@ -244,7 +245,7 @@ class Rabbitmq(Section):
     @derived
     def members(self) -> list[str]:
         """The nodes that this run or an earlier one has configured (nodes.conf.j2). No other node is ever removed from the cluster."""
-        return sorted(unique([*self.nodes, *itertools.chain(*self._checks("members", []))]), key=str.lower)
+        return sorted(unique([*self.nodes, *(node for probe in self._probes() for node in probe.rabbitmq_members)]), key=str.lower)
 
     @derived
     def foreign_nodes(self) -> list[str]:

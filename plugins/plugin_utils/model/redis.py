@@ -104,7 +104,7 @@ class Redis(Section):
     @derived
     def setup(self) -> dict[str, Any]:
         """The result of the module redis_inspect."""
-        return self.settings.mapping("__common_probe", "redis_setup", default={})
+        return self.model.probe.optional.redis_setup
 
     @derived
     def acl(self) -> str:
@@ -169,7 +169,7 @@ class Redis(Section):
         """
         settings, hosts = self.settings, self.settings.group("redis")
         nodes = settings.items("redis_endpoints")
-        paths = [settings.items("__common_probe", "host", "paths", host=host, default=[]) for host in hosts]
+        paths = [self.model.probe.optional.of(host).paths for host in hosts]
         installed = [node for node, found in zip(nodes, paths, strict=False) if self.state in found]
         return str((installed or nodes)[0]) if len(installed) < 2 and set(hosts) <= set(settings.play_hosts) else ""
 

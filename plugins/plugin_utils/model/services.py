@@ -197,5 +197,5 @@ class CeleryProducer(Client):
     @derived
     def lost_folders(self) -> list[str]:
         """The directories on the services' PYTHONPATH that the drop-in would remove from it."""
-        folders = unique(folder for unit in self.settings.items("__common_probe", "host", "units") for folder in unit["python_path"])
+        folders = unique(folder for unit in self.model.probe.units for folder in unit["python_path"])
         return [folder for folder in folders if folder not in self.settings.items("celery_producer_python_path")]

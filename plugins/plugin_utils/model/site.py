@@ -260,22 +260,22 @@ class Site(Section):
     @derived
     def refused_takeovers(self) -> list[dict[str, Any]]:
         """The services that are in use and that `site_takeover` does not list."""
-        in_use = self.settings.mapping("__common_probe", "ownership", "in_use")
+        in_use = self.model.probe.in_use
         return [{"key": name, "value": found} for name, found in in_use.items() if name not in self.settings.items("site_takeover")]
 
     @derived
     def complete_accounts(self) -> list[str]:
         """The claimed accounts that exist and have a group of their name."""
-        return [name for name, account in self.settings.mapping("__common_probe", "ownership", "accounts").items() if account["has_group"]]
+        return [name for name, account in self.model.probe.accounts.items() if account["has_group"]]
 
     def has_taken_over(self, unit: str) -> bool:
-        return unit in self.settings.items("__common_probe", "ownership", "taken_over", default=[])
+        return unit in self.model.probe.optional.taken_over
 
     def has_path(self, path: str) -> bool:
         """Return whether a path that a probe asked for exists."""
-        return path in self.settings.items("__common_probe", "host", "paths")
+        return path in self.model.probe.paths
 
     def wrong_names(self, names: list[str]) -> list[str]:
         """Return a description of each name that this host resolves to the wrong address."""
-        found = self.settings.mapping("__common_probe", "host", "wrong_names", default={})
+        found = self.model.probe.optional.wrong_names
         return [found[name] for name in unique(names) if name in found]

@@ -11,12 +11,13 @@ from typing import Any
 
 from ...module_utils.host.text import printable
 from ..reports.text import aligned
-from .options import Operation, RefusedError, Subcommand
+from .invocation import as_words, from_words
+from .options import Operation, RefusedError
 from .registry import OPERATIONS
 
 #: The arguments that the audit log shows: names and options, but no free text.
 PLAIN_WORD = re.compile(r"[\w .:=/@*-]+")
-#: A progress message of a long change. Ansible shows the output only after the command has ended.
+#: The progress line of `celery-platform`. Its format is fixed, because hosts may run any released version.
 PROGRESS = re.compile(r"^\w+ (\d+) of \d+ tasks.*\n?", re.MULTILINE)
 #: Characters of an error that are shown for one host. The end of a traceback is the useful part.
 ERROR_LENGTH = 2000
@@ -65,38 +66,20 @@ def _command(operation: Operation, options: Mapping[str, Any], check: bool, user
         return _exec_command(options, check)
     if operation.name == "task":
         return {"arguments": ["task", "--json", "--", options["id"]], "changes": False, "json": options["format"] == "json"}
-    command, queue, as_json = [operation.name], options.get("queue"), options["format"] == "json"
     if operation.subcommands:
-        subcommand, arguments = _subcommand(operation, options["do"])
-        command.append(subcommand.name)
-        subject = arguments = [f"--queue={queue}", *arguments] if queue else arguments
-        changes, deletes = subcommand.changes, subcommand.destructive
-    elif operation.name == "revoke":
-        terminate = ["--terminate"] * options["terminate"]
-        subject, arguments, changes, deletes = [options["id"], *terminate], [*terminate, "--", options["id"]], True, False
-    else:
-        subject, changes, deletes = [queue] if queue else [], bool(queue), False
-        arguments = [f"--reason={options['reason']}", f"--by={user}"] if operation.name == "pause" else []
-        arguments += ["--", queue] if queue else []
-    switches = _split(arguments)[0]
-    dry_run = changes and (check or (bool(operation.subcommands) and "--dry-run" in switches))
-    record = {"name": " ".join(command), "subject": _subject(subject)}
-    result = record | {"changes": changes, "deletes": deletes, "dry_run": dry_run, "json": as_json}
-
-    if operation.name == "dead-letters" and changes:
-        return result | _letter_command(operation, command[1], arguments, dry_run, options["sure"])
-    if command == ["backlog", "delete"] and not dry_run and not options["sure"]:
-        raise _refused(f"This deletes the set-aside tasks permanently. Count them with `list`, then set {_label(operation, 'sure')}.")
-    # These precede the operator's words, where no option can take them as its value.
-    flags = ["--json"] if changes or as_json else []
-    flags += ["--dry-run"] if dry_run else ["--yes"] if changes and operation.name == "backlog" else []
-    return result | {"arguments": [*command, *flags, *arguments]}
+        return _subcommand(operation, options, check)
+    # `pause`, `resume` and `revoke` change their target. The other operations have none.
+    target, as_json = options.get("queue") or options.get("id"), options["format"] == "json"
+    if not target:
+        return _record(operation.name, [], as_json) | {"arguments": [operation.name, *["--json"] * as_json]}
+    terminate = ["--terminate"] * options.get("terminate", False)
+    flags = {"json": True, "dry-run": check} | ({"reason": options["reason"], "by": user} if "reason" in options else {})
+    result = _record(operation.name, [target, *terminate], as_json) | {"changes": True, "dry_run": check}
+    return result | {"arguments": [operation.name, *as_words(flags), *terminate, "--", target]}
 
 
-def _split(arguments: Sequence[str]) -> tuple[Sequence[str], Sequence[str]]:
-    """Return the words before and after `--`. Any sender can give a task an ID such as `--all`."""
-    end = arguments.index("--") if "--" in arguments else len(arguments)
-    return arguments[:end], arguments[end + 1 :]
+def _record(name: str, subject: Sequence[str], as_json: bool) -> dict[str, Any]:
+    return {"name": name, "subject": _subject(subject), "changes": False, "deletes": False, "dry_run": False, "json": as_json}
 
 
 def _subject(words: Sequence[str]) -> str:
@@ -111,40 +94,41 @@ def _exec_command(options: Mapping[str, Any], check: bool) -> dict[str, Any]:
     return record | {"arguments": words or ["sh", "-c", 'exec "$(command -v bash || echo sh)"'], "interactive": options["tty"] or not words}
 
 
-def _subcommand(operation: Operation, words: Sequence[str]) -> tuple[Subcommand, list[str]]:
+def _subcommand(operation: Operation, options: Mapping[str, Any], check: bool) -> dict[str, Any]:
+    given, as_json = options["do"] or from_words(()), options["format"] == "json"
     known = {subcommand.name: subcommand for subcommand in operation.subcommands}
-    if not words or words[0].startswith("-"):
-        return operation.subcommands[0], list(words)
-    if words[0] not in known:
-        raise _refused(f"The subcommand must be one of {', '.join(known)}, not {words[0]!r}.")
-    return known[words[0]], list(words[1:])
+    if (name := given["name"] or next(iter(known))) not in known:
+        raise _refused(f"The subcommand must be one of {', '.join(known)}, not {name!r}.")
+    flags = ({"queue": options["queue"]} if options.get("queue") else {}) | dict(given["flags"])
+    changes, deletes = known[name].changes, known[name].destructive
+    dry_run = changes and (check or "dry-run" in flags)
+    result = _record(f"{operation.name} {name}", as_words(flags, given["arguments"]), as_json)
+    result |= {"changes": changes, "deletes": deletes, "dry_run": dry_run}
+    if operation.name == "dead-letters" and changes:
+        return result | _letter_command(name, flags, list(given["arguments"]), dry_run, options["sure"])
+    if deletes and not dry_run and not options["sure"]:
+        raise _refused(f"This deletes the set-aside tasks permanently. Count them with `list`, then set {_label(operation, 'sure')}.")
+    added = {"json": changes or as_json, "dry-run": dry_run, "yes": changes and not dry_run and operation.name == "backlog"}
+    return result | {"arguments": [operation.name, name, *as_words(added | flags, given["arguments"])]}
 
 
-def _letter_command(operation: Operation, name: str, arguments: Sequence[str], dry_run: bool, sure: bool) -> dict[str, Any]:
+def _letter_command(name: str, flags: Mapping[str, Any], ids: list[str], dry_run: bool, sure: bool) -> dict[str, Any]:
     """Return the command that replays or purges dead letters. It has no dry run, so a preview lists the selected letters instead."""
-    flags, literals = _split(arguments)
-    ids, filters, words = [], [], iter(word for word in flags if word not in ("--all", "--yes", "--dry-run"))
-    for word in words:
-        if word.startswith("--"):
-            filters += [word] if "=" in word else [word, next(words, "")]
-        else:
-            ids.append(word)
-    ids += literals
-    names = {word.partition("=")[0] for word in filters if word.startswith("--")}
-    if not dry_run:
-        if name == "purge" and "--all" in flags and "--yes" not in flags and not sure:
-            raise _refused("`purge --all` permanently deletes every matching dead letter. Review them with `list`, then add --yes.")
-        # Ansible cannot relay a prompt.
-        command = [operation.name, name, "--yes"]
-        # Every release that has --until also reads IDs from its input, where any number of them fits.
-        if ids and "--until" in names and "--all" not in flags:
-            subject = _subject(ids) if len(ids) <= 3 else f"{len(ids)} tasks: {_subject(ids[:2])} and others"
-            return {"arguments": [*command, "--stdin", *filters], "input": json.dumps(ids), "subject": subject, "plain": True}
-        return {"arguments": [*command, *arguments], "plain": True}
-    if bool(ids) == ("--all" in flags) or (ids and names - {"--until"}):
-        raise _refused("Specify either task IDs or --all. Filters can only be used with --all.")
-    skips_finished = name == "replay" and not ids and "--reason" not in names
-    return {"arguments": [operation.name, "list", "--json", *filters], "selected_ids": ids, "skips_finished": skips_finished}
+    filters = {flag: value for flag, value in flags.items() if flag not in ("all", "yes", "dry-run")}
+    if dry_run:
+        if bool(ids) == ("all" in flags) or (ids and filters.keys() - {"until"}):
+            raise _refused("Specify either task IDs or --all. Filters can only be used with --all.")
+        skips_finished = name == "replay" and not ids and "reason" not in filters
+        return {"arguments": ["dead-letters", "list", "--json", *as_words(filters)], "selected_ids": ids, "skips_finished": skips_finished}
+    if name == "purge" and "all" in flags and "yes" not in flags and not sure:
+        raise _refused("`purge --all` permanently deletes every matching dead letter. Review them with `list`, then add --yes.")
+    # Ansible cannot relay a prompt.
+    command = ["dead-letters", name, "--yes"]
+    # Every release that has --until also reads IDs from its input, where any number of them fits.
+    if ids and "until" in flags and "all" not in flags:
+        subject = _subject(ids) if len(ids) <= 3 else f"{len(ids)} tasks: {_subject(ids[:2])} and others"
+        return {"arguments": [*command, "--stdin", *as_words(filters)], "input": json.dumps(ids), "subject": subject, "plain": True}
+    return {"arguments": [*command, *as_words(flags, ids)], "plain": True}
 
 
 def _candidates(

@@ -11,6 +11,7 @@ from enum import Enum
 from typing import Any
 
 from ..typos import is_typo
+from .invocation import Invocation, from_words
 
 #: The spellings of a boolean that Ansible accepts.
 BOOLEANS = dict.fromkeys(("y", "yes", "on", "1", "true", "t"), True) | dict.fromkeys(("n", "no", "off", "0", "false", "f"), False)
@@ -32,6 +33,7 @@ class Kind(Enum):
     NUMBER = "a whole number"
     LIST = "a list, or names separated by commas"
     WORDS = "a command with balanced quotes"
+    SUBCOMMAND = "a subcommand with valid options and balanced quotes"
     PATTERN = "a regular expression"
     DURATION = "a number followed by s, m, h or d, such as 2h"
     APPLICATION = "the name of an application"
@@ -108,6 +110,10 @@ class Option:
                 return [str(item) for item in items if item != ""]
         elif self.kind is Kind.WORDS and isinstance(value, list | tuple):
             return [*map(str, value)]
+        elif self.kind is Kind.SUBCOMMAND and isinstance(value, Mapping) and set(value) == Invocation.__required_keys__:
+            return value
+        elif self.kind is Kind.SUBCOMMAND and isinstance(value, list | tuple):
+            return self._parse_text(shlex.join(map(str, value)), applications)
         elif isinstance(value, str | int | float):
             return self._parse_text(str(value), applications)
         raise ValueError(self.kind.value)
@@ -122,6 +128,8 @@ class Option:
                     return BOOLEANS[text.lower()]
                 case Kind.WORDS:
                     return shlex.split(text)
+                case Kind.SUBCOMMAND:
+                    return from_words(shlex.split(text))
                 case Kind.PATTERN:
                     re.compile(text)
         except (KeyError, ValueError, re.error):

@@ -29,7 +29,7 @@ def _sure(variable: str) -> Option:
 
 
 def _do(variable: str) -> Option:
-    return Option("do", variable, "The subcommand with its arguments.", Kind.WORDS, "DO", default=())
+    return Option("do", variable, "The subcommand with its arguments.", Kind.SUBCOMMAND, "DO")
 
 
 def _switch(name: str, variable: str, help: str, make: str = "") -> Option:

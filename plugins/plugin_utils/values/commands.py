@@ -63,4 +63,4 @@ class FilterModule:
 
     def filters(self) -> dict[str, Any]:
         """Return the filters by name."""
-        return {"invalid_commands": invalid_commands, "shell_syntax": shell_syntax}
+        return {"commands_report": commands_report, "invalid_commands": invalid_commands, "shell_syntax": shell_syntax}

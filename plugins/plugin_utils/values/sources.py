@@ -23,7 +23,7 @@ ARCHIVES = (".whl", ".zip", ".tar.gz", ".tgz")
 
 
 class Source(TypedDict):
-    """See application_source.yml."""
+    """The parts of `celery_app_source`."""
 
     is_url: bool
     repository: str
@@ -65,7 +65,7 @@ def requirements_in(text: str) -> list[str]:
 
 
 def packaged_source(source: str, pins: str, interpreters: str | Iterable[Mapping[str, Any]]) -> dict[str, object]:
-    """See _packaged_source.yml."""
+    """Return a packaged application's requirements, its pins file, and the oldest Python of an image or of some hosts."""
     if isinstance(interpreters, str):
         versions = python_match.IMAGE_TAG.findall(interpreters)
     else:

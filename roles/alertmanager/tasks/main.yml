@@ -7,12 +7,12 @@
       tags: [always]
   vars:
     common_roles: [alertmanager]
-  when: __common_packages is not defined or 'alertmanager' not in __common_probe.roles
+  when: __common_packages is not defined or 'alertmanager' not in __probe.roles
   tags: [alertmanager, alertmanager_preflight, alertmanager_install, "{{ __site_covered | default([]) }}"]
 
 # A check on a bare host ends here: what follows needs the package's user and folders.
 - name: Configure and run Alertmanager
-  when: not ansible_check_mode or 'prometheus-alertmanager' not in __common_probe.host.missing_packages
+  when: not ansible_check_mode or 'prometheus-alertmanager' not in __probe.missing_packages
   tags: [alertmanager, alertmanager_configure]
   block:
     - name: Configure Alertmanager

@@ -30,10 +30,10 @@ secret_environments: [celery_app_secret_environment]
 warnings:
   - that: "'everywhere' in celery_app_egress or not celery_app_alert_webhook"
     text: celery_app_egress may block the workers' alerts. Check them with `celery-stack test-alert`.
-  - that: __common_probe.order.missing | default([]) | length == 0
+  - that: __probe.missing_units | default([]) | length == 0
     text: >-
       celery_app_after lists units that are not installed on {{ inventory_hostname }}, and that are ignored there:
-      {{ __common_probe.order.missing | join(', ') }}.
+      {{ __probe.missing_units | join(', ') }}.
   - that: __celery_app.shell_syntax | length == 0
     text: >-
       Deploy and rollback commands do not run in a shell, so the following is passed as literal text:
@@ -51,7 +51,7 @@ rules:
       or (__celery_app.running.image != '') == __celery_app.in_container
     allowed: the runtime of the running release, because this run keeps that release. To change it, deploy without --keep-release
   - variable: celery_app_settings
-    that: not __common_probe.ownership.legacy or celery_app_settings.encryption | default('off') not in ['on', true]
+    that: not __probe.legacy or celery_app_settings.encryption | default('off') not in ['on', true]
     problem: turns encryption on, but {{ inventory_hostname }} still runs version 0.1.0
     allowed: >-
       encryption: migrate during the upgrade. Otherwise, queued tasks become unreadable. Set it back to "on" when no task, result or dead
@@ -122,8 +122,8 @@ rules:
     found: celery_app_after | celery_platform.stack.invalid_unit_names
     allowed: full names of systemd units, such as postgresql.service or postgresql@15-main.service
   - variable: celery_app_after
-    that: __common_probe.order.cycles | default([]) | length == 0
-    found: __common_probe.order.cycles
+    that: __probe.order_cycles | default([]) | length == 0
+    found: __probe.order_cycles
     allowed: units that do not start after the workers, beat or multi-user.target. The listed units would create an ordering cycle
   - variable: celery_app_deploy_commands
     that: celery_app_deploy_commands | celery_platform.stack.invalid_commands | length == 0
@@ -157,7 +157,7 @@ rules:
   - variable: celery_app_python
     that: >-
       celery_app_python == 'python3' or __celery_app.python_directory != ''
-      or celery_app_python is match('^/[A-Za-z0-9._/@+-]+$') and celery_app_python in __common_probe.host.paths
+      or celery_app_python is match('^/[A-Za-z0-9._/@+-]+$') and celery_app_python in __probe.paths
     allowed: >-
       python3, a version to install such as "3.12", or the absolute path of a Python interpreter that exists on the host. The path may
       contain letters, digits and . _ / @ + -
@@ -178,7 +178,7 @@ rules:
     that: __celery_app.python_version | default('3.11', true) is version('3.11', '>=')
     allowed: the path of Python 3.11 or later. This interpreter is version {{ __celery_app.python_version }}
   - variable: celery_app_uv
-    that: celery_app_uv == '' or celery_app_uv is match('^/') and celery_app_uv in __common_probe.host.paths
+    that: celery_app_uv == '' or celery_app_uv is match('^/') and celery_app_uv in __probe.paths
     allowed: the absolute path of a uv executable that exists on the host, or "" to use pip
   - variable: celery_app_vendor
     that: not celery_app_vendor or celery_app_python | string is match('^(python3|3[.][0-9]+[.][0-9]+)$')
@@ -195,7 +195,7 @@ rules:
     allowed: inventory groups, hosts, networks, or everywhere. The host names of external brokers must resolve on the controller
   # By these, systemd tells the packets of a service.
   - variable: celery_app_egress
-    that: "'everywhere' in celery_app_egress or __common_probe.host.paths | select('match', '/sys/fs/cgroup/') | length > 0"
+    that: "'everywhere' in celery_app_egress or __probe.paths | select('match', '/sys/fs/cgroup/') | length > 0"
     problem: restricts outgoing traffic, but {{ inventory_hostname }} has no cgroup v2
     allowed: everywhere, unless you enable cgroup v2 on the host
   # Their URLs do not say whether they speak TLS, so services take one answer for all brokers.

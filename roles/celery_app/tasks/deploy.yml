@@ -26,7 +26,7 @@
         tasks_from: prepare.yml
       vars:
         common_roles: "{{ ['celery_app'] + __celery_app.service_roles }}"
-      when: (['celery_app'] + __celery_app.service_roles) | reject('in', __common_probe.roles) | length > 0
+      when: (['celery_app'] + __celery_app.service_roles) | reject('in', __probe.roles) | length > 0
 
     - name: Install the application
       ansible.builtin.include_tasks: main.yml
@@ -45,7 +45,7 @@
 
     - name: Check that the application starts
       ansible.builtin.import_tasks: check.yml
-      when: not ansible_check_mode or (__celery_app.deployed and __common_probe.ownership.deployed)
+      when: not ansible_check_mode or (__celery_app.deployed and __probe.deployed)
 
     - name: Check that the new revision reads all stored data
       ansible.builtin.import_tasks: ../../../playbooks/tasks/guard_next_revision.yml

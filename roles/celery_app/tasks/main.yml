@@ -7,7 +7,7 @@
       tags: [always]
   vars:
     common_roles: [celery_app]
-  when: __common_packages is not defined or 'celery_app' not in __common_probe.roles
+  when: __common_packages is not defined or 'celery_app' not in __probe.roles
   tags: [celery_app, celery_app_preflight, celery_app_install, "{{ __site_covered | default([]) }}"]
 
 # Tags can skip the preflight.
@@ -44,7 +44,7 @@
           tags: [celery_app_release]
       when:
         - not site_keep_release
-        - __celery_app.in_container or __celery_app.release_directory ~ '/.complete' not in __site_probe.host.paths | default([])
+        - __celery_app.in_container or __celery_app.release_directory ~ '/.complete' not in __fresh_probe.paths | default([])
       tags: [celery_app_release]
 
     - name: Configure the application

@@ -67,8 +67,8 @@
     ignores_requires_python: "{{ celery_app_build_environment.PIP_IGNORE_REQUIRES_PYTHON | default('') | string | lower
       in ['1', 'on', 't', 'true', 'y', 'yes'] }}"
     can_compile: "{{ (celery_app_build_packages + celery_app_packages | select('in', ['build-essential', 'g++', 'gcc'])) | length > 0
-      or (not __celery_app.in_image and '/usr/bin/cc' in __common_probe.host.paths | default([])) }}"
-    deployed: "{{ celery_app_home ~ '/releases' in __common_probe.host.paths | default([]) }}"
+      or (not __celery_app.in_image and '/usr/bin/cc' in __probe.paths | default([])) }}"
+    deployed: "{{ celery_app_home ~ '/releases' in __probe.paths | default([]) }}"
   when:
     - not celery_app_image
     - __celery_app.in_image or not check_settings_without_hosts | default(false)

@@ -6,7 +6,7 @@
       tags: [celery_app, celery_app_release]
   when:
     - __celery_app.python_directory != ''
-    - __celery_app.python_directory ~ '/.complete' not in __common_probe.host.paths | default([])
+    - __celery_app.python_directory ~ '/.complete' not in __probe.paths | default([])
     - not ansible_check_mode
 
 - name: Install the release

@@ -7,4 +7,4 @@
   when:
     - inventory_hostname == __celery_app.first_host
     - __celery_app.hosts | reject('in', ansible_play_hosts) | length == 0
-    - __celery_app.hosts | map('extract', hostvars, ['__common_probe', 'ownership', 'legacy']) | select | length > 0
+    - __celery_app.hosts | select('in', __probe.legacy_hosts) | length > 0

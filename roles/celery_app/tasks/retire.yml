@@ -6,4 +6,4 @@
   vars:
     __celery_app_kept: "{{ (groups['celery_worker'] | default([]) + groups['celery_beat'] | default([]))
       | select('in', __site.machine_names) | map('extract', hostvars) | map(attribute='celery_app_name') | unique }}"
-  when: __site_probe.ownership is not defined or __site_probe.ownership.installed | reject('in', __celery_app_kept) | length > 0
+  when: __fresh_probe.installed is not defined or __fresh_probe.installed | reject('in', __celery_app_kept) | length > 0

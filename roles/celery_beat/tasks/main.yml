@@ -7,7 +7,7 @@
       tags: [always]
   vars:
     common_roles: [celery_beat]
-  when: __common_packages is not defined or 'celery_beat' not in __common_probe.roles
+  when: __common_packages is not defined or 'celery_beat' not in __probe.roles
   tags: [celery_beat, celery_beat_preflight, celery_beat_install, "{{ __site_covered | default([]) }}"]
 
 # Started by the role celery_app, with all else that belongs to the revision. A check on a bare host ends here.

@@ -7,7 +7,7 @@
       tags: [always]
   vars:
     common_roles: [celery_flower]
-  when: __common_packages is not defined or 'celery_flower' not in __common_probe.roles
+  when: __common_packages is not defined or 'celery_flower' not in __probe.roles
   tags: [celery_flower, celery_flower_preflight, celery_flower_install, "{{ __site_covered | default([]) }}"]
 
 # Tags can skip the preflight.

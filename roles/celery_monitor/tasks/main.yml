@@ -7,7 +7,7 @@
       tags: [always]
   vars:
     common_roles: [celery_monitor]
-  when: __common_packages is not defined or 'celery_monitor' not in __common_probe.roles
+  when: __common_packages is not defined or 'celery_monitor' not in __probe.roles
   tags: [celery_monitor, celery_monitor_preflight, celery_monitor_install, "{{ __site_covered | default([]) }}"]
 
 # Tags can skip the preflight.

@@ -26,8 +26,8 @@ rules:
     found: celery_app_after | celery_platform.stack.invalid_unit_names
     allowed: full names of systemd units, such as postgresql.service or postgresql@15-main.service
   - variable: celery_app_after
-    that: __common_probe.producer_order.cycles | default([]) | length == 0
-    found: __common_probe.producer_order.cycles
+    that: __probe.producer_cycles | default([]) | length == 0
+    found: __probe.producer_cycles
     allowed: units that do not start after celery_producer_units or multi-user.target. The listed units would create an ordering cycle
   - variable: celery_producer_units
     that: celery_producer_units | reject('match', '^[A-Za-z0-9:_.@-]+[.]service$') | length == 0
@@ -39,18 +39,18 @@ rules:
     allowed: your own services only. Remove the services that Celery Platform manages
   # systemd lets nobody but the user that it starts a service as read the service's secrets.
   - variable: celery_producer_units
-    that: __common_probe.host.units | rejectattr('user') | length == 0
-    found: __common_probe.host.units | rejectattr('user') | map(attribute='name')
+    that: __probe.units | rejectattr('user') | length == 0
+    found: __probe.units | rejectattr('user') | map(attribute='name')
     allowed: >-
       services whose unit sets User=, because only that user can read the service's secrets. Set User= with systemctl edit, and remove the
       program's own user setting, such as uWSGI's uid
   # Restarted with the settings of this run, they would answer each request that sends a task with an error.
   - variable: celery_producer_units
-    that: __common_probe.host.units | map(attribute='lacks') | flatten | length == 0
-    found: __common_probe.host.units | selectattr('lacks') | map(attribute='name')
+    that: __probe.units | map(attribute='lacks') | flatten | length == 0
+    found: __probe.units | selectattr('lacks') | map(attribute='name')
     allowed: >-
       services whose Python environment can publish tasks. Install these missing packages with the service's pip:
-      {{ __common_probe.host.units | map(attribute='lacks') | flatten | unique | join(', ') }}
+      {{ __probe.units | map(attribute='lacks') | flatten | unique | join(', ') }}
   - variable: celery_producer_user
     that: celery_producer_user is match('^(?!(default|guest)$)[A-Za-z0-9_.-]+$')
     allowed: a name of letters, digits, _ . and -, other than default (Redis's administrator) and guest (RabbitMQ's default user)

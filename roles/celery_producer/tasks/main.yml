@@ -7,7 +7,7 @@
       tags: [always]
   vars:
     common_roles: [celery_producer]
-  when: __common_packages is not defined or 'celery_producer' not in __common_probe.roles
+  when: __common_packages is not defined or 'celery_producer' not in __probe.roles
   tags: [celery_producer, celery_producer_preflight, "{{ __site_covered | default([]) }}"]
 
 # Tags can skip the preflight.

@@ -7,7 +7,7 @@
       tags: [always]
   vars:
     common_roles: [celery_worker]
-  when: __common_packages is not defined or 'celery_worker' not in __common_probe.roles
+  when: __common_packages is not defined or 'celery_worker' not in __probe.roles
   tags: [celery_worker, celery_worker_preflight, celery_worker_install, "{{ __site_covered | default([]) }}"]
 
 # Started by the role celery_app, with all else that belongs to the revision. A check on a bare host ends here.

@@ -15,4 +15,4 @@
     create_home: false
     shell: /usr/sbin/nologin
   throttle: "{{ __site.machine_throttle }}"
-  when: common_account not in __common_probe.ownership.accounts
+  when: common_account not in __probe.accounts

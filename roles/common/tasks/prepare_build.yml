@@ -4,7 +4,7 @@
   celery_platform.stack.config_files:
     files:
       - {path: "{{ common_release.path | dirname }}", state: directory}
-  when: common_release.path | dirname not in __common_release.paths | default(__site_probe.host.paths)
+  when: common_release.path | dirname not in __common_release.paths | default(__fresh_probe.paths)
 
 # Packages run code of their own when they are built (celery_build).
 - name: Create the account that builds releases

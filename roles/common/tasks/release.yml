@@ -4,7 +4,7 @@
   celery_platform.stack.probe_host:
     paths: ["{{ common_release.path | dirname }}", "{{ common_release.path }}/.complete"]
   register: __common_release
-  when: __site_probe.host is not defined
+  when: __fresh_probe.paths is not defined
 
 - name: Create the releases directory and the build account
   ansible.builtin.include_tasks:
@@ -12,7 +12,7 @@
     apply:
       tags: [always]
   vars: &release
-    __is_missing: "{{ common_release.path ~ '/.complete' not in __common_release.paths | default(__site_probe.host.paths) }}"
+    __is_missing: "{{ common_release.path ~ '/.complete' not in __common_release.paths | default(__fresh_probe.paths) }}"
   when: __is_missing and not ansible_check_mode
 
 # As the application pins it, or not at all: before anything is switched.

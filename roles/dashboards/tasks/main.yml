@@ -7,7 +7,7 @@
       tags: [always]
   vars:
     common_roles: [dashboards]
-  when: __common_packages is not defined or 'dashboards' not in __common_probe.roles
+  when: __common_packages is not defined or 'dashboards' not in __probe.roles
   tags: [dashboards, dashboards_preflight, dashboards_install, "{{ __site_covered | default([]) }}"]
 
 - name: Install the dashboards

@@ -7,7 +7,7 @@
       tags: [always]
   vars:
     common_roles: [exporters]
-  when: __common_packages is not defined or 'exporters' not in __common_probe.roles
+  when: __common_packages is not defined or 'exporters' not in __probe.roles
   tags: [exporters, exporters_preflight, exporters_install]
 
 # Tags can skip the preflight.
@@ -18,7 +18,7 @@
 
 # A check on a bare host ends here: what follows needs the packages' user and units.
 - name: Configure and run the exporters
-  when: not ansible_check_mode or 'prometheus-node-exporter' not in __common_probe.host.missing_packages
+  when: not ansible_check_mode or 'prometheus-node-exporter' not in __probe.missing_packages
   tags: [exporters, exporters_configure]
   block:
     - name: Configure the exporters

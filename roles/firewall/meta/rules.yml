@@ -16,7 +16,7 @@ probes:
 warnings:
   - that: firewall_state == 'present' or (firewall_ssh_sources == ['everywhere'] and not firewall_extra_rules)
     text: firewall_ssh_sources and firewall_extra_rules have no effect on hosts whose firewall_state is absent.
-  - that: __firewall.assumed_sources | select('in', __common_probe.host.foreign_binds | default([])) | length == 0
+  - that: __firewall.assumed_sources | select('in', __probe.foreign_binds | default([])) | length == 0
     text: >-
       The firewalls admit {{ inventory_hostname }} from {{ site_internal_address }}, which is not one of its addresses.
       {{ __site.address_advice }}. If its packets do arrive from that address, confirm it in firewall_addresses.
@@ -33,7 +33,7 @@ rules:
   # Later, what a new service needs is opened when it comes.
   - variable: firewall_flows
     that: >-
-      firewall_state == 'absent' or __firewall.unit_file in __common_probe.host.paths or __firewall_resolved.problems | length > 0
+      firewall_state == 'absent' or __firewall.unit_file in __probe.paths or __firewall_resolved.problems | length > 0
       or __firewall_lost_ports | length == 0
     problem: >-
       does not cover ports on which {{ inventory_hostname }} has services, so the firewall would block them: {{ __firewall_lost_ports

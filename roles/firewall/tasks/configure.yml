@@ -14,4 +14,4 @@
   when:
     # A check on a bare host finds no unit.
     - not ansible_check_mode or not __firewall_units.changed
-    - __firewall_units.changed or __firewall.unit not in __site_probe.host.running | default([])
+    - __firewall_units.changed or __firewall.unit not in __fresh_probe.running | default([])

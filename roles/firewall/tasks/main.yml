@@ -7,7 +7,7 @@
       tags: [always]
   vars:
     common_roles: [firewall]
-  when: __common_packages is not defined or 'firewall' not in __common_probe.roles
+  when: __common_packages is not defined or 'firewall' not in __probe.roles
   tags: [firewall, firewall_preflight, firewall_install, "{{ __site_covered | default([]) }}"]
 
 - name: Configure the firewall
@@ -15,7 +15,7 @@
     file: "{{ firewall_state }}.yml"
     apply:
       tags: [firewall]
-  when: firewall_state == 'present' or __firewall.unit_file in __common_probe.host.paths
+  when: firewall_state == 'present' or __firewall.unit_file in __probe.paths
   tags: [firewall, firewall_install, firewall_configure]
 
 # Also from hosts that have no firewall themselves.

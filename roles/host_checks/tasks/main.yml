@@ -7,7 +7,7 @@
       tags: [always]
   vars:
     common_roles: [host_checks]
-  when: __common_packages is not defined or 'host_checks' not in __common_probe.roles
+  when: __common_packages is not defined or 'host_checks' not in __probe.roles
   tags: [host_checks, "{{ __site_covered | default([]) }}"]
 
 - name: Configure the host's checks
@@ -44,5 +44,5 @@
     daemon_reload: "{{ __host_checks_written is changed }}"
   when:
     - not (ansible_check_mode and __host_checks_written is changed)
-    - __host_checks_written is changed or 'host-checks.timer' not in __site_probe.host.running | default([])
+    - __host_checks_written is changed or 'host-checks.timer' not in __fresh_probe.running | default([])
   tags: [host_checks]

@@ -10,7 +10,7 @@ rules:
     that: log_forwarder_address is match('^[A-Za-z0-9.:_-]{1,253}$')
     allowed: an IP address or host name without a port, or "" to disable log forwarding
   - variable: log_forwarder_address
-    that: "'/usr/sbin/syslog-ng' not in __common_probe.host.paths"
+    that: "'/usr/sbin/syslog-ng' not in __probe.paths"
     problem: is set for a host that has syslog-ng
     allowed: >-
       "" for this host, because installing rsyslog would remove syslog-ng. Configure syslog-ng to forward the journal instead
@@ -23,7 +23,7 @@ rules:
   - variable: log_forwarder_ca_file
     that: >-
       log_forwarder_ca_file == pki_ca_file
-      or log_forwarder_ca_file in __common_probe.host.paths and log_forwarder_ca_file is not match('/(home|root|tmp|var/tmp)/')
+      or log_forwarder_ca_file in __probe.paths and log_forwarder_ca_file is not match('/(home|root|tmp|var/tmp)/')
     allowed: >-
       the value of pki_ca_file, or a file that exists on the host outside /home, /root, /tmp and /var/tmp, which the service cannot read
   - variable: log_forwarder_client_certificate

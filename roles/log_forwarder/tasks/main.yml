@@ -7,12 +7,12 @@
       tags: [always]
   vars:
     common_roles: [log_forwarder]
-  when: __common_packages is not defined or 'log_forwarder' not in __common_probe.roles
+  when: __common_packages is not defined or 'log_forwarder' not in __probe.roles
   tags: [log_forwarder, log_forwarder_preflight, log_forwarder_install]
 
 # A check on a bare host ends here: what follows needs the package.
 - name: Configure and run the log forwarder
-  when: not ansible_check_mode or 'rsyslog' not in __common_probe.host.missing_packages
+  when: not ansible_check_mode or 'rsyslog' not in __probe.missing_packages
   tags: [log_forwarder]
   block:
     - name: Configure the log forwarder

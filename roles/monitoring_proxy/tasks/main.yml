@@ -7,7 +7,7 @@
       tags: [always]
   vars:
     common_roles: [monitoring_proxy]
-  when: __common_packages is not defined or 'monitoring_proxy' not in __common_probe.roles
+  when: __common_packages is not defined or 'monitoring_proxy' not in __probe.roles
   tags: [monitoring_proxy, monitoring_proxy_preflight, monitoring_proxy_install, "{{ __site_covered | default([]) }}"]
 
 # Tags can skip the preflight.
@@ -18,7 +18,7 @@
 
 # A check on a bare host ends here: what follows needs the package's folders.
 - name: Configure and run the proxy
-  when: not ansible_check_mode or __monitoring_proxy_package not in __common_probe.host.missing_packages
+  when: not ansible_check_mode or __monitoring_proxy_package not in __probe.missing_packages
   tags: [monitoring_proxy, monitoring_proxy_configure]
   block:
     - name: Create the proxy's account

@@ -14,7 +14,7 @@
       - {path: "{{ __packages_lists }}", state: directory}
       - {path: "{{ __packages.repository }}", state: directory, when: "{{ packages_vendor and __packages.wanted | length > 0 }}"}
     # Without these records, the run after an interrupted one could not tell a newly installed service from the host's own.
-    __packages_records: "{{ __common_probe.ownership.records | default([]) | celery_platform.stack.entries('path', content='') }}"
+    __packages_records: "{{ __probe.records | default([]) | celery_platform.stack.entries('path', content='') }}"
   when: __packages_files | length > 0
 
 # Included, so that a host with all its packages skips only one task. Roles test the registered variable to see whether this role has run.

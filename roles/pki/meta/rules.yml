@@ -32,34 +32,34 @@ rules:
       is true, which would overwrite files that this role did not create on {{ inventory_hostname }}: {{ __pki.foreign_files | join(', ') }}
     allowed: false to use the existing files. To use the private CA, choose a different pki_directory or move the files away
   - variable: pki_ca_file
-    that: pki_private_ca or 'ca' not in __common_probe.certificate.problems
+    that: pki_private_ca or 'ca' not in __probe.certificate_problems
     problem: >-
-      is invalid: {{ __common_probe.certificate.problems.ca }}
+      is invalid: {{ __probe.certificate_problems.ca }}
     allowed: a PEM file on the host that contains the trusted CA certificates
   - variable: pki_certificate_file
-    that: pki_private_ca or 'certificate' not in __common_probe.certificate.problems
+    that: pki_private_ca or 'certificate' not in __probe.certificate_problems
     problem: >-
-      is invalid: {{ __common_probe.certificate.problems.certificate }}
+      is invalid: {{ __probe.certificate_problems.certificate }}
     allowed: >-
       a certificate file on the host. The certificate must be signed by a CA in pki_ca_file, be currently valid, allow server and client
       authentication, and include {{ ([inventory_hostname] + pki_names + (site_certificate_names | select) + pki_addresses) | join(', ') }}
   - variable: pki_key_file
-    that: pki_private_ca or 'key' not in __common_probe.certificate.problems
+    that: pki_private_ca or 'key' not in __probe.certificate_problems
     problem: >-
-      is invalid: {{ __common_probe.certificate.problems.key }}
+      is invalid: {{ __probe.certificate_problems.key }}
     allowed: >-
       a file on the host that contains the unencrypted key of pki_certificate_file. It must be readable by pki_group, but not by other users
   - variable: pki_client_certificate_file
-    that: pki_private_ca or 'certificate' not in __common_probe.certificate.client.problems
+    that: pki_private_ca or 'certificate' not in __probe.client_certificate_problems
     problem: >-
-      is invalid: {{ __common_probe.certificate.client.problems.certificate }}
+      is invalid: {{ __probe.client_certificate_problems.certificate }}
     allowed: >-
       a certificate file on the host. The certificate must be signed by a CA in pki_ca_file, be currently valid, and allow client
       authentication
   - variable: pki_client_key_file
-    that: pki_private_ca or 'key' not in __common_probe.certificate.client.problems
+    that: pki_private_ca or 'key' not in __probe.client_certificate_problems
     problem: >-
-      is invalid: {{ __common_probe.certificate.client.problems.key }}
+      is invalid: {{ __probe.client_certificate_problems.key }}
     allowed: >-
       a file on the host that contains the unencrypted key of pki_client_certificate_file. It must be readable by pki_client_group, but not
       by other users
@@ -83,7 +83,7 @@ rules:
     allowed: a directory on the controller that contains both files, or neither file to create a new CA
   - variable: pki_ca_directory
     that: >-
-      not pki_private_ca or __pki.ca_file is file or pki_replace | bool or pki_client_key_file not in __common_probe.host.paths
+      not pki_private_ca or __pki.ca_file is file or pki_replace | bool or pki_client_key_file not in __probe.paths
     problem: does not contain the CA that issued the certificate of {{ inventory_hostname }}
     allowed: >-
       the directory with the ca.crt and ca.key from the first run. Restore them from Git or a backup. If they are lost, run with -e

@@ -3,7 +3,7 @@
   celery_platform.stack.config_files:
     files:
       # An existing directory, such as /etc/ssl/private, keeps its owner and mode.
-      - {path: "{{ pki_directory }}", state: directory, when: "{{ pki_directory not in __common_probe.host.paths }}"}
+      - {path: "{{ pki_directory }}", state: directory, when: "{{ pki_directory not in __probe.paths }}"}
       - {path: "{{ pki_ca_file }}", content: "{{ __pki_ca_bundle }}"}
   notify: Reload certificates
 

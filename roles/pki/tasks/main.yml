@@ -7,7 +7,7 @@
       tags: [always]
   vars:
     common_roles: [pki]
-  when: __common_packages is not defined or 'pki' not in __common_probe.roles
+  when: __common_packages is not defined or 'pki' not in __probe.roles
   tags: [pki, pki_preflight, pki_install, "{{ __site_covered | default([]) }}"]
 
 - name: Create certificates signed by the private CA
@@ -22,5 +22,5 @@
     # A check before the first run ends here: there is neither a CA that could sign, nor what makes keys.
     - name: Create key and certificate
       ansible.builtin.import_tasks: certificate.yml
-      when: not ansible_check_mode or (pki_client_key_file in __common_probe.host.paths and __pki.ca_file is file)
+      when: not ansible_check_mode or (pki_client_key_file in __probe.paths and __pki.ca_file is file)
       tags: [pki_certificate]

@@ -7,12 +7,12 @@
       tags: [always]
   vars:
     common_roles: [prometheus]
-  when: __common_packages is not defined or 'prometheus' not in __common_probe.roles
+  when: __common_packages is not defined or 'prometheus' not in __probe.roles
   tags: [prometheus, prometheus_preflight, prometheus_install, "{{ __site_covered | default([]) }}"]
 
 # A check on a bare host ends here: what follows needs the package's user and folders.
 - name: Configure and run Prometheus
-  when: not ansible_check_mode or 'prometheus' not in __common_probe.host.missing_packages
+  when: not ansible_check_mode or 'prometheus' not in __probe.missing_packages
   tags: [prometheus, prometheus_configure]
   block:
     - name: Configure Prometheus

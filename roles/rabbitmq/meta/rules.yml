@@ -105,8 +105,8 @@ rules:
     found: rabbitmq_bind | select('search', '[][ ]')
     allowed: addresses of the host. Write IPv6 addresses without brackets
   - variable: rabbitmq_bind
-    that: rabbitmq_bind | select('in', __common_probe.host.foreign_binds) | length == 0
-    found: rabbitmq_bind | select('in', __common_probe.host.foreign_binds)
+    that: rabbitmq_bind | select('in', __probe.foreign_binds) | length == 0
+    found: rabbitmq_bind | select('in', __probe.foreign_binds)
     allowed: >-
       addresses of the interfaces of {{ inventory_hostname }}. {{ __site.address_advice }}
   - variable: rabbitmq_tls

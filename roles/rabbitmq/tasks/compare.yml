@@ -11,7 +11,7 @@
   diff: false
   register: __rabbitmq_compared
   # The command would only time out. The role repeats the check after the repair, before it changes a definition.
-  when: not __common_probe.rabbitmq_check.fault | default('') or __common_probe.rabbitmq.running
+  when: not __probe.rabbitmq_fault | default('') or __probe.rabbitmq_running
 
 - name: Check that the definitions can be applied
   when: __rabbitmq_compared is not skipped

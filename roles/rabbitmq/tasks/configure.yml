@@ -6,7 +6,7 @@
     create_home: false
     groups: ["{{ pki_group }}"]
     append: true
-  when: rabbitmq_tls and 'rabbitmq' not in __site_probe.host.groups[pki_group] | default([])
+  when: rabbitmq_tls and 'rabbitmq' not in __fresh_probe.groups[pki_group] | default([])
 
 - name: Configure an existing RabbitMQ with drop-in files
   celery_platform.stack.config_files:

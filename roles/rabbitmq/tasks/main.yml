@@ -7,7 +7,7 @@
       tags: [always]
   vars:
     common_roles: [rabbitmq]
-  when: __common_packages is not defined or 'rabbitmq' not in __common_probe.roles
+  when: __common_packages is not defined or 'rabbitmq' not in __probe.roles
   tags: [rabbitmq, rabbitmq_preflight, rabbitmq_install, "{{ __site_covered | default([]) }}"]
 
 # Tags can skip the preflight.
@@ -18,7 +18,7 @@
 
 # A check on a bare host ends here: what follows needs the package's user and folders.
 - name: Configure and run RabbitMQ
-  when: not ansible_check_mode or __rabbitmq.package not in __common_probe.host.missing_packages
+  when: not ansible_check_mode or __rabbitmq.package not in __probe.missing_packages
   tags: [rabbitmq]
   block:
     - name: Check the configuration with the installed RabbitMQ
@@ -31,7 +31,7 @@
       register: __rabbitmq_rechecked
       failed_when: __rabbitmq_rechecked.problems is not defined or __rabbitmq_rechecked.problems | length > 0
       any_errors_fatal: true
-      when: not __common_probe.rabbitmq_check.complete | default(false)
+      when: not __probe.rabbitmq_check_complete | default(false)
       tags: [rabbitmq_configure, rabbitmq_start, rabbitmq_cluster]
 
     - name: Reload or stop a faulty node
@@ -42,7 +42,7 @@
         all_faulty: "{{ __rabbitmq.faults | length >= __rabbitmq.cluster | length }}"
       register: __rabbitmq_repaired
       # With pki_replace, this run may have replaced the CA of a healthy node.
-      when: __rabbitmq.checked.fault != '' or not __common_probe.rabbitmq.running | default(false) or pki_replace | bool
+      when: __rabbitmq.checked.fault != '' or not __probe.rabbitmq_running | default(false) or pki_replace | bool
       tags: [rabbitmq_start]
 
     # Before the turns, which may stop at a node that the queues need until a new one has joined.
@@ -87,7 +87,7 @@
     - name: Configure vhosts, users and queues
       ansible.builtin.import_tasks: definitions.yml
       when: >-
-        __site_probe is not defined or __rabbitmq_compared.changes is not defined
+        __site_follows_preflight is not defined or __rabbitmq_compared.changes is not defined
         or (__rabbitmq_compared.changes + __rabbitmq_compared.left) | length > 0 or __rabbitmq.restarted or not __rabbitmq.complete
       tags: [rabbitmq_definitions]
 

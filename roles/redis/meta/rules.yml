@@ -48,7 +48,7 @@ rules:
   - variable: redis_requirepass
     # If the inventory still has the deployed secrets, the server's users were edited, and the run repairs them.
     that: >-
-      'WRONGPASS' not in __common_probe.redis.redis or __redis.setup.takeover | default(false)
+      'WRONGPASS' not in __probe.redis_status or __redis.setup.takeover | default(false)
       or 'redis' in __common_secrets.unchanged | default([])
     problem: differs from the password of the {{ __redis.package }} that is running on {{ inventory_hostname }}
     allowed: >-
@@ -65,7 +65,7 @@ rules:
     found: __redis.implementations
     allowed: the same value on all hosts in the groups redis and redis_sentinel
   - variable: redis_implementation
-    that: __redis.state_of_other not in __common_probe.host.paths
+    that: __redis.state_of_other not in __probe.paths
     allowed: >-
       {{ __redis.other }}, because {{ inventory_hostname }} already uses it and its data cannot be migrated. To switch and start empty,
       wait until all queues are empty (celery-stack status), stop the server (systemctl disable --now {{ __redis.other }}-server), move
@@ -74,9 +74,9 @@ rules:
     that: 1 <= redis_port | int <= 65535
     allowed: a number from 1 to 65535
   - variable: redis_port
-    that: __common_probe.host.ports[__redis.config] | default(redis_port | int) == redis_port | int
+    that: __probe.ports[__redis.config] | default(redis_port | int) == redis_port | int
     allowed: >-
-      {{ __common_probe.host.ports[__redis.config] }}, the current port on {{ inventory_hostname }}. It cannot be changed, because other
+      {{ __probe.ports[__redis.config] }}, the current port on {{ inventory_hostname }}. It cannot be changed, because other
       hosts connect to it
   - variable: redis_cache_port
     that: redis_cache_port not in [redis_port, redis_sentinel_port] and 1 <= redis_cache_port <= 65535
@@ -106,8 +106,8 @@ rules:
     found: redis_bind | select('search', '[][ ]')
     allowed: addresses of the host. Write IPv6 addresses without brackets
   - variable: redis_bind
-    that: redis_bind | select('in', __common_probe.host.foreign_binds) | length == 0
-    found: redis_bind | select('in', __common_probe.host.foreign_binds)
+    that: redis_bind | select('in', __probe.foreign_binds) | length == 0
+    found: redis_bind | select('in', __probe.foreign_binds)
     allowed: >-
       addresses of the interfaces of {{ inventory_hostname }}. {{ __site.address_advice }}
   - variable: redis_users
@@ -189,11 +189,11 @@ rules:
     file: hosts.yml
     allowed: a single host. To use several hosts, also add hosts to the group redis_sentinel, which handles failover
   - variable: group redis
-    that: __redis.replicated or __common_probe.redis.redis is not search(', replica of ')
+    that: __redis.replicated or __probe.redis_status is not search(', replica of ')
     found: groups['redis']
     file: hosts.yml
     allowed: >-
-      the current master, but {{ inventory_hostname }} is a {{ __common_probe.redis.redis | regex_search('replica of [^,]+') }}. List the
+      the current master, but {{ inventory_hostname }} is a {{ __probe.redis_status | regex_search('replica of [^,]+') }}. List the
       master instead, or promote this host first by running SENTINEL FAILOVER {{ redis_sentinel_master }} on a Sentinel
   - variable: redis_address
     that: __redis.wrong_names | length == 0

@@ -7,7 +7,7 @@
       tags: [always]
   vars:
     common_roles: [redis]
-  when: __common_packages is not defined or 'redis' not in __common_probe.roles
+  when: __common_packages is not defined or 'redis' not in __probe.roles
   tags: [redis, redis_preflight, redis_install, "{{ __site_covered | default([]) }}"]
 
 # Tags can skip the preflight.
@@ -18,7 +18,7 @@
 
 # A check on a bare host ends here: what follows needs the package's user and folders.
 - name: Configure and run Redis
-  when: not ansible_check_mode or __redis.package not in __common_probe.host.missing_packages
+  when: not ansible_check_mode or __redis.package not in __probe.missing_packages
   tags: [redis]
   block:
     - name: Check the new configuration
@@ -58,7 +58,7 @@
     max_age: "{{ redis_backup_max_age if redis_backup_recipients else 0 }}"
     inherited: "{{ __redis.persistent_backups | first | default('')
       | celery_platform.stack.backup_time if redis_backup_recipients else 0 }}"
-  when: redis_backup_recipients | length > 0 or __redis_backup_record in __common_probe.host.paths
+  when: redis_backup_recipients | length > 0 or __redis_backup_record in __probe.paths
   tags: [redis, redis_configure]
 
 - name: Create the record of the secrets

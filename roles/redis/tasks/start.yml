@@ -10,7 +10,7 @@
     sentinels: "{{ redis_sentinel_endpoints }}"
     master_name: "{{ redis_sentinel_master }}"
     server: "{{ __redis.server }}"
-  when: __redis.state not in __common_probe.host.paths
+  when: __redis.state not in __probe.paths
 
 - name: Start the repair of a faulty Redis
   ansible.builtin.include_tasks:

@@ -8,7 +8,7 @@ probes:
       ports: ["{{ __redis_sentinel.config }}"]
 rules:
   - variable: redis_implementation
-    that: __redis_sentinel.state_of_other not in __common_probe.host.paths
+    that: __redis_sentinel.state_of_other not in __probe.paths
     allowed: >-
       {{ __redis.other }}, because {{ inventory_hostname }} already has its Sentinel. To switch, stop that Sentinel (systemctl disable
       --now {{ __redis.other }}-sentinel) and delete {{ __redis_sentinel.state_of_other }}
@@ -24,9 +24,9 @@ rules:
     that: 1 <= redis_sentinel_port | int <= 65535 and redis_sentinel_port | int != redis_port | int
     allowed: a number from 1 to 65535, other than redis_port
   - variable: redis_sentinel_port
-    that: __common_probe.host.ports[__redis_sentinel.config] | default(redis_sentinel_port | int) == redis_sentinel_port | int
+    that: __probe.ports[__redis_sentinel.config] | default(redis_sentinel_port | int) == redis_sentinel_port | int
     allowed: >-
-      {{ __common_probe.host.ports[__redis_sentinel.config] }}, the current Sentinel port on {{ inventory_hostname }}. It cannot be changed,
+      {{ __probe.ports[__redis_sentinel.config] }}, the current Sentinel port on {{ inventory_hostname }}. It cannot be changed,
       because other hosts connect to it
   - variable: redis_sentinel_bind
     that: redis_sentinel_bind | select('search', '[][ ]') | length == 0

@@ -7,7 +7,7 @@
       tags: [always]
   vars:
     common_roles: [redis_sentinel]
-  when: __common_packages is not defined or 'redis_sentinel' not in __common_probe.roles
+  when: __common_packages is not defined or 'redis_sentinel' not in __probe.roles
   tags: [redis_sentinel, redis_sentinel_preflight, redis_sentinel_install, "{{ __site_covered | default([]) }}"]
 
 # Tags can skip the preflight.
@@ -18,7 +18,7 @@
 
 # A check on a bare host ends here: what follows needs the package's user and folders.
 - name: Configure and run Sentinel
-  when: not ansible_check_mode or __redis_sentinel.package not in __common_probe.host.missing_packages
+  when: not ansible_check_mode or __redis_sentinel.package not in __probe.missing_packages
   tags: [redis_sentinel]
   block:
     - name: Check the new Sentinel configuration and write the ACL file

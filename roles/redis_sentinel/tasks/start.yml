@@ -8,7 +8,7 @@
     sentinels: "{{ redis_sentinel_endpoints }}"
     master_name: "{{ redis_sentinel_master }}"
     server: "{{ __redis_sentinel.server }}"
-  when: __redis_sentinel.state not in __common_probe.host.paths or __redis_sentinel_prepared.state_removed | default(false)
+  when: __redis_sentinel.state not in __probe.paths or __redis_sentinel_prepared.state_removed | default(false)
 
 - name: Restart faulty Sentinels
   celery_platform.stack._redis_repair:

@@ -4,7 +4,7 @@ probes:
   - name: ownership
     module: probe_ownership
     arguments:
-      claims: "{{ (__common_probe.roles | default([]) + common_roles) | unique | select('in', __site_claims)
+      claims: "{{ (__probe.roles | default([]) + common_roles) | unique | select('in', __site_claims)
         | map('extract', __site_claims) | flatten }}"
 warnings:
   - that: __site.release.untested is not defined
@@ -55,25 +55,25 @@ rules:
       | join('; ') }}
     file: host_vars/{{ inventory_hostname }}.yml
     allowed: >-
-      a different host, or site_takeover: [{{ __common_probe.ownership.in_use | join(', ') }}] to take the services over.
+      a different host, or site_takeover: [{{ __probe.in_use | join(', ') }}] to take the services over.
       {{ __site.refused_takeovers | map(attribute='key') | map('extract', __site_takeover_effects) | join(' ') }}
   - variable: "{{ inventory_hostname }}"
-    that: __common_probe.ownership.foreign | length == 0
-    found: __common_probe.ownership.foreign
+    that: __probe.foreign | length == 0
+    found: __probe.foreign
     file: none, these paths are on the host
     allowed: >-
       a host on which these paths do not exist. Celery Platform did not create them, and would overwrite them. Rename them, or change
       celery_app_name or celery_app_home if the paths contain that value
   - variable: "{{ inventory_hostname }}"
-    that: __common_probe.ownership.closed | length == 0
-    found: __common_probe.ownership.closed
+    that: __probe.closed | length == 0
+    found: __probe.closed
     file: none, these directories are on the host
     allowed: >-
       directories that the application's account can enter. Celery Platform does not change their permissions; run
-      chmod o+x {{ __common_probe.ownership.closed | map('quote') | join(' ') }}
-  - variable: "{{ __common_probe.ownership.ports | map(attribute='variable') | first | default('A port') }}"
-    that: __common_probe.ownership.ports | length == 0
-    problem: is set to {{ __common_probe.ownership.ports | map(attribute='description') | first }}
+      chmod o+x {{ __probe.closed | map('quote') | join(' ') }}
+  - variable: "{{ __probe.used_ports | map(attribute='variable') | first | default('A port') }}"
+    that: __probe.used_ports | length == 0
+    problem: is set to {{ __probe.used_ports | map(attribute='description') | first }}
     allowed: >-
-      a port that is free on {{ inventory_hostname }}. Change {{ __common_probe.ownership.ports | map(attribute='variable') | unique
+      a port that is free on {{ inventory_hostname }}. Change {{ __probe.used_ports | map(attribute='variable') | unique
       | join(', ') }}, or stop the other service

@@ -14,7 +14,7 @@ from celery_platform._brokers.rabbitmq.window import SIZE
 from support.brokers import running_rabbitmq
 from support.limited_site import LimitedSite
 from support.relay import Relay
-from support.sites import free_port
+from support.sites import free_port, wait_for
 
 COUNT = 450
 IDS = [f"task-{number:03}" for number in reversed(range(COUNT))]
@@ -68,6 +68,7 @@ def test_kill_in_the_middle_of_a_window_loses_no_task(site, tmp_path_factory, vi
             assert ("outcome is unknown" in mover.communicate()[1]) == (victim == "broker")
         if victim == "broker":
             stack.enter_context(running_rabbitmq(*node))
+            wait_for("the queue's leader", lambda: "'default' in vhost '/': candidate -> leader" in (folder / "out").read_text())
         shop.command(REPLAY)
         copies = Counter(queued(url))
 

@@ -85,7 +85,7 @@ class Release(Base):
         """Empty if the host was not probed, or the interpreter did not run."""
         if self.python_directory:
             return self.settings.text("celery_app_python")
-        return self.settings.text("__common_probe", "host", "pythons", self.settings.text("celery_app_python"), default="")
+        return self.model.probe.optional.pythons.get(self.settings.text("celery_app_python"), "")
 
     @derived
     def release(self) -> str:
@@ -103,10 +103,12 @@ class Release(Base):
     @derived
     def running(self) -> dict[str, Any]:
         """The revision that this host runs, as the module celery_deployed describes it; empty if there is none."""
-        return self.settings.mapping("__common_probe", "ownership", "applications", self.name, default={})
+        return self.model.probe.optional.applications.get(self.name, {})
 
     def running_value(self, key: str) -> str:
-        return self.settings.text("__common_probe", "ownership", "applications", self.name, key)
+        if key not in self.running:
+            raise UndefinedError(f"The preflight found no {key} of {self.name}.")
+        return str(self.running[key] or "")
 
     @derived
     def deployed(self) -> bool:

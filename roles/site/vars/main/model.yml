@@ -2,6 +2,8 @@
 # The sections of the model (plugins/plugin_utils/model). Read their attributes, as in __redis.service, and not a whole section.
 __model: "{{ lookup('celery_platform.stack._model', undef) }}"
 __site: "{{ __model.site }}"
+__probe: "{{ __model.probe }}"
+__fresh_probe: "{{ __model.fresh_probe }}"
 __packages: "{{ __model.packages }}"
 __pki: "{{ __model.pki }}"
 __firewall: "{{ __model.firewall }}"

@@ -1,0 +1,136 @@
+# Targets for developers of Celery Platform. The Makefile includes this file.
+.PHONY: lab-snapshot lab-restore check check-unit check-python test suites parts test-lab test-vm redises packages debian-packages lint _lint-yaml _lint-ansible unit test-cluster test-release coverage molecule test-all drills bench bench-converge bench-scale docs docs-site collection
+
+##@ Develop
+lab-snapshot: $(VENV)/controller ## Take a snapshot of the lab hosts
+	@$(STACK) $@ $(ARGS)
+
+lab-restore: $(VENV)/controller ## Restore that snapshot, in seconds
+	@$(STACK) $@ $(ARGS)
+
+check: $(VENV)/test ## Run the unit tests and the Python linters (needs no root)
+	@$(MAKE) --no-print-directory --jobs=2 --output-sync=target --keep-going check-unit check-python
+
+test: ## Run the linters, the unit and integration tests and one deployment, as far as this machine allows
+	@$(PYTHON) tests/run_suite.py test
+
+test-cluster: ## Run ansible-lint, the failovers of three hosts and the upgrade from the last release
+	@$(PYTHON) tests/run_suite.py cluster
+
+test-release: ## Run both, and the slow tests of every feature and released version; resumes after an interruption
+	@$(PYTHON) tests/run_suite.py release
+
+# Tests start Python thousands of times. Many CI images set this variable, which would recompile the sources each time.
+check test unit coverage molecule drills: export PYTHONDONTWRITEBYTECODE :=
+test-%: export PYTHONDONTWRITEBYTECODE :=
+scenario-%: export PYTHONDONTWRITEBYTECODE :=
+
+check-unit: $(VENV)/test
+	$(BIN)/pytest -q --numprocesses=2 -m 'unit and not slow' tests/unit runtime/tests/unit
+
+check-python: $(VENV)/test
+	$(BIN)/ruff check . && $(BIN)/ruff format --check .
+	$(BIN)/mypy
+	PYTHONPATH=collections $(BIN)/lint-imports --no-cache
+	MYPYPATH=bench:bench/comparison/apps:tests $(BIN)/mypy bench/against_release.py bench/peers.py bench/limits.py bench/comparison \
+	  tests/prerequisites.py tests/run_suite.py tests/stages.py
+	cd runtime && ../$(BIN)/mypy && PYTHONPATH=src ../$(BIN)/lint-imports --no-cache
+
+lint: check-python _lint-yaml _lint-ansible ## Run linters and type checks
+
+_lint-ansible: $(VENV)/test
+	$(BIN)/ansible-lint --offline
+
+_lint-yaml: $(VENV)/test
+	$(BIN)/yamllint --strict .
+	@if command -v actionlint >/dev/null; then actionlint; else echo "The GitHub workflows were not linted: actionlint is not installed."; fi
+
+packages: debian-packages $(VENV)/test
+
+debian-packages:
+	@$(PYTHON) tests/prerequisites.py
+
+# Four on two cores: half of the time they wait, for a server or for time to pass.
+unit: packages ## Run the unit and integration tests
+	$(BIN)/pytest -q --numprocesses=4 --dist=loadfile
+
+coverage: packages ## Report the test coverage of the runtime package
+	@mkdir -p .lab/coverage
+	COVERAGE_FILE="$$PWD/.lab/coverage/data" $(BIN)/coverage run -m pytest -q $(or $(ARGS),runtime/tests)
+	COVERAGE_FILE="$$PWD/.lab/coverage/data" $(BIN)/coverage combine --quiet
+	COVERAGE_FILE="$$PWD/.lab/coverage/data" $(BIN)/coverage report --fail-under=90
+
+molecule: scenario-default-bookworm scenario-lab-trixie ## Test the quickstart on Debian 12 and the lab on Debian 13
+
+# scenario-<name>-<release>
+scenario-%: packages
+	@PATH="$(CURDIR)/$(BIN):$$PATH" molecule/run $(subst -,:,$*)
+
+test-lab: scenario-lab-trixie ## Run the quick tests of the six-host lab
+
+test-all: packages ## Run the linters, every suite and the drills (hours)
+	@$(MAKE) --no-print-directory --old-file=packages --keep-going lint $$($(PYTHON) tests/run_suite.py | sed 's/^/test-/') drills
+
+suites: ## List the suites of test-all; run one with make test-<suite>
+	@$(PYTHON) tests/run_suite.py
+
+parts: suites
+
+test-%:
+	@$(PYTHON) tests/run_suite.py $*
+
+test-vm: packages ## Boot a deployed host under QEMU, and cut its power
+	@$(PYTHON) tests/prerequisites.py qemu-system-x86 qemu-utils e2fsprogs
+	@$(BIN)/python tests/run_suite.py vm
+
+redises: packages
+	@PATH="$(CURDIR)/$(BIN):$$PATH"; first=0; molecule/run combined:bookworm || first=1; \
+	REDIS_IMPLEMENTATION=valkey molecule/run combined:trixie && exit $$first
+
+DRILLS := molecule/lab/inventory
+drills: packages ## Break a lab again and again under load (hours)
+	@rm -f .lab/drills.txt $(DRILLS)/group_vars/all/test_moved.yml
+	$(BIN)/ansible-playbook -i $(DRILLS) playbooks/lab.yml
+	$(BIN)/ansible-playbook -i $(DRILLS) site.yml
+	DRILLS=full $(BIN)/pytest -v -k 'drill or faults or on_call' --ansible-inventory=$(DRILLS) --connection=ansible molecule/lab/tests; \
+	  passed=$$?; cat .lab/drills.txt; $(BIN)/ansible-playbook -i $(DRILLS) playbooks/lab.yml -e lab_state=absent; exit $$passed
+
+bench: packages $(VENV)/drill ## Compare tasks a second and latency with other libraries
+	$(BIN)/python bench/peers.py
+
+bench-converge: $(VENV)/test ## Time a run that changes nothing on six hosts (AGAINST=<commit> compares with a release)
+ifdef AGAINST
+	@$(BIN)/python bench/converge.py --against $(AGAINST)
+else
+	$(BIN)/ansible-playbook -i $(DRILLS) playbooks/lab.yml
+	$(BIN)/ansible-playbook -i $(DRILLS) site.yml
+	@$(BIN)/python bench/converge.py $(DRILLS); wrong=$$?; $(BIN)/ansible-playbook -i $(DRILLS) playbooks/lab.yml -e lab_state=absent; exit $$wrong
+endif
+
+.PHONY: bench-code-deploy
+bench-code-deploy: $(VENV)/test ## Time a deploy of one changed line, without a package index
+	$(BIN)/ansible-playbook -i inventories/quickstart playbooks/lab.yml
+	$(BIN)/ansible-playbook -i inventories/quickstart site.yml
+	@$(BIN)/python bench/code_deploy.py; wrong=$$?; $(BIN)/ansible-playbook -i inventories/quickstart playbooks/lab.yml -e lab_state=absent; exit $$wrong
+
+bench-scale: packages ## Time runs on 2, 12 and 40 hosts with workers (half an hour)
+	@$(BIN)/python bench/scale.py
+
+docs: $(VENV)/test ## Generate the tables of variables and settings, and the dashboards
+	@for role in roles/*/; do $(BIN)/aar-doc --output-template scripts/role-variables.md.j2 $$role markdown; done
+	@PYTHONPATH=collections $(BIN)/python scripts/runtime_settings.py
+	@$(BIN)/python scripts/all_settings.py
+	@PYTHONPATH=runtime/src $(BIN)/python scripts/generate_reference.py
+	@$(BIN)/python tests/promises.py
+	@$(BIN)/python roles/dashboards/dashboards.py
+
+collection: $(VENV)/controller ## Build the collection's tarball from the last commit
+	@$(BIN)/python scripts/build_collection.py $(ARGS)
+
+docs-site: $(VENV)/test ## Build the manual as a searchable site in .lab/site
+	@$(BIN)/mkdocs build
+
+$(VENV)/test: requirements-test.txt $(VENV)/controller
+	@echo "Installing the test tools into $(VENV) …"
+	@$(PIP_INSTALL) -r requirements-test.txt
+	@touch $@

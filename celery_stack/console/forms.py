@@ -1,0 +1,135 @@
+"""The requests that change something. Each becomes an action."""
+
+from __future__ import annotations
+
+import hashlib
+from urllib.parse import unquote
+
+from flask import Blueprint, abort, redirect, request, url_for
+from werkzeug import Response
+
+from . import failures
+from .actions import Action
+from .context import application, console, filters, page
+from .formats import counted, task_id
+from .readings import Command
+from .state import dead_letters
+
+forms = Blueprint("forms", __name__)
+REPLAY_WARNING = "Each task runs again with its original ID and arguments. Fix the cause first, or it fails again."
+DELETE_WARNING = "A deleted task cannot be replayed or restored."
+
+
+def _submit(action: Action) -> Response:
+    """Start an action, or ask for confirmation. The form has a nonce, so only a repeated submission gets the same ID."""
+    id_ = hashlib.sha256(ascii([request.full_path, [*request.form.lists()]]).encode()).hexdigest()[:16]
+    if console().actions.add(id_, action).warning:
+        return redirect(url_for(".confirmation", id=id_), 303)
+    return confirm(id_)
+
+
+def _action(id: str) -> Action:
+    return console().actions.get(id) or abort(404, "This console has no such action.")
+
+
+def _outcome(id: str) -> Response:
+    url = _action(id).page
+    return redirect(f"{url}{'&' if '?' in url else '?'}action={id}", 303)
+
+
+@forms.get("/actions/<id>")
+def confirmation(id: str) -> str | Response:
+    """Show the extent of an action before it starts."""
+    return _outcome(id) if _action(id).is_started else page("confirm", action=_action(id))
+
+
+@forms.post("/actions/<id>")
+def confirm(id: str) -> Response:
+    """Start an action."""
+    console().actions.start(_action(id))
+    return _outcome(id)
+
+
+@forms.post("/pause")
+def pause() -> Response:
+    """Pause a queue."""
+    queue = request.args["queue"]
+    command = Command.of("pause", queue=queue, reason=request.form["reason"].strip(), application=application())
+    return _submit(Action(f"Pause {queue}", command, url_for("pages.overview")))
+
+
+@forms.post("/resume")
+def resume() -> Response:
+    """Resume a queue."""
+    queue = request.args["queue"]
+    return _submit(Action(f"Resume {queue}", Command.of("resume", queue=queue, application=application()), url_for("pages.overview")))
+
+
+@forms.post("/queue/<any('set-aside', replay, delete):verb>")
+def backlog(verb: str) -> Response:
+    """Set aside the tasks of one name in a queue, bring them back, or delete them."""
+    queue, task = request.args["queue"], request.args["task"]
+    title, warning = {
+        "set-aside": ("Set aside", f"Its waiting and scheduled tasks leave {queue}, and are kept. Tasks that are sent later still run."),
+        "replay": ("Bring back", f"Its set-aside tasks return to the end of {queue}."),
+        "delete": ("Delete", f"This deletes all its tasks that were set aside from {queue}. {DELETE_WARNING}"),
+    }[verb]
+    command = Command.of("backlog", verb, task, queue=queue, sure=True, application=application())
+    return _submit(Action(f"{title} {task}", command, url_for("pages.queue", name=queue), warning, verb == "delete"))
+
+
+@forms.post("/run")
+def run() -> Response:
+    """Send a periodic task."""
+    entry = request.args["entry"]
+    command = Command.of("periodic", "run", entry, application=application())
+    return _submit(Action(f"Run {entry} now", command, url_for("pages.schedule"), "The task is sent once, in addition to its schedule."))
+
+
+@forms.post("/task/<any(cancel, revoke, terminate):verb>")
+def revoke(verb: str) -> Response:
+    """Revoke a task. Only `terminate` interrupts it if it is running by then."""
+    id_, terminate = request.args["id"], verb == "terminate"
+    effect = "is interrupted, and may leave its work half done" if terminate else "will not run"
+    command = Command.of("revoke", id=id_, terminate=terminate, application=application())
+    warning = f"The task {id_} {effect}. It cannot be replayed afterwards."
+    back = url_for("pages.queue", name=request.args["queue"]) if "queue" in request.args else url_for("pages.task", id=id_)
+    return _submit(Action(f"{verb.capitalize()} the task", command, back, warning, is_destructive=True))
+
+
+def _letter_command(verb: str, ids: list[str], latest: str) -> Command:
+    # Someone else may replay a task after it was counted. If it fails again, it has the same ID but a later time.
+    return Command.of("dead-letters", "purge" if verb == "delete" else verb, *ids, flags={"until": latest}, application=application())
+
+
+@forms.post("/failure/<any(replay, delete):verb>")
+def one(verb: str) -> Response:
+    """Replay or delete one dead letter."""
+    id_ = request.args["id"]
+    command = _letter_command(verb, [id_], request.args["failed"])
+    if verb == "replay":
+        return _submit(Action("Replay the task", command, url_for("pages.task", id=task_id(id_))))
+    warning = f"This deletes the dead letter {id_}. {DELETE_WARNING}"
+    return _submit(Action("Delete 1 task", command, url_for("pages.failures"), warning, is_destructive=True))
+
+
+@forms.post("/failures/<any(replay, delete):verb>")
+def many(verb: str) -> Response:
+    """Count the selected dead letters, or all that match the filters, for a replay or a deletion."""
+    listed = console().readings.peek(dead_letters(application()))
+    ids = {unquote(id_, errors="surrogatepass") for id_ in request.form.getlist("id")} if "selected" in request.form else None
+    groups = failures.select(listed.data["groups"] if listed.data else (), filters(), ids)
+    warning = REPLAY_WARNING if verb == "replay" else DELETE_WARNING
+    if verb == "replay" and (finished := sum(group["count"] for group in groups if group["reason"] == failures.FINISHED)):
+        if "group" in filters():
+            warning = "These tasks have finished, and only their results are missing. A replay repeats their work."
+        else:
+            groups = [group for group in groups if group["reason"] != failures.FINISHED]
+            warning += f" This skips {counted(finished, 'finished task')} with the reason {failures.FINISHED}."
+    if not groups:
+        abort(409, f"Nothing was changed, because the selection has no tasks to {verb}.")
+    counted_ids = [letter["id"] for group in groups for letter in reversed(group["letters"])]
+    command = _letter_command(verb, counted_ids, max(group["last"] for group in groups))
+    back = url_for("pages.failures", **filters() | ({} if ids else {"group": None}))
+    title = f"{verb.capitalize()} {counted(len(counted_ids), 'task')}"
+    return _submit(Action(title, command, back, warning, verb == "delete", groups, listed.time))

@@ -1,0 +1,141 @@
+"""The pages, which change nothing. Each decides how old its data may be."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Sequence
+from typing import Any
+
+from flask import Blueprint, abort, request
+
+from ...plugins.plugin_utils.filters.runbooks import page_name, rendered
+from ...plugins.plugin_utils.paths import ROOT
+from . import failures as selection
+from .context import application, can_browse, console, counts, filters, is_automatic, page, read
+from .readings import Command, Reading
+from .state import POLL_SECONDS, STATUS, dead_letters, totals
+
+pages = Blueprint("pages", __name__)
+PAGE_SIZE = 50
+RUNBOOKS = ROOT / "docs/runbooks"
+#: Seconds between two searches for a task, by its state. A search that finds the task in one of these states reads no dead letters.
+TASK_INTERVALS = {"running": 3, "reserved": 3, "queued": 10, "held": 10, "scheduled": 30}
+#: Seconds for which opening a page again shows the same answer about a task.
+REVISIT_SECONDS = 10
+
+
+def _paged(rows: Sequence[Any]) -> dict[str, Any]:
+    last = max(1, math.ceil(len(rows) / PAGE_SIZE))
+    number = min(max(1, request.args.get("page", 1, int)), last)
+    return {"rows": rows[(number - 1) * PAGE_SIZE : number * PAGE_SIZE], "page": number, "pages": last}
+
+
+def _on_request(seconds: float) -> float:
+    """Return a maximum age that applies only when the operator opens the page."""
+    return math.inf if is_automatic() else seconds
+
+
+def _has_changed(letters: Reading) -> bool:
+    latest = counts()
+    return bool(letters.data and latest.time > letters.time and latest.data["dead_letters"] not in (None, letters.data["stored"]))
+
+
+@pages.get("/")
+def overview() -> str:
+    """Show the status and the queues."""
+    queues, status = read(totals(application()), POLL_SECONDS), read(STATUS, 60)
+    # On RabbitMQ, only the status has the details of a pause and the number of delayed tasks.
+    details = {queue["name"].removeprefix(f"{application()}: "): queue for queue in (status.data or {}).get("queues", ())}
+    return page("overview", counts=queues, status=status, details=details)
+
+
+@pages.get("/queue")
+def queue() -> str:
+    """Show a queue's waiting, held, scheduled and set-aside tasks."""
+    name, queues = request.args["name"], read(totals(application()), POLL_SECONDS)
+    own = next((one for one in queues.data["queues"] if one["name"] == name), None) if queues.data else {}
+    if own is None:
+        abort(404, f"This application has no queue {name}.")
+
+    def backlog(subcommand: str, max_age: float) -> Reading:
+        return read(Command.of("backlog", subcommand, queue=name, application=application()), max_age)
+
+    # Counting by name reads every waiting task.
+    lists = {"names": backlog("count", 15), "aside": backlog("list", 15)} if can_browse() else {}
+    return page("queue", name=name, queue=own, counts=queues, waits=backlog("waits", 5), most=PAGE_SIZE, **lists)
+
+
+@pages.get("/failures")
+def failures() -> str:
+    """Show the groups of dead letters, or the dead letters of one group."""
+    command = dead_letters(application())
+    previous = console().readings.peek(command)
+    # A full store keeps its count while its content changes.
+    max_age = POLL_SECONDS if _has_changed(previous) or previous.report.problems else 60 if can_browse() else 600
+    reading = read(command, math.inf if console().actions.running() else max_age if can_browse() else _on_request(max_age))
+    everything = reading.data["groups"] if reading.data else []
+    groups = selection.select(everything, filters())
+    queues = sorted({letter["queue"] for group in everything for letter in group["letters"]})
+    shared = {"reading": reading, "filters": filters(), "queues": queues, "periods": selection.PERIODS}
+    shared["is_outdated"] = _has_changed(reading) and not can_browse()
+    if "group" in filters() and groups:
+        return page("group", group=groups[0], **shared, **_paged(groups[0]["letters"]))
+    return page("failures", groups=groups, **shared, **_paged(groups))
+
+
+@pages.get("/failure")
+def failure() -> str:
+    """Show a dead letter. Its arguments leave the host only if the URL asks for them."""
+    flags = {"arguments": "arguments" in request.args}
+    command = Command.of("dead-letters", "show", request.args["id"], flags=flags, application=application())
+    return page("failure", id=request.args["id"], reading=read(command, _on_request(REVISIT_SECONDS)))
+
+
+@pages.get("/task")
+def task() -> str:
+    """Show a task's state, attempts and log entries."""
+    if not (id_ := request.args.get("id", "").strip()):
+        return page("task", id="")
+    command = Command.of("task", id=id_, application=application())
+
+    def fields(reading: Reading) -> dict[str, Any]:
+        return dict(reading.data["applications"].get(application(), {})) if reading.data else {}
+
+    if request.args.get("action") in console().actions.running():
+        return page("task", id=id_, reading=Reading(), task={})
+    previous = console().readings.peek(command)
+    interval = None if previous.report.problems else TASK_INTERVALS.get(fields(previous).get("state", ""))
+    reading = read(command, interval or _on_request(REVISIT_SECONDS))
+    return page("task", id=id_, reading=reading, task=fields(reading))
+
+
+@pages.get("/workers")
+def workers() -> str:
+    """Show the running tasks."""
+    return page("workers", most=PAGE_SIZE, reading=read(Command.of("workers", application=application()), POLL_SECONDS))
+
+
+@pages.get("/schedule")
+def schedule() -> str:
+    """Show the periodic tasks."""
+    return page("schedule", reading=read(Command.of("periodic", "list", application=application()), 5))
+
+
+@pages.get("/history")
+def history() -> str:
+    """Show the releases and the audit log."""
+    reading = read(Command.of("history", count=4 * PAGE_SIZE), 10)
+    releases = read(Command.of("releases"), 30)
+    merged: dict[tuple[str, str], dict[str, Any]] = {}
+    for host, listed in (releases.data or {}).get(application(), {}).items():
+        for release in listed:
+            merged.setdefault((release["id"], release["state"]), {**release, "hosts": []})["hosts"].append(host)
+    return page("history", reading=reading, releases=releases, merged=[*merged.values()], **_paged((reading.data or [])[::-1]))
+
+
+@pages.get("/runbooks/<name>.html")
+def runbook(name: str) -> str:
+    """Show one of the collection's runbooks."""
+    sources = {page_name(source.name): source for source in RUNBOOKS.glob("*.md")}
+    source = sources.get(f"{name}.html") or abort(404, f"There is no runbook {name}.")
+    return page("runbook", runbook=rendered(source, {one.name for one in sources.values()}))

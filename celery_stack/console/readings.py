@@ -1,0 +1,125 @@
+"""Runs read-only operations in the background and caches their results, so that a slow host or broker never blocks a page."""
+
+from __future__ import annotations
+
+import logging
+import math
+import threading
+import time
+from collections.abc import Callable
+from dataclasses import dataclass, field, replace
+from typing import Any
+
+from ansible.errors import AnsibleError
+
+from ...plugins.plugin_utils.direct.route import UnsupportedError
+from ...plugins.plugin_utils.operations.fleet import Report
+from ...plugins.plugin_utils.operations.invocation import Invocation
+from ...plugins.plugin_utils.operations.options import RefusedError
+from ...plugins.plugin_utils.operations.registry import OPERATIONS
+
+#: The signature of `direct.session.Session.run`.
+Run = Callable[..., Report]
+MAX_ENTRIES = 200
+#: An operation rests for at least this multiple of its duration, up to MAX_REST seconds, which limits the load on a slow deployment.
+REST_FACTOR, MAX_REST = 2, 30
+#: The shortest rest after a failure, in seconds. Each attempt then imports the application again.
+RETRY_SECONDS = 10
+
+
+@dataclass(frozen=True)
+class Command:
+    """An operation with its options."""
+
+    operation: str
+    options: dict[str, Any] = field(hash=False)
+
+    @classmethod
+    def of(cls, operation: str, subcommand: str = "", *arguments: str, flags: dict[str, Any] | None = None, **options: Any) -> Command:
+        """Return a command that prints JSON. `arguments` and `flags` belong to the subcommand."""
+        options |= {"do": Invocation(name=subcommand, flags=flags or {}, arguments=[*arguments])} if subcommand else {}
+        options |= {"format": "json"} if OPERATIONS[operation].option("format") else {}
+        return cls(operation, options)
+
+    def run(self, run: Run, **settings: Any) -> Report:
+        """Run the operation. Errors become the report's problems, and `data` is that of the command's application."""
+        try:
+            report = run(self.operation, **settings, **self.options)
+        except (RefusedError, AnsibleError, UnsupportedError) as error:
+            return Report(problems=[str(error)])
+        # No error may leave a page waiting.
+        except Exception as error:
+            logging.getLogger(__name__).exception("The operation %s has failed", self.operation)
+            return Report(problems=[f"{type(error).__name__}: {error}"])
+        if OPERATIONS[self.operation].direct == "runtime_command":
+            return replace(report, data=report.data.get(self.options["application"]))
+        return report
+
+
+@dataclass(frozen=True)
+class Reading:
+    """The latest data of a command. After a failure it keeps the previous data, with their time."""
+
+    data: Any = None
+    #: The Unix time of the data.
+    time: float = 0
+    #: The latest attempt's report.
+    report: Report = field(default_factory=Report)
+    #: Whether the data are missing or known to be outdated, and a read is in progress.
+    is_pending: bool = True
+
+
+@dataclass
+class _Entry:
+    reading: Reading = field(default_factory=Reading)
+    is_running: bool = False
+    is_expired: bool = True
+    ended: float = 0
+    rest: float = 0
+
+
+class Readings:
+    """The cache. Any thread may use it, and each command runs at most once at a time."""
+
+    def __init__(self, run: Run, clock: Callable[[], float] = time.time) -> None:
+        self._run, self._clock = run, clock
+        self._entries: dict[Command, _Entry] = {}
+        self._changed = threading.Condition()
+
+    def get(self, command: Command, max_age: float = math.inf, wait: float = 0) -> Reading:
+        """Return a reading, and renew it if it is older than `max_age` seconds. Wait up to `wait` seconds for a read in progress."""
+        with self._changed:
+            entry = self._entries[command] = self._entries.pop(command, _Entry())
+            if len(self._entries) > MAX_ENTRIES:
+                del self._entries[next(iter(self._entries))]
+            if not entry.is_running and (entry.is_expired or self._clock() - entry.ended >= max(max_age, entry.rest)):
+                entry.is_running, entry.is_expired = True, False
+                # Data from an earlier visit must not pass for current data.
+                if self._clock() - entry.ended > max_age + 2 * MAX_REST:
+                    entry.reading = replace(entry.reading, is_pending=True)
+                threading.Thread(target=self._read, args=(command, entry), daemon=True).start()
+            self._changed.wait_for(lambda: not entry.is_running, wait)
+            return entry.reading
+
+    def peek(self, command: Command) -> Reading:
+        """Return a reading without starting a read."""
+        with self._changed:
+            return self._entries.get(command, _Entry()).reading
+
+    def expire(self, command: Command | None = None) -> None:
+        """Make the next `get` read a command again, or all commands. A read in progress does not count, because it began earlier."""
+        with self._changed:
+            for key, entry in self._entries.items():
+                if command in (None, key):
+                    entry.is_expired, entry.reading = True, replace(entry.reading, is_pending=True)
+
+    def _read(self, command: Command, entry: _Entry) -> None:
+        started = self._clock()
+        report = command.run(self._run)
+        with self._changed:
+            entry.is_running, entry.ended = False, self._clock()
+            has_failed = bool(report.problems and not report.data)
+            entry.rest = min(max(REST_FACTOR * (entry.ended - started), RETRY_SECONDS * has_failed), MAX_REST)
+            kept = entry.reading if has_failed else Reading(report.data, entry.ended)
+            entry.reading = replace(kept, report=replace(report, output=""), is_pending=entry.is_expired)
+            self._changed.notify_all()

@@ -1,0 +1,22 @@
+"""The entry point of this copy of the collection. Launchers of any version run this file by its path."""
+
+from __future__ import annotations
+
+import sys
+from pathlib import Path
+from types import ModuleType
+
+
+def main() -> None:
+    """Run the command line."""
+    # This stands in for Ansible's collection loader until direct.py installs it.
+    for name in ("ansible_collections", "ansible_collections.celery_platform.stack"):
+        sys.modules[name] = ModuleType(name)
+    sys.modules[name].__path__ = [str(Path(__file__).resolve().parents[1])]
+    if sys.argv[1:2] == ["make"]:
+        from ansible_collections.celery_platform.stack.celery_stack import make
+
+        sys.exit(make.main(*sys.argv[2:]))
+    from ansible_collections.celery_platform.stack.celery_stack.main import PROGRAM, stack
+
+    stack(prog_name=PROGRAM)

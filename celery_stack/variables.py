@@ -1,0 +1,103 @@
+"""`celery-stack variables`: lists and changes the application's environment variables in the inventory."""
+
+from __future__ import annotations
+
+import functools
+import json
+import sys
+from collections.abc import Callable
+from typing import IO, TYPE_CHECKING, Any
+
+import click
+
+from . import ansible_options, direct, workflows
+from .project import UsageError
+from .selection import DefaultingGroup, site_from
+
+if TYPE_CHECKING:
+    from ..plugins.plugin_utils.direct.variables import Variables
+
+#: For each name, its value and whether that is a secret. None removes the variable.
+Changes = dict[str, tuple[str, bool] | None]
+
+variables = DefaultingGroup("variables", help="List, set, import or remove the application's environment variables. The default is `list`.")
+
+
+def _command(name: str) -> Callable[[Callable[..., Changes | None]], click.Command]:
+    """Return a decorator for a function that takes the opened variables, and returns the changes to apply."""
+
+    def decorate(function: Callable[..., Changes | None]) -> click.Command:
+        @variables.command(name, params=[*ansible_options.parameters(())], epilog="Ansible's options for the vault apply.")
+        @click.option("--application", default="", metavar="NAME", help="The application, if there are several.")
+        @functools.wraps(function)
+        def run(application: str, **given: Any) -> None:
+            workflows.require_inventory(site := site_from(given))
+            with direct.variables(site, ansible_options.words(given), application) as opened:
+                changes = function(opened, **{key: value for key, value in given.items() if not key.startswith("ansible_")})
+                if changes is None:
+                    return
+                if not opened.change(changes):
+                    click.echo("Nothing was changed.")
+                    return
+            for variable, change in changes.items():
+                click.echo(f"{variable}: {'removed' if not change else 'set in the vault' if all(change) else 'set'}")
+            click.echo(f"To apply this, run: {workflows.typed('deploy', site, from_make=False)}")
+
+        return run
+
+    return decorate
+
+
+@_command("list")
+@click.option("--json", "as_json", is_flag=True, help="Print JSON.")
+def _list(opened: Variables, as_json: bool) -> None:
+    """List the variables. Secrets are not shown."""
+    found = opened.listing()
+    lines = [f"{name}={value if value.isprintable() else ascii(value)}" for name, value in found.items()]
+    click.echo(json.dumps(found, indent=2) if as_json else "\n".join(lines) or "The application has no variables.")
+
+
+@_command("set")
+@click.argument("assignments", metavar="NAME[=VALUE]...", nargs=-1, required=True)
+@click.option("--file", type=click.File("rb"), help="Read the value from this file.")
+@click.option("--plain", is_flag=True, help="Keep all values out of the vault.")
+def _set(opened: Variables, assignments: tuple[str, ...], file: IO[bytes] | None, plain: bool) -> Changes:
+    """Set variables. A NAME without a value is a secret, which is read from a prompt, a file or standard input."""
+    parts = [assignment.partition("=") for assignment in assignments]
+    for name, _, value in parts:
+        opened.validate(name, "" if plain else value)
+    changes: Changes = {name: (value, False) for name, equals, value in parts if equals}
+    secrets = [name for name, equals, _ in parts if not equals]
+    file = file or (sys.stdin.buffer if secrets and not sys.stdin.isatty() else None)
+    if file and len(secrets) != 1:
+        raise UsageError("A file or standard input holds the value of one NAME. For several, use `celery-stack variables import`.")
+    for name in secrets:
+        value = _read_value(file) if file else click.prompt(name, hide_input=True, err=True)
+        changes[name] = value, not plain
+    return changes
+
+
+def _read_value(file: IO[bytes]) -> str:
+    text = file.read().decode("utf-8-sig", "replace")
+    if not text.strip() or {"\0", "\ufffd"} & set(text):
+        raise UsageError("The value is empty, or is not UTF-8 text. Nothing was changed.")
+    # Editors and `echo` end a single line with a line break. A PEM file needs its last one.
+    return text if "\n" in text.rstrip("\r\n") else text.rstrip("\r\n")
+
+
+@_command("import")
+@click.argument("path", type=click.Path(allow_dash=True))
+@click.option("--with-servers", is_flag=True, help="In a lab, also import the addresses of databases, which a deploy then migrates.")
+def _import(opened: Variables, path: str, with_servers: bool) -> Changes:
+    """Import a .env file, or standard input for `-`. Values that look like secrets go to the vault."""
+    changes, remarks = opened.read("/dev/stdin" if path == "-" else path, with_servers=with_servers)
+    for remark in remarks:
+        click.echo(remark, err=True)
+    return dict(changes)
+
+
+@_command("unset")
+@click.argument("names", metavar="NAME...", nargs=-1, required=True)
+def _unset(_: Variables, names: tuple[str, ...]) -> Changes:
+    """Remove variables, and their secrets from the vault."""
+    return dict.fromkeys(names)

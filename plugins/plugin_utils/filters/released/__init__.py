@@ -1,0 +1,1 @@
+"""Filters that remain only because they were released. No role or playbook needs them."""
