@@ -95,6 +95,8 @@ def tasks_in(entries: list[Any], inherited: Variables) -> Iterator[tuple[dict[st
 def files(entries: list[Variables], variables: Variables) -> Iterator[tuple[str, str]]:
     """Yield the path and the content of each file that the action `config_files` would write. Copied files are only named."""
     task = Task()
+    # The task's condition is not evaluated, so an unused feature can have an empty path.
+    entries = [entry for entry in entries if entry["path"]]
     task.args = {"files": [entry for entry in entries if "source" not in entry] or [{"path": "/", "state": "absent", "when": False}]}
     connection = loader.connection_loader.get("local", PlayContext())
     module = importlib.import_module(f"{PLUGINS}.action.config_files")
