@@ -158,6 +158,19 @@ def test_project_with_its_own_collection_gets_that_collections_commands(project,
     assert "9.9.9" in project.run("--version").stdout
 
 
+def test_world_writable_project_is_explained_and_can_be_trusted(project):
+    nested = project.folder / "celery-stack"
+    nested.mkdir()
+    (project.folder / "inventories").rename(nested / "inventories")
+    (nested / "ansible.cfg").touch()
+    project.folder.chmod(0o777)
+
+    reason, _, config = project.run("status").stderr.strip().partition("export ANSIBLE_CONFIG=")
+
+    assert "world-writable" in reason
+    assert project.run("status", ANSIBLE_CONFIG=config).returncode == 0
+
+
 @pytest.mark.needs("history")
 @pytest.mark.parametrize("older", ["launcher", "collection"])
 def test_launcher_and_collection_of_different_versions_work_together(project, installation, older):
