@@ -1,6 +1,6 @@
 ---
 - name: Check that this machine can run a lab
-  hosts: localhost
+  hosts: "{{ 'localhost' if groups.lab | default([]) else '!all' }}"
   vars_files: "{{ lookup('celery_platform') }}"
   connection: local
   gather_facts: false
@@ -12,9 +12,7 @@
         msg: >-
           The environment {{ lookup('celery_platform.stack._environment').name }} runs its hosts as local containers,
           which requires root on a Debian machine. To deploy to your own hosts instead, run: celery-stack init --directory inventories/shop
-      when:
-        - groups['lab'] | default([]) | length > 0
-        - lookup('ansible.builtin.pipe', 'command -v apt-get >/dev/null && id -u || echo none') != '0'
+      when: lookup('ansible.builtin.pipe', 'command -v apt-get >/dev/null && id -u || echo none') != '0'
 
 # A mistake in the settings is told before the minute that the hosts take to start. What only a host can tell is judged later,
 # by site.yml.
@@ -53,16 +51,12 @@
     - lab_state | default('started') == 'started'
 
 - name: Start or stop the lab hosts
-  hosts: localhost
+  hosts: "{{ 'localhost' if groups.lab | default([]) or lab_state | default('started') != 'started' else '!all' }}"
   vars_files: "{{ lookup('celery_platform') }}"
   connection: local
   gather_facts: false
   vars:
     ansible_become: false
     ansible_python_interpreter: "{{ ansible_playbook_python }}"
-  pre_tasks:
-    - name: Stop if the inventory has no lab
-      ansible.builtin.meta: end_play
-      when: not groups['lab'] | default([]) and lab_state == 'started'
   roles:
     - role: celery_platform.stack.lab
