@@ -23,8 +23,8 @@ BIN = Path(sys.executable).parent
 @pytest.fixture
 def checkout(tmp_path: Path) -> Path:
     """Return a copy of what `make environment` and `make secrets` use, with leftovers of the other environments."""
-    files = ("ansible.cfg", "Makefile", "requirements.txt", "galaxy.yml")
-    for name in (*files, "collections", "meta", "inventories", "playbooks", "plugins", "roles", "runtime", "examples", "scripts"):
+    files = ("ansible.cfg", "Makefile", "requirements.txt", "galaxy.yml", "examples", "scripts")
+    for name in (*files, "celery_stack", "collections", "meta", "inventories", "playbooks", "plugins", "roles", "runtime"):
         source = REPOSITORY / name
         ignore = shutil.ignore_patterns("__pycache__", "vault.yml", *(["lab.yml", "pki"] if name == "inventories" else []))
         shutil.copytree(source, tmp_path / name, symlinks=True, ignore=ignore) if source.is_dir() else shutil.copy2(source, tmp_path / name)

@@ -79,7 +79,8 @@ def test_names_of_plays_and_tasks_begin_with_a_verb_of_the_list() -> None:
 
 def test_tasks_that_are_included_in_a_loop_are_included_for_all_hosts_at_once() -> None:
     """Ansible does it for one host after the other if what they loop over may differ."""
-    files = [*PLAYBOOKS, *REPOSITORY.glob("roles/*/tasks/**/*.yml")]
+    # The lab's role runs only on the controller.
+    files = [*PLAYBOOKS, *{*REPOSITORY.glob("roles/*/tasks/**/*.yml")} - {*REPOSITORY.glob("roles/lab/tasks/*.yml")}]
     includes = [
         step
         for file in files

@@ -246,7 +246,7 @@ def test_alerts_are_posted_once_per_interval(make, webhook):
             sender.add("pay failed")
         return False
 
-    sender._closing = SimpleNamespace(wait=advance_clock)
+    sender._closing = SimpleNamespace(wait=advance_clock, is_set=lambda: not failures)
     sender._run()
 
     assert waits == [7] * 4

@@ -15,7 +15,7 @@ import redis
 from celery_platform.cli import main
 from support import REPOSITORY, permissions
 from support.shop import letter, shop, store_of
-from support.sites import cli, wait_for
+from support.sites import cli, free_port, wait_for
 from support.targets import slow_cases
 from support.watchers import running
 
@@ -70,6 +70,8 @@ STEPS = {
     "revoke": Step("revoked --json", '"changed": true'),
     "periodic list": Step("", "census"),
     "periodic run": Step("census", f"Sent {TASK}"),
+    "backlog waits": Step("--json", '"held": []'),
+    "test-alert": Step("", "ConnectionRefusedError"),
     "backlog count": Step("", "waiting tasks"),
     "backlog set-aside": Step("absent --yes", "0 tasks named absent were set aside", "redis"),
     "backlog list": Step("", "tasks are set aside"),
@@ -122,6 +124,7 @@ def test_every_command_works(shop, project, redis_url, request):
     if project == "django":
         shop.run("python", "manage.py", "migrate")
     shop.set(concurrency_limits=json.dumps({TASK: 1}))
+    shop.secret(alert_webhook=f"http://127.0.0.1:{free_port()}/")
     app = shop.producer()
     for id in ("replayed", "purged"):
         original = replace(letter(id).original, body=b"[[], {}, {}]", headers={"id": id, "task": TASK})
