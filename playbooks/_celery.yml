@@ -35,6 +35,10 @@
   become: true
   gather_facts: false
   tasks:
+    - name: Read the shared variables
+      ansible.builtin.import_role:
+        name: celery_platform.stack.site
+
     - name: Stop beat
       celery_platform.stack.systemd_units:
         units:

@@ -149,6 +149,10 @@
   gather_facts: false
   any_errors_fatal: true
   tasks:
+    - name: Read the shared variables
+      ansible.builtin.import_role:
+        name: celery_platform.stack.site
+
     # prepare.yml has checked the other hosts.
     - name: Check that the application starts on new hosts
       ansible.builtin.include_role:

@@ -79,3 +79,10 @@ def test_every_attribute_of_the_model_that_is_read_exists() -> None:
     assert len(read) > 200
     assert sorted(f"__{section}.{name}" for section, name in read if name not in attributes(SECTIONS[section])) == []
     assert variables("site", "vars") >= {f"__{section}" for section in SECTIONS}
+
+
+def test_play_that_reads_the_model_imports_a_role() -> None:
+    """An included role's variables are not defined in the play, not even for the condition of the include."""
+    plays = [play for path in (REPOSITORY / "playbooks").rglob("*.yml") for _, play in scopes(path, code(path)) if "\n  hosts:" in play]
+
+    assert [play.splitlines()[0] for play in plays if REFERENCE.search(play) and not re.search(r"import_role:|\n  roles:", play)] == []
