@@ -370,6 +370,16 @@ def limited(site: Site, redis_url: str) -> Iterator[tuple[Site, redis.Redis]]:
         yield site, server
 
 
+def test_producer_stamps_tasks_for_coalescing(limited: tuple[Site, redis.Redis]) -> None:
+    site, server = limited
+    site.set(coalesce='["total"]')
+
+    run(site, "from shop import total; total.apply_async([[]], queue='idle')")
+
+    (key,) = server.scan_iter("shop:*idle*", _type="list")
+    assert server.info("server")["run_id"] in server.lindex(key, 0)
+
+
 def test_the_user_of_producers_can_do_all_that_sending_and_reading_results_takes(limited: tuple[Site, redis.Redis]) -> None:
     site, server = limited
     source = """
