@@ -30,6 +30,8 @@ def _restore_current_app() -> Iterator[None]:
 
 def pytest_configure(config: pytest.Config) -> None:
     os.environ["PATH"] = prerequisites.PATH
+    # Tests compare file modes, and Debian 13 gives ordinary users the mask 002.
+    os.umask(0o022)
     config.option.markexpr = config.option.markexpr or default_selection()
     # The plugin loader must be initialised before this import.
     from ansible_collections.celery_platform.stack.plugins.plugin_utils.controller import DISPOSABLE_MACHINES, JOB_MARKERS
