@@ -14,7 +14,7 @@ from celery_platform._brokers.rabbitmq.window import SIZE
 from support.brokers import running_rabbitmq
 from support.limited_site import LimitedSite
 from support.relay import Relay
-from support.sites import free_port, wait_for
+from support.sites import free_port
 
 COUNT = 450
 IDS = [f"task-{number:03}" for number in reversed(range(COUNT))]
@@ -34,7 +34,7 @@ def queued(url):
 def with_letters(site, url):
     site.set(broker_url=url)
     shop = LimitedSite(site)
-    shop.store_dead_letters(IDS[::-1])
+    shop.store_dead_letters(IDS)
     return shop
 
 
@@ -59,6 +59,8 @@ def test_kill_in_the_middle_of_a_window_loses_no_task(site, tmp_path_factory, vi
     with ExitStack() as stack:
         control, relay = stack.enter_context(running_rabbitmq(*node)), stack.enter_context(Relay(url))
         shop = with_letters(site, relay.url)
+        # This declares the queue. RabbitMQ 3.10 does not recover a quorum queue that it created just before the kill.
+        shop.command(f"dead-letters replay {IDS[0]}")
         relay.hold(IDS[250].encode())
         command = [sys.executable, "-m", "celery_platform.cli", *REPLAY.split()]
         with subprocess.Popen(command, cwd=site.folder, env=site.environment, stderr=subprocess.PIPE, text=True) as mover:
@@ -68,7 +70,6 @@ def test_kill_in_the_middle_of_a_window_loses_no_task(site, tmp_path_factory, vi
             assert ("outcome is unknown" in mover.communicate()[1]) == (victim == "broker")
         if victim == "broker":
             stack.enter_context(running_rabbitmq(*node))
-            wait_for("the queue's leader", lambda: "'default' in vhost '/': candidate -> leader" in (folder / "out").read_text())
         shop.command(REPLAY)
         copies = Counter(queued(url))
 

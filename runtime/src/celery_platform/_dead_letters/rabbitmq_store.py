@@ -7,7 +7,7 @@ import math
 import random
 import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, nullcontext
 from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Any
@@ -92,6 +92,7 @@ class RabbitStore(DocumentStore):
     def __init__(self, app: Celery, expire: int = Settings.dead_letters_expire) -> None:
         super().__init__(app)
         self.expire, self._window = expire, Window(app)
+        self._reading: tuple[Sequence[Snapshot], Held] | None = None
 
     def publish(self, body: str | bytes, **options: Any) -> None:
         """Publish a persistent message with kombu's options, and wait for its confirmation, except within `windowed`."""
@@ -128,13 +129,7 @@ class RabbitStore(DocumentStore):
             parts.publish_parts(document, publish)
 
     @contextmanager
-    def _held(self) -> Iterator[Held]:
-        """Fetch all messages. Unacknowledged messages return to their positions when the block ends or the process dies.
-
-        Raises:
-            QueueInUse: if another client holds some of them for READ_TIMEOUT seconds.
-            OutcomeUnknown: if RabbitMQ does not confirm the block's acknowledgements.
-        """
+    def _read(self) -> Iterator[tuple[Sequence[Snapshot], Held]]:
         # An alarm may have blocked a pooled connection.
         with self.app.connection_for_write(heartbeat=0) as connection:
             connection.ensure_connection(**RETRY_ONCE | {"max_retries": max(1, len(connection.alt))})
@@ -143,9 +138,22 @@ class RabbitStore(DocumentStore):
             letters = list(map(self._letter, groups))
             keys = [letter.key for letter in letters]
             ids = ids_by_key(keys)
+            held = [(group, replace(letter, id=ids[key])) for group, letter, key in zip(groups, letters, keys, strict=True)]
+            # Returned messages do not always keep their order.
+            yield snapshots, sorted(held, key=lambda item: item[1].failed)
+
+    @contextmanager
+    def _held(self) -> Iterator[Held]:
+        """Fetch all messages, oldest first. Unacknowledged messages return to the queue when the block ends or the process dies.
+
+        Raises:
+            QueueInUse: if another client holds some of them for READ_TIMEOUT seconds.
+            OutcomeUnknown: if RabbitMQ does not confirm the block's acknowledgements.
+        """
+        with nullcontext(self._reading) if self._reading else self._read() as (snapshots, held):
             interrupted = ""
             try:
-                yield [(group, replace(letter, id=ids[key])) for group, letter, key in zip(groups, letters, keys, strict=True)]
+                yield held
             except OutcomeUnknown as error:
                 interrupted = f"{error}. "
                 raise
@@ -210,7 +218,7 @@ class RabbitStore(DocumentStore):
     def list(self) -> Letters:
         """See Store. Other readers wait during the call."""
         with self._held() as held:
-            latest = {letter.id: letter for _, letter in sorted(held, key=lambda item: item[1].failed)}
+            latest = {letter.id: letter for _, letter in held}
         return sorted(latest.values(), key=lambda letter: letter.failed)
 
     def get(self, id: str) -> DeadLetter | None:
@@ -234,10 +242,10 @@ class RabbitStore(DocumentStore):
         wanted, replayed = set(ids), set[str]()
         with writes.noting_progress(lambda: len(replayed), "replayed"), self._held() as held:
             copies: dict[str, Held] = {}
-            for messages, letter in reversed(held):
+            for messages, letter in held:
                 if letter.id in wanted and self._replayable(letter):
                     copies.setdefault(letter.id, []).append((messages, letter))
-            for letter, is_sent in windowed(self, (same[0][1] for same in copies.values()), self._replay):
+            for letter, is_sent in windowed(self, (same[-1][1] for same in copies.values()), self._replay):
                 if is_sent:
                     progress(1)
                     replayed.add(letter.id)
@@ -284,3 +292,16 @@ class RabbitStore(DocumentStore):
 def windowed(store: object, items: Iterable[Item], write: Callable[[Item], Result]) -> Iterator[tuple[Item, Result]]:
     """Write items to any store, and yield each with its result when the broker has accepted it. See `Window.run`."""
     return store._window.run(items, write) if isinstance(store, RabbitStore) else ((item, write(item)) for item in items)
+
+
+@contextmanager
+def one_reading(store: object) -> Iterator[None]:
+    """Let a listing and one change after it share a reading of RabbitMQ's queues. Other readers wait until the block ends."""
+    if not isinstance(store, RabbitStore):
+        yield
+        return
+    try:
+        with store._read() as store._reading:
+            yield
+    finally:
+        store._reading = None

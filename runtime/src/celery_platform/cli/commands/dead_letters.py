@@ -8,7 +8,7 @@ import re
 import sys
 import time
 from collections.abc import Callable
-from contextlib import closing
+from contextlib import closing, nullcontext
 from datetime import UTC, datetime
 from typing import Any
 
@@ -20,6 +20,7 @@ from celery_platform._core.masking import Mask, masker
 from celery_platform._core.messages import MAX_NAME_LENGTH, shortened
 from celery_platform._core.outcomes import RESULT_NOT_STORED
 from celery_platform._dead_letters.model import REASONS, DeadLetter, Letters
+from celery_platform._dead_letters.rabbitmq_store import one_reading
 from celery_platform._dead_letters.store import Store
 from celery_platform.cli.console import (
     Progress,
@@ -181,7 +182,7 @@ def replay(ids: tuple[str, ...], stdin: bool, everything: bool, yes: bool, **fil
     --all skips the tasks that finished but could not store their result, unless --reason selects them.
     """
     ids += tuple(json.load(sys.stdin)) if stdin else ()
-    with open_deployment() as (_, store):
+    with open_deployment() as (_, store), one_reading(store) if yes else nullcontext():
         selected = _selected(store, ids, everything, filters, skip_finished=everything and not filters["reason"])
         if selected and not yes and everything:
             confirm(f"Replay {len(selected)} tasks?")
@@ -193,7 +194,7 @@ def replay(ids: tuple[str, ...], stdin: bool, everything: bool, yes: bool, **fil
 def purge(ids: tuple[str, ...], stdin: bool, everything: bool, yes: bool, **filters: Any) -> None:
     """Delete dead letters permanently."""
     ids += tuple(json.load(sys.stdin)) if stdin else ()
-    with open_deployment() as (_, store):
+    with open_deployment() as (_, store), one_reading(store) if yes else nullcontext():
         selected = _selected(store, ids, everything, filters)
         if selected and not yes:
             confirm(f"Permanently delete {len(selected)} dead letters?")
