@@ -121,8 +121,13 @@ def test_flood_is_set_aside_and_brought_back_and_a_scheduled_task_is_cancelled(b
 
     see_after_refresh(browser, "#names", name)
     confirm(f"Cancel: {RUN}-0", "cancelled")
-    for verb in ("Set aside", "Bring back", "Set aside", "Delete"):
-        confirm(f"{verb}: {name}", "29 tasks")
+    # Otherwise a worker would take the tasks that are brought back.
+    node.host.check_output("celery-exec celery-platform pause batch")
+    try:
+        for verb in ("Set aside", "Bring back", "Set aside", "Delete"):
+            confirm(f"{verb}: {name}", "29 tasks")
+    finally:
+        node.host.check_output("celery-exec celery-platform resume batch")
 
 
 @pytest.mark.parametrize(

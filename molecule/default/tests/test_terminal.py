@@ -71,8 +71,8 @@ def test_the_status_names_what_is_wrong_and_why(node: Node, orders: Celery) -> N
     assert code == 2, shown
     assert re.search(r"celery-orders-worker@batch +FAILED +restarted \d+ times; the disk is on fire", shown), shown
     assert re.search(r"^batch +2 +0 +0 +NO CONSUMER$", shown, re.MULTILINE), shown
-    assert "NOT HEALTHY: 2 problems" in shown
+    assert "NOT HEALTHY: 1 problem" in shown
     assert re.search(r"- celery-orders-worker@batch on \S+ is failed", shown)
-    assert "- queue batch has 2 tasks and no consumer" in shown
+    assert "Probable consequences:\n      queue batch has 2 tasks and no consumer" in shown
     for result in sent:
         result.forget()
