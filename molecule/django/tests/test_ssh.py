@@ -72,7 +72,8 @@ def test_questions_come_one_at_a_time_without_a_short_timeout(laptop, operation)
                 keyboard.write(b"yes\n")
                 answered += 1
 
-    assert (os.waitpid(child, 0)[1], answered, b"unreachable" in shown) == (0, 3, False), shown.decode()
+    # Only a warning would name a host.
+    assert (os.waitpid(child, 0)[1], answered, re.findall(rb"host\d", shown)) == (0, 3, []), shown.decode()
 
 
 def test_unknown_key_without_a_terminal_is_explained(laptop):
