@@ -38,6 +38,7 @@ def _load_ansible() -> None:
     gc.set_threshold(50_000)
     # The collection at exit would only delay the prompt.
     atexit.register(gc.freeze)
+    # This import prepares the process as it does for Ansible's own commands.
     import ansible.cli  # noqa: F401
     from ansible.plugins.loader import init_plugin_loader
 

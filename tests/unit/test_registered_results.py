@@ -1,4 +1,4 @@
-"""A skipped task also registers a result, which replaces that of an earlier task or import."""
+"""A skipped task also registers a result, which replaces the result of an earlier task or import."""
 
 import functools
 import re

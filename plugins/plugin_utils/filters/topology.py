@@ -67,7 +67,7 @@ def topology_index(application_hosts: Iterable[str], groups: Groups, hostvars: H
 
 
 def applications(groups: Groups, hostvars: Hostvars, host: str) -> list[dict[str, Any]]:
-    """Return the deployment's applications, and that of `host`, with their passwords."""
+    """Return the deployment's applications with their passwords, including the application on `host`."""
     inventory = inventory_of(groups, hostvars)
     hosts = inventory.members(GROUPS)
     return [

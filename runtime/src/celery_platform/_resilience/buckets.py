@@ -1,6 +1,6 @@
 """Divides the tasks of a concurrency limit into buckets by the value of an argument.
 
-`name#bucket` then takes the place of the task's name in lanes, and `pattern#bucket` that of the limit's pattern in Redis.
+`name#bucket` then replaces the task's name in lanes, and `pattern#bucket` replaces the limit's pattern in Redis.
 """
 
 from __future__ import annotations
