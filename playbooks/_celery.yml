@@ -98,7 +98,7 @@
   tasks:
     - name: Stop if no host had version 0.1.0
       ansible.builtin.meta: end_play
-      when: ansible_play_hosts | map('extract', hostvars) | map(attribute='__common_probe.ownership.legacy', default=true) is not any
+      when: __probe.legacy_hosts | length == 0
       tags: [always]
 
     - name: Restore unacknowledged tasks

@@ -27,9 +27,8 @@ def site(tmp_path, monkeypatch):
 
 
 def pack(site, source, *pythons, **options):
-    hosts = [{"__common_probe": {"host": {"pythons": {"python3": version}}}} for version in pythons]
     arguments = {"source": source, "requirements": "unused", "runtime": str(site.runtime), "dest": str(site.folder / "cache")}
-    arguments |= {"package": packaged_source(source, str(site.pins), hosts), "state_paths": ["data"], "state": "/state"} | options
+    arguments |= {"package": packaged_source(source, str(site.pins), pythons), "state_paths": ["data"], "state": "/state"} | options
     text = json.dumps({"ANSIBLE_MODULE_ARGS": arguments})
     return json.loads(subprocess.run(module_command("celery_release"), input=text, capture_output=True, text=True).stdout)
 

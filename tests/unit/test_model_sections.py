@@ -130,3 +130,11 @@ def test_own_commands_of_a_user_may_contain_braces():
 @pytest.mark.parametrize(("in_cache", "granted"), [(False, set()), (True, {"+flushdb", "allkeys"})])
 def test_only_the_cache_instance_may_be_flushed(in_cache, granted):
     assert {"+flushdb", "allkeys"} & set(rules({"name": "cache", "purpose": "cache", "prefix": ""}, in_cache)) == granted
+
+
+def test_python_versions_come_from_the_applications_own_hosts():
+    probed = {
+        name: host | {"__common_probe": {"host": {"pythons": {"python3": f"3.11.{n}"}}}} for n, (name, host) in enumerate(HOSTS.items())
+    }
+
+    assert Deployment(StaticInputs(SETTINGS | probed["app"], probed)).celery_app.host_pythons == ["3.11.1"]

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterable, Mapping
-from typing import Any, TypedDict
+from collections.abc import Callable, Iterable
+from typing import TypedDict
 from urllib.parse import quote
 
 from packaging.requirements import InvalidRequirement, Requirement
@@ -64,13 +64,9 @@ def requirements_in(text: str) -> list[str]:
     return [] if any(one.url or one.marker for one in parsed) else words
 
 
-def packaged_source(source: str, pins: str, interpreters: str | Iterable[Mapping[str, Any]]) -> dict[str, object]:
-    """Return a packaged application's requirements, its pins file, and the oldest Python of an image or of some hosts."""
-    if isinstance(interpreters, str):
-        versions = python_match.IMAGE_TAG.findall(interpreters)
-    else:
-        probes = [host.get("__common_probe", {}).get("host", {}) for host in interpreters]
-        versions = [version for probe in probes for version in probe.get("pythons", {}).values()]
+def packaged_source(source: str, pins: str, interpreters: str | Iterable[str]) -> dict[str, object]:
+    """Return a packaged application's requirements, its pins file, and the oldest Python of an image or among some versions."""
+    versions = python_match.IMAGE_TAG.findall(interpreters) if isinstance(interpreters, str) else interpreters
     known = [tuple(map(int, version.split(".")[:2])) for version in versions if python_match.VERSION.fullmatch(version or "")]
     return {"requirements": requirements_in(source), "pins": pins, "python": ".".join(map(str, min(known, default=())))}
 

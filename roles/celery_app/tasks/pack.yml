@@ -36,7 +36,7 @@
       | celery_platform.stack.project_path }}"
     __own_pins: "{{ inventory_dir | default('.', true) }}/{{ celery_app_name }}-pins.txt"
     __interpreters: "{{ image_python_base if __celery_app.in_image
-      else 'python:' ~ celery_app_python if __celery_app.python_directory else __celery_app.hosts | map('extract', hostvars) }}"
+      else 'python:' ~ celery_app_python if __celery_app.python_directory else __celery_app.host_pythons }}"
   when:
     - inventory_hostname == __celery_app.first_host
     - not celery_app_image

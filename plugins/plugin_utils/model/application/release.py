@@ -81,6 +81,11 @@ class Release(Base):
         return unique(f"{self.python_version}-{target.partition('-')[2]}" for target in targets) if self.python_directory else targets
 
     @derived
+    def host_pythons(self) -> list[str]:
+        """The Python versions that the preflight found on the application's hosts."""
+        return [version for host in self.hosts for version in self.model.probe.optional.of(host).pythons.values()]
+
+    @derived
     def python_version(self) -> str:
         """Empty if the host was not probed, or the interpreter did not run."""
         if self.python_directory:
