@@ -116,13 +116,12 @@ bench-code-deploy: $(VENV)/test ## Time a deploy of one changed line, without a 
 bench-scale: packages ## Time runs on 2, 12 and 40 hosts with workers (half an hour)
 	@$(BIN)/python bench/scale.py
 
-docs: $(VENV)/test ## Generate the tables of variables and settings, and the dashboards
+docs: $(VENV)/test ## Generate the tables of variables and settings
 	@for role in roles/*/; do $(BIN)/aar-doc --output-template scripts/role-variables.md.j2 $$role markdown; done
 	@PYTHONPATH=collections $(BIN)/python scripts/runtime_settings.py
 	@$(BIN)/python scripts/all_settings.py
 	@PYTHONPATH=runtime/src $(BIN)/python scripts/generate_reference.py
 	@$(BIN)/python tests/promises.py
-	@$(BIN)/python roles/dashboards/dashboards.py
 
 collection: $(VENV)/controller ## Build the collection's tarball from the last commit
 	@$(BIN)/python scripts/build_collection.py $(ARGS)

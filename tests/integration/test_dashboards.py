@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 import os
 import re
-import runpy
 import shutil
 import subprocess
 from collections.abc import Iterator
@@ -14,12 +13,14 @@ from typing import Any
 
 import pytest
 import yaml
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.dashboards.pages import DASHBOARDS
 from grafana_foundation_sdk.cog.encoder import JSONEncoder
 from grafana_foundation_sdk.cog.plugins import register_default_plugins
 from grafana_foundation_sdk.models.dashboard import Dashboard
 from selenium import webdriver
 
-FOLDER = Path(__file__).resolve().parents[2] / "roles/dashboards/files/dashboards"
+ROLE = Path(__file__).resolve().parents[2] / "roles/dashboards"
+PANELS = [panel for dashboard in DASHBOARDS.values() for panel in dashboard["panels"]]
 
 register_default_plugins()
 
@@ -39,15 +40,19 @@ def lost(written: Any, read: Any, place: str = "") -> Iterator[str]:
 @pytest.mark.parametrize("name", ["overview", "workers", "brokers"])
 def test_grafana_reads_all_of_a_dashboard(name: str) -> None:
     """What its classes do not know they leave out; what they take for granted they add."""
-    written = json.loads((FOLDER / f"{name}.json").read_text())
+    written = DASHBOARDS[name]
     assert list(lost(written, json.loads(JSONEncoder().encode(Dashboard.from_json(written))))) == []
 
 
-def test_the_dashboards_are_those_that_make_docs_writes() -> None:
-    here = runpy.run_path(str(FOLDER.parents[1] / "dashboards.py"))
-    assert {file.stem: file.read_text() for file in FOLDER.glob("*.json")} == {name: here["built"](name) for name in here["DASHBOARDS"]}
-    panels = [panel for name in here["DASHBOARDS"] for panel in json.loads(here["built"](name))["panels"]]
-    assert [panel["title"] for panel in panels if panel["type"] != "row" and not panel.get("description")] == []
+def test_panels_fit_the_grid_without_overlapping():
+    for dashboard in DASHBOARDS.values():
+        places = [panel["gridPos"] for panel in dashboard["panels"]]
+        cells = [(place["x"] + x, place["y"] + y) for place in places for x in range(place["w"]) for y in range(place["h"])]
+        assert (len(set(cells)), max(cells)[0]) == (len(cells), 23)
+
+
+def test_every_panel_has_a_description() -> None:
+    assert [panel["title"] for panel in PANELS if panel["type"] != "row" and not panel.get("description")] == []
 
 
 # --- What counts failures ---
@@ -64,8 +69,7 @@ DOWN = {'up{job="celery", instance="ops1"}': "0+0x120"}
 
 def of_failures() -> list[str]:
     """Return the queries, as Prometheus gets them, that count what failed or is missing by the exporter for Celery."""
-    panels = [panel for file in FOLDER.glob("*.json") for panel in json.loads(file.read_text())["panels"]]
-    queries = [target["expr"] for panel in panels for target in panel.get("targets", [])]
+    queries = [target["expr"] for panel in PANELS for target in panel.get("targets", [])]
     found = [query for query in queries if "failed" in query.partition(" or ")[0] or "count(celery_worker_up" in query]
     return [query.replace("$__rate_interval", "1m").replace("$task", ".*").replace("$application", ".*") for query in found]
 
@@ -91,7 +95,7 @@ def test_no_failure_is_0_and_not_to_know_is_no_data(tmp_path: Path, series: dict
     ids=["new task", "before the first scrape", "earlier failures", "exporter restart", "missed scrapes", "vanished series"],
 )
 def test_seven_failures_are_shown_as_seven(tmp_path: Path, samples: str) -> None:
-    (table,) = [panel for panel in json.loads((FOLDER / "workers.json").read_text())["panels"] if "last hour" in panel["title"]]
+    (table,) = [panel for panel in DASHBOARDS["workers"]["panels"] if "last hour" in panel["title"]]
     query = re.sub(r"\$\w+", ".*", table["targets"][1]["expr"])
     test = {
         "interval": "15s",
@@ -119,7 +123,7 @@ return inTurn(draw).then(() => {
 
 
 def test_charts_have_round_ticks_and_distinct_colours(tmp_path: Path) -> None:
-    viewer = shutil.copytree(FOLDER.with_name("viewer"), tmp_path / "viewer")
+    viewer = shutil.copytree(ROLE / "files/viewer", tmp_path / "viewer")
     shutil.copy("/usr/share/javascript/chart.js/chart.min.js", viewer / "chart.js")
     options = webdriver.ChromeOptions()
     for argument in ("--headless=new", "--no-sandbox", "--disable-dev-shm-usage", "--window-size=1400,900"):
@@ -145,17 +149,17 @@ def test_charts_have_round_ticks_and_distinct_colours(tmp_path: Path) -> None:
 
 
 def test_dashboards_select_the_provisioned_data_source_which_is_not_the_default():
-    template = (FOLDER.parents[1] / "templates/grafana-datasources.yml.j2").read_text()
+    template = (ROLE / "templates/grafana-datasources.yml.j2").read_text()
     (source,) = yaml.safe_load(re.sub("{{.*?}}", "", template))["datasources"]
     assert not source.get("isDefault")
-    for file in FOLDER.glob("*.json"):
-        (variable,) = [item for item in json.loads(file.read_text())["templating"]["list"] if item["type"] == "datasource"]
+    for dashboard in DASHBOARDS.values():
+        (variable,) = [item for item in dashboard["templating"]["list"] if item["type"] == "datasource"]
         assert variable["current"] == {"text": source["name"], "value": source["uid"]}
 
 
 def test_merged_queries_return_no_metric_name(tmp_path):
     """Grafana does not merge rows whose `__name__` differs."""
-    panels = [panel for file in FOLDER.glob("*.json") for panel in json.loads(file.read_text())["panels"] if panel["type"] == "table"]
+    panels = [panel for panel in PANELS if panel["type"] == "table"]
     queries = [re.sub(r"\$\w+", ".*", target["expr"]) for panel in panels if len(panel["targets"]) > 1 for target in panel["targets"]]
     metrics = {name for query in queries for name in re.findall(r"\b(?:celery|redis)_\w+", query)}
     test = {

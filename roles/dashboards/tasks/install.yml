@@ -4,7 +4,7 @@
     files:
       - path: "{{ dashboards_folder }}"
         contents: "{{ dict(__dashboards_files | map('basename') | zip(query('ansible.builtin.file', *__dashboards_files, rstrip=false)))
-          | combine({'scrape.js': 'const SCRAPE_SECONDS = ' ~ prometheus_scrape_interval ~ ';\n'}) }}"
+          | combine(lookup('celery_platform.stack._dashboards'), {'scrape.js': 'const SCRAPE_SECONDS = ' ~ prometheus_scrape_interval ~ ';\n'}) }}"
       - {path: "{{ dashboards_folder }}/chart.js", target: /usr/share/javascript/chart.js/chart.min.js}
   vars:
-    __dashboards_files: "{{ query('ansible.builtin.fileglob', role_path ~ '/files/dashboards/*', role_path ~ '/files/viewer/*') }}"
+    __dashboards_files: "{{ query('ansible.builtin.fileglob', role_path ~ '/files/viewer/*') }}"

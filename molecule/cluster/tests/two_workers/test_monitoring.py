@@ -5,8 +5,8 @@ from __future__ import annotations
 import json
 
 import pytest
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.dashboards.pages import DASHBOARDS
 
-from support import REPOSITORY
 from support.cluster import Cluster
 from support.nodes import Node, wait_for
 from support.prometheus import Prometheus
@@ -72,7 +72,7 @@ OF_OTHER_SITES = ('job="redis_cache"', "celery_scheduled", "celery_periodic_task
 def test_no_panel_is_empty(prometheus: Prometheus, traffic: None, dashboard: str) -> None:
     """The page gives what the repository has, and each of its queries has a result."""
     text = prometheus.get(f"user/dashboards/{dashboard}.json")
-    assert text == (REPOSITORY / f"roles/dashboards/files/dashboards/{dashboard}.json").read_bytes()
+    assert json.loads(text) == DASHBOARDS[dashboard]
     panels = [panel for panel in json.loads(text)["panels"] if panel["type"] != "row"]
     assert len(panels) > 10
 

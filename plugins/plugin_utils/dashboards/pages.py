@@ -1,190 +1,13 @@
-"""Writes the dashboards in files/dashboards, which Grafana and the site's own viewer read: `make docs`."""
+"""The panels and queries of each dashboard."""
 
 from __future__ import annotations
 
-import re
-from dataclasses import dataclass
-from pathlib import Path
-from string import ascii_uppercase
-from typing import Any
+from .grafana import Levels, Value, choice, dashboard, lines, row, stat, table
 
-from grafana_foundation_sdk.builders import common, dashboard, prometheus, timeseries
-from grafana_foundation_sdk.builders import stat as stats
-from grafana_foundation_sdk.builders import table as tables
-from grafana_foundation_sdk.cog.encoder import JSONEncoder
-from grafana_foundation_sdk.models.common import (
-    BigValueColorMode,
-    BigValueGraphMode,
-    BigValueTextMode,
-    GraphDrawStyle,
-    LegendDisplayMode,
-    LegendPlacement,
-    SortOrder,
-    TableCellHeight,
-    TooltipDisplayMode,
-    VisibilityMode,
-)
-from grafana_foundation_sdk.models.dashboard import (
-    DashboardCursorSync,
-    DashboardLinkType,
-    DataSourceRef,
-    DataTransformerConfig,
-    DynamicConfigValue,
-    FieldColorModeId,
-    Threshold,
-    ThresholdsMode,
-    VariableOption,
-    VariableRefresh,
-    VariableSort,
-)
-
-FOLDER = Path(__file__).parent / "files/dashboards"
-SOURCE = DataSourceRef(type_val="prometheus", uid="${datasource}")
-#: The data source that templates/grafana-datasources.yml.j2 provisions.
-PROVISIONED = VariableOption(text="Celery Platform", value="celery-platform")
-#: Colours by the least value that has them.
-Levels = dict[float | None, str]
-NEUTRAL: Levels = {None: "green"}
 NONE_IS_GOOD: Levels = {None: "green", 1: "red"}
 ONE_IS_GOOD: Levels = {None: "red", 1: "green"}
-#: Milliseconds without a sample after which a line has a gap: Prometheus asks every 15 seconds.
-LONGEST_GAP = 60_000
-
-
-#: What the exporter for Celery measures, with the labels that are asked for.
-OF_CELERY = re.compile(r'(?<!["\w])(celery_\w+)(?:{(.*?)})?')
 #: Selects the RabbitMQ queues that hold tasks.
 TASK_QUEUES = '{queue!~"celery_delayed_.*|celeryev.*|paused:.*|held:index|scheduled:.*|.*pidbox"}'
-
-
-def query(expression: str, name: str = "__auto", letter: str = "A") -> prometheus.Dataquery:
-    """Return a query; of what the exporter for Celery measures, for the application that the page shows."""
-    chosen = OF_CELERY.sub(lambda found: f'{found[1]}{{application=~"$application"{f", {found[2]}" if found[2] else ""}}}', expression)
-    return prometheus.Dataquery().datasource(SOURCE).expr(chosen).legend_format(name).ref_id(letter)
-
-
-def thresholds(levels: Levels) -> dashboard.ThresholdsConfig:
-    """Return colours as Grafana has them."""
-    steps = [Threshold(value=value, color=color) for value, color in levels.items()]
-    return dashboard.ThresholdsConfig().mode(ThresholdsMode.ABSOLUTE).steps(steps)
-
-
-def stat(title: str, told: str, expression: str, unit: str = "short", levels: Levels = NEUTRAL, decimals: int | None = None) -> stats.Panel:
-    """Return one number, on the colour of its level."""
-    panel = (
-        stats.Panel()
-        .title(title)
-        .description(told)
-        .datasource(SOURCE)
-        .with_target(query(expression).instant())
-        .unit(unit)
-        .thresholds(thresholds(levels))
-        .color_scheme(dashboard.FieldColor().mode(FieldColorModeId.THRESHOLDS))
-        .reduce_options(common.ReduceDataOptions().calcs(["lastNotNull"]).fields("").values(False))
-        .color_mode(BigValueColorMode.BACKGROUND_SOLID)
-        .graph_mode(BigValueGraphMode.NONE)
-        .text_mode(BigValueTextMode.VALUE)
-        .span(3)
-        .height(4)
-    )
-    return panel if decimals is None else panel.decimals(decimals)
-
-
-def lines(
-    title: str, told: str, queries: dict[str, str], unit: str = "short", most: float | None = None, width: int = 12
-) -> timeseries.Panel:
-    """Return lines over time, by the names that they have in the legend."""
-    panel = (
-        timeseries.Panel()
-        .title(title)
-        .description(told)
-        .datasource(SOURCE)
-        .unit(unit)
-        .min(0)
-        .color_scheme(dashboard.FieldColor().mode(FieldColorModeId.PALETTE_CLASSIC))
-        .draw_style(GraphDrawStyle.LINE)
-        .line_width(2)
-        .fill_opacity(8)
-        .show_points(VisibilityMode.NEVER)
-        .span_nulls(LONGEST_GAP)
-        .legend(
-            common.VizLegendOptions()
-            .display_mode(LegendDisplayMode.TABLE)
-            .placement(LegendPlacement.BOTTOM)
-            .show_legend(True)
-            .calcs(["lastNotNull", "max"])
-        )
-        .tooltip(common.VizTooltipOptions().mode(TooltipDisplayMode.MULTI).sort(SortOrder.DESCENDING))
-        .span(width)
-        .height(8)
-    )
-    for letter, (name, expression) in zip(ascii_uppercase, queries.items(), strict=False):
-        panel.with_target(query(expression, name, letter))
-    return panel if most is None else panel.max(most)
-
-
-@dataclass(frozen=True)
-class Value:
-    """A column of numbers; without a title, it only joins the labels of its query to the others'."""
-
-    title: str
-    expression: str
-    unit: str = ""
-    levels: Levels | None = None
-
-
-def table(title: str, told: str, labels: dict[str, str], values: list[Value], width: int = 12, height: int = 8) -> tables.Panel:
-    """Return a table with a row for each combination of labels, whose titles are given, and a column for each value.
-
-    With several values, no query may be a bare metric: Grafana makes a column of `__name__`, and does not merge rows that differ in it.
-    """
-    letters = dict(zip(ascii_uppercase, values, strict=False))
-    columns = {f"Value #{letter}" if len(values) > 1 else "Value": value for letter, value in letters.items() if value.title}
-    names = [*labels, *columns]
-    panel = (
-        tables.Panel()
-        .title(title)
-        .description(told)
-        .datasource(SOURCE)
-        .show_header(True)
-        .cell_height(TableCellHeight.SM)
-        .with_transformation(DataTransformerConfig(id_val="merge", options={}))
-        .with_transformation(DataTransformerConfig(id_val="filterFieldsByName", options={"include": {"names": names}}))
-        .with_transformation(DataTransformerConfig(id_val="organize", options={"indexByName": {name: n for n, name in enumerate(names)}}))
-        .span(width)
-        .height(height)
-    )
-    for letter, value in letters.items():
-        panel.with_target(query(value.expression, letter=letter).instant().format("table"))
-    for name, shown in labels.items():
-        panel.override_by_name(name, [DynamicConfigValue(id_val="displayName", value=shown)])
-    for name, value in columns.items():
-        properties: list[Any] = [DynamicConfigValue(id_val="displayName", value=value.title)]
-        if value.unit:
-            properties.append(DynamicConfigValue(id_val="unit", value=value.unit))
-        if value.levels:
-            properties.append(DynamicConfigValue(id_val="thresholds", value=thresholds(value.levels).build()))
-            properties.append(DynamicConfigValue(id_val="custom.cellOptions", value={"type": "color-background"}))
-        panel.override_by_name(name, properties)
-    return panel
-
-
-def choice(name: str, label: str, labels_of: str) -> dashboard.QueryVariable:
-    """Return a choice among the values of a label, all of them unless somebody chooses."""
-    return (
-        dashboard.QueryVariable(name)
-        .label(label)
-        .datasource(SOURCE)
-        .query({"query": f"label_values({labels_of}, {name})", "refId": name})
-        .include_all(True)
-        .multi(True)
-        .all_value(".*")
-        .current(VariableOption(text="All", value="$__all"))
-        .refresh(VariableRefresh.ON_TIME_RANGE_CHANGED)
-        .sort(VariableSort.ALPHABETICAL_ASC)
-    )
-
-
 APPLICATION, TASK = choice("application", "Application", "celery_broker_up"), choice("task", "Task", "celery_tasks_total")
 #: 1 for each application whose exporter answers: there, what was never counted is 0.
 EXPORTER_UP = 'sum(up{job="celery", application=~"$application"} == 1)'
@@ -263,9 +86,8 @@ OVERVIEW = [
         "Number of tasks that failed permanently and have not been replayed or purged. Open them with celery-stack console.",
         "sum(celery_dead_letters)",
         levels={None: "green", 1: "orange", 10: "red"},
-    )
-    .display_name("celery-stack console")
-    .text_mode(BigValueTextMode.VALUE_AND_NAME),
+        caption="celery-stack console",
+    ),
     stat(
         "Last beat tick",
         "Time since Celery beat last checked its schedule.",
@@ -311,7 +133,7 @@ OVERVIEW = [
             "scheduled {{queue}} {{application}}": "sum by (application, queue) (celery_scheduled)",
         },
     ),
-    "Delays and limits",
+    row("Delays and limits"),
     lines(
         "Waiting time by queue",
         "How long the oldest task in each queue has waited at least. A countdown or ETA task waits from its due time.",
@@ -378,7 +200,7 @@ OVERVIEW = [
             ),
         ],
     ),
-    "Hosts",
+    row("Hosts"),
     lines(
         "CPU usage",
         "CPU utilization of each host, averaged over its cores.",
@@ -425,7 +247,8 @@ OVERVIEW = [
         {"{{instance}}": "abs(node_time_seconds - timestamp(node_time_seconds))"},
         unit="s",
         width=8,
-    ).height(9),
+        height=9,
+    ),
 ]
 
 WORKERS = [
@@ -567,7 +390,7 @@ WORKERS = [
 ]
 
 BROKERS = [
-    "Redis",
+    row("Redis"),
     table(
         "Replication roles",
         "The role that each Redis instance reports. There should be exactly one master.",
@@ -628,7 +451,7 @@ BROKERS = [
             "evicted cache {{instance}}": 'rate(redis_evicted_keys_total{job="redis_cache"}[$__rate_interval])',
         },
     ),
-    "RabbitMQ",
+    row("RabbitMQ"),
     stat(
         "Nodes up",
         "Quorum queues require a majority of the nodes, such as two of three.",
@@ -688,38 +511,8 @@ BROKERS = [
     ),
 ]
 
-#: Title, choices and panels of each; a text begins a row.
-DASHBOARDS: dict[str, tuple[str, list[Any], list[Any]]] = {
-    "overview": ("Celery: overview", [APPLICATION], OVERVIEW),
-    "workers": ("Celery: workers and tasks", [APPLICATION, TASK], WORKERS),
-    "brokers": ("Celery: brokers", [], BROKERS),
+DASHBOARDS = {
+    "overview": dashboard("celery-overview", "Celery: overview", [APPLICATION], OVERVIEW),
+    "workers": dashboard("celery-workers", "Celery: workers and tasks", [APPLICATION, TASK], WORKERS),
+    "brokers": dashboard("celery-brokers", "Celery: brokers", [], BROKERS),
 }
-
-
-def built(name: str) -> str:
-    """Return a dashboard as JSON."""
-    title, choices, panels = DASHBOARDS[name]
-    page = (
-        dashboard.Dashboard(title)
-        .uid(f"celery-{name}")
-        .tags(["celery-platform"])
-        .timezone("browser")
-        .tooltip(DashboardCursorSync.CROSSHAIR)
-        .refresh("30s")
-        .time("now-1h", "now")
-        .link(dashboard.DashboardLink("Celery").type(DashboardLinkType.DASHBOARDS).tags(["celery-platform"]).keep_time(True))
-        .with_variable(dashboard.DatasourceVariable("datasource").label("Prometheus").type("prometheus").current(PROVISIONED))
-    )
-    for variable in choices:
-        page.with_variable(variable)
-    for number, panel in enumerate(panels, 1):
-        if isinstance(panel, str):
-            page.with_row(dashboard.Row(panel).id(number))
-        else:
-            page.with_panel(panel.id(number))
-    return JSONEncoder(indent=1).encode(page.build()) + "\n"
-
-
-if __name__ == "__main__":
-    for name in DASHBOARDS:
-        (FOLDER / f"{name}.json").write_text(built(name))

@@ -1,0 +1,1 @@
+"""The dashboards, which Grafana and the bundled viewer display."""
