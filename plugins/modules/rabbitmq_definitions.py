@@ -385,8 +385,14 @@ class Cluster:
                 self.rabbit(REMOVED[kind], *where, key[-1])
         for kind, code in REMOVED_BY_CODE.items():
             self._each(code, [key for one, key in difference.removed if one == kind])
+
         # The command does not wait for the import, and does not tell what was refused.
-        wait_for(lambda: not self.difference().changes, IMPORT_TIME, "RabbitMQ did not apply all definitions (check the node's log)")
+        # An obsolete queue can become removable meanwhile. The next run removes it.
+        def is_applied() -> bool:
+            remaining = self.difference()
+            return not remaining.imported and set(remaining.removed).isdisjoint(difference.removed)
+
+        wait_for(is_applied, IMPORT_TIME, "RabbitMQ did not apply all definitions (check the node's log)")
 
 
 def main() -> None:

@@ -11,6 +11,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
 from uuid import uuid4
 
 import pytest
@@ -18,6 +19,7 @@ from amqp import Message
 from amqp.exceptions import AccessRefused, NotAllowed, PreconditionFailed
 from ansible_collections.celery_platform.stack.plugins.module_utils.rabbitmq import survey as rabbitmq_survey
 from ansible_collections.celery_platform.stack.plugins.module_utils.storage import stored_items
+from ansible_collections.celery_platform.stack.plugins.modules import rabbitmq_definitions
 from celery import Celery
 from celery.events.event import event_exchange
 from kombu import Connection, Exchange, Queue
@@ -241,16 +243,28 @@ def test_a_queue_that_is_no_longer_wanted_goes_once_no_task_is_for_it(
     define(USERS, {"retired": ["default", "old"]})
     fewer = USERS, {"retired": ["default"]}
     with closing(channel("root", "retired")) as one:
-        sent(one, "tasks:celery_delayed_27", delayed(30, "old"))
+        sent(one, "tasks:celery_delayed_27", delayed(2**12, "old"))
         reduced = define(*fewer)
         assert {change.split()[0] for change in reduced["changes"]} <= {"add", "change"}
         assert reduced["left"] == [f"queue retired/{name}: no messages, 0 consumers, running" for name in ("old", "paused:old")]
 
+        sent(one, "tasks:celery_delayed_27", delayed(1, "old"))
         wait_for("the delayed task", lambda: Queue("old")(one).get(no_ack=True), seconds=60)
+        assert one.queue_purge("celery_delayed_12") == 1
         wait_for("the end of the queue", lambda: define(*fewer)["changes"], seconds=60)
     found = definitions(control, "retired")
     assert not [item for items in found.values() for item in items if "old" in item.values()]
     assert define(*fewer)["changes"] == []
+
+
+def test_queue_that_empties_during_an_import_does_not_fail_it(monkeypatch):
+    monkeypatch.setattr(rabbitmq_definitions, "IMPORT_TIME", 0)
+    removal = Mock(imported={}, removed=[("queues", ("shop", "old"))])
+    cluster = Mock(difference=lambda: removal)
+
+    rabbitmq_definitions.Cluster.follow(cluster, Mock(imported={}, removed=[("users", ("former",))]))
+    with pytest.raises(rabbitmq_definitions.RabbitError, match="did not apply"):
+        rabbitmq_definitions.Cluster.follow(cluster, removal)
 
 
 @only_in_test_all
