@@ -9,15 +9,17 @@ from pathlib import Path
 
 
 def serve(pipe: Path, password: str) -> Path:
-    """Create a named pipe that gives the password to each reader until this process exits, and return its path."""
+    """Create a named pipe that gives the password to each reader until it is removed, and return its path."""
 
     def answer() -> None:
-        while True:
-            with suppress(BrokenPipeError), pipe.open("w") as reader:
-                # Reopening the same pipe could send the password twice to a reader that has not yet seen the end.
-                os.mkfifo(fresh := pipe.with_suffix(".new"), 0o600)
-                fresh.replace(pipe)
-                reader.write(password)
+        with suppress(FileNotFoundError):
+            while True:
+                # Without O_CREAT, which would replace a removed pipe with a regular file.
+                with suppress(BrokenPipeError), open(os.open(pipe, os.O_WRONLY), "w") as reader:
+                    # Reopening the same pipe could send the password twice to a reader that has not yet seen the end.
+                    os.mkfifo(fresh := pipe.with_suffix(".new"), 0o600)
+                    fresh.replace(pipe)
+                    reader.write(password)
 
     os.mkfifo(pipe, 0o600)
     threading.Thread(target=answer, daemon=True).start()
