@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import sys
 from collections.abc import Generator, Iterator
 
 import pytest
@@ -29,7 +30,8 @@ def _restore_current_app() -> Iterator[None]:
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    os.environ["PATH"] = prerequisites.PATH
+    # testinfra runs Ansible, whether or not the virtual environment is active.
+    os.environ["PATH"] = f"{os.path.dirname(sys.executable)}:{prerequisites.PATH}"
     # Tests compare file modes, and Debian 13 gives ordinary users the mask 002.
     os.umask(0o022)
     config.option.markexpr = config.option.markexpr or default_selection()

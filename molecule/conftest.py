@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import sys
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -13,8 +12,6 @@ from celery import Celery
 
 from support.nodes import Node
 
-# testinfra runs Ansible, whether or not the virtual environment is active.
-os.environ["PATH"] = f"{Path(sys.executable).parent}:{os.environ['PATH']}"
 # testinfra opens a connection for each command, and OpenSSH's default key exchange takes far more CPU time than most of them.
 os.environ.setdefault("ANSIBLE_SSH_EXTRA_ARGS", "-o KexAlgorithms=curve25519-sha256")
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import os
 import shlex
+import signal
 import subprocess
 import sys
 import time
@@ -100,6 +101,8 @@ def main(arguments: list[str]) -> None:
     name = arguments[0]
     if not (names := resolve(name)):
         sys.exit(f"There is no suite or target {name!r}. Choose one of: {', '.join([*SUITES, *TARGETS])}.")
+    # A shell's background job ignores SIGINT, and so would the programs that tests interrupt.
+    signal.signal(signal.SIGINT, signal.default_int_handler)
     is_strict = name not in ("test", "cluster") or os.environ.get("TEST_STRICT") == "yes"
     if not run(names, is_strict=is_strict, records=release_records() if name.startswith("release") else None):
         sys.exit(1)

@@ -94,7 +94,7 @@ def test_an_environment_of_ones_own_is_made_filled_in_and_passes(checkout: Path,
         pytest.skip("this machine stands in for the hosts, and they must have Debian")
     completed = subprocess.run(preflight, cwd=checkout, env=environment, capture_output=True, text=True, timeout=600)
     # All that is told is that this machine has not the hosts' addresses, which a site of one host does not need.
-    told = set(re.findall(r"^ +(\w+) (?:is|has|does|differs|contains|cannot) .*\n +File: ", completed.stdout, re.MULTILINE))
+    told = set(re.findall(r"^ +(\w+) (?:is|has|does|differs|contains|cannot) (?=(?:.+\n)+? +File: )", completed.stdout, re.MULTILINE))
     assert told == (set() if hosts == 1 else {"redis_bind", "rabbitmq_bind", "exporters_bind"}), completed.stdout
     assert (completed.returncode == 0) == (hosts == 1)
 

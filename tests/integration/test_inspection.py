@@ -254,6 +254,8 @@ def test_init_pins_and_describes_a_directory(tmp_path):
     command = [Path(sys.executable).with_name("ansible-playbook"), REPOSITORY / "playbooks/init.yml", "-e"]
     options = {"cwd": tmp_path / "project", "stdin": subprocess.DEVNULL, "capture_output": True, "text": True}
     options["env"] = os.environ | {"ANSIBLE_COLLECTIONS_PATH": str(REPOSITORY / "collections")}
+    # make exports it, which makes the checkout the user's directory.
+    options["env"].pop("ANSIBLE_CONFIG", None)
 
     assert subprocess.run([*command, "init_source=../missing"], **options).returncode
     assert list((tmp_path / "project").iterdir()) == []

@@ -53,7 +53,7 @@ class Authority:
     def issue(self, names: Sequence[str], days: int = 30, usages: Sequence[x509.ObjectIdentifier] = BOTH) -> Issued:
         """Return a certificate for names and addresses that expires in so many days, or did if they are below zero."""
         key = ec.generate_private_key(ec.SECP256R1())
-        alternatives = [x509.IPAddress(ipaddress.ip_address(n)) if n[0].isdigit() else x509.DNSName(n) for n in names]
+        alternatives = [x509.IPAddress(ipaddress.ip_address(n)) if n[0].isdigit() or ":" in n else x509.DNSName(n) for n in names]
         builder = self._builder(x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, names[0])]), key, days)
         builder = (
             builder.add_extension(x509.SubjectAlternativeName(alternatives), critical=False)

@@ -140,7 +140,8 @@ print(json.dumps([sys.argv[1:], dict(os.environ), {{path: open(path).read()[::-1
 )
 def test_deploy_asks_for_each_password_once(checkout, options, answers):
     (checkout / ".venv/bin/ansible-playbook").write_text(PASSWORD_READER)
-    command = ["env", "-u", "MAKEFLAGS", "make", "-s", "-C", checkout, "deploy", "INVENTORY=../my site", "KEEP_RELEASE=yes"]
+    command = ["env", "-u", "MAKEFLAGS", "CELERY_STACK_DIRECT=no", "make", "-s", "-C", checkout]
+    command += ["deploy", "INVENTORY=../my site", "KEEP_RELEASE=yes"]
 
     code, shown = typed([*command, f"ARGS=-e 'x=a$b c' {options}"], answers)
 

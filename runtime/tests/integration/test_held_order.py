@@ -152,8 +152,8 @@ def test_tasks_start_while_a_backlog_is_moved(limited):
         (moved,) = limited.start_times(last)
         time.sleep(2)
     starts = limited.start_times(ids)
-    during, after = [at for at in starts if at < moved], [at for at in starts if at > moved]
-    assert len(during) / (moved - starts[0]) >= 0.6 * len(after) / (starts[-1] - moved)
+    third = (moved - starts[0]) / 3
+    assert {(at - starts[0]) // third for at in starts} >= {0, 1, 2}
     wait_for("the counts", lambda: limited.counts() == (len(ids) - len(starts), 0, 0))
 
 

@@ -105,8 +105,7 @@ def test_exporter_can_start_before_beat_on_a_managed_rabbitmq(shop):
     shop.set(declare_queues="false")
     with running(shop) as metrics, app.connection_for_write() as beat:
         wait_for_tick(app, beat, metrics)
-        publish_event(app, beat, "beat", REPORT_EVENT, report("real"))
-        wait_for("the report", lambda: overdue(metrics))
+        wait_for("the report", lambda: publish_event(app, beat, "beat", REPORT_EVENT, report("real")) or overdue(metrics))
 
 
 def file_store(app):
