@@ -161,7 +161,10 @@ def test_task_in_a_paused_queue_is_counted_and_revoked(browser: Browser, node: N
         see(browser, ".outcome.good", "confirmed by 1 worker")
         see(browser, "#queues", MARKUP)
         task = node.celery_python("print(app.send_task('orders.tasks.batch_import', [0]).id)")
-        see(browser, "#queues .plot", "peak 1")
+        row = "#queues tr:has([aria-label='Resume: batch'])"
+        see(browser, f"{row} [data-label=Waiting]", "1")
+        # The peak depends on the earlier tests, which share the console.
+        see(browser, f"{row} .plot", "peak")
         press(browser, "body", keys="/")
         press(browser, "#search:focus", keys=task + Keys.ENTER)
         press(browser, "button", "Revoke the task")

@@ -61,7 +61,8 @@ def broken_worker(node: Node) -> Iterator[None]:
         yield
     finally:
         node.host.check_output("rm -r /run/systemd/system/celery-orders-worker@batch.service.d && systemctl daemon-reload")
-        node.host.check_output("systemctl restart celery-orders-worker@batch")
+        # Without the reset, the status would report a crash loop to the next test.
+        node.host.check_output("systemctl reset-failed celery-orders-worker@batch && systemctl restart celery-orders-worker@batch")
 
 
 @pytest.mark.usefixtures("broken_worker")
