@@ -20,6 +20,8 @@ PACKAGES = {
     "libjs-chart.js": ("/usr/share/javascript/chart.js/chart.min.js",),
     "libnss3-tools": ("certutil",),
     "logrotate": ("logrotate",),
+    # If Debian 12's Podman first runs without it, it keeps the CNI backend, on which the lab has no DNS.
+    "netavark": ("/usr/lib/podman/netavark",),
     "nginx": ("nginx",),
     "openssh-client": ("ssh", "ssh-keygen"),
     "openssl": ("openssl",),
