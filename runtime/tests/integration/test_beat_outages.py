@@ -288,6 +288,22 @@ def test_stop_between_sending_and_recording(shop, scheduler, stop, copies):
     assert ids == ids[:1] * copies
 
 
+@pytest.mark.parametrize(
+    ("scheduler", "stop"), [("django", signal.SIGTERM), *slow_cases(("file", signal.SIGTERM), ("redbeat", signal.SIGINT))]
+)
+def test_stop_while_waiting_for_the_broker(shop, tmp_path, scheduler, stop):
+    port = free_port()
+    shop.use(scheduler)
+    shop.site.set(broker_url=f"redis://127.0.0.1:{port}/0")
+    with lasting_redis(port, tmp_path), redis.Redis(host="127.0.0.1", port=port) as server:
+        beat = shop.beat(alone=True)
+        server.client_pause(4000)
+        # The next tick begins within a second, with a probe of the broker.
+        time.sleep(1.5)
+        beat.send_signal(stop)
+        assert beat.wait(60) == 0
+
+
 LOSE_REPLY = """
 import redis.connection, socket
 send = redis.connection.AbstractConnection.send_packed_command

@@ -11,18 +11,19 @@ import functools
 import logging
 import os
 import signal
+import sys
 import threading
 from collections.abc import Iterator
 from typing import Any
 
 import redis
-from celery import Celery
+from celery import Celery, platforms
 from celery.beat import PersistentScheduler, Scheduler
 
 from celery_platform._beat import django_schedule, redbeat_config, redbeat_schedule, runs, schedule_file, scheduler_mixins
 from celery_platform._beat.broker_probe import BrokerProbe, disconnect
 from celery_platform._beat.embedded import EmbeddedBeat
-from celery_platform._beat.entries import DJANGO, FILE, REDBEAT, kind_of
+from celery_platform._beat.entries import DJANGO, FILE, REDBEAT, kind_of, overrides
 from celery_platform._beat.lock import ATTEMPTS, TIMEOUT, LastRuns, Lock, RedBeatLock
 from celery_platform._beat.sending import ConfirmingScheduler, Sender
 from celery_platform._brokers import connections
@@ -111,12 +112,17 @@ def _service_class(base: Any, settings: Settings) -> type:
             client = connections.state_client(settings, *settings.redis_store, TIMEOUT)
             return Lock(client, key, f"{settings.key_prefix}beat:standby", timeout) if key else None
 
-        def sync(self) -> None:
-            # SIGTERM calls this, which would create the scheduler of a standby and save it.
-            if "scheduler" in vars(self):
-                super().sync()
-
     return Service
+
+
+def _program_class(base: Any) -> type:
+    class Beat(base):
+        def install_sync_handler(self, service: object) -> None:
+            # Celery's handler also closes the scheduler, as the service does on exit. The interrupted code could then fail on the closed
+            # connection, and its error would replace SystemExit. A standby would create a scheduler only to save it.
+            platforms.signals.update(dict.fromkeys(("SIGTERM", "SIGINT"), lambda *_: sys.exit()))
+
+    return base if overrides(base, "install_sync_handler") else Beat
 
 
 def _control_ticks(scheduler: Scheduler, settings: Settings, probe: BrokerProbe, lock: Lock | None) -> None:
@@ -172,7 +178,7 @@ def _deferring_stop() -> Iterator[None]:
 
 
 def install(app: Celery, settings: Settings) -> None:
-    """Replace beat's service class, and extend its scheduler.
+    """Replace beat's program and service classes, and extend its scheduler.
 
     Raises:
         BadSettings: if there are several beats, but no Redis for their lock.
@@ -184,5 +190,6 @@ def install(app: Celery, settings: Settings) -> None:
     scheduler_mixins.add(app, ConfirmingScheduler)
     scheduler_mixins.add(app, django_schedule.CatchingUpScheduler, DJANGO)
     scheduler_mixins.add(app, redbeat_schedule.TolerantScheduler, REDBEAT)
+    app.Beat = _program_class(app.Beat)
     app.Beat.Service = _service_class(app.Beat.Service, settings)
     app.steps["worker"].add(EmbeddedBeat)
