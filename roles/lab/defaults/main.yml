@@ -12,10 +12,8 @@ lab_postgresql_password: ""
 # Image that the hosts' image is built on. Where no registry answers, mmdebstrap makes it.
 lab_base_image: "docker.io/library/{{ 'ubuntu:' ~ lab_release if lab_release in ['noble', 'resolute']
   else 'debian:' ~ lab_release ~ '-slim' }}"
-# Packages that the host image already holds as files, so that no test fetches them per host.
-lab_preloaded_packages:
-  [logrotate, nginx, prometheus, prometheus-alertmanager, prometheus-blackbox-exporter, prometheus-node-exporter,
-   prometheus-redis-exporter, python3-cryptography, python3-packaging, python3-venv, rabbitmq-server, redis-sentinel, redis-server]
+# Packages that are downloaded once into the host image. Only RabbitMQ is large enough to repay the additional image.
+lab_preloaded_packages: "{{ ['rabbitmq-server'] if ['rabbitmq'] | celery_platform.stack.machines(groups) | length > 1 else [] }}"
 # Whether the hosts run containers themselves, which takes a right and a disk of their own.
 lab_nested: "{{ groups | celery_platform.stack.assigned_hosts | map('extract', hostvars)
   | selectattr('celery_app_runtime', 'defined') | selectattr('celery_app_runtime', 'equalto', 'container') | length > 0 }}"

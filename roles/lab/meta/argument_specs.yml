@@ -38,12 +38,11 @@ argument_specs:
         description: Base image for the lab hosts. If the registry is unreachable, mmdebstrap builds a replacement.
         type: str
       lab_preloaded_packages:
-        description: Debian packages that are downloaded into the host image, so that tests do not download them for each host.
+        description: >-
+          Debian packages that are downloaded once into the host image, instead of by each host. Defaults to C(rabbitmq-server) if several
+          hosts run RabbitMQ, and otherwise to none.
         type: list
         elements: str
-        default:
-          [logrotate, nginx, prometheus, prometheus-alertmanager, prometheus-blackbox-exporter, prometheus-node-exporter,
-           prometheus-redis-exporter, python3-cryptography, python3-packaging, python3-venv, rabbitmq-server, redis-sentinel, redis-server]
       lab_nested:
         description: >-
           Whether the lab hosts can run containers. Enabled by default if any host has C(celery_app_runtime) set to C(container) when the

@@ -14,3 +14,4 @@ __lab_connections_generated: "{{ __lab_connections_header in __lab_connections_t
 __lab_networks: "{{ [__lab_name] + ([__lab_name ~ '-public'] if lab_two_networks | bool else []) }}"
 __lab_is_ubuntu: "{{ lab_release in ['noble', 'resolute'] }}"
 __lab_directories: ["{{ __lab_files }}", "{{ lab_directory }}/pip-cache", "{{ lab_directory }}/image"]
+__lab_build_script: "{{ lookup('ansible.builtin.file', 'build-image.sh') }}"
