@@ -11,6 +11,10 @@ test:
   extends: .job
   script: [.ci/run test]
 
+features:
+  extends: .job
+  script: [.ci/run test-features]
+
 cluster:
   extends: .job
   script: [.ci/run test-cluster]

@@ -1,5 +1,7 @@
 # Celery Platform. `make help` lists the targets. Each one calls the command celery-stack (docs/reference/commands.md).
-PYTHON ?= python3
+SUPPORTED := sys.exit(not (3, 11) <= sys.version_info < (3, 16))
+# Debian's Python is optimised: Ansible takes a fifth less time with it than with a Python that pyenv has compiled.
+PYTHON ?= $(shell test -e /etc/debian_version && /usr/bin/python3 -c 'import ensurepip, sys; $(SUPPORTED)' 2>/dev/null && echo /usr/bin/python3 || echo python3)
 VENV   := .venv
 BIN    := $(VENV)/bin
 STACK  := $(BIN)/python scripts/celery_stack.py make
@@ -128,22 +130,26 @@ clean: $(VENV)/controller ## Remove labs, images, virtual environment and caches
 	@$(STACK) $@
 	rm -rf $(VENV) .lab .ansible .pytest_cache .ruff_cache .mypy_cache
 
-# --no-compile: Python compiles a module when it is first used. To compile all of Ansible took two thirds of the time. But where Python
-# may not keep what it compiles, as in many CI images, each process would compile all that it imports again.
-PIP_INSTALL = $(BIN)/pip install --quiet --disable-pip-version-check $(if $(PYTHONDONTWRITEBYTECODE),--compile,--no-compile)
+ifeq ($(origin PYTHON) $(wildcard $(BIN)/python),command line $(BIN)/python)
+  ifneq ($(shell $(PYTHON) -VV),$(shell $(BIN)/python -VV))
+    $(warning PYTHON=$(PYTHON) is not the interpreter of $(VENV). To use it, remove $(VENV) first)
+  endif
+endif
+
+INSTALL := $(BIN)/python scripts/install_requirements.py
 $(VENV)/controller: requirements.txt
-	@test -x $(BIN)/python || { $(PYTHON) -c 'import sys; sys.exit(not (3, 11) <= sys.version_info < (3, 16))' || \
+	@test -x $(BIN)/python || { $(PYTHON) -c 'import sys; $(SUPPORTED)' || \
 	  { echo "Ansible needs Python 3.11 to 3.15, but found $$($(PYTHON) --version). Select another interpreter, for example with PYTHON=python3.12" >&2; exit 1; }; \
 	  $(PYTHON) -m venv $(VENV); }
 	@echo "Installing Ansible into $(VENV) …"
-	@started=$$(date +%s); $(PIP_INSTALL) -r requirements.txt && \
+	@started=$$(date +%s); $(INSTALL) requirements.txt && \
 	  printf '%-52s %10s s\n' 'Install Ansible on this machine' $$(($$(date +%s) - started))
 	@ln -sf ../../scripts/celery-stack $(BIN)/celery-stack
 	@touch $@
 
 $(VENV)/drill: requirements-drill.txt $(VENV)/controller
 	@echo "Installing the plotting libraries into $(VENV) …"
-	@$(PIP_INSTALL) -r requirements-drill.txt
+	@$(INSTALL) requirements-drill.txt
 	@touch $@
 
 -include .config/development.mk

@@ -1,5 +1,5 @@
 # Targets for developers of Celery Platform. The Makefile includes this file.
-.PHONY: lab-snapshot lab-restore check check-unit check-python test suites parts test-lab test-vm redises packages debian-packages lint _lint-yaml _lint-ansible unit test-cluster test-release coverage molecule test-all drills bench bench-converge bench-scale docs docs-site collection
+.PHONY: lab-snapshot lab-restore check check-unit check-python test suites parts test-lab test-vm redises packages debian-packages lint _lint-yaml _lint-ansible unit test-features test-cluster test-release coverage molecule test-all drills bench bench-converge bench-scale docs docs-site collection
 
 ##@ Develop
 lab-snapshot: $(VENV)/controller ## Take a snapshot of the lab hosts
@@ -8,16 +8,19 @@ lab-snapshot: $(VENV)/controller ## Take a snapshot of the lab hosts
 lab-restore: $(VENV)/controller ## Restore that snapshot, in seconds
 	@$(STACK) $@ $(ARGS)
 
-check: $(VENV)/test ## Run the unit tests and the Python linters (needs no root)
-	@$(MAKE) --no-print-directory --jobs=2 --output-sync=target --keep-going check-unit check-python
+check: $(VENV)/test ## Run the unit tests, the Python linters and yamllint (needs no root)
+	@$(MAKE) --no-print-directory --jobs=2 --output-sync=target --keep-going check-unit check-python _lint-yaml
 
-test: ## Run the linters, the unit and integration tests and one deployment, as far as this machine allows
+test: ## Run check, the main integration tests and one deployment, as far as this machine allows
 	@$(PYTHON) tests/run_suite.py test
+
+test-features: ## Run the other integration tests
+	@$(PYTHON) tests/run_suite.py features
 
 test-cluster: ## Run ansible-lint, the failovers of three hosts and the upgrade from the last release
 	@$(PYTHON) tests/run_suite.py cluster
 
-test-release: ## Run both, and the slow tests of every feature and released version; resumes after an interruption
+test-release: ## Run all three, and the slow tests of every feature and released version; resumes after an interruption
 	@$(PYTHON) tests/run_suite.py release
 
 # Tests start Python thousands of times. Many CI images set this variable, which would recompile the sources each time.
@@ -131,5 +134,5 @@ docs-site: $(VENV)/test ## Build the manual as a searchable site in .lab/site
 
 $(VENV)/test: requirements-test.txt $(VENV)/controller
 	@echo "Installing the test tools into $(VENV) …"
-	@$(PIP_INSTALL) -r requirements-test.txt
+	@$(INSTALL) requirements-test.txt
 	@touch $@

@@ -31,7 +31,7 @@ def run_of(path: Path, markers: Collection[str]) -> str:
     targets = {target for target, stages in TARGETS.items() if any(command in stage["command"] for stage in stages.values())}
     if not targets or "nightly" in markers or "drill" in markers:
         return "Nightly"
-    return "CI" if targets & {"test", "cluster"} and "slow" not in markers else "Release"
+    return "CI" if targets & {"test", "features", "cluster"} and "slow" not in markers else "Release"
 
 
 def claims() -> Iterator[tuple[str, str, str]]:

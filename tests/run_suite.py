@@ -1,7 +1,7 @@
 """Run a target of tests/targets.toml or a suite of tests/suites.toml. Without an argument, list the suites.
 
-Tests whose prerequisites are missing are reported as not run. Only the two CI targets tolerate that, unless TEST_STRICT=yes.
-`release` runs `test` and every target `release-*`, except for the stages that have passed at the same commit.
+Tests whose prerequisites are missing are reported as not run. Only the CI targets tolerate that, unless TEST_STRICT=yes.
+`release` runs `test`, `features` and every target `release-*`, except for the stages that have passed at the same commit.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ SUITES: dict[str, dict[str, Any]] = tomllib.loads((CHECKOUT / "tests/suites.toml
 def resolve(name: str) -> list[str]:
     """Return the targets or the suites that a name or an alias stands for."""
     if name == "release":
-        return ["test", *(target for target in TARGETS if target.startswith("release-"))]
+        return ["test", "features", *(target for target in TARGETS if target.startswith("release-"))]
     if name in TARGETS:
         return [name]
     return [found for found, suite in SUITES.items() if name == found or name in suite.get("aliases", ())]
@@ -39,11 +39,19 @@ def selection(name: str) -> list[str]:
     return [*own, *(f"--ignore={other}" for other in others if any(map(Path(other).is_relative_to, own)))]
 
 
+def stage_of(target: str, name: str) -> Stage:
+    """Return a stage of tests/targets.toml."""
+    fields = dict(TARGETS[target][name])
+    words = ["TEST_RELEASE=yes"] * target.startswith("release-") + [fields.pop("command"), *fields.pop("files", ())]
+    if other := fields.pop("without", ""):
+        words += [f"--ignore={file}" for file in TARGETS["test"][other]["files"]]
+    return Stage(name, " ".join(words), **fields)
+
+
 def plan(name: str) -> tuple[list[Stage], int]:
     """Return the stages of a target or a suite, and how many run at a time."""
     if name in TARGETS:
-        prefix = "TEST_RELEASE=yes " if name.startswith("release-") else ""
-        stages = [Stage(stage, **fields | {"command": prefix + fields["command"]}) for stage, fields in TARGETS[name].items()]
+        stages = [stage_of(name, stage) for stage in TARGETS[name]]
         return stages, len(stages)
     suite, stages = SUITES[name], []
     if "directories" in suite:
@@ -79,9 +87,15 @@ def run(names: list[str], *, is_strict: bool, records: Path | None = None) -> bo
     lacking = limitations("lab", "history", *PACKAGES)
     for planned, jobs in plans:
         stages += planned
-        if tools.outcome == PASSED:
+        blocker = tools
+        for group in ([stage for stage in planned if stage.first], [stage for stage in planned if not stage.first]):
+            if blocker.outcome != PASSED:
+                for stage in group:
+                    stage.reason = f"{blocker.name} did not pass"
+                continue
             # A stage that lacks a prerequisite may pass without running all its tests.
-            run_all(planned, jobs, None if lacking else records)
+            run_all(group, jobs, None if lacking else records)
+            blocker = next((stage for stage in group if stage.outcome == FAILED), blocker)
     print("\n== Summary", *(line for stage in stages for line in stage.summary()), sep="\n")
     outcomes = {stage.outcome for stage in stages}
     is_partial = bool(lacking) or NOT_RUN in outcomes
@@ -103,7 +117,7 @@ def main(arguments: list[str]) -> None:
         sys.exit(f"There is no suite or target {name!r}. Choose one of: {', '.join([*SUITES, *TARGETS])}.")
     # A shell's background job ignores SIGINT, and so would the programs that tests interrupt.
     signal.signal(signal.SIGINT, signal.default_int_handler)
-    is_strict = name not in ("test", "cluster") or os.environ.get("TEST_STRICT") == "yes"
+    is_strict = name not in ("test", "features", "cluster") or os.environ.get("TEST_STRICT") == "yes"
     if not run(names, is_strict=is_strict, records=release_records() if name.startswith("release") else None):
         sys.exit(1)
 

@@ -24,14 +24,15 @@ SHOWN_LINES = 400
 
 @dataclass
 class Stage:
-    """A shell command. `needs` has the names of prerequisites.py, and `nice` lowers its priority."""
+    """A shell command. tests/targets.toml describes `needs`, `nice` and `first`."""
 
     name: str
     command: str
     needs: Sequence[str] = ()
     nice: int = 0
+    first: bool = False
     outcome: str = NOT_RUN
-    reason: str = "the installation failed"
+    reason: str = ""
     seconds: float = 0
 
     @property

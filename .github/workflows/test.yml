@@ -9,6 +9,10 @@ jobs:
     uses: ./.github/workflows/job.yml
     with:
       command: .ci/run test
+  features:
+    uses: ./.github/workflows/job.yml
+    with:
+      command: .ci/run test-features
   cluster:
     uses: ./.github/workflows/job.yml
     with:

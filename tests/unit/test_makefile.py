@@ -18,13 +18,12 @@ from support import REPOSITORY
 from support.terminal import typed
 
 
-@pytest.mark.parametrize(("forbidden", "option"), [("1", "--compile"), ("", "--no-compile")])
-def test_pip_compiles_modules_where_python_may_not_keep_bytecode(forbidden: str, option: str) -> None:
-    environment = {"PATH": os.environ["PATH"], "PYTHONDONTWRITEBYTECODE": forbidden}
-    command = ["make", "--dry-run", "--always-make", ".venv/test", ".venv/drill"]
-    planned = subprocess.run(command, cwd=REPOSITORY, env=environment, check=True, capture_output=True, text=True).stdout
+def test_python_option_that_cannot_apply_is_reported(checkout):
+    (other := checkout / "python").write_text("#!/bin/sh\necho Python 3.99")
+    other.chmod(0o755)
 
-    assert {option in line.split() for line in planned.splitlines() if "pip install" in line} == {True}
+    assert "remove .venv first" in make(checkout, "help", "PYTHON=./python").stderr
+    assert make(checkout, "help", f"PYTHON={sys.executable}").stderr == ""
 
 
 TEXT = """a  b 'c' "d" $e $$ $(f) ${g} %h \\ \\n ; # , ) {{ 1 + 1 }} `i` * \t é"""

@@ -22,7 +22,9 @@ aliases = ["both"]
 """
 TARGETS = """
 test.host = { command = "false", needs = ["lab"] }
-test.unit = { command = "echo 'SKIPPED [2] test_a.py:1: needs root'; echo 5 passed, 2 skipped in 1s" }
+test.unit = { command = "echo 'SKIPPED [2] test_a.py:1: needs root'; echo 5 passed, 2 skipped in 1s #", files = ["test_a.py"] }
+features.lint = { command = 'test -z "$BROKEN"', first = true }
+features.others = { command = "echo >> ran", without = "unit" }
 release-first.upgrade = { command = "printenv TEST_RELEASE >> ran" }
 """
 MACHINE = """
@@ -114,6 +116,17 @@ def test_scenario_passes_only_if_all_its_tests_ran_and_passed(tmp_path, cases, s
     assert subprocess.run([sys.executable, REPOSITORY / "molecule/report.py", tmp_path / "junit.xml"]).returncode == status
 
 
+@pytest.mark.parametrize(("broken", "ran"), [("", "--ignore=test_a.py\n"), ("yes", "")])
+def test_stages_run_only_if_the_first_has_passed(runner, tmp_path, broken, ran):
+    done = runner("features", BROKEN=broken)
+
+    assert ((tmp_path / "ran").read_text(), "lint did not pass" in done.stdout, done.returncode) == (ran, bool(broken), bool(broken))
+
+
+def test_main_paths_exist():
+    assert [file for file in RUNNER["TARGETS"]["test"]["main-paths"]["files"] if not (REPOSITORY / file).exists()] == []
+
+
 def test_release_check_repeats_a_passed_stage_only_for_another_commit(runner, tmp_path):
     def commit():
         script = "git init -q && git add . && git -c user.name=test -c user.email=test@example.org commit -q --allow-empty -m test"
@@ -124,10 +137,10 @@ def test_release_check_repeats_a_passed_stage_only_for_another_commit(runner, tm
     assert runner("release-first").returncode == 0
     for _ in range(2):
         assert re.search(r"(?s)FAILED +host.*passed +upgrade +in an earlier run.*== FAILED", runner("release").stdout)
-    assert (tmp_path / "ran").read_text() == "yes\n"
+    assert (tmp_path / "ran").read_text().count("yes") == 1
 
     (tmp_path / "fix").touch()
     assert "Commit or remove the changes" in runner("release").stderr
     commit()
     runner("release")
-    assert (tmp_path / "ran").read_text() == "yes\nyes\n"
+    assert (tmp_path / "ran").read_text().count("yes") == 2
