@@ -58,8 +58,8 @@ options:
     default: true
   check_command:
     description: >-
-      Command that must succeed before the revision can be activated. Lines on its standard error that begin with C(Warning:) become
-      Ansible warnings.
+      Command that must succeed before the revision can be activated. systemd has reloaded its files when it runs. Lines on its standard
+      error that begin with C(Warning:) become Ansible warnings.
     type: list
     elements: str
     default: []
@@ -376,11 +376,16 @@ class Site:
         if not command or self.wanted == self.running():
             return
         timers.check_schedules(self._module, self._next)
+        # In place of celery-exec, whose reload leaves no record, so that the next role would reload again.
+        self._systemd.reload_if_changed()
         if not self._module.params.get("compare"):
             self._run_check(command)
             return
         try:
-            self.revisions = comparison.describe_revisions(self._module, self.application, lambda: self._run_check(command, "--answer"))
+            record = comparison.descriptions_file(self._systemd, self.application)
+            self.revisions = comparison.describe_revisions(
+                self._module, self.application, lambda: self._run_check(command, "--answer"), record
+            )
         except ScriptError as error:
             raise UnitError(comparison.FAILURE.format(error)) from error
 
@@ -484,7 +489,6 @@ class Site:
         # Until a deploy has replaced it, celery-exec of version 0.2.0 needs them.
         if os.path.islink(f"{UNITS}/celery-{self.application}-exec@.service.d/{PLATFORM}"):
             remove_drop_ins(self._systemd, self._top, *prefixes_of(self.application))
-        self._systemd.reload_if_changed()
         return self.services.restart(os.path.exists(DRAINED)) | removed | timers.start(self._systemd, self._current)
 
     def _wait_until_serving(self) -> None:
@@ -514,6 +518,9 @@ class Site:
         drained, done = os.path.exists(DRAINED), {}
         if self.wanted != before:
             self.services.record.fallback = before
+        elif not history.untested:
+            # Most runs find nothing to do, and every step below asks for the same states.
+            self._systemd.queries.remember()
         try:
             done = self.switch(self.wanted)
             self._wait_until_serving()

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import getpass
+import shutil
 from types import SimpleNamespace
 
 import pytest
@@ -21,6 +22,7 @@ from celery_platform.settings import load_settings
 from support.brokers import lasting_redis
 from support.released_runtime import released_runtime
 from support.sites import Site, free_port
+from support.systemctl import systemd_in
 from support.targets import only_in_test_all
 
 APPLICATION = """
@@ -86,7 +88,8 @@ class Releases:
         params = {"path": str(self.top), "application": "shop", "contents": [], "state": "checked", "compare": True}
         params["check_command"] = ["python", "-m", "celery_platform.cli", "check", *options]
         # Check mode keeps the module from removing the application's files, which share the revision's directory here.
-        site = celery_revision.Site(SimpleNamespace(params=params, check_mode=True, run_command=run, warn=self.warnings.append), None)
+        module = SimpleNamespace(params=params, check_mode=True, run_command=run, warn=self.warnings.append)
+        site = celery_revision.Site(module, systemd_in(self.top)[0])
         site.check()
         return site.revisions
 
@@ -216,6 +219,19 @@ def test_check_describes_both_revisions_and_loads_each_once_unless_its_runtime_i
     assert found["applications"]["shop"]["code"] == releases.query("code")
     assert [name for name in found["wanted"]["shop"]["code"]["tasks"] if name.startswith("shop.")] == ["shop.next"]
     assert not any("too old" in warning for warning in releases.warnings)
+
+
+def test_revision_that_answered_its_check_is_not_loaded_by_the_next_deploy(releases):
+    releases.next.environment["PYTHONDONTWRITEBYTECODE"] = "1"
+    described = releases.check()["wanted"]["shop"]["code"]
+    shop = releases.top / "shop"
+    (shop / "current").rename(shop / "previous")
+    shutil.copytree(shop / "next", shop / "current", symlinks=True)
+    (shop / "next/secret.env").write_text("NAME=changed\n")
+    # A query of the current revision would fail.
+    del releases.sites["current"]
+
+    assert releases.check()["applications"]["shop"]["code"] == described
 
 
 @only_in_test_all

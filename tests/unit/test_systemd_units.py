@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 import os
 import shutil
 import socketserver
@@ -13,6 +14,7 @@ from typing import Any
 
 import pytest
 from ansible_collections.celery_platform.stack.plugins.module_utils.host import ownership, systemd_units
+from ansible_collections.celery_platform.stack.plugins.module_utils.host.systemd_units import Systemd
 from ansible_collections.celery_platform.stack.plugins.modules.celery_revision import contents_of, copy, identity
 from ansible_collections.celery_platform.stack.plugins.modules.systemd_units import bring_all, expanded
 
@@ -233,3 +235,15 @@ def test_services_get_through_new_folders_whatever_the_umask(tree: Path, tmp_pat
         os.umask(before)
 
     assert [(tmp_path / folder).stat().st_mode & 0o777 for folder in ("revisions", "revisions/one")] == [0o755] * 2
+
+
+@pytest.mark.parametrize("end", [lambda systemd: systemd("restart", "a.service"), lambda systemd: systemd.queries.forget()])
+def test_remembered_state_is_read_again_after_a_change_or_a_wait(end):
+    numbers = itertools.count()
+    systemd = Systemd(SimpleNamespace(run_command=lambda _: (0, f"MainPID={next(numbers)}", "")))
+    systemd.queries.remember()
+    assert systemd.show("a.service") == systemd.show("a.service") != systemd.show("b.service")
+
+    end(systemd)
+
+    assert len({systemd.show("a.service")["MainPID"] for _ in range(2)} - {"0"}) == 2

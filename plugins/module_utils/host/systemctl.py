@@ -27,6 +27,32 @@ def run(module: AnsibleModule | None, *arguments: str) -> Result:
     return Result(done.returncode, done.stdout, done.stderr)
 
 
+class Queries:
+    """Runs systemctl, and can answer a repeated `show` from memory while nothing is expected to change."""
+
+    def __init__(self, module: AnsibleModule) -> None:
+        self._module = module
+        self._answers: dict[tuple[str, ...], Result] | None = None
+
+    def remember(self) -> None:
+        """Reuse answers until `forget`, or until any other command than `show`."""
+        self._answers = {}
+
+    def forget(self) -> None:
+        """Ask systemd each time again. Call this before any wait."""
+        self._answers = None
+
+    def run(self, *arguments: str) -> Result:
+        """Run systemctl, unless its answer is known."""
+        if arguments[0] != "show":
+            self.forget()
+        if self._answers is None:
+            return run(self._module, *arguments)
+        if arguments not in self._answers:
+            self._answers[arguments] = run(self._module, *arguments)
+        return self._answers[arguments]
+
+
 def require(module: AnsibleModule, *arguments: str) -> str:
     """Run systemctl and return its output. The module fails if the command does."""
     return str(module.run_command(["systemctl", *arguments], check_rc=True)[1])

@@ -187,10 +187,12 @@ class Systemd:
         self._run = run
         #: The paths that `discard` has removed, or would remove in check mode.
         self.removed: list[str] = []
+        #: Runs systemctl. Its answers are reused only after `queries.remember()`.
+        self.queries = systemctl.Queries(module)
 
     def __call__(self, *arguments: str) -> tuple[int, str]:
         """Run systemctl and return its exit status and output."""
-        code, out, error = systemctl.run(self._module, *arguments)
+        code, out, error = self.queries.run(*arguments)
         return code, out + error
 
     def reload_if_changed(self) -> None:

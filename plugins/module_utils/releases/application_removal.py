@@ -8,6 +8,7 @@ import os
 from ..host.ownership import UNITS, contains, remove_if_empty
 from ..host.systemd_units import Systemd
 from . import timers
+from .comparison import descriptions_file
 from .legacy_layout import LOGROTATE_SIGNATURE
 from .revisions import PLATFORM, PREVIOUS, RELEASE, linked_units, prefixes_of, remove_drop_ins, remove_unit
 from .service_state import switch_record_file
@@ -43,7 +44,7 @@ def remove_others(top: str, keep: list[str], systemd: Systemd, check: bool) -> l
             f"/etc/tmpfiles.d/celery-{name}.conf": f"e /var/lib/celery/{name}/",
         }
         systemd.discard(*(path for path, signature in files.items() if contains(path, signature)))
-        systemd.discard(switch_record_file(systemd, name))
+        systemd.discard(switch_record_file(systemd, name), descriptions_file(systemd, name))
         # The proof comes last, so that the next run finishes an interrupted removal.
         systemd.discard(*(os.path.join(own, part) for part in (PREVIOUS, "revisions", "next")))
         remove_if_empty(own)

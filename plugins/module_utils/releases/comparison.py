@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import os
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
@@ -10,8 +11,10 @@ from typing import Any
 
 from ansible.module_utils.basic import AnsibleModule
 
+from ..host.systemd_units import Systemd, replace_file
 from .application_script import ScriptError, query_release
 from .deployed_revision import Revision, current_revisions
+from .revisions import contents_of, identity
 
 FAILURE = "Cannot describe the revisions on this host. The running services were not changed. Cause: {}"
 
@@ -19,18 +22,33 @@ FAILURE = "Cannot describe the revisions on this host. The running services were
 Check = Callable[[], Any]
 
 
-def describe_revisions(module: AnsibleModule, name: str, check: Check = lambda: None) -> dict[str, Any]:
+def descriptions_file(systemd: Systemd, name: str) -> str:
+    """Return the file with the answers to the query `code` in an application's last comparison, by revision."""
+    return systemd.runtime_path(f"celery-{name}.code.json")
+
+
+def _described(record: str, revision: str) -> Any:
+    with suppress(OSError, ValueError), open(record, encoding="utf-8") as file:
+        return json.load(file).get(revision)
+    return None
+
+
+def describe_revisions(module: AnsibleModule, name: str, check: Check = lambda: None, record: str = "") -> dict[str, Any]:
     """Call `check` once, and return the results `applications` and `wanted` of the module `celery_deployed`. Raises as `compare` does."""
     current = current_revisions(module.params["path"]).get(name)
     if not current or not current.release():
         check()
         return {"applications": {}, "wanted": {}}
-    before, after = compare(module, name, current, check)
+    before, after = compare(module, name, current, check, record)
     return {"applications": {name: before}, "wanted": {name: after}}
 
 
-def compare(module: AnsibleModule, name: str, current: Revision, check: Check = lambda: None) -> tuple[dict[str, Any], dict[str, Any]]:
+def compare(
+    module: AnsibleModule, name: str, current: Revision, check: Check = lambda: None, record: str = ""
+) -> tuple[dict[str, Any], dict[str, Any]]:
     """Call `check` once, and return the profiles of the current and the next revision. Both revisions load at the same time.
+
+    With `record`, a `descriptions_file`, the current revision is not imported again if it answered when it was checked.
 
     Raises:
         ScriptError: if the next revision cannot load the application.
@@ -45,12 +63,16 @@ def compare(module: AnsibleModule, name: str, current: Revision, check: Check = 
     if same_code and set(before.get("key_ids", [])) <= set(after.get("key_ids", [])):
         check()
         return before, after
+    ids = [identity(str(one.directory), list(contents_of(str(one.directory), ["*"]))) for one in (current, wanted)]
     with ThreadPoolExecutor() as pool:
-        current_code = pool.submit(query_release, module, name, "current", "code")
+        current_code = pool.submit(lambda: _described(record, ids[0]) or query_release(module, name, "current", "code"))
         after["code"] = check() or query_release(module, name, "next", "code")
     # A broken release must stay replaceable. Without its description, every waiting task is checked against the next release.
     with suppress(ScriptError):
         before["code"] = current_code.result()
+    if record:
+        with suppress(OSError):
+            replace_file(record, json.dumps({ids[0]: before.get("code"), ids[1]: after["code"]}), 0o600)
     if not after["code"]["pauses"]:
         try:
             before["pauses"] = {"queues": query_release(module, name, "current", "pauses")}

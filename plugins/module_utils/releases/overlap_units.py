@@ -93,4 +93,4 @@ def clean_up(systemd: Systemd, units: Collection[str]) -> None:
     if paths:
         remove_files(*paths)
         remove_if_empty(*(_path(systemd, f"{unit}.d") for unit in units))
-        systemd("daemon-reload")
+        systemd.reload_if_changed()

@@ -75,6 +75,7 @@ class Services:
 
     def query(self, *nodes: str) -> Facts:
         """Ask the current revision for its defaults, the state of the broker, and the tasks that these nodes are running."""
+        self._systemd.queries.forget()
         try:
             answer = query_release(self._module, self._application, "current", "workers", *nodes, timeout=QUERY_TIMEOUT)
         except ScriptError:
@@ -129,11 +130,20 @@ class Services:
         """Return whether systemd will start a stopping service again."""
         return service.is_stopping and service["Id"] in self._systemd.starting()
 
+    def _expect(self) -> bool:
+        """Write the marks of the current revision's units, for the files that systemd knows of. Return whether any has changed."""
+        shared = shared_digest(self._current)
+        return sum(self._systemd.expect(unit, self._systemd.mark(unit, shared)) for unit in units_of(self._current)) > 0
+
     def restart(self, drained: bool) -> dict[str, str]:
-        """Queue the restart of all outdated services and the stop of all obsolete ones. Return the action for each unit."""
-        units, shared = units_of(self._current), shared_digest(self._current)
-        if sum(self._systemd.expect(unit, self._systemd.mark(unit, shared)) for unit in units):
-            self._systemd("daemon-reload")
+        """Reload systemd, and queue the restart of outdated services and the stop of obsolete ones. Return the action for each unit."""
+        units = units_of(self._current)
+        # One reload suffices, unless it reveals other files than the marks were computed from.
+        if self._before.keys() >= units.keys():
+            self._expect()
+        self._systemd.reload_if_changed()
+        if self._expect():
+            self._systemd.reload_if_changed()
         done, found = self.plan(drained), self.read()
         obsolete = [
             unit
@@ -183,6 +193,7 @@ class Services:
                 if error := self.query().broker_error:
                     raise ServicesFailed(f"These services are waiting for it: {', '.join(waiting)}.", waiting, error)
                 patience = elapsed + BROKER_PATIENCE
+            self._systemd.queries.forget()
             time.sleep(POLL_INTERVAL)
         if failed:
             first = min(failed - self.record.faults.keys() or failed)
@@ -262,6 +273,7 @@ class Services:
     def wait_for_tasks(self) -> None:
         """Wait until the awaited workers have exited, or another switch has begun. Call this without the lock."""
         revision = os.path.realpath(self._current)
+        self._systemd.queries.forget()
         while os.path.realpath(self._current) == revision and self.awaited(found := self.read()):
             self._kill_hung(found)
             time.sleep(2 * POLL_INTERVAL)

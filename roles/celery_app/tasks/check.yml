@@ -15,7 +15,8 @@
   celery_platform.stack.celery_revision:
     application: "{{ celery_app_name }}"
     contents: "{{ __celery_app.revision_contents + (__companions | map(attribute='path') if celery_app_companions else []) }}"
-    check_command: "{{ ['env', 'CELERY_REVISION=next'] + __celery_app.cli + ['check'] + __celery_app.check_options | select }}"
+    check_command: "{{ ['env', 'CELERY_REVISION=next', 'CELERY_RELOADED=yes'] + __celery_app.cli + ['check']
+      + __celery_app.check_options | select }}"
     compare: "{{ inventory_hostname == __celery_app.first_host }}"
     releases: "{{ celery_app_home }}/releases"
     keep_releases: "{{ celery_app_keep_releases }}"

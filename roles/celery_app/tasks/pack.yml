@@ -29,6 +29,7 @@
   register: __celery_app_pack
   vars:
     ansible_become: false
+    ansible_pipelining: true
     ansible_python_interpreter: "{{ ansible_playbook_python }}"
     __is_package: "{{ (celery_app_source | string | celery_platform.stack.application_source).requirements | length > 0 }}"
     # The project's own requirements.txt lists the controller's packages.
