@@ -7,13 +7,10 @@ from __future__ import annotations
 
 import copy
 import dataclasses
-import datetime
 import functools
-import io
 import itertools
 import operator
 import os
-import zipfile
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -21,22 +18,28 @@ from typing import Any
 from ansible.module_utils.parsing.convert_bool import boolean
 from ansible.release import __version__
 
-from .code_cache import CodeCache
-from .scope import is_own_file, only_parses, runs_own_playbooks, runs_own_task
+from . import ansible_caches
+from .scope import is_own_file, runs_own_playbooks, runs_own_task
 
 TESTED_VERSIONS = ("2.19.", "2.20.", "2.21.", "2.22.")
+
+
+def are_allowed() -> bool:
+    """Return whether the collection may rely on the internals of this ansible-core."""
+    return __version__.startswith(TESTED_VERSIONS) and bool(boolean(os.environ.get("CELERY_PLATFORM_PATCH_ANSIBLE") or True))
 
 
 @functools.cache
 def apply() -> bool:
     """Apply all patches once, and return whether they are active."""
-    if not __version__.startswith(TESTED_VERSIONS) or not boolean(os.environ.get("CELERY_PLATFORM_PATCH_ANSIBLE") or True):
+    if not are_allowed():
         return False
     _share_immutable_values()
-    _cache_compiled_templates()
     _cache_rendered_variables()
-    if not only_parses():
-        _cache_parsed_modules()
+    ansible_caches.cache_imports()
+    ansible_caches.cache_templates()
+    ansible_caches.cache_payloads()
+    ansible_caches.cache_variables()
     _hide_source_of_variables()
     return True
 
@@ -55,28 +58,6 @@ def _share_immutable_values() -> None:
 
     tagged._AnsibleTaggedStr.__deepcopy__ = tagged._AnsibleTaggedInt.__deepcopy__ = lambda value, _: value
     tagged._AnsibleTaggedDict.__deepcopy__ = tagged._AnsibleTaggedList.__deepcopy__ = copy_container
-
-
-def _cache_compiled_templates() -> None:
-    """Compile each template once per process and syntax, instead of at each reference. The collection's tasks share theirs for the run."""
-    from ansible._internal._templating import _jinja_bits
-
-    original = _jinja_bits.AnsibleEnvironment.compile
-    cache = CodeCache()
-
-    def compile_once(environment: Any, source: Any, *arguments: Any) -> Any:
-        if not isinstance(source, str):
-            return original(environment, source, *arguments)
-        compiling = _jinja_bits._TemplateCompileContext.current(optional=True)
-        syntax = [getattr(environment, name) for name in _jinja_bits._TEMPLATE_OVERRIDE_FIELD_NAMES]
-        key = repr((source, *arguments, *syntax, compiling and compiling.escape_backslashes))
-        if key not in cache:
-            cache[key] = original(environment, source, *arguments)
-            if runs_own_task():
-                cache.share(key)
-        return cache[key]
-
-    _jinja_bits.AnsibleEnvironment.compile = compile_once
 
 
 def _cache_rendered_variables() -> None:
@@ -104,17 +85,6 @@ def _cache_rendered_variables() -> None:
         yield from wrapped
 
     _jinja_bits._flatten_and_lazify_vars = wrap_once
-
-
-def _cache_parsed_modules() -> None:
-    """Parse the 50 files that all modules import once, before Ansible forks a worker for each task."""
-    from ansible._internal._ansiballz._builder import ExtensionManager
-    from ansible.executor import module_common
-
-    module_common._compile_module_ast = functools.cache(module_common._compile_module_ast)
-    now = datetime.datetime.now(datetime.UTC)
-    with zipfile.ZipFile(io.BytesIO(), "w") as payload:
-        module_common.recursive_finder("any", "ansible.modules.any", b"", payload, now, ExtensionManager())
 
 
 def _hide_source_of_variables() -> None:

@@ -57,10 +57,13 @@ VARIABLES = """
     print(Templar(DataLoader(), variables=variables).template(one) == templar.template(one))
     print(templar.copy_with_new_env(available_variables=variables | {"dice": 6}).template(one))
 """
-MODULES = """
-    from ansible.executor import module_common
-    parse = module_common._compile_module_ast
-    print(hasattr(parse, "cache_info") and parse.cache_info().currsize > 40)
+CONDITIONS = """
+    templar = Templar(DataLoader(), variables={"a": 1})
+    for text in ("a == 1", "a == 1", "a == 1 1", "a =="):
+        try:
+            print(templar.evaluate_conditional(trust_as_template(text)))
+        except Exception as error:
+            print(error)
 """
 PLUGINS = """
     print([name for name in vars_loader._plugin_instance_cache if vars_loader.get(name) is not vars_loader.get(name)])
@@ -98,12 +101,8 @@ def test_a_task_renders_a_variable_once_while_all_variables_stay_the_same() -> N
     assert shown(VARIABLES).splitlines() == ["True", "True", "False", "6 True"]
 
 
-def test_what_all_modules_import_is_parsed_before_the_first_task() -> None:
-    assert shown(MODULES) == "True\n"
-
-
-def test_syntax_check_parses_no_modules() -> None:
-    assert shown(MODULES, "--syntax-check") == "False\n"
+def test_cached_conditions_have_the_results_and_errors_of_ansible() -> None:
+    assert shown(CONDITIONS) == shown(CONDITIONS, CELERY_PLATFORM_PATCH_ANSIBLE="no")
 
 
 def test_vars_plugins_are_loaded_once() -> None:
