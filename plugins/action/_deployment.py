@@ -8,10 +8,10 @@ from dataclasses import asdict, replace
 from typing import Any
 
 from ansible.errors import AnsibleActionFail, AnsibleConnectionFailure, AnsibleError
-from ansible.plugins.action import ActionBase
 from ansible_collections.celery_platform.stack.plugins.module_utils.host.deployment_record import Record
 from ansible_collections.celery_platform.stack.plugins.plugin_utils import remote_shell
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.direct import login, route
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.direct.action import AgentAction
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.host_python import unsupported_python
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.identity.decision import new_record, shown
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.identity.run import Host, deployment_of, inventory_of, parsed
@@ -27,7 +27,7 @@ TRACES = (
 )
 
 
-class ActionModule(ActionBase):
+class ActionModule(AgentAction):
     """plugins/modules/_deployment.py documents the options."""
 
     TRANSFERS_FILES = False

@@ -14,8 +14,8 @@ from typing import Any
 
 from ansible import constants
 from ansible.errors import AnsibleConnectionFailure, AnsibleError
-from ansible.plugins.action import ActionBase
 from ansible_collections.celery_platform.stack.plugins.callback.progress import OUTPUT
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.direct.action import AgentAction
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.inventories.hostvars import variables_of
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.model.inputs import UndefinedError
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.operations import logs
@@ -37,7 +37,7 @@ class _UnansweredError(Exception):
         self.hosts, self.requests = hosts, requests
 
 
-class ActionModule(ActionBase):
+class ActionModule(AgentAction):
     """plugins/modules/_operate.py documents the options."""
 
     def run(self, tmp: str | None = None, task_vars: dict[str, Any] | None = None) -> dict[str, Any]:

@@ -10,9 +10,9 @@ from typing import Any
 
 from ansible.errors import AnsibleActionFail, AnsibleError
 from ansible.module_utils.parsing.convert_bool import boolean
-from ansible.plugins.action import ActionBase
 from ansible_collections.celery_platform.stack.plugins.plugin_utils import controller
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.commands import command
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.direct.action import AgentAction
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.inventories import unsaved_vaults
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.inventories.vault_files import file_of
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.paths import COLLECTION, shown
@@ -37,7 +37,7 @@ def texts(value: object) -> list[str]:
     return [str(item) for item in (value if isinstance(value, list) else [value]) if item and isinstance(item, str)]
 
 
-class ActionModule(ActionBase):
+class ActionModule(AgentAction):
     """plugins/modules/_secret_history.py documents the options."""
 
     TRANSFERS_FILES = False

@@ -5,13 +5,13 @@ from __future__ import annotations
 import hashlib
 from typing import Any
 
-from ansible.plugins.action import ActionBase
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.direct.action import AgentAction
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.identity.run import Host
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.paths import COLLECTION
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.run import lock_keeper
 
 
-class ActionModule(ActionBase):
+class ActionModule(AgentAction):
     """plugins/modules/audit_record.py documents the options."""
 
     TRANSFERS_FILES = False

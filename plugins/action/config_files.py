@@ -13,9 +13,9 @@ from pathlib import Path
 from typing import Any
 
 from ansible.errors import AnsibleActionFail
-from ansible.plugins.action import ActionBase
 from ansible.template import trust_as_template
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.application_variables import of_applications
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.direct.action import AgentAction
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.run import run_state
 
 #: Templates that those of any role may include.
@@ -49,7 +49,7 @@ OPTIONS: dict[str, Any] = {
 }
 
 
-class ActionModule(ActionBase):
+class ActionModule(AgentAction):
     """Run `config_files`."""
 
     TRANSFERS_FILES = False

@@ -5,9 +5,9 @@ from __future__ import annotations
 import math
 from typing import Any
 
-from ansible.plugins.action import ActionBase
 from ansible_collections.celery_platform.stack.plugins.plugin_utils import startup
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.commands import command
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.direct.action import AgentAction
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.identity.run import Host
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.paths import COLLECTION
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.run import lock_keeper, run_record, run_state
@@ -16,7 +16,7 @@ from ansible_collections.celery_platform.stack.plugins.plugin_utils.scope import
 startup.prepare()
 
 
-class ActionModule(ActionBase):
+class ActionModule(AgentAction):
     """plugins/modules/deploy_lock.py documents the options."""
 
     TRANSFERS_FILES = False

@@ -7,14 +7,14 @@ import re
 from typing import Any
 
 from ansible.errors import AnsibleError
-from ansible.plugins.action import ActionBase
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.direct.action import AgentAction
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.host_python import unsupported_python
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.paths import COLLECTION, ROLES
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.role_variables import with_role_variables
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.run import run_state
 
 
-class ActionModule(ActionBase):
+class ActionModule(AgentAction):
     """Arguments: `roles`, whose `probes` in meta/rules.yml are made, after those of the role `site`.
 
     A probe has a `name`, a `module`, its `arguments` and optionally a condition, `when`. Probes of one name are merged, with their lists

@@ -7,7 +7,7 @@ import gc
 import multiprocessing
 import os
 
-from ansible.plugins.loader import filter_loader, lookup_loader
+from ansible.plugins.loader import action_loader, filter_loader, lookup_loader
 
 # Imported first, because it ends the run if ansible-core is too old for the other modules.
 from ..vars import ansible_version  # noqa: F401
@@ -30,9 +30,10 @@ def prepare() -> None:
         gc.set_threshold(20_000)
         ansible_patches.apply()
         if not only_parses():
-            # Otherwise the worker of each task would import all filters and the model again.
+            # Otherwise the worker of each task would import all filters, the model and the agent's client again.
             lookup_loader.get(f"{COLLECTION}._model")
             filter_loader.get(f"{COLLECTION}.entries")
+            action_loader.get(f"{COLLECTION}._module", class_only=True)
         # The imported modules live until the end, so no collection needs to visit them.
         gc.freeze()
         # Otherwise the garbage collector of each worker would visit, and so copy, the memory that it shares with this process.

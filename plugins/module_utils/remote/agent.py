@@ -8,6 +8,7 @@ Each call runs in its own process, which outlives the session: a lost connection
 
 from __future__ import annotations
 
+import atexit
 import base64
 import importlib
 import importlib.util
@@ -18,19 +19,25 @@ import select
 import sys
 import threading
 import zlib
-from contextlib import redirect_stdout, suppress
+from contextlib import redirect_stderr, redirect_stdout, suppress
 from importlib.machinery import ModuleSpec
-from types import ModuleType
+from types import CodeType, ModuleType
 from typing import Any
 
 PLUGINS = "ansible_collections.celery_platform.stack.plugins"
 FUNCTIONS = f"{PLUGINS}.module_utils.remote.functions"
+#: The part of AnsiballZ that runs a module on a host, and the serialization of the module's arguments and result.
+LOADER, PROFILE = "ansible.module_utils._internal._ansiballz._loader", "legacy"
 HEARTBEAT_SECONDS = 2
 CHUNK = 65536
 
 
 class Sources(dict[str, tuple[str, bool]]):
     """An importer for the modules that the controller has sent, each with its source and whether it is a package."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self._code: dict[str, CodeType] = {}
 
     def find_spec(self, name: str, *_: Any) -> ModuleSpec | None:
         """Implement importlib.abc.MetaPathFinder."""
@@ -41,8 +48,15 @@ class Sources(dict[str, tuple[str, bool]]):
 
     def exec_module(self, module: ModuleType) -> None:
         """Implement importlib.abc.Loader."""
-        module.__file__ = f"/nonexistent/{module.__name__}.py"
-        exec(compile(self.get_source(module.__name__), module.__file__, "exec", dont_inherit=True), vars(module))  # noqa: S102
+        code = self.get_code(module.__name__)
+        module.__file__ = code.co_filename
+        exec(code, vars(module))  # noqa: S102
+
+    def get_code(self, name: str) -> CodeType:
+        """Return a module's code, which runpy needs too."""
+        if name not in self._code:
+            self._code[name] = compile(self.get_source(name), f"/nonexistent/{name}.py", "exec", dont_inherit=True)
+        return self._code[name]
 
     def get_source(self, name: str) -> str:
         """Return a module's source, for inspect.getsource."""
@@ -79,10 +93,25 @@ def module_of(call: dict[str, Any]) -> str:
 def _run_module(module: ModuleType, arguments: dict[str, Any]) -> Any:
     basic: Any = sys.modules["ansible.module_utils.basic"]
     basic._ANSIBLE_ARGS = json.dumps({"ANSIBLE_MODULE_ARGS": arguments | {"_ansible_no_log": True}}).encode()
-    basic._ANSIBLE_PROFILE = "legacy"
+    basic._ANSIBLE_PROFILE = PROFILE
     with redirect_stdout(io.StringIO()) as output, suppress(SystemExit):
         module.main()
     return {key: value for key, value in json.loads(output.getvalue().splitlines()[-1]).items() if key != "invocation"}
+
+
+def _run_task(name: str, json_params: str, **options: Any) -> dict[str, Any]:
+    """Run a module as AnsiballZ does, and return its exit status and output."""
+    # The loader runs it again, as __main__.
+    sys.modules.pop(name, None)
+    loader, status = importlib.import_module(LOADER), 0
+    with redirect_stdout(io.StringIO()) as stdout, redirect_stderr(io.StringIO()) as stderr:
+        try:
+            loader.run_module(json_params=json_params.encode(), profile=PROFILE, module_fqn=name, modlib_path="", extensions={}, **options)
+        except SystemExit as end:
+            status = int(bool(end.code))
+        # AnsibleModule removes its temporary directory at exit, which a forked process does not reach.
+        atexit._run_exitfuncs()
+    return {"rc": status, "stdout": stdout.getvalue(), "stderr": stderr.getvalue()}
 
 
 def _answer(call: dict[str, Any], incoming: int, outgoing: int) -> None:
@@ -93,10 +122,12 @@ def _answer(call: dict[str, Any], incoming: int, outgoing: int) -> None:
             write(outgoing, json.dumps(message).encode() + b"\n")
 
     try:
-        module = importlib.import_module(module_of(call))
-        if call["is_module"]:
-            send(result=_run_module(module, call["arguments"]))
+        if call["is_task"]:
+            send(result=_run_task(module_of(call), **call["arguments"]))
+        elif call["is_module"]:
+            send(result=_run_module(importlib.import_module(module_of(call)), call["arguments"]))
         else:
+            module = importlib.import_module(module_of(call))
             channel = {"emit": lambda event: send(event=event), "messages": map(json.loads, os.fdopen(incoming))}
             send(result=module.FUNCTIONS[call["name"]](**call["arguments"], **(channel if call["streams"] else {})))
     except Exception as error:
@@ -139,6 +170,8 @@ class Agent:
         # Imported before the fork, shared code is compiled once. The child reports an error.
         with suppress(Exception):
             importlib.import_module(module_of(call))
+            if call["is_task"]:
+                importlib.import_module(LOADER)
         (incoming, self._inputs[id_]), (output, outgoing) = os.pipe(), os.pipe()
         self._outputs[output] = id_, Lines()
         if os.fork() == 0:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Callable
 from typing import Any
 
@@ -9,9 +10,12 @@ from ..host import deployment_record
 from ..host.audit_log import Store
 from . import commands, journal
 
+PACKAGE_STATUS = "/var/lib/dpkg/status"
+
 FUNCTIONS: dict[str, Callable[..., dict[str, Any]]] = {
     "identity": deployment_record.answer,
     "history": lambda directory, count: {"runs": Store(directory).history(count)},
+    "packages": lambda: {"changed": os.stat(PACKAGE_STATUS).st_mtime_ns if os.path.exists(PACKAGE_STATUS) else 0},
     "run": commands.run,
     "pipe": commands.pipe,
     "journal": journal.read,

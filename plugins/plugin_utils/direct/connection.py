@@ -44,10 +44,11 @@ class Running(Future[Result]):
 class Connection:
     """Connects in the background. Any thread may submit calls. It never reconnects, so it never repeats a call."""
 
-    def __init__(self, route: Route, slots: threading.Semaphore) -> None:
+    def __init__(self, route: Route, slots: threading.Semaphore, silence: float = 0) -> None:
+        """`silence` replaces SILENCE_SECONDS."""
         #: Why the connection has ended; '' until then.
         self.error = ""
-        self._route = route
+        self._route, self._silence = route, silence or SILENCE_SECONDS
         self._lock = threading.Lock()
         self._ids = itertools.count()
         self._running: dict[int, Running] = {}
@@ -61,6 +62,7 @@ class Connection:
     def submit(self, call: Call, listener: Listener | None = None) -> Running:
         """Start a call. A streaming call needs a `listener` for its events, which holds up the connection while it runs."""
         request = {"name": call.name, "arguments": call.arguments, "is_module": call.is_module, "streams": bool(listener)}
+        request["is_task"] = call.is_task
         needed = sources.needed_by(agent.module_of(request))
         with self._lock:
             id_ = next(self._ids)
@@ -132,7 +134,7 @@ class Connection:
 
     def _lines(self) -> Iterator[bytearray]:
         """Yield the lines of standard output. Raises ConnectionError when it ends or falls silent."""
-        seconds = max(SILENCE_SECONDS, self._route.timeout)
+        seconds = max(self._silence, self._route.timeout)
         lines, deadline = agent.Lines(), time.monotonic() + seconds
         with selectors.DefaultSelector() as selector:
             for stream in (self._process.stdout, self._process.stderr):

@@ -79,9 +79,8 @@ def _becomes(plugin: Any) -> bool:
 
 
 def route_of(plugin: Any, templar: Any) -> Route:
-    """Return the route to a host. Raises UnsupportedError if the OpenSSH client and sudo are not enough."""
+    """Return the route for on-call commands, which discover no interpreter and give up sooner. Raises as `route_to` does."""
     variables = templar.available_variables
-    host = variables["inventory_hostname"]
 
     def setting(name: str) -> Any:
         return templar.template(constants.config.get_config_value(name, variables=variables))
@@ -89,10 +88,20 @@ def route_of(plugin: Any, templar: Any) -> Route:
     python = templar.template(variables.get("ansible_python_interpreter")) or setting("INTERPRETER_PYTHON")
     if python.startswith("auto"):
         python = '"$(' + " || ".join(f"command -v {shlex.quote(name)}" for name in setting("INTERPRETER_PYTHON_FALLBACK")) + ')"'
+    if plugin.transport == "ssh" and plugin.get_option_and_origin("timeout", hostvars=variables)[1] == "default":
+        plugin.set_option("timeout", CONNECT_SECONDS)
+    try:
+        return route_to(plugin, python)
+    except UnsupportedError as error:
+        raise UnsupportedError(f"{variables['inventory_hostname']} {error}") from None
+
+
+def route_to(plugin: Any, python: str) -> Route:
+    """Return the route to an interpreter on a host. Raises UnsupportedError if the OpenSSH client and sudo are not enough."""
     script, prompt, password = f"exec {python} -I -B -c {shlex.quote(BOOTSTRAP)}", "", ""
     if _becomes(plugin):
         if plugin.become.name != "sudo":
-            raise UnsupportedError(f"{host} uses the become method {plugin.become.name}")
+            raise UnsupportedError(f"uses the become method {plugin.become.name}")
         plugin._shell.executable = "/bin/sh"
         script = plugin.become.build_become_command(script, plugin._shell)
         prompt, password = plugin.become.prompt, str(plugin.become.get_option("become_pass") or "")
@@ -100,8 +109,6 @@ def route_of(plugin: Any, templar: Any) -> Route:
     script = shlex.join(["/bin/sh", "-c", f"echo; {script}"])
     if plugin.transport == "local":
         return Route((), script, prompt=prompt, password=password)
-    if plugin.get_option_and_origin("timeout", hostvars=variables)[1] == "default":
-        plugin.set_option("timeout", CONNECT_SECONDS)
     return Route(ssh_command(plugin), script, plugin.get_option("timeout"), prompt, password, plugin.get_option("reconnection_retries"))
 
 
@@ -109,7 +116,7 @@ def ssh_command(plugin: Any) -> list[str]:
     """Return the SSH client with its options and the host. Raises UnsupportedError if the client cannot log in by itself."""
     plugin.host = plugin.get_option("host")
     if any(map(plugin.get_option, ("password", "pkcs11_provider", "private_key"))):
-        raise UnsupportedError(f"{plugin.host} needs an SSH password, or a key that Ansible loads")
+        raise UnsupportedError("needs an SSH password, or a key that Ansible loads")
     return [*map(os.fsdecode, plugin._build_command(plugin.get_option("ssh_executable"), "ssh", "-T", "--", plugin.host))]
 
 

@@ -10,13 +10,13 @@ from pathlib import Path
 
 import ansible.module_utils
 
-from ...module_utils.remote.agent import FUNCTIONS, PLUGINS
+from ...module_utils.remote.agent import FUNCTIONS, LOADER, PLUGINS, PROFILE
 from ..paths import ROOT
 
 _ROOTS = {PLUGINS: ROOT / "plugins", "ansible.module_utils": Path(ansible.module_utils.__file__).parent}
 _IMPORT = re.compile(r"^( *)(?:from ([\w.]+) import (\([^)]*\)|.*)|import ([\w.]+))", re.MULTILINE)
-#: AnsibleModule imports these by computed names.
-_PROFILES = [f"ansible.module_utils._internal._json._profiles._module_legacy_{direction}" for direction in ("c2m", "m2c")]
+#: The agent and AnsibleModule import these by computed names.
+_ALWAYS = [LOADER, *(f"ansible.module_utils._internal._json._profiles._module_{PROFILE}_{direction}" for direction in ("c2m", "m2c"))]
 
 
 @functools.cache
@@ -50,7 +50,7 @@ def _imports(name: str, nested: bool) -> list[str]:
 def needed_by(module: str) -> dict[str, tuple[str, bool]]:
     """Return the sources of a module and of all that it imports, by name."""
     is_ansible_module = module != FUNCTIONS
-    found, waiting = {}, [module, *_PROFILES * is_ansible_module]
+    found, waiting = {}, [module, *_ALWAYS * is_ansible_module]
     while waiting:
         if (name := waiting.pop()) not in found and (source := _source(name)):
             found[name] = source

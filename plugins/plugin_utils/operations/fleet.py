@@ -39,6 +39,8 @@ class Call:
     is_module: bool = False
     #: For a read-only `celery-platform` command, its application. A session that polls keeps that application imported.
     reads: str = ""
+    #: Whether a playbook runs the module. The arguments are then those of Ansible's loader, and the result has `rc`, `stdout` and `stderr`.
+    is_task: bool = False
 
 
 @dataclass(frozen=True)

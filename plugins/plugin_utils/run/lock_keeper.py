@@ -1,11 +1,7 @@
-"""The process that renews a run's lease on one host, and at the end releases it and logs the outcome.
-
-It is a fork of the task's worker, so it has the task's connection settings and passwords without storing them anywhere.
-"""
+"""The process that renews a run's lease on one host, and at the end releases it and logs the outcome."""
 
 from __future__ import annotations
 
-import fcntl
 import hashlib
 import multiprocessing
 import os
@@ -13,15 +9,11 @@ import signal
 import time
 from collections.abc import Mapping
 from contextlib import suppress
-from pathlib import Path
-from types import SimpleNamespace
 from typing import Any
-
-from ansible.utils.display import Display
 
 from ...module_utils.host import audit_log
 from .. import remote_shell
-from . import run_record, run_state
+from . import background, run_record, run_state
 
 RENEWALS_PER_LEASE = 8
 #: Seconds after which a command on the host counts as failed.
@@ -61,22 +53,13 @@ class Keeper:
         """Fork the keeper."""
         # A plugin with a connection in this process must open a new one in the keeper.
         self.action._connection.close()
-        with (draft := self.file.with_suffix(".draft")).open("w") as file:
-            fcntl.flock(file, fcntl.LOCK_EX)
-            file.write(str(self.seconds))
-            file.flush()
-            draft.replace(self.file)
-            if os.fork() == 0:
-                try:
-                    _detach(keep=file.fileno())
-                    self._keep()
-                finally:
-                    os._exit(0)
+        background.start(self.file, self._keep, content=str(self.seconds))
 
     def _run_continues(self) -> bool:
         return run_record.is_running(self.record["process"]) and self.file.exists() and not run_state.is_set(run_state.ENDING)
 
     def _keep(self) -> None:
+        signal.signal(signal.SIGALRM, _raise_timeout)
         # Wall-clock time, because it advances while a laptop sleeps.
         attempted = renewed = time.time()
         while self._run_continues():
@@ -136,17 +119,3 @@ def interrupt_unwatched_run(record: audit_log.Record) -> None:
         with suppress(FileExistsError, ProcessLookupError):
             (run_state.directory() / "interrupted").touch(exist_ok=False)
             os.kill(int(record["process"].partition(":")[0]), signal.SIGINT)
-
-
-def _detach(keep: int) -> None:
-    """Give up the worker's session, signal handlers and descriptors, so that nothing waits for this process."""
-    os.setsid()
-    # The keeper ends with the run, and must outlive a signal that is sent to both.
-    for number in (signal.SIGHUP, signal.SIGINT, signal.SIGTERM):
-        signal.signal(number, lambda *_: None)
-    signal.signal(signal.SIGALRM, _raise_timeout)
-    Display().set_queue(SimpleNamespace(send_display=lambda *_, **__: None))
-    # Closing would free the numbers, which inherited objects still use.
-    null = os.open(os.devnull, os.O_RDWR)
-    for descriptor in {int(path.name) for path in Path("/dev/fd").iterdir()} - {keep, null}:
-        os.dup2(null, descriptor, inheritable=descriptor <= 2)

@@ -1,0 +1,48 @@
+"""Forks a process from a task's worker that serves the rest of the run. It inherits the task's settings, so no password is stored."""
+
+from __future__ import annotations
+
+import fcntl
+import os
+import signal
+from collections.abc import Callable, Collection
+from pathlib import Path
+from types import SimpleNamespace
+
+from ansible.utils.display import Display
+
+
+def start(file: Path, work: Callable[[], None], *, content: str = "", keep: Collection[int] = ()) -> None:
+    """Run `work` in a detached process, which holds an flock on a new file. The end of the run waits for that lock.
+
+    Args:
+        file: a path that `run_state.keepers` lists.
+        work: must return when the run has ended.
+        content: the file's text.
+        keep: the descriptors that stay open.
+    """
+    file.parent.mkdir(exist_ok=True)
+    with (draft := file.with_suffix(".draft")).open("w") as locked:
+        fcntl.flock(locked, fcntl.LOCK_EX)
+        locked.write(content)
+        locked.flush()
+        draft.replace(file)
+        if os.fork() == 0:
+            try:
+                _detach({locked.fileno(), *keep})
+                work()
+            finally:
+                os._exit(0)
+
+
+def _detach(keep: set[int]) -> None:
+    """Give up the worker's session, signal handlers and descriptors, so that nothing waits for this process."""
+    os.setsid()
+    # The process ends with the run, and must outlive a signal that is sent to both.
+    for number in (signal.SIGHUP, signal.SIGINT, signal.SIGTERM):
+        signal.signal(number, lambda *_: None)
+    Display().set_queue(SimpleNamespace(send_display=lambda *_, **__: None))
+    # Closing would free the numbers, which inherited objects still use.
+    null = os.open(os.devnull, os.O_RDWR)
+    for descriptor in {int(path.name) for path in Path("/dev/fd").iterdir()} - {*keep, null}:
+        os.dup2(null, descriptor, inheritable=descriptor <= 2)
