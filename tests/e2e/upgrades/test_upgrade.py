@@ -56,6 +56,8 @@ CASES = {
     "0952e46-sentinel-rabbitmq": Case("0952e46", "celery-orders-worker@batch", "lab", THREE_HOSTS, "rabbitmq", redbeat=True),
     "4213a17-redis": Case("4213a17", "celery-orders-worker@batch"),
     "4213a17-sentinel-rabbitmq": Case("4213a17", "celery-orders-worker@batch", "lab", THREE_HOSTS, "rabbitmq", redbeat=True),
+    "065976a-redis": Case("065976a", "celery-orders-worker@batch"),
+    "065976a-sentinel-rabbitmq": Case("065976a", "celery-orders-worker@batch", "lab", THREE_HOSTS, "rabbitmq", redbeat=True),
 }
 
 
