@@ -30,7 +30,7 @@ PACKAGES = {
     "procps": ("pgrep", "ps"),
     "prometheus": ("prometheus", "promtool"),
     "prometheus-alertmanager": ("prometheus-alertmanager", "amtool"),
-    "rabbitmq-server": ("/usr/lib/rabbitmq/bin/rabbitmq-server",),
+    "rabbitmq-server": ("/usr/lib/rabbitmq/bin/rabbitmq-server", "epmd"),
     "redis-server": ("redis-server", "redis-cli"),
     "supervisor": ("supervisord", "supervisorctl"),
     "systemd": ("systemctl", "systemd-analyze", "systemd-socket-activate"),

@@ -6,15 +6,17 @@ import os
 import re
 import shlex
 import subprocess
+from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
 from ansible_collections.celery_platform.stack.plugins.module_utils.probes.host import has_ipv4
 
 from support.authority import Authority
+from support.ports import free_port, is_listening
 from support.preflight import MAIN, PROBE, Site
-from support.sites import free_port
 from support.targets import slow_cases
+from support.waiting import wait_for
 
 #: Asks the port mapper of the other's host, and calls the other until it answers.
 CALL = """
@@ -49,16 +51,15 @@ def test_nodes_find_each_other(tmp_path: Path, address: str, tls: bool) -> None:
     def node(name: str) -> list[str]:
         variables = here.render("rabbitmq/templates/rabbitmq-env.conf.j2", name[-1]).replace("/etc/rabbitmq/", f"{tmp_path}/")
         (arguments,) = re.findall('^SERVER_ADDITIONAL_ERL_ARGS="(.*)"$', variables, re.MULTILINE)
-        return ["erl", "-noshell", "-sname", name, "-setcookie", "x", *shlex.split(arguments)]
+        return ["erl", "-noshell", "-start_epmd", "false", "-sname", name, "-setcookie", "x", *shlex.split(arguments)]
 
     listening = re.findall("^ListenStream=(.+):4369$", here.render("rabbitmq/templates/epmd.conf.j2", "a"), re.MULTILINE)
     mapper = ["systemd-socket-activate", *(f"--listen={address}:{port}" for address in listening), "epmd", "-port", str(port), "-systemd"]
-    with subprocess.Popen(mapper, env=environment) as epmd, subprocess.Popen(node("two@b"), env=environment) as other:
-        try:
-            told = subprocess.run([*node("one@a"), "-eval", CALL], env=environment, capture_output=True, text=True, timeout=60).stdout
-        finally:
-            other.kill()
-            epmd.kill()
+    with ExitStack() as stack:
+        stack.callback(stack.enter_context(subprocess.Popen(mapper, env=environment)).kill)
+        wait_for("epmd", lambda: is_listening(port, address))
+        stack.callback(stack.enter_context(subprocess.Popen(node("two@b"), env=environment)).kill)
+        told = subprocess.run([*node("one@a"), "-eval", CALL], env=environment, capture_output=True, text=True, timeout=60).stdout
 
     assert re.fullmatch(r'pong \{ok,\[(\{"(one|two)",\d+\},?){2}\]\}', told)
 

@@ -7,13 +7,13 @@ import signal
 import subprocess
 import time
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager, nullcontext, suppress
 from pathlib import Path
 
 import pytest
 import redis
 
-from support.sites import free_port
+from support.ports import free_port, is_listening
 from support.waiting import wait_for
 
 
@@ -41,10 +41,25 @@ def lasting_redis(port: int, folder: Path) -> Iterator[None]:
 
 
 @contextmanager
-def running_rabbitmq(folder: Path, settings: str, name: str = "") -> Iterator[Callable[..., str]]:
+def running_epmd() -> Iterator[int]:
+    """Run Erlang's port mapper on the loopback addresses until the block ends, and return its port.
+
+    Erlang would otherwise start a daemon that listens on all interfaces and outlives the tests.
+    """
+    port = free_port()
+    with subprocess.Popen(["epmd", "-port", str(port), "-address", "127.0.0.1"]) as epmd:
+        try:
+            wait_for("epmd", lambda: is_listening(port), every=0.01)
+            yield port
+        finally:
+            epmd.kill()
+
+
+@contextmanager
+def running_rabbitmq(folder: Path, settings: str, name: str = "", epmd_port: int = 0) -> Iterator[Callable[..., str]]:
     """Run RabbitMQ with the settings of a rabbitmq.conf until the block ends; return a function that runs rabbitmqctl.
 
-    A node with the same folder and name as an earlier node gets its data.
+    A node with the same folder and name as an earlier node gets its data. The nodes of a cluster must share a `running_epmd`.
     """
     distribution = free_port()
     (folder / "rabbitmq.conf").write_text(f"{settings}log.console = true\n")
@@ -59,7 +74,7 @@ def running_rabbitmq(folder: Path, settings: str, name: str = "") -> Iterator[Ca
         "RABBITMQ_ENABLED_PLUGINS_FILE": str(folder / "enabled_plugins"),
         "RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS": "+S 1:1 +sbwt none",
         # Idle schedulers of rabbitmqctl would otherwise spin, at the expense of parallel tests.
-        "ERL_FLAGS": "+sbwt none +sbwtdcpu none +sbwtdio none",
+        "ERL_FLAGS": "+sbwt none +sbwtdcpu none +sbwtdio none -start_epmd false -kernel inet_dist_use_interface {127,0,0,1}",
     }
 
     def evaluate(expression: str) -> str:
@@ -82,7 +97,8 @@ def running_rabbitmq(folder: Path, settings: str, name: str = "") -> Iterator[Ca
         assert server.poll() is None, f"RabbitMQ ended: {told()[-2000:]}"
         return "Server startup complete" in told()
 
-    with (folder / "out").open("wb") as out:
+    with (folder / "out").open("wb") as out, nullcontext(epmd_port) if epmd_port else running_epmd() as port:
+        environment["ERL_EPMD_PORT"] = str(port)
         server = subprocess.Popen(
             ["/usr/lib/rabbitmq/bin/rabbitmq-server"], env=environment, stdout=out, stderr=out, start_new_session=True
         )

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 import signal
-import socket
 import subprocess
 import sys
 import urllib.request
@@ -21,14 +20,8 @@ from celery_platform._bootstrap import configuration
 from celery_platform._brokers.rabbitmq import transport
 from celery_platform.settings import load_settings
 from support import fork_server
+from support.ports import free_port as free_port
 from support.waiting import wait_for as wait_for
-
-
-def free_port() -> int:
-    """Return a TCP port of the loopback address that nobody uses."""
-    with socket.socket() as listener:
-        listener.bind(("127.0.0.1", 0))
-        return int(listener.getsockname()[1])
 
 
 class Site:
