@@ -19,8 +19,9 @@ APPLICATION = "from celery import Celery\napp = Celery()\n@app.task\ndef mail():
 VARIABLES = {"API_KEY": 'hunter2 {{ x }} "\\ ü', "GREETING": "Hello {{ name }} {#"}
 
 
-#: A lab can use this Python, so the tests need no download.
-LAB = "--lab", f"--python=3.{sys.version_info.minor}"
+#: The versions of Debian's Python that this machine has. A lab can use them, so the tests need no download.
+MINORS = [minor for minor in (11, 13) if minor == sys.version_info.minor or Path(f"/usr/bin/python3.{minor}").exists()]
+LAB = "--lab", f"--python=3.{max(MINORS, default=sys.version_info.minor)}"
 
 
 @pytest.fixture(autouse=True)
@@ -112,7 +113,7 @@ def follow(folder, command, stdin=""):
     return done.stdout
 
 
-has_debians_python = pytest.mark.skipif(sys.version_info.minor not in (11, 13), reason="needs Python 3.11 or 3.13")
+has_debians_python = pytest.mark.skipif(not MINORS, reason="needs Python 3.11 or 3.13")
 
 
 @has_debians_python

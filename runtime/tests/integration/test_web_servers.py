@@ -2,18 +2,22 @@
 
 import json
 import shutil
-import socket
-import sysconfig
+import subprocess
+import sys
 import urllib.request
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 
+import celery
 import pytest
 import redis
 
 from support import REPOSITORY
+from support.ports import free_port, is_listening
 from support.shop import shop
-from support.sites import free_port, wait_for
+from support.targets import require
+from support.waiting import PATIENCE, wait_for
 
 __all__ = ["shop"]
 
@@ -33,27 +37,30 @@ SERVE = "import sys, shop, werkzeug; werkzeug.run_simple('127.0.0.1', int(sys.ar
 REQUESTS = 90
 
 
-def is_listening(port):
-    with socket.socket() as client:
-        return client.connect_ex(("127.0.0.1", port)) == 0
+def uwsgi_environment(shop, folder):
+    """Install the runtime's dependencies for Debian's Python, which uWSGI embeds. Those of the tests may be for another version."""
+    require("uwsgi-plugin-python3")
+    install = [Path(sys.executable).with_name("uv"), "pip", "install", "--quiet", "--python=/usr/bin/python3", f"--target={folder}"]
+    pins = ["--constraints=constraints.txt", f"--constraints=constraints-celery-{celery.__version__}.txt"]
+    subprocess.run([*install, "--requirements=pyproject.toml", *pins], cwd=REPOSITORY / "runtime", check=True)
+    return {"PYTHONPATH": f"{shop.environment['PYTHONPATH']}:{folder}"}
 
 
 @pytest.mark.parametrize(
     ("server", "shop"), [pytest.param(*case, marks=() if case in IN_CI else pytest.mark.slow) for case in CASES], indirect=["shop"]
 )
-def test_sending_and_waiting(shop, server, redis_url, request):
+def test_sending_and_waiting(shop, server, redis_url, request, tmp_path):
     shutil.copy(REPOSITORY / "tests/projects/web/shop.py", shop.folder)
     (shop.folder / "serve.py").write_text(SERVE)
-    shop.set(queues='["default", "idle"]', publish_timeout="10")
+    shop.set(queues='["default", "idle"]', publish_timeout=str(10 * PATIENCE))
     port, sent, client = free_port(), [], redis.Redis.from_url(redis_url)
-    # Debian's uWSGI embeds Debian's Python.
-    path = f"{shop.environment['PYTHONPATH']}:{sysconfig.get_path('purelib')}"
-    web = shop.background(*SERVERS[server].format(port=port).split(), CELERY_LOADER="celery_platform.producer:Loader", PYTHONPATH=path)
+    variables = uwsgi_environment(shop, tmp_path / "packages") if server == "uwsgi" else {}
+    web = shop.background(*SERVERS[server].format(port=port).split(), CELERY_LOADER="celery_platform.producer:Loader", **variables)
 
     def visit(number, kind=""):
         kind = kind or ("one", "group", "fan-out")[number % 3]
         try:
-            with urllib.request.urlopen(f"http://127.0.0.1:{port}/{kind}/{number}", timeout=90) as response:
+            with urllib.request.urlopen(f"http://127.0.0.1:{port}/{kind}/{number}", timeout=90 * PATIENCE) as response:
                 ids, result = json.load(response)
         except OSError as error:
             raise AssertionError(shop.log()[-6000:]) from error

@@ -41,7 +41,7 @@ def send(kind, number):
 
 
 def wait(result):
-    return json.dumps([[member.id for member in getattr(result, "results", [result])], result.get(30)]).encode()
+    return json.dumps([[member.id for member in getattr(result, "results", [result])], result.get(120)]).encode()
 
 
 def wsgi(request, respond):
