@@ -59,6 +59,14 @@ def alerts(node):
     node.host.check_output("systemctl stop webhook")
 
 
+@pytest.fixture(scope="module")
+def second_release(node, alerts):
+    """Deploy a release with another greeting. The webhook starts first, so that it would receive a wrong shutdown alert."""
+    tasks = node.inventory.parents[1] / "accounts/tasks.py"
+    tasks.write_text(tasks.read_text().replace("Hello", "Welcome"))
+    node.converge()
+
+
 def test_first_deploy_has_run_the_test_task(node):
     assert node.host.file("/var/log/celery/shop/default.log").contains("celery_platform.ping.*succeeded")
 
@@ -81,21 +89,20 @@ def test_scheduled_task_is_revoked(node):
 
 
 def test_database_schedule_runs(node):
-    report = json.loads(node.host.check_output("celery-exec celery-platform periodic list --json"))
-    assert report["scheduler"] == "django"
-    assert "census" in [entry["entry"] for entry in report["entries"] if entry["last_success"]]
+    def has_succeeded():
+        report = json.loads(node.host.check_output("celery-exec celery-platform periodic list --json"))
+        assert report["scheduler"] == "django"
+        return "census" in [entry["entry"] for entry in report["entries"] if entry["last_success"]]
+
+    wait_for("a successful periodic task", has_succeeded, every=2)
 
 
-@pytest.mark.usefixtures("alerts")
+@pytest.mark.usefixtures("second_release")
 def test_second_release_runs(node):
-    tasks = node.inventory.parents[1] / "accounts/tasks.py"
-    tasks.write_text(tasks.read_text().replace("Hello", "Welcome"))
-
-    node.converge()
-
     assert greeting(node, send(node)) == "Welcome"
 
 
+@pytest.mark.usefixtures("second_release")
 def test_pause_outlasts_a_rollback(node):
     stack(node, "pause celery")
     paused = send(node)
@@ -107,7 +114,7 @@ def test_pause_outlasts_a_rollback(node):
     assert greeting(node, paused) == "Hello"
 
 
-def test_tasks_of_a_drained_host_survive_backup_and_restore(node):
+def test_tasks_of_a_drained_host_survive_backup_and_restore(node, alerts):
     stack(node, "drain app1")
     queued = send(node)
     stack(node, "backup")
@@ -117,9 +124,8 @@ def test_tasks_of_a_drained_host_survive_backup_and_restore(node):
     stack(node, "undrain app1")
 
     assert greeting(node, queued) == "Hello"
-
-
-def test_only_the_drain_has_posted_a_shutdown(alerts):
+    wait_for("the shutdown alert", lambda: alerts.contains("Stopped on request"), every=2, why=lambda: alerts.content_string)
+    # Only the drain posts this alert. The deploy and the rollback of the previous tests do not.
     assert (alerts.content_string.count("Stopped"), alerts.content_string.count("Stopped on request")) == (1, 1), alerts.content_string
 
 

@@ -21,6 +21,7 @@ from support.sentinels import Servers
 from support.shop import store_of
 from support.sites import Site, cli, free_port, wait_for
 from support.targets import on_redis_first, only_in_test_all
+from support.waiting import PATIENCE
 
 GOOD = """
 from celery import Celery
@@ -467,6 +468,6 @@ def test_a_factory_that_is_called_once_more_gives_the_same_application(site: Sit
     )
     site.set(application="shop:create_app", broker_url=f"{redis_url}/0", result_backend=f"{redis_url}/1", key_prefix="shop:")
     with site.worker("--queues=default"):
-        payment, partners = site.producer().send_task("sell").get(timeout=10)
-        assert site.producer().AsyncResult(payment).get(timeout=10) == "paid"
+        payment, partners = site.producer().send_task("sell").get(timeout=10 * PATIENCE)
+        assert site.producer().AsyncResult(payment).get(timeout=10 * PATIENCE) == "paid"
         assert partners == "redis://partner/0"

@@ -288,20 +288,29 @@ def test_stop_between_sending_and_recording(shop, scheduler, stop, copies):
     assert ids == ids[:1] * copies
 
 
+#: Raises a signal while beat reads the reply to its probe of the broker.
+DURING_PROBE = """
+import socket
+recv = socket.socket.recv
+def signal_and_recv(self, *args):
+    if os.path.exists("stop") and recv(self, 5, socket.MSG_PEEK) == b"+PONG":
+        os.remove("stop")
+        signal.raise_signal({:d})
+    return recv(self, *args)
+socket.socket.recv = signal_and_recv
+"""
+
+
 @pytest.mark.parametrize(
     ("scheduler", "stop"), [("django", signal.SIGTERM), *slow_cases(("file", signal.SIGTERM), ("redbeat", signal.SIGINT))]
 )
-def test_stop_while_waiting_for_the_broker(shop, tmp_path, scheduler, stop):
-    port = free_port()
-    shop.use(scheduler)
-    shop.site.set(broker_url=f"redis://127.0.0.1:{port}/0")
-    with lasting_redis(port, tmp_path), redis.Redis(host="127.0.0.1", port=port) as server:
-        beat = shop.beat(alone=True)
-        server.client_pause(4000)
-        # The next tick begins within a second, with a probe of the broker.
-        time.sleep(1.5)
-        beat.send_signal(stop)
-        assert beat.wait(60) == 0
+def test_stop_while_waiting_for_the_broker(shop, scheduler, stop):
+    shop.use(scheduler, DURING_PROBE.format(stop))
+    beat = shop.beat(alone=True)
+    # The signal must interrupt a probe on an open connection, not the PING that opens it.
+    shop.wait("two runs", lambda: len(shop.ids("often")) >= 2)
+    (shop.site.folder / "stop").touch()
+    assert beat.wait(60) == 0
 
 
 LOSE_REPLY = """

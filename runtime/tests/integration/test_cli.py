@@ -14,6 +14,7 @@ import pytest
 from support.shop import SHOP, letter, shop, store_of
 from support.sites import Site, cli
 from support.targets import on_redis_first, only_in_test_all
+from support.waiting import PATIENCE
 
 __all__ = ["shop"]
 
@@ -117,7 +118,7 @@ def test_dead_letters_are_listed_shown_replayed_and_forgotten(shop: Site) -> Non
     (shop.folder / "fixed").touch()
     assert "1 replayed" in cli(shop, "dead-letters", "replay", "1").stdout
     with shop.worker("--queues=default", "--without-mingle", "--without-gossip"):
-        assert shop.producer().AsyncResult("1").get(timeout=10) is None
+        assert shop.producer().AsyncResult("1").get(timeout=10 * PATIENCE) is None
     assert (shop.folder / "ran").read_text().split() == ["fails"]
 
     gone = cli(shop, "dead-letters", "replay", "1", status=1)

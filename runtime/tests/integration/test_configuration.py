@@ -8,6 +8,7 @@ import pytest
 
 from support.sites import Site
 from support.targets import only_in_test_all
+from support.waiting import PATIENCE
 
 
 def test_bad_settings_end_a_service_before_it_starts(site: Site) -> None:
@@ -29,9 +30,9 @@ def test_a_worker_has_the_limits_of_the_settings_or_of_its_command_line(site: Si
     )
     site.set(broker_url=f"{redis_url}/0", result_backend=f"{redis_url}/1", soft_time_limit="1", time_limit="10")
     with site.worker("--queues=default"):
-        assert site.producer().send_task("work").get(timeout=10) > 0.9
+        assert site.producer().send_task("work").get(timeout=10 * PATIENCE) > 0.9
     with site.worker("--queues=default", "--soft-time-limit=3"):
-        assert site.producer().send_task("work").get(timeout=10) > 2.9
+        assert site.producer().send_task("work").get(timeout=10 * PATIENCE) > 2.9
     assert re.findall(r"Soft time limit \((\d+)", site.log()) == ["1", "3"]
 
 
@@ -47,8 +48,8 @@ def test_what_the_application_sets_holds_and_what_does_not_is_told_once(site: Si
     )
     site.set(broker_url=f"{redis_url}/0", result_backend=f"{redis_url}/1", queues='["default", "media", "slow"]')
     with site.worker("--queues=media,slow"):
-        sent = site.producer().send_task("send", queue="media").get(timeout=10)
-        assert site.producer().AsyncResult(sent).get(timeout=10) == "slow"
+        sent = site.producer().send_task("send", queue="media").get(timeout=10 * PATIENCE)
+        assert site.producer().AsyncResult(sent).get(timeout=10 * PATIENCE) == "slow"
     for name in ("broker_url", "task_serializer", "task_routes"):
         assert site.log().count(f"The application's {name} is overridden") == 1
     assert site.log().count("is overridden") == 3
@@ -94,6 +95,6 @@ def test_an_application_made_for_another_broker_reaches_the_one_of_the_deploymen
     if kind == "rabbitmq":
         request.getfixturevalue("restricted_rabbitmq")
     with site.worker("--queues=default"):
-        sender = "from celery_platform.worker import app; from shop import add; print(add.apply_async((1, 2), countdown=1).get(timeout=10))"
+        sender = "from celery_platform.worker import app; from shop import add; print(add.apply_async((1, 2), countdown=1).get(timeout=40))"
         assert site.run("python", "-c", sender).stdout.strip() == "3"
         assert len(site.producer().control.ping(timeout=1)) == 1

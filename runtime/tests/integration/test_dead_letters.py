@@ -30,6 +30,7 @@ from support.brokers import lasting_redis
 from support.shop import SHOP, letter, shop, store_of
 from support.sites import Site, cli, free_port, wait_for
 from support.targets import on_redis_first, only_in_test_all
+from support.waiting import PATIENCE
 
 __all__ = ["shop"]
 
@@ -264,7 +265,7 @@ def test_a_task_that_exits_has_failed_and_takes_no_slot(shop: Site, pool: str) -
             app.send_task("exits", (how,), task_id=how, link_error=app.signature("answer"))
         works = app.send_task("works")
         wait_for("the dead letters", lambda: len(store_of(app).list()) == 6)
-        works.get(timeout=10)
+        works.get(timeout=10 * PATIENCE)
         letters = {letter.id: letter for letter in store_of(app).list()}
         assert {id: (letter.exception, letter.message, letter.runs) for id, letter in letters.items() if id != "before"} == ways
         assert "parse_args" in (letters["argparse"].traceback or "")

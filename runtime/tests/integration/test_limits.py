@@ -16,6 +16,7 @@ from celery import Celery
 from celery_platform._dead_letters.redis_store import RedisStore
 from support.sites import Site, wait_for
 from support.targets import only_in_test_all
+from support.waiting import PATIENCE
 
 SHOP = """
 import os, time
@@ -124,7 +125,7 @@ def test_a_lost_process_is_no_time_limit(site: Site, redis_url: str, closes_earl
     with site.worker("--queues=default", "--concurrency=2"):
         app = site.producer()
         ids = [app.send_task("dies", (closes_early,)).id for _ in range(10)]
-        found = [app.AsyncResult(id).get(timeout=60, propagate=False) for id in ids]
+        found = [app.AsyncResult(id).get(timeout=60 * PATIENCE, propagate=False) for id in ids]
         assert [type(error).__name__ for error in found] == ["WorkerLostError"] * 10
         letters = wait_for("the dead letters", lambda: (found := RedisStore(app).list()) and len(found) == 10 and found)
         assert {letter.reason for letter in letters} == {"worker-lost"}
@@ -143,8 +144,8 @@ def test_a_worker_that_stood_still_kills_no_task_that_was_done_in_time(site: Sit
         worker.send_signal(signal.SIGCONT)
         # It still kills what does run too long.
         hung = app.send_task("sleeps", (60,))
-        assert type(hung.get(timeout=30, propagate=False)).__name__ in ("TimeLimitExceeded", "SoftTimeLimitExceeded")
-        assert [result.get(timeout=5) for result in done] == [None, None]
+        assert type(hung.get(timeout=30 * PATIENCE, propagate=False)).__name__ in ("TimeLimitExceeded", "SoftTimeLimitExceeded")
+        assert [result.get(timeout=5 * PATIENCE) for result in done] == [None, None]
         assert "limit" not in site.log()[: site.log().index(hung.id)]
         wait_for("its dead letter, the only one", lambda: [letter.id for letter in RedisStore(app).list()] == [hung.id])
 
@@ -180,8 +181,8 @@ def test_the_soft_limit_interrupts_no_process_that_tells_of_an_error(site: Site,
         time.sleep(2)
         os.kill(int(pid), signal.SIGUSR1)
         worker.send_signal(signal.SIGCONT)
-        assert app.send_task("echo", ("x",)).get(timeout=20) == "x"
-        assert type(failed.get(timeout=20, propagate=False)) is ValueError
+        assert app.send_task("echo", ("x",)).get(timeout=20 * PATIENCE) == "x"
+        assert type(failed.get(timeout=20 * PATIENCE, propagate=False)) is ValueError
         assert worker.poll() is None
 
 

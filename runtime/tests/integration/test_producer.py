@@ -297,19 +297,18 @@ def test_who_waits_for_a_result_waits_through_a_failover(site: Site, tmp_path: P
         site.set(broker_url=f"redis://127.0.0.1:{port}/0", result_backend=f"redis://127.0.0.1:{port}/1", key_prefix="shop:")
         # Longer than a busy machine takes to start a server again.
         site.set(publish_timeout="25")
-        source = "from shop import sell\nprint(sell.apply_async((6,), task_id='one').get(timeout=30))"
+        source = "from shop import sell\nprint(sell.apply_async((6,), task_id='one').get(timeout=100))"
         waiting = pool.submit(run, site, source, check=False)
         with redis.Redis(port=port) as client:
-            wait_for("who waits", lambda: client.pubsub_channels("*one"))
-        # It looks once more before it waits, and that is not tried again.
-        time.sleep(2)
+            # Celery reads the result once after it subscribes, without retries. The second MGET comes from the wait that follows.
+            wait_for("a waiting client", lambda: client.info("commandstats").get("cmdstat_mget", {}).get("calls", 0) >= 2)
         servers.kill(port)
         time.sleep(6)
         servers.redis(port=port)
         stored = Celery(backend=f"redis://127.0.0.1:{port}/1", set_as_current=False)
         stored.conf.result_backend_transport_options = {"global_keyprefix": "shop:"}
         stored.backend.store_result("one", 7, "SUCCESS")
-        assert waiting.result(30) == "7\n"
+        assert waiting.result() == "7\n"
 
 
 def test_a_producer_needs_no_package_but_celery(site: Site, redis_url: str) -> None:

@@ -311,16 +311,26 @@ def test_tasks_are_delayed_if_the_user_may_not_declare_lanes(shop: Site, rabbitm
     assert "needs all permissions on held:" in shop.log()
 
 
-def test_a_redis_that_does_not_answer_is_waited_for_once() -> None:
+def test_a_redis_that_does_not_answer_is_waited_for_once(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(_deprecated_limits, "RECOVERY", 3600)
+
+    def new_connections() -> int:
+        count = 0
+        with suppress(BlockingIOError):
+            while True:
+                silent.accept()[0].close()
+                count += 1
+        return count
+
     with socket.create_server(("127.0.0.1", 0)) as silent:
+        silent.setblocking(False)
         client = _deprecated_limits.shared_state_for(Settings(application="x", broker_url=f"redis://127.0.0.1:{silent.getsockname()[1]}/0"))
         assert client is not None
-        start = time.monotonic()
         assert CircuitBreaker(client, "x", Breaker()).call(lambda: "ran") == "ran"
-        first = time.monotonic() - start
-        for _ in range(1000):
+        assert new_connections() > 0
+        for _ in range(10):
             RateLimit(client, "x", "1/h", 300).take(had_turn=False)
-        assert time.monotonic() - start < 3 * first
+        assert new_connections() == 0
 
 
 def test_a_store_is_used_again_once_redis_is_back(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
