@@ -19,7 +19,7 @@ from ansible_collections.celery_platform.stack.plugins.module_utils.rabbitmq.cli
 from ansible_collections.celery_platform.stack.plugins.modules.rabbitmq_rebalance import Queue, transfer
 
 from support import REPOSITORY
-from support.brokers import running_epmd, running_rabbitmq
+from support.brokers import running_rabbitmq
 from support.targets import only_in_test_all
 from support.waiting import wait_for
 
@@ -47,13 +47,12 @@ def nodes(tmp_path_factory: pytest.TempPathFactory) -> Iterator[dict[str, Contro
     """Start a cluster, and return rabbitmqctl for each node by its name."""
     cookie, started = uuid4().hex, {}
     with ExitStack() as stack:
-        epmd_port = stack.enter_context(running_epmd())
         for _ in range(3):
             folder = tmp_path_factory.mktemp("rabbitmq")
             (folder / ".erlang.cookie").touch(0o600)
             (folder / ".erlang.cookie").write_text(cookie)
             seeds = "".join(f"cluster_formation.classic_config.nodes.{number} = {name}\n" for number, name in enumerate(started))
-            control = stack.enter_context(running_rabbitmq(folder, f"listeners.tcp = none\n{seeds}", epmd_port=epmd_port))
+            control = stack.enter_context(running_rabbitmq(folder, f"listeners.tcp = none\n{seeds}"))
             started[control("eval", "atom_to_list(node()).").strip('"')] = control
         yield started
 

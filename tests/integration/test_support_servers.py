@@ -9,11 +9,17 @@ from pathlib import Path
 import pytest
 
 from support import REPOSITORY
-from support.brokers import running_rabbitmq
 from support.ports import BLOCK_SIZE, free_port
 from support.waiting import wait_for
 
 TAKE_PORTS = f"from support.ports import free_port; print(*(free_port() for _ in range({3 * BLOCK_SIZE})), flush=True); input()"
+RUN_RABBITMQ = """
+import pathlib, sys
+from support.brokers import running_rabbitmq
+with running_rabbitmq(pathlib.Path(sys.argv[1]), f"listeners.tcp.1 = 127.0.0.1:{sys.argv[2]}\\n") as control:
+    print(control("list_vhosts"), flush=True)
+    sys.stdin.read()
+"""
 
 
 def test_processes_get_different_ports_that_are_not_ephemeral():
@@ -36,6 +42,7 @@ def test_port_in_use_is_skipped():
 
 
 @pytest.mark.slow
+@pytest.mark.needs("rabbitmq-server")
 def test_rabbitmq_listens_only_on_loopback_and_leaves_no_process(tmp_path, monkeypatch):
     monkeypatch.setenv("STARTED_BY", str(tmp_path))
 
@@ -47,8 +54,9 @@ def test_rabbitmq_listens_only_on_loopback_and_leaves_no_process(tmp_path, monke
                     found.append(process)
         return found
 
-    with running_rabbitmq(tmp_path, f"listeners.tcp.1 = 127.0.0.1:{free_port()}\n") as control:
-        control("list_vhosts")
+    command = [sys.executable, "-c", RUN_RABBITMQ, tmp_path, str(free_port())]
+    with subprocess.Popen(command, cwd=REPOSITORY / "tests", stdin=subprocess.PIPE, stdout=subprocess.PIPE) as tests:
+        assert tests.stdout.readline()
         files = {str(file.resolve().name) for process in processes() for file in process.glob("fd/*")}
         rows = [line.split() for table in ("tcp", "tcp6") for line in Path("/proc/net", table).read_text().splitlines()[1:]]
         addresses = [row[1].partition(":")[0] for row in rows if row[3] == "0A" and f"socket:[{row[9]}]" in files]

@@ -2,18 +2,20 @@
 
 from __future__ import annotations
 
+import functools
 import os
 import signal
 import subprocess
 import time
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager, nullcontext, suppress
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
 import pytest
 import redis
 
 from support.ports import free_port, is_listening
+from support.targets import require
 from support.waiting import wait_for
 
 
@@ -40,27 +42,29 @@ def lasting_redis(port: int, folder: Path) -> Iterator[None]:
         server.terminate()
 
 
-@contextmanager
-def running_epmd() -> Iterator[int]:
-    """Run Erlang's port mapper on the loopback addresses until the block ends, and return its port.
+@functools.cache
+def _epmd() -> tuple[int, subprocess.Popen[bytes]]:
+    """Run Erlang's port mapper on the loopback addresses until this process exits, and return its port and process.
 
-    Erlang would otherwise start a daemon that listens on all interfaces and outlives the tests.
+    Erlang would otherwise start a daemon that listens on all interfaces and outlives the tests. Call this in the main thread, because the
+    kernel sends the signal when the calling thread ends.
     """
     port = free_port()
-    with subprocess.Popen(["epmd", "-port", str(port), "-address", "127.0.0.1"]) as epmd:
-        try:
-            wait_for("epmd", lambda: is_listening(port), every=0.01)
-            yield port
-        finally:
-            epmd.kill()
+    command = ["setpriv", "--pdeathsig=KILL", "epmd", "-port", str(port), "-address", "127.0.0.1"]
+    process = subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+    wait_for("epmd", lambda: is_listening(port), seconds=5, every=0.01)
+    return port, process
 
 
 @contextmanager
-def running_rabbitmq(folder: Path, settings: str, name: str = "", epmd_port: int = 0) -> Iterator[Callable[..., str]]:
+def running_rabbitmq(folder: Path, settings: str, name: str = "") -> Iterator[Callable[..., str]]:
     """Run RabbitMQ with the settings of a rabbitmq.conf until the block ends; return a function that runs rabbitmqctl.
 
-    A node with the same folder and name as an earlier node gets its data. The nodes of a cluster must share a `running_epmd`.
+    A node with the same folder and name as an earlier node gets its data.
     """
+    require("rabbitmq-server")
+    # For the whole process, because tests also run RabbitMQ's commands themselves.
+    os.environ["ERL_EPMD_PORT"] = str(_epmd()[0])
     distribution = free_port()
     (folder / "rabbitmq.conf").write_text(f"{settings}log.console = true\n")
     (folder / "enabled_plugins").write_text("[].\n")
@@ -97,8 +101,7 @@ def running_rabbitmq(folder: Path, settings: str, name: str = "", epmd_port: int
         assert server.poll() is None, f"RabbitMQ ended: {told()[-2000:]}"
         return "Server startup complete" in told()
 
-    with (folder / "out").open("wb") as out, nullcontext(epmd_port) if epmd_port else running_epmd() as port:
-        environment["ERL_EPMD_PORT"] = str(port)
+    with (folder / "out").open("wb") as out:
         server = subprocess.Popen(
             ["/usr/lib/rabbitmq/bin/rabbitmq-server"], env=environment, stdout=out, stderr=out, start_new_session=True
         )
