@@ -69,7 +69,7 @@ from ansible.module_utils.basic import AnsibleModule
 
 from ..module_utils.host import safe_paths
 from ..module_utils.host.deployment_record import MARKER
-from ..module_utils.host.ownership import UNITS, is_own_unit_file, remove_if_empty, takeover_record
+from ..module_utils.host.ownership import UNITS, UV_DIRECTORY, is_own_unit_file, remove_if_empty, takeover_record
 from ..module_utils.host.systemd_units import Systemd, result_of
 from ..module_utils.releases import uninstall
 from ..module_utils.releases.application_removal import remove_others, remove_producers
@@ -109,7 +109,7 @@ class Removal:
         self._discard(*self._purged(uninstall.existing("/var/lib/prometheus/celery-platform")))
         for home in [*all_homes.values(), uninstall.MONITOR_HOME]:
             self._remove_releases(home)
-        self._discard(*uninstall.build_caches())
+        self._discard(*uninstall.build_caches(), UV_DIRECTORY)
         self._discard(*uninstall.files(self._shared), *([] if self._shared else self._module.params["certificates"]))
         self._discard(*uninstall.records(self._shared))
         self._remove_empty(*uninstall.PARENTS)

@@ -43,10 +43,15 @@ options:
     default: python3
   uv:
     description:
-      - The path of C(uv) on this host, which builds in about a third of the time. The module falls back to pip if uv fails, or if pip's
-        configuration or environment variables contain indexes or other settings that uv does not read.
+      - C(auto) installs the dependencies with the controller's uv, if that fits this host and would behave as pip does. It requires I(src).
+        The executable is uploaded to C(/usr/local/lib/celery-platform-uv) when a build first needs it.
+      - A path selects a uv on this host, unless pip's configuration or environment variables contain settings that uv does not read.
+      - An empty string selects pip. The module also falls back to pip if uv fails.
     type: str
     default: ""
+  controller_uv:
+    description: Private. The action plugin fills in the version, platforms, checksum and upload of the controller's uv.
+    type: dict
   packages:
     description:
       - Debian packages to install for the duration of the build. Newly installed packages and their dependencies are removed afterwards, or
@@ -75,6 +80,14 @@ path:
   description: The directory.
   returned: always
   type: str
+pip_reason:
+  description: Why pip installed the dependencies although I(uv=auto).
+  returned: if uv was not tried
+  type: str
+needs_uv:
+  description: Asks the action plugin to upload uv and to run the module again.
+  returned: only to the action plugin
+  type: bool
 """
 
 import os
@@ -92,6 +105,7 @@ from ..module_utils.releases.failed_builds import record_failure
 
 try:
     from ..module_utils.builds.build_errors import BuildError
+    from ..module_utils.builds.managed_uv import ManagedUv, UploadNeeded
     from ..module_utils.builds.release_reuse import build
     from ..module_utils.builds.requirements_file import without_logins
 
@@ -158,6 +172,7 @@ def main() -> None:
             "note": {"type": "str", "default": "", "no_log": False},
             "python": {"type": "str", "default": "python3"},
             "uv": {"type": "str", "default": ""},
+            "controller_uv": {"type": "dict"},
             "packages": {"type": "list", "elements": "str", "default": []},
             "environment": {"type": "dict", "default": {}, "no_log": True},
             "link": {"type": "path"},
@@ -169,21 +184,27 @@ def main() -> None:
     environment = take_environment(module)
     path, link = Path(module.params["path"]), module.params["link"]
     changed = not (path / ".complete").exists()
+    result = {"path": str(path)}
     try:
         if changed and not module.check_mode:
             if module.params["src"]:
                 copy_privately(Path(module.params["src"]), Path(module.params["archive"]))
             options = {name: module.params[name] for name in ("packages", "python", "uv", "group", "mode", "note")}
+            if options["uv"] == "auto":
+                options |= {"uv": "", "managed_uv": ManagedUv(**module.params["controller_uv"] or {})}
+                options["explain_pip"] = lambda reason: result.update(pip_reason=reason)
             for warning in build(path, Path(module.params["archive"]), environment=environment, warn=module.warn, **options):
                 module.warn(warning)
         if link:
             changed |= choose(path, Path(link), module.check_mode, module.warn)
+    except UploadNeeded:
+        module.exit_json(changed=False, needs_uv=True)
     except (BuildError, OSError, tarfile.TarError) as error:
         # Releases that a link selects have no history.
         if not link:
             record_failure(path, without_logins(module.params["note"]))
         module.fail_json(msg=f"Cannot build the release. The running services were not changed. Cause: {error}")
-    module.exit_json(changed=changed, path=str(path))
+    module.exit_json(changed=changed, **result)
 
 
 if __name__ == "__main__":

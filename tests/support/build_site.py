@@ -14,6 +14,7 @@ from pathlib import Path
 
 import pytest
 from ansible_collections.celery_platform.stack.plugins.module_utils.builds import release_builder, release_reuse, requirements_file
+from ansible_collections.celery_platform.stack.plugins.module_utils.builds.managed_uv import ManagedUv
 from ansible_collections.celery_platform.stack.plugins.modules import celery_release
 
 #: Builds a wheel of what stands in its pyproject.toml, without help of any other package.
@@ -64,6 +65,8 @@ class Site:
         self.index.mkdir()
         #: The warnings that builds report while they run.
         self.messages: list[str] = []
+        #: Why builds did not try the controller's uv.
+        self.pip_reasons: list[str] = []
         self.source = write(folder / "shop", {"shop.py": "x = 1\n"})
         self.runtime = write(
             folder / "runtime", project("runtime", "1.0", "queue>=5.4,<5.8", "client") | {"constraints.txt": "client==8.0\n"}
@@ -73,11 +76,13 @@ class Site:
         for version in ("6.0", "8.0", "9.0"):
             self.wheel("client", version)
 
-    def wheel(self, name: str, version: str, *needs: str, tag: str = "py3-none-any", files: dict[str, str] | None = None) -> str:
+    def wheel(
+        self, name: str, version: str, *needs: str, tag: str = "py3-none-any", files: dict[str, str] | None = None, python: str = ""
+    ) -> str:
         """Put a wheel into the index; return its hash."""
         info, path = f"{name}-{version}.dist-info", self.index / f"{name}-{version}-{tag}.whl"
         with zipfile.ZipFile(path, "w") as wheel:
-            required = "".join(f"Requires-Dist: {one}\n" for one in needs)
+            required = "".join(f"Requires-Dist: {one}\n" for one in needs) + (f"Requires-Python: {python}\n" if python else "")
             wheel.writestr(f"{info}/METADATA", f"Metadata-Version: 2.1\nName: {name}\nVersion: {version}\n{required}")
             wheel.writestr(f"{info}/WHEEL", f"Wheel-Version: 1.0\nGenerator: x\nRoot-Is-Purelib: true\nTag: {tag}\n")
             digest = base64.urlsafe_b64encode(hashlib.sha256(b"").digest()).rstrip(b"=").decode()
@@ -96,6 +101,7 @@ class Site:
         environment: dict[str, str] | None = None,
         packages: Sequence[str] = (),
         wheel: Path | None = None,
+        managed_uv: ManagedUv | None = None,
         **options: object,
     ) -> list[str]:
         """Build a release of it as the role does; return the warnings."""
@@ -112,6 +118,8 @@ class Site:
                 archive,
                 python=python,
                 uv=uv,
+                managed_uv=managed_uv,
+                explain_pip=self.pip_reasons.append,
                 packages=packages,
                 warn=self.messages.append,
                 environment=environment or {},

@@ -208,6 +208,7 @@ def test_uninstall_leaves_everything_of_the_team_unchanged(node, assert_unharmed
         *("/etc/celery:", "billing", "shop.py", "/opt/celery/orders/releases:", "20240101120000", "/var/log/celery:", "shop.log")
     ]
     assert not node.host.file("/var/cache/celery-build/deploy").exists
+    assert not node.host.file("/usr/local/lib/celery-platform-uv").exists
     assert (node.host.check_output(accounts_and_packages), node.show("redis-server", "MainPID")) == before
     assert_unharmed()
     # Redis still has every file that it needs to start.

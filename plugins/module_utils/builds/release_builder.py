@@ -161,11 +161,15 @@ class Release:
 
     def install_packages(self, install_source: bool) -> None:
         """Create the virtual environment with all packages. Raises BuildError on failure."""
-        self.run([self.python, "-m", "venv", *(["--without-pip"] if self.uv else []), "venv"])
+        self.create_environment()
         self.check_extra_indexes()
         self.install()
         if install_source:
             self.install_source()
+
+    def create_environment(self) -> None:
+        """Create the virtual environment. Raises BuildError on failure."""
+        self.run([self.python, "-m", "venv", *(["--without-pip"] if self.uv else []), "venv"])
 
     def install_source(self) -> None:
         """Install the application's source directory as a package. Raises BuildError on failure."""

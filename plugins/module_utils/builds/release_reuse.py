@@ -2,16 +2,22 @@
 
 from __future__ import annotations
 
+import json
+import os
 import shutil
 from collections.abc import Callable, Mapping, Sequence
-from contextlib import AbstractContextManager
+from contextlib import AbstractContextManager, suppress
 from functools import partial
 from pathlib import Path
 from typing import Any
 
-from . import build_sandbox, release_builder, shared_environment
+from packaging.specifiers import InvalidSpecifier, SpecifierSet
+
+from . import build_sandbox, release_builder, shared_environment, uv_compatibility
 from .build_errors import BuildError, HostError
 from .environment_inputs import Inputs, installer_settings
+from .managed_uv import ManagedUv, UvUnavailable
+from .requirements_file import HASH
 
 #: The directory in a release with the wheels that pip needs to build the application's packages.
 BUILD_WHEELS = "build-wheels"
@@ -51,7 +57,11 @@ class RecordedRelease(release_builder.Release):
         super().install_packages(install_source)
         self.keep_build_wheels()
         packages = shared_environment.application_packages(self.path)
-        shared_environment.survey(self.path, self.key, bool(self.uv), packages).save(self.path)
+        shared_environment.survey(self.path, self.key, self.installs_with_uv(), packages).save(self.path)
+
+    def installs_with_uv(self) -> bool:
+        """Return whether uv installs the dependencies."""
+        return bool(self.uv)
 
     def keep_build_wheels(self) -> None:
         """Store the application's build requirements, so that the next release needs no index. uv has them in its cache."""
@@ -74,16 +84,70 @@ class RecordedRelease(release_builder.Release):
         (self.path / TEMPORARY_REQUIREMENTS).unlink(missing_ok=True)
 
 
+class ManagedUvRelease(RecordedRelease):
+    """A release that the controller's uv installs with pip's settings.
+
+    The result has the same key as a build with pip, and includes pip and the build wheels. Releases that link to it do not need uv.
+
+    Args:
+        executable: The path of uv.
+    """
+
+    def __init__(self, *arguments: Any, settings: Mapping[str, object], executable: Path) -> None:
+        super().__init__(*arguments, settings=settings)
+        self.executable = str(executable)
+
+    def installs_with_uv(self) -> bool:
+        """Return True."""
+        return True
+
+    def create_environment(self) -> None:
+        """Create the environment that `python -m venv` would. Its own installation of pip takes several seconds."""
+        self.environment = uv_compatibility.variables(self.environment, (self.path / "indexes.txt").read_text())
+        self.environment |= release_builder.SETTINGS_OF_UV | {"UV_PYTHON": str(self.path / "venv/bin/python")}
+        # uv does not hash cached files again, although any earlier build could modify them. Vendored wheels are local anyway.
+        if self.vendor.exists() or HASH.search((self.path / "requirements.txt").read_text()):
+            self.environment["UV_NO_CACHE"] = "1"
+        self.run([self.python, "-m", "venv", "--without-pip", "venv"])
+        directory, projects = json.loads(self.query_interpreter(release_builder.PROBE, "seeds"))
+        for project in projects:
+            # Compiling pip pays only if later releases run it, to install the application.
+            is_run = project != "pip" or self.inputs.projects or self.inputs.local_requirements
+            self.environment["UV_COMPILE_BYTECODE"] = "1" if is_run else "0"
+            self.run([self.executable, "pip", "install", "--no-index", f"--find-links={directory}", project])
+        self.environment["UV_COMPILE_BYTECODE"] = "1"
+
+    def pip(self, *arguments: str) -> None:
+        """Run a command of pip with uv, which has all but `wheel`. Raises BuildError on failure."""
+        if arguments[0] == "wheel":
+            super().pip(*arguments)
+        else:
+            options = uv_compatibility.arguments(self.environment) if arguments[0] == "install" else []
+            self.run([self.executable, "pip", *arguments, *options])
+
+    def compare(self) -> None:
+        """Also check the upper bounds of Requires-Python, which only pip enforces. Raises BuildError on a mismatch."""
+        super().compare()
+        python = self.query_interpreter("import sys; print(*sys.version_info[:3], sep='.')").strip()
+        for name, specifiers in shared_environment.required_pythons(self.path).items():
+            # pip ignores an invalid value too.
+            with suppress(InvalidSpecifier):
+                if python not in SpecifierSet(specifiers):
+                    raise BuildError(f"it installed {name!a}, which does not support Python {python}")
+
+
 class LinkedRelease(RecordedRelease):
     """A release that links the dependencies of an earlier release, and installs only the application's own packages.
 
     Args:
         offline: Whether to build without a package index. The Debian build packages are not installed in that case.
+        pip_only: Whether to ignore dependencies that uv installed.
     """
 
-    def __init__(self, *arguments: Any, settings: Mapping[str, object], offline: bool) -> None:
+    def __init__(self, *arguments: Any, settings: Mapping[str, object], offline: bool, pip_only: bool) -> None:
         super().__init__(*arguments, settings=settings)
         self.offline = offline
+        self.pip_only = pip_only
 
     def unpack(self, archive: Path) -> None:
         """Unpack the archive, and find the release to link from.
@@ -103,6 +167,8 @@ class LinkedRelease(RecordedRelease):
         """Return the newest release with the same, unmodified dependencies. Raises NotReusable if there is none."""
         reason = ""
         for release, dependencies in shared_environment.candidates(self.path, self.key):
+            if self.pip_only and dependencies.by_uv:
+                continue
             if urls := self.inputs.mutable_urls():
                 raise NotReusable(f"the content of {urls[0]} can change. Pin it to a full commit hash, or add #sha256= to an archive's URL")
             if not (changed := dependencies.changed_file(release)):
@@ -193,12 +259,34 @@ class LinkedRelease(RecordedRelease):
         """Do nothing: the dependencies were checked when they were installed, and `check_application` has checked the rest."""
 
 
-def build(path: Path, archive: Path, *, packages: Sequence[str] = (), warn: Callable[[str], None] = print, **options: Any) -> list[str]:
-    """Build a release in the cheapest way that gives the same result. Arguments, result and errors are those of `release_builder.build`."""
+def build(
+    path: Path,
+    archive: Path,
+    *,
+    packages: Sequence[str] = (),
+    warn: Callable[[str], None] = print,
+    managed_uv: ManagedUv | None = None,
+    explain_pip: Callable[[str], None] = print,
+    **options: Any,
+) -> list[str]:
+    """Build a release in the cheapest way that gives the same result. See `release_builder.build` for the other arguments and errors.
+
+    Args:
+        path: The release's directory.
+        archive: The release's archive, which is removed.
+        packages: The Debian build packages.
+        warn: Receives warnings, also if the build fails.
+        managed_uv: The uv that installs the dependencies if it would behave as pip does. Do not combine it with the option `uv`.
+        explain_pip: Receives the reason if `managed_uv` is not tried.
+        options: The module's other options.
+
+    Raises:
+        UploadNeeded: if the dependencies must be installed, and the host lacks `managed_uv`. Nothing was built.
+    """
     settings = {"packages": sorted(packages), "uv": bool(options.get("uv")), "group": options.get("group")}
 
     def steps(build_packages: Callable[[Sequence[str]], AbstractContextManager[None]]) -> list[str]:
-        linked = partial(LinkedRelease, settings=settings)
+        linked = partial(LinkedRelease, settings=settings, pip_only=not (managed_uv or options.get("uv")))
         try:
             try:
                 # With no packages, this only removes those that an interrupted build left installed.
@@ -212,7 +300,29 @@ def build(path: Path, archive: Path, *, packages: Sequence[str] = (), warn: Call
         except NotReusable as error:
             if str(error):
                 warn(f"Installing all dependencies again, because {error}")
+        executable = None
+        try:
+            executable = managed_uv and _usable(managed_uv, archive, options["environment"])
+        except UvUnavailable as reason:
+            explain_pip(str(reason))
+        except OSError as error:
+            warn(f"Building with pip, because uv could not be installed: {error}")
         with build_packages(packages):
-            return release_builder.build_by_uv_or_pip(path, archive, kind=partial(RecordedRelease, settings=settings), **options)
+            failure = []
+            if executable:
+                try:
+                    kind = partial(ManagedUvRelease, settings=settings, executable=executable)
+                    return release_builder.build_once(path, archive, kind=kind, **options)
+                except (BuildError, OSError) as error:
+                    # If pip fails too, only its error is reported, because that is the one with an explanation.
+                    failure = [f"The release was built with pip, because uv failed: {error}"]
+            return failure + release_builder.build_by_uv_or_pip(path, archive, kind=partial(RecordedRelease, settings=settings), **options)
 
     return release_builder.exclusively(path, archive, steps, warn)
+
+
+def _usable(managed_uv: ManagedUv, archive: Path, environment: Mapping[str, str]) -> Path:
+    """Return `managed_uv.executable()`, but raise UvUnavailable before any upload if uv could behave differently from pip."""
+    if reason := uv_compatibility.difference(uv_compatibility.Contents.read(archive), {**os.environ, **environment}):
+        raise UvUnavailable(reason)
+    return managed_uv.executable()

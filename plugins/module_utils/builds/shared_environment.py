@@ -34,7 +34,7 @@ class Dependencies:
     """The files of a virtual environment, except those of the application's own packages. Paths are relative to the environment."""
 
     key: str
-    #: Whether uv installed them. The environment has no pip in that case.
+    #: Whether uv installed them. If the inventory gave the path of uv, the environment has no pip.
     by_uv: bool
     #: The size and the modification time of each regular file, in bytes and nanoseconds.
     files: dict[str, list[int]]
@@ -138,6 +138,12 @@ def application_packages(release: Path) -> list[Path]:
 def declared_requirements(packages: list[Path]) -> dict[str, list[str]]:
     """Return the requirements in the given metadata directories, by project name."""
     return {project_name(package.name): sorted(package.requires or []) for package in map(PathDistribution, packages)}
+
+
+def required_pythons(release: Path) -> dict[str, str]:
+    """Return the Requires-Python of each installed package that declares it, by project name."""
+    packages = (PathDistribution(path).metadata for path in _installed(release))
+    return {package["Name"]: package["Requires-Python"] for package in packages if "Requires-Python" in package}
 
 
 def survey(release: Path, key: str, by_uv: bool, packages: list[Path]) -> Dependencies:

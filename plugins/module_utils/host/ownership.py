@@ -23,6 +23,8 @@ UNITS = "/etc/systemd/system"
 CONTAINERS = "/etc/containers/systemd"
 #: Records of facts that leave no other trace: `installed/<package>` and `taken-over/<unit>`. The role `packages` writes them.
 RECORDS = "/var/lib/celery-platform"
+#: The copy of the controller's uv that builds use.
+UV_DIRECTORY = "/usr/local/lib/celery-platform-uv"
 #: The drop-in that configures the service of a Debian package.
 SERVICE_DROP_IN = "celery-platform.conf"
 #: Every unit file that a role writes contains one of these. Released versions wrote them: add to the list, but change nothing.

@@ -41,8 +41,8 @@ celery_app_python: python3
 celery_app_python_download: {}
 # Commands that run once for each release on every host, while its source is writable (python manage.py collectstatic --noinput).
 celery_app_build_commands: []
-# A uv on the hosts that builds it in place of pip, in a third of the time (/usr/local/bin/uv).
-celery_app_uv: ""
+# The installer: auto (the controller's uv where it can replace pip), "" (pip), or the path of a uv on the hosts.
+celery_app_uv: auto
 # Debian packages that are there while a release is built, and are removed then (gcc, python3-dev, libpq-dev).
 celery_app_build_packages: []
 # Environment variables of pip while a release is built: a package index of your own with its login (PIP_INDEX_URL), a proxy.

@@ -78,10 +78,10 @@ argument_specs:
         default: []
       celery_app_uv:
         description: >-
-          Path of uv on the hosts, such as C(/usr/local/bin/uv). uv builds the virtual environment in about a third of pip's time. If
-          empty, pip is used.
+          The installer of a release's dependencies. C(auto) uses the controller's uv where it fits the host and would behave as pip does,
+          and pip elsewhere. An empty string selects pip. A path, such as C(/usr/local/bin/uv), selects a uv that is installed on the hosts.
         type: str
-        default: ""
+        default: auto
       celery_app_build_packages:
         description: >-
           Debian packages to install while a release is built, such as C([gcc, libpq-dev, python3-dev]). They are removed afterwards

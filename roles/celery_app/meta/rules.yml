@@ -178,8 +178,8 @@ rules:
     that: __celery_app.python_version | default('3.11', true) is version('3.11', '>=')
     allowed: the path of Python 3.11 or later. This interpreter is version {{ __celery_app.python_version }}
   - variable: celery_app_uv
-    that: celery_app_uv == '' or celery_app_uv is match('^/') and celery_app_uv in __probe.paths
-    allowed: the absolute path of a uv executable that exists on the host, or "" to use pip
+    that: celery_app_uv in ['auto', ''] or celery_app_uv is match('^/') and celery_app_uv in __probe.paths
+    allowed: auto, "" to use pip, or the absolute path of a uv executable that exists on the host
   - variable: celery_app_vendor
     that: not celery_app_vendor or celery_app_python | string is match('^(python3|3[.][0-9]+[.][0-9]+)$')
     allowed: false unless celery_app_python is python3 or a full version such as 3.12.8, because the controller must know the version

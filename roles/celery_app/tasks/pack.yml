@@ -64,7 +64,8 @@
     python: "{{ celery_app_python }}"
     version: "{{ __celery_app.python_version }}"
     image: "{{ image_python_base if __celery_app.in_image else '' }}"
-    uses_uv: "{{ celery_app_uv != '' and not __celery_app.in_image }}"
+    # With auto, pip may build any release.
+    uses_uv: "{{ celery_app_uv not in ['auto', ''] and not __celery_app.in_image }}"
     ignores_requires_python: "{{ celery_app_build_environment.PIP_IGNORE_REQUIRES_PYTHON | default('') | string | lower
       in ['1', 'on', 't', 'true', 'y', 'yes'] }}"
     can_compile: "{{ (celery_app_build_packages + celery_app_packages | select('in', ['build-essential', 'g++', 'gcc'])) | length > 0

@@ -29,4 +29,6 @@
       mode: "0755"
       note: "{{ __celery_monitor_packed.id }}"
       environment: "{{ celery_app_build_environment }}"
+      # A path names a uv on the application's hosts, which this host may not have.
+      uv: "{{ 'auto' if celery_app_uv == 'auto' else '' }}"
       link: "{{ __celery_monitor.home }}/venv"

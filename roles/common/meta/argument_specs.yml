@@ -39,6 +39,6 @@ argument_specs:
           note: {description: Information about the origin of the release. Must not contain secrets., type: str, required: true}
           environment: {description: Environment variables for pip., type: dict, required: true}
           python: {description: Python interpreter on the host that creates the virtual environment., type: str}
-          uv: {description: Path of uv on the host to build the release instead of pip., type: str}
+          uv: {description: The installer. It takes the values of C(celery_app_uv) and defaults to pip., type: str}
           packages: {description: Debian packages to install for the duration of the build., type: list, elements: str}
           link: {description: Symlink to point at the virtual environment if the release is activated immediately., type: path}
