@@ -51,6 +51,9 @@ nav:
       - docs/reference/operation-details.md
       - docs/reference/cli.md
       - docs/reference/init.md
+      - docs/reference/environments.md
+      - docs/reference/managed-brokers.md
+      - docs/reference/findings.md
       - docs/reference/metrics.md
       - docs/reference/compatibility.md
       - docs/reference/broker-data.md

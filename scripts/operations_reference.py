@@ -27,7 +27,7 @@ celery-stack [-e ENVIRONMENT | -i INVENTORY] COMMAND [OPTIONS]
 | `--check` | Shows what would change, and changes nothing |
 | `--json` | Prints the command's JSON document. A command without a `format` variable prints `succeeded`, `changed`, `messages`, `failures` and `hosts` |
 | `--yes` | Skips the preview and the question of a destructive command. Without a terminal, such a command needs it. Other commands accept and ignore it |
-| Options of `ansible-playbook` | Are passed on, such as `--limit`, `--tags`, `--ask-vault-pass` and `-e name=value`. Each password is asked for once |
+| Options of `ansible-playbook` | Are passed on, such as `--limit`, `--tags`, `--ask-vault-pass` and `--extra-vars name=value`. Each password is asked for once |
 
 The exit status is Ansible's: 0 for success, 2 for a failure and 4 for an unreachable host. A command that skips
 unreachable hosts exits with 0, or with 2 if none answers. An invalid command line exits with 2, and a declined

@@ -136,7 +136,7 @@ def _variables() -> Iterator[tuple[str, str]]:
 
     # Playbooks have no argument specs, so their variables are found where users meet them.
     manual = _files("Makefile", "README.md", "docs/**/*.md", "roles/*/README.md") + _playbooks()
-    others = {name for file in manual for name in re.findall(r"(?:-e +|call extra,)([a-z]\w+)[=,]", file.read_text())}
+    others = {name for file in manual for name in re.findall(r"(?:-e +|--extra-vars +|call extra,)([a-z]\w+)[=,]", file.read_text())}
     others |= {name for file in _files("inventories/*/group_vars/**/*.yml*") for name in _load(file)}
     others |= {name for name in _words() if name.startswith("check_settings_")}
     # Only the inventory itself refers to its vault_ names.

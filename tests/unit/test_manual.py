@@ -69,6 +69,12 @@ def test_index_links_to_every_page() -> None:
     assert linked == {str(page.relative_to(DOCS)) for page in DOCS.glob("*/*.md") if page.parent.name != "runbooks"}
 
 
+def test_index_links_to_every_role() -> None:
+    linked = set(re.findall(r"\]\(\.\./roles/(\w+)/README\.md\)", (DOCS / "README.md").read_text()))
+
+    assert linked == {role.name for role in (REPOSITORY / "roles").iterdir()}
+
+
 def test_messages_and_comments_name_existing_pages() -> None:
     sources = ["celery_stack", "plugins", "playbooks", "roles", "runtime/src", "inventories", "examples", "docs/runbooks"]
     files = (file for source in sources for file in (REPOSITORY / source).rglob("*") if file.is_file() and file.suffix != ".pyc")

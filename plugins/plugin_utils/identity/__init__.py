@@ -1,1 +1,1 @@
-"""Decides which hosts and backups belong to a deployment. docs/how-to/environments.md describes the rules."""
+"""Decides which hosts and backups belong to a deployment. docs/reference/environments.md describes the rules."""

@@ -70,5 +70,5 @@ def test_table_covers_the_scripts_and_matches_the_manual():
     scripts = "".join(path.read_text() for path in (REPOSITORY / "runtime/src").rglob("*.lua"))
     # Every server needs INFO, so no feature lists it.
     assert {"TIME"} < set(re.findall(r"""call\(['"](\w+)""", scripts)) <= ALL | {"INFO"}
-    manual = (REPOSITORY / "docs/how-to/managed-brokers.md").read_text()
+    manual = (REPOSITORY / "docs/reference/managed-brokers.md").read_text()
     assert [feature for feature, commands in COMMANDS.items() if f"| `{commands}` |" not in manual] == []

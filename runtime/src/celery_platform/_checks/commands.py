@@ -13,7 +13,7 @@ from celery_platform._core import layout
 from celery_platform._core.urls import parse_nodes
 from celery_platform.settings import Settings
 
-#: The commands of each feature, including those that its Lua scripts call. docs/how-to/managed-brokers.md has the same table.
+#: The commands of each feature, including those that its Lua scripts call. docs/reference/managed-brokers.md has the same table.
 COMMANDS = {
     "queues": "DEL EVALSHA EXEC EXISTS HDEL HGET HSET LLEN LPUSH MULTI PING PSUBSCRIBE PUBLISH RPOP RPUSH SADD SCRIPT SMEMBERS SREM ZADD "
     "ZRANGE ZREM",
