@@ -1,4 +1,22 @@
 ---
+# The stages of a deploy, in order, with their roles. docs/explanation/deploys.md describes them.
+#
+#   preflight.yml       Validates the settings and inspects the hosts
+#   _servers.yml
+#     _packages.yml     packages
+#     _pki.yml          pki
+#     _firewall.yml     firewall
+#     prepare.yml       celery_app, celery_worker and celery_beat write the next revision, but start nothing
+#     _retire.yml       Removes applications that have left the inventory
+#     _redis.yml        redis, redis_sentinel
+#     _rabbitmq.yml     rabbitmq
+#   _services.yml
+#     _celery.yml       Runs the deploy commands, and switches workers and beat to the new revision, host by host
+#     _producers.yml    celery_producer
+#     _flower.yml       celery_monitor, celery_flower, monitoring_proxy
+#     _monitoring.yml   host_checks, exporters, log_forwarder, alertmanager, prometheus, dashboards
+#     _cleanup.yml      Removes services that have left the inventory
+#     record.yml        Records the deployed settings
 - name: Check all settings
   import_playbook: preflight.yml
 

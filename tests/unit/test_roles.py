@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import inspect
 import re
 import runpy
 import shutil
@@ -12,6 +13,7 @@ import pytest
 import yaml
 from aar_doc.cli import app as aar_doc
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.model import site
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.model.deployment import SECTIONS
 
 from support import REPOSITORY
 
@@ -69,6 +71,17 @@ def test_the_readme_is_what_make_docs_writes(role: str, tmp_path: Path) -> None:
     aar_doc(["--output-template", str(REPOSITORY / "scripts/role-variables.md.j2"), str(copy), "markdown"], standalone_mode=False)
 
     assert (copy / "README.md").read_text() == (REPOSITORY / "roles" / role / "README.md").read_text()
+
+
+@pytest.mark.parametrize("role", ROLES)
+def test_readme_links_to_templates_and_model_section(role: str) -> None:
+    folder = REPOSITORY / "roles" / role
+    expected = {str(template.relative_to(folder)) for template in folder.glob("templates/**/*.j2")}
+    if role in SECTIONS:
+        module = Path(inspect.getfile(SECTIONS[role])).resolve()
+        expected.add(f"../../{module.relative_to(REPOSITORY)}")
+
+    assert expected - set(re.findall(r"\]\(([^)]+)\)", (folder / "README.md").read_text())) == set()
 
 
 def test_the_runtimes_settings_are_what_make_docs_writes() -> None:

@@ -40,7 +40,8 @@ argument_specs:
             description: Memory limit for a pool process in MiB. A process that exceeds it is replaced after its current task.
             type: int
           memory_max:
-            description: Memory limit for the whole worker, as a size (1G, 512Mi) or a percentage of the host's memory (80%).
+            description: >-
+              Memory limit for the whole worker, as a size (1G, 512Mi), a percentage of the host's memory, or infinity. Defaults to 80%.
             type: str
           cpu_quota:
             description: CPU time limit for the whole worker, as a percentage of one CPU, such as 150%.
