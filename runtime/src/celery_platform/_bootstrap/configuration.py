@@ -86,7 +86,7 @@ def celery_config(settings: Settings) -> dict[str, Any]:
 
 def application_value(app: Celery, name: str) -> Any:
     """Return the application's own value of a Celery setting, or None if it sets none."""
-    value = app.conf[name] if conf.is_set(app, name) else None
+    value = conf.get(app, name) if conf.is_set(app, name) else None
     if name == "timezone":
         # This includes Django's TIME_ZONE.
         return app.conf.timezone

@@ -25,6 +25,7 @@ from celery_platform._bootstrap import discovery, startup
 from celery_platform._bootstrap.configuration import apply, with_application_values
 from celery_platform._brokers import other_brokers
 from celery_platform._brokers.options import RECONNECT_BACKOFF, RESULT_RETRY_POLICY, clear_url_variables
+from celery_platform._compat.conf import put
 from celery_platform._control import producer_control
 from celery_platform._core import patches
 from celery_platform._serialization import compression, encryption
@@ -153,7 +154,7 @@ def retry_result_backend(app: Celery, seconds: float) -> None:
     """Retry for `seconds` while the Redis result backend is unavailable, when subscribing to a result. Reads are not retried."""
     options = app.conf.result_backend_transport_options
     if options.get("retry_policy") == RESULT_RETRY_POLICY:
-        app.conf.result_backend_transport_options = options | {"retry_policy": RECONNECT_BACKOFF | {"timeout": seconds}}
+        put(app, {"result_backend_transport_options": options | {"retry_policy": RECONNECT_BACKOFF | {"timeout": seconds}}})
 
 
 def reset_after_fork() -> None:

@@ -23,6 +23,7 @@ from kombu.utils.imports import symbol_by_name
 from celery_platform._brokers.broadcast import is_broadcast
 from celery_platform._brokers.rabbitmq import channel as rabbitmq
 from celery_platform._compat import extensions
+from celery_platform._compat.conf import put
 from celery_platform._compat.delayed_delivery import MAX_NUMBER_OF_BITS_TO_USE
 from celery_platform._core.messages import MALFORMED_ERRORS, storable
 from celery_platform._dead_letters.model import (
@@ -250,6 +251,5 @@ def install(app: Celery, settings: Settings) -> None:
         return
     base = symbol_by_name(app.conf.worker_consumer)
     bases = (CountingConsumer,) if base is Consumer else (CountingConsumer, base)
-    app.conf.worker_consumer = type(
-        "Consumer", bases, {"store": store, "max_runs": settings.max_runs, "visibility_timeout": settings.visibility_timeout}
-    )
+    attributes = {"store": store, "max_runs": settings.max_runs, "visibility_timeout": settings.visibility_timeout}
+    put(app, {"worker_consumer": type("Consumer", bases, attributes)})
