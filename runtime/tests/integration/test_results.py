@@ -8,9 +8,10 @@ from pathlib import Path
 
 import pytest
 import redis
-from celery import Celery, chord, signals
+from celery import VERSION, Celery, chord, signals
 from celery.exceptions import ChordError
 
+from celery_platform._compat import backports
 from celery_platform._results import redis_backend, retries
 from celery_platform.settings import Settings
 from support.brokers import lasting_redis
@@ -21,7 +22,7 @@ from support.targets import only_in_test_all
 SHOP = """
 import time
 from pathlib import Path
-from celery import Celery
+from celery import VERSION, Celery
 
 app = Celery("shop")
 
@@ -53,7 +54,7 @@ def test_a_task_does_not_fail_while_the_result_backend_is_away(site: Site, redis
 
 CHORD = """
 import redis
-from celery import Celery
+from celery import VERSION, Celery
 from celery.backends.redis import RedisBackend
 
 app = Celery("shop")
@@ -157,6 +158,7 @@ def test_a_result_that_is_stored_while_its_reader_connects_anew_is_read(redis_ur
 @pytest.fixture
 def reader(redis_url: str) -> Celery:
     app = Celery(broker="memory://", backend=f"{redis_url}/1", set_as_current=False)
+    backports.defer_unsubscribe()
     redis_backend.install(app, Settings(application="shop", broker_url=redis_url))
     return app
 
@@ -204,8 +206,9 @@ def test_stored_result_is_returned_without_calling_on_interval(reader, value, st
     result.parent = reader.send_task("one")
     Celery(backend=reader.backend.url, set_as_current=False).backend.store_result(result.id, value, state)
     with suppress(KeyError):
-        result.get(timeout=30, on_interval=lambda: calls.append(1))
-    assert (repr(result.result), calls) == (repr(value), [])
+        result.get(timeout=30, on_interval=lambda *_: calls.append(1))
+    # Before 5.7, Celery calls it once in every wait.
+    assert (repr(result.result), calls) == (repr(value), [1] if VERSION < (5, 7) else [])
 
 
 @pytest.mark.parametrize("option", ["propagate", "follow_parents"])

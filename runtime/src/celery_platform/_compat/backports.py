@@ -1,6 +1,7 @@
 """Backports fixes to the older of the supported Celery and kombu versions (5.4 to 5.7).
 
-Workarounds in other modules mostly apply to all versions. The backports for kombu's Redis transport are in `kombu_redis.py`.
+Workarounds in other modules mostly apply to all versions. The backports for kombu's Redis transport are in `kombu_redis.py`, and that
+for result backends is in `result_waiters.py`.
 """
 
 from __future__ import annotations

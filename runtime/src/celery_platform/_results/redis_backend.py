@@ -16,7 +16,7 @@ from redis.exceptions import OutOfMemoryError, ResponseError
 
 from celery_platform._brokers.errors import REFUSED_WAIT, TooLarge, is_out_of_memory, within_redis_limits
 from celery_platform._brokers.redis import admission, failover, overdraft
-from celery_platform._compat import extensions
+from celery_platform._compat import extensions, result_waiters
 from celery_platform._core import patching
 from celery_platform._core.messages import MAX_ERROR_LENGTH, MAX_TRACEBACK_LENGTH, shortened
 from celery_platform._results.conditional import ConditionalBackend
@@ -36,6 +36,7 @@ def install(app: Celery, settings: Settings) -> None:
     """
     patching.require(RedisBackend, "_create_client", "_set", "_set_with_state", "_store_result", "_get_result_meta", "ResultConsumer")
     patching.require(ResultConsumer, "_reconnect_pubsub", "_wait_for_pending")
+    result_waiters.install()
     extensions.add("backend", ConditionalBackend)
     extensions.add("backend", FailoverBackend)
     extensions.add("backend", LazyBackend)
