@@ -144,9 +144,10 @@ def test_every_command_works(shop, project, redis_url, request):
 def test_failed_django_setup_stops_only_the_commands_that_need_it(shop):
     install(shop, "django")
     (shop.folder / "accounts/models.py").write_text("from celery_platform.worker import app\nraise OSError('no database')")
-    assert "Cannot set up Django: OSError: no database" in cli(shop, "backlog", "count").stderr
+    assert cli(shop, "backlog", "count").stderr == ""
     assert cli(shop, "check", status=1).stderr.splitlines()[-1].startswith("OSError: no database")
-    assert "Cannot read the result backend" in cli(shop, "task", "one", status=1).stderr
+    errors = cli(shop, "task", "one", status=1).stderr
+    assert ("Cannot set up Django: OSError: no database" in errors, "Cannot read the result backend" in errors) == (True, True)
 
 
 @pytest.mark.parametrize("shop", ["redis"], indirect=True)

@@ -40,7 +40,8 @@ DJANGO_SETUP = Patch(
 )
 NEW_BACKEND = Patch(
     "celery.app.base:Celery._get_backend",
-    "Each thread or greenlet gets a result backend, whose Redis connections outlast it. The next thread takes over that backend.",
+    "Each thread or greenlet gets a result backend, whose Redis connections outlast it. The next thread takes over that backend. A "
+    "command also sets up Django here, if the backend may need it.",
     per_instance=True,
 )
 
@@ -49,7 +50,7 @@ NEW_BACKEND = Patch(
 SEND_TASK = Patch(
     "celery.app.base:Celery.send_task",
     "Adds a layer each for the publish timeout, countdowns on RabbitMQ, Broadcast and per-worker queues, and other brokers. The "
-    "signal `before_task_publish` comes after routing, and cannot change the options.",
+    "signal `before_task_publish` comes after routing, and cannot change the options. A command also sets up Django here.",
     per_instance=True,
 )
 ACQUIRE_PRODUCER = Patch(
