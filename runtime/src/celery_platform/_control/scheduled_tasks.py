@@ -74,6 +74,10 @@ class ScheduledTasks:
                 properties={},
             )
 
+    def is_scheduled(self, task: ScheduledTask) -> bool:
+        """Return whether a task has not been released to its queue yet."""
+        return self.client.hget(tasks_key(task.original.queue), task.tag) is not None
+
     def cancel(self, task: ScheduledTask) -> bool:
         """Remove a task. Return whether it was still scheduled."""
         queue = task.original.queue

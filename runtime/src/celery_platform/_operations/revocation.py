@@ -1,26 +1,46 @@
-"""Keeps a task from running, wherever it is (`celery-platform revoke`)."""
+"""Keeps a task from running, wherever it is (`celery-platform revoke` and `scheduled cancel`)."""
 
 from __future__ import annotations
 
 import time
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
+from typing import NamedTuple
 
 from celery import Celery
+from kombu import serialization
 
 from celery_platform._brokers import writes
 from celery_platform._brokers.errors import BROKER_ERRORS, OutcomeUnknown
 from celery_platform._brokers.redis import changes, search
-from celery_platform._control.scheduled_tasks import ScheduledTasks
+from celery_platform._control.scheduled_tasks import ScheduledTask, ScheduledTasks
+from celery_platform._dead_letters.model import Original
 from celery_platform._operations import task_lookup
 from celery_platform._operations.task_lookup import DEAD, FINISHED, PERHAPS_REPLAYED, RUNNING, UNKNOWN, Fields
 from celery_platform.exceptions import PlatformError
 
 #: Seconds to wait for workers to confirm a revoke, and for a terminated task to end.
 REPLY_TIMEOUT, STOP_TIMEOUT = 3, 10
+DISCARDED_WHEN_DUE = "A task in a chord stays scheduled until it is due. A worker then discards it, and the chord fails."
 
 
 class NotRevoked(PlatformError):
     """A task may still run."""
+
+
+class Cancellation(NamedTuple):
+    """The outcome of cancelling scheduled tasks."""
+
+    deleted: int
+    #: The number of chord members that workers will discard, and the reason if they could not be revoked.
+    revoked: int
+    refusal: str
+    #: The type of the error that kept the result backend from storing the deleted tasks' states.
+    backend_error: str
+
+    @property
+    def total(self) -> int:
+        """The number of tasks that will not run."""
+        return self.deleted + self.revoked
 
 
 def validate(task: Fields, terminate: bool) -> None:
@@ -34,13 +54,16 @@ def validate(task: Fields, terminate: bool) -> None:
 def revoke(app: Celery, task: Fields, terminate: bool) -> str:
     """Revoke a task that `look_up` has described, and return the outcome as a sentence. Raises NotRevoked or OutcomeUnknown."""
     id = task["id"]
-    if task["state"] == search.SCHEDULED and _cancel(app, id, task["queue"]):
-        try:
-            app.backend.mark_as_revoked(id, reason="revoked")
-        # Each result backend has its own errors, and the task is already deleted.
-        except Exception as error:
-            return f"The scheduled task was cancelled, but the result backend did not store its state ({type(error).__name__})."
-        return "The scheduled task was cancelled."
+    if task["state"] == search.SCHEDULED:
+        with app.pool.acquire(block=True) as connection, connection.default_channel.conn_or_acquire() as client:
+            tasks = ScheduledTasks(connection.default_channel, client, [task["queue"]])
+            done = cancel(app, tasks, [found for found in tasks.list() if found.id == id])
+        if done.refusal:
+            raise NotRevoked(done.refusal)
+        if done.total:
+            if done.backend_error:
+                return f"The scheduled task was cancelled, but the result backend did not store its state ({done.backend_error})."
+            return "The scheduled task was cancelled." + (f" {DISCARDED_WHEN_DUE}" if done.revoked else "")
     workers = broadcast(app, [id], terminate)
     deadline = time.monotonic() + STOP_TIMEOUT
     while _is_running(app, id):
@@ -51,6 +74,40 @@ def revoke(app: Celery, task: Fields, terminate: bool) -> str:
     if task["state"] == RUNNING:
         return "The task was revoked, and no worker reports it as running any more."
     return f"{workers} worker{'s' * (workers > 1)} confirmed the revoke. If the task is still waiting, it is discarded when its turn comes."
+
+
+def cancel(app: Celery, tasks: ScheduledTasks, selected: Iterable[ScheduledTask]) -> Cancellation:
+    """Cancel tasks that are scheduled in Redis, and end their results. Tasks that have become due in the meantime are not counted.
+
+    A task is deleted, unless it is in a chord. Only a worker can fail the chord and call its errbacks, so that task is revoked instead.
+
+    Raises:
+        OutcomeUnknown: if the broker or the workers do not confirm the change.
+    """
+    members: list[ScheduledTask] = []
+    deleted: list[str] = []
+
+    def delete(task: ScheduledTask) -> bool:
+        if _is_in_chord(app, task.original):
+            members.append(task)
+            return False
+        if is_deleted := tasks.cancel(task):
+            deleted.append(task.id)
+        return is_deleted
+
+    changes.apply(tasks.client, changes.Replicas.of(app), map(delete, selected), "cancelled")
+    revoked, refusal = 0, ""
+    try:
+        if members:
+            with writes.noting_progress(lambda: len(deleted), "cancelled"):
+                broadcast(app, [task.id for task in members])
+            revoked = sum(map(tasks.is_scheduled, members))
+    except NotRevoked as error:
+        refusal = str(error)
+    finally:
+        # Last, because the result backend may hang.
+        backend_error = _store_revoked(app, deleted)
+    return Cancellation(len(deleted), revoked, refusal, backend_error)
 
 
 def broadcast(app: Celery, ids: Sequence[str], terminate: bool = False) -> int:
@@ -75,9 +132,24 @@ def _is_running(app: Celery, id: str) -> bool:
         raise OutcomeUnknown(f"The task was revoked, but may be running. The workers cannot be asked: {error}") from error
 
 
-def _cancel(app: Celery, id: str, queue: str) -> bool:
-    with app.pool.acquire(block=True) as connection, connection.default_channel.conn_or_acquire() as client:
-        tasks = ScheduledTasks(connection.default_channel, client, [queue])
-        # A chord would wait for a deleted member forever, so a worker has to discard that task.
-        found = [task for task in tasks.list() if task.id == id and not task.original.headers.get("group")]
-        return bool(changes.apply(client, changes.Replicas.of(app), map(tasks.cancel, found), "cancelled"))
+def _is_in_chord(app: Celery, original: Original) -> bool:
+    """Return whether a chord waits for a task. A group member whose body cannot be read is assumed to be in a chord."""
+    if not original.headers.get("group"):
+        return False
+    try:
+        accept = serialization.prepare_accept_content(app.conf.accept_content)
+        _, _, canvas = serialization.loads(original.body, original.content_type, original.content_encoding, accept=accept)
+        return bool(canvas["chord"])
+    except Exception:
+        return True
+
+
+def _store_revoked(app: Celery, ids: Iterable[str]) -> str:
+    """Store the state of deleted tasks. Return the type of the first error, after which the remaining tasks are skipped."""
+    try:
+        for id in ids:
+            app.backend.mark_as_revoked(id, reason="revoked")
+    # Each result backend has its own errors.
+    except Exception as error:
+        return type(error).__name__
+    return ""

@@ -20,7 +20,7 @@ from celery_platform.cli.console import open_deployment, printable, read_setting
 def revoke(id: str, terminate: bool, dry_run: bool, as_json: bool) -> None:
     """Cancel a scheduled task, or revoke a waiting or running task.
 
-    On Redis, a scheduled task is deleted at once, unless it belongs to a group. Other tasks stay in their queue until a worker discards
+    On Redis, a scheduled task is deleted at once, unless it belongs to a chord. Other tasks stay in their queue until a worker discards
     them. The command refuses a task that has ended.
     """
     with open_deployment() as (app, letters):

@@ -128,7 +128,10 @@ def _selected(tasks: ScheduledTasks, ids: tuple[str, ...], everything: bool, fil
 @_filters
 @click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
 def cancel(ids: tuple[str, ...], everything: bool, yes: bool, **filters: Any) -> None:
-    """Delete scheduled tasks so that they never run."""
+    """Cancel scheduled tasks, as `revoke` does. They never run, and their state becomes REVOKED.
+
+    On Redis, a task is deleted at once, unless it belongs to a chord. A worker discards that task when it is due, and the chord fails.
+    """
     with _tasks() as (app, tasks):
         if tasks is None and ids:
             validate_selection(ids, everything, filters)
@@ -140,9 +143,14 @@ def cancel(ids: tuple[str, ...], everything: bool, yes: bool, **filters: Any) ->
         selected = _selected(_require_redis(tasks), ids, everything, filters)
         if selected and everything and not yes:
             confirm(f"Permanently cancel {len(selected)} tasks?")
-        stored = _require_redis(tasks)
-        count = changes.apply(stored.client, changes.Replicas.of(app), map(stored.cancel, selected), "cancelled")
-        report("cancelled", count, {task.id for task in selected}, ids, "scheduled task")
+        done = revocation.cancel(app, _require_redis(tasks), selected)
+        if done.revoked:
+            click.echo(revocation.DISCARDED_WHEN_DUE, err=True)
+        if done.refusal:
+            click.echo(printable(f"Tasks in a chord were not cancelled. {done.refusal}"), err=True)
+        if done.backend_error:
+            click.echo(f"Warning: the result backend did not store all REVOKED states ({done.backend_error}).", err=True)
+        report("cancelled", done.total, {task.id for task in selected}, ids, "scheduled task")
 
 
 @scheduled.command("run-now")
