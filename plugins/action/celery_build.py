@@ -9,9 +9,10 @@ from typing import Any
 from ansible.errors import AnsibleConnectionFailure, AnsibleError
 from ansible.plugins.action import normal
 from ansible_collections.celery_platform.stack.plugins.plugin_utils import controller_uv
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.direct.action import AgentAction
 
 
-class ActionModule(normal.ActionModule):
+class ActionModule(AgentAction, normal.ActionModule):
     """Run `celery_build`."""
 
     _uv: Path | None = None
