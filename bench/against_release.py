@@ -121,8 +121,8 @@ def _deploy_one_line(lab: Lab, application: Path) -> float:
 
 def _one_host(release: Path, runs: int) -> Iterator[Row]:
     with labs(release, "one", partial(shutil.copytree, release / "inventories/quickstart")) as pair:
-        for lab in pair:
-            lab.play(SITE)
+        before, after = (lab.play(SITE) for lab in pair)
+        yield "First deployment, one host", before.wall, after.wall
         before, after = medians(pair, SITE, runs)
         yield "Run without changes, one host", before.wall, after.wall
         rounds = [[_deploy_one_line(lab, release / "examples/orders") for lab in pair] for _ in range(runs)]
