@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 from celery import Celery, Task, signals
 from celery.backends.redis import RedisBackend
+from celery.exceptions import BackendError
 
 from celery_platform._brokers.errors import is_transient_write_error
 from celery_platform._compat.conf import is_set
@@ -66,6 +67,9 @@ def _is_unavailable(backend: Backend, is_safe_to_retry: Callable[[Exception], bo
 
 def has_lost_database(backend: Backend, error: Exception) -> bool:
     """Return whether an error means that a backend cannot reach its database."""
+    if isinstance(error, BackendError) and isinstance(cause := error.__cause__ or error.__context__, Exception):
+        # Celery has used up its retries.
+        error = cause
     return _django_lost_connection(backend, error) or _sqlalchemy_lost_connection(error)
 
 

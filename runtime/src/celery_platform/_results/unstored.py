@@ -17,6 +17,8 @@ from celery.exceptions import BackendError, BackendStoreError, SoftTimeLimitExce
 from redis import RedisError
 
 from celery_platform._compat import extensions
+from celery_platform._results import deferred
+from celery_platform._results.retries import has_lost_database
 from celery_platform.settings import Settings
 
 logger = logging.getLogger("celery_platform.deliveries")
@@ -32,7 +34,8 @@ class _TolerantBackend(Backend):
 
     def _is_outage(self, error: Exception) -> bool:
         # The soft time limit may interrupt the retries of retries.py.
-        return isinstance(error, BackendError | RedisError | SoftTimeLimitExceeded) or bool(self.exception_safe_to_retry(error))
+        is_known = isinstance(error, BackendError | RedisError | SoftTimeLimitExceeded)
+        return is_known or has_lost_database(self, error) or bool(self.exception_safe_to_retry(error))
 
     def mark_as_done(self, task_id: str, *args: Any, **kwargs: Any) -> Any:
         try:
@@ -66,7 +69,8 @@ class _TolerantBackend(Backend):
         try:
             yield
         except Exception as error:
-            # Only a run has a `hostname`. Other callers, such as commands, must learn that nothing was stored.
-            if not getattr(options.get("request"), "hostname", None) or not self._is_outage(error):
+            # Callers other than a run, such as commands and deferred.py, must learn that nothing was stored.
+            is_run = getattr(options.get("request"), "hostname", None) and not deferred.is_main_process_write()
+            if not is_run or not self._is_outage(error):
                 raise
             logger.error("Cannot store the %s state of task %.200r: %s: %s", state, task_id, type(error).__name__, error)

@@ -1,0 +1,265 @@
+"""The states that a worker's main process stores, while PostgreSQL restarts."""
+
+import subprocess
+from contextlib import contextmanager
+from datetime import UTC, datetime
+
+import celery
+import pytest
+import redis
+
+from celery_platform._resilience.coalescing import HEADER
+from support.postgres import PROGRAMS, postgres
+from support.sites import wait_for
+
+__all__ = ["postgres"]
+
+IS_5_7 = celery.version_info >= (5, 7)
+DJANGO = """
+SECRET_KEY = "test"
+INSTALLED_APPS = ["django_celery_results"]
+DATABASES = {{"default": {{"ENGINE": "django.db.backends.postgresql", "HOST": "127.0.0.1", "PORT": {port}, "USER": "postgres"}}}}
+DATABASES["default"]["NAME"] = "postgres"
+"""
+SHOP = """
+import os, time
+from celery import Celery
+from celery.exceptions import Reject
+
+app = Celery("shop", backend={backend!r})
+
+def die():
+    os.kill(os.getpid(), 9)
+
+app.task(name="crash")(die)
+app.task(name="crash_early", acks_late=False)(die)
+app.task(name="crash_and_retry", retry_on_worker_lost=True, default_retry_delay=3600)(die)
+
+@app.task(name="reindex")
+def reindex():
+    pass
+
+@app.task(name="sleep", bind=True)
+def sleep(self):
+    open(self.request.id, "w").close()
+    time.sleep(600)
+
+@app.task(name="touch", bind=True, ignore_result=True)
+def touch(self, *_):
+    open(self.request.id, "w").close()
+
+@app.task(name="reject")
+def reject():
+    raise Reject(requeue=False)
+"""
+#: Each cause of a write, with its state.
+WRITES = {
+    "skipped": "REVOKED",
+    "expired": "REVOKED",
+    "revoked": "REVOKED",
+    "terminated": "REVOKED",
+    "time_limit": "FAILURE",
+    "crash": "FAILURE",
+    "crash_early": "FAILURE",
+    "unknown": "FAILURE",
+} | ({"reject": "FAILURE", "crash_and_retry": "RETRY"} if IS_5_7 else {})
+
+
+class Shop:
+    def __init__(self, site, postgres, redis_url, library):
+        self.site, self.postgres, self.is_django = site, postgres, library == "django"
+        site.set(queues='["default"]', coalesce='["reindex"]' if self.has_redis else "[]", max_runs="2")
+        site.write(SHOP.format(backend="django-db" if self.is_django else f"db+postgresql+psycopg2://postgres@127.0.0.1:{postgres.port}"))
+        self.query("DROP SCHEMA public CASCADE; CREATE SCHEMA public")
+        if self.is_django:
+            (site.folder / "site_settings.py").write_text(DJANGO.format(port=postgres.port))
+            site.environment["DJANGO_SETTINGS_MODULE"] = "site_settings"
+            site.run("python", "-m", "django", "migrate")
+        self.app, self.stamp = site.producer(), f"{redis.Redis.from_url(redis_url).info()['run_id']} 0"
+
+    @property
+    def has_redis(self):
+        return self.site.environment["CELERY_PLATFORM_BROKER_URL"].startswith("redis")
+
+    @property
+    def writes(self):
+        return {cause: state for cause, state in WRITES.items() if self.has_redis or cause != "skipped"}
+
+    def query(self, sql):
+        command = [PROGRAMS / "psql", "-h127.0.0.1", f"-p{self.postgres.port}", "-Upostgres", "-Atc", sql]
+        return subprocess.run(command, capture_output=True, text=True, check=True).stdout.split()
+
+    def states(self):
+        table = "django_celery_results_taskresult" if self.is_django else "celery_taskmeta"
+        return dict(row.split("|") for row in self.query(f"SELECT task_id, status FROM {table}"))
+
+    def wait_for_states(self, expected):
+        wait_for("the states", lambda: expected.items() <= self.states().items(), why=lambda: f"{self.states()}\n{self.site.log()[-6000:]}")
+
+    def wait_for_file(self, name):
+        wait_for(name, (self.site.folder / name).exists, why=lambda: self.site.log()[-6000:])
+
+    def wait_for_log(self, text):
+        wait_for(text, lambda: text in self.site.log(), why=lambda: self.site.log()[-6000:])
+
+    def run_another_task(self, id):
+        self.wait_for_file(self.app.send_task("touch", task_id=id).id)
+
+    @contextmanager
+    def worker(self, *options):
+        with self.site.worker("--without-mingle", *options) as worker:
+            self.app.send_task("reindex", task_id="first")
+            self.wait_for_log("reindex[first] succeeded")
+            # This opens the connection of the main process.
+            self.cause("expired", "opening")
+            self.wait_for_states({"opening": "REVOKED"})
+            yield worker
+            assert worker.poll() in (None, 0), self.site.log()[-6000:]
+
+    @contextmanager
+    def outage(self):
+        self.postgres.stop()
+        try:
+            yield
+        finally:
+            self.postgres.start()
+
+    def cause(self, cause, id):
+        def send(name, **options):
+            self.app.send_task(name, task_id=id, **options)
+
+        match cause:
+            case "skipped":
+                send("reindex", headers={HEADER: self.stamp})
+            case "expired":
+                send("sleep", expires=datetime.now(UTC))
+            case "revoked":
+                self.app.control.revoke(id, reply=True, limit=1, timeout=60)
+                send("sleep")
+            case "terminated":
+                send("sleep")
+                self.wait_for_file(id)
+                self.app.control.revoke(id, terminate=True)
+            case "time_limit":
+                send("sleep", time_limit=0.5)
+            case _:
+                send(cause)
+
+
+@pytest.fixture
+def shop(request, site, redis_url, postgres):
+    library, broker = getattr(request, "param", ("django", "redis"))
+    if broker == "redis":
+        site.set(broker_url=f"{redis_url}/0")
+    else:
+        request.getfixturevalue("restricted_rabbitmq")
+    return Shop(site, postgres, redis_url, library)
+
+
+SETUPS = [
+    ("django", "redis"),
+    pytest.param(("django", "rabbitmq"), marks=pytest.mark.slow),
+    pytest.param(("sqlalchemy", "redis"), marks=pytest.mark.slow),
+]
+
+
+@pytest.mark.parametrize("shop", SETUPS, indirect=True, ids="-".join)
+@pytest.mark.promise("The result database is unavailable")
+def test_states_are_stored_when_the_database_is_back(shop):
+    with shop.worker():
+        with shop.outage():
+            for cause in shop.writes:
+                shop.cause(cause, cause)
+                # The worker prefetches one task, so an unsettled message would block this one.
+                shop.run_another_task(f"after-{cause}")
+        shop.wait_for_states(shop.writes)
+
+    assert "Cannot store the REVOKED" not in shop.site.log()
+    assert "Cannot store the FAILURE" not in shop.site.log()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("shop", SETUPS[:2], indirect=True, ids="-".join)
+def test_each_write_replaces_a_connection_from_before_a_restart(shop):
+    with shop.worker():
+        for cause, state in shop.writes.items():
+            with shop.outage():
+                pass
+            shop.cause(cause, cause)
+            shop.wait_for_states({cause: state})
+            shop.run_another_task(f"after-{cause}")
+        if IS_5_7:
+            # It reads the state first, and no message follows.
+            with shop.outage():
+                pass
+            shop.app.control.revoke("unsent")
+            shop.wait_for_states({"unsent": "REVOKED"})
+
+    assert "The result database is unavailable" not in shop.site.log()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("pool", ["threads", "gevent", "solo"])
+def test_other_pools_store_a_discarded_task_when_the_database_is_back(shop, pool):
+    with shop.worker(f"--pool={pool}"):
+        with shop.outage():
+            shop.cause("skipped", "skipped")
+            shop.cause("expired", "expired")
+            shop.wait_for_log("Discarding revoked task: sleep[expired]")
+            shop.run_another_task("after")
+        shop.wait_for_states({"skipped": "REVOKED", "expired": "REVOKED"})
+
+    # Celery's own retries would block the event loop.
+    assert "Retrying 18 more times" not in shop.site.log()
+
+
+@pytest.mark.slow
+def test_deferred_state_fails_its_chord_and_calls_its_errback(shop):
+    code = """
+import django; django.setup()
+from celery_platform.worker import app
+from celery import chord
+from shop import sleep, touch, reindex
+chord([sleep.s().set(task_id="header")], reindex.si().set(task_id="body")).delay()
+app.send_task("crash_early", link_error=touch.si().set(task_id="errback"))
+"""
+    with shop.worker():
+        shop.site.run("python", "-c", code)
+        shop.wait_for_file("header")
+        with shop.outage():
+            shop.app.control.revoke("header", terminate=True)
+            shop.run_another_task("after")
+        shop.wait_for_states({"header": "REVOKED", "body": "FAILURE"})
+        shop.wait_for_file("errback")
+
+
+@pytest.mark.slow
+def test_deferred_state_does_not_replace_a_success(shop):
+    with shop.worker():
+        with shop.outage():
+            shop.cause("expired", "first")
+            shop.wait_for_log("The result database is unavailable")
+        shop.wait_for_log("No more states are waiting")
+
+    assert shop.states()["first"] == "SUCCESS"
+
+
+@pytest.mark.slow
+def test_stopping_worker_logs_the_states_that_are_lost(shop):
+    with shop.worker() as worker, shop.outage():
+        shop.cause("expired", "lost")
+        shop.wait_for_log("The result database is unavailable")
+        worker.terminate()
+        worker.wait(60)
+
+    assert "Cannot store the REVOKED state of task 'lost': the worker is stopping" in shop.site.log()
+
+
+@pytest.mark.slow
+def test_permanent_error_is_logged_and_settles_the_message(shop):
+    with shop.worker():
+        shop.query("DROP TABLE django_celery_results_taskresult")
+        shop.cause("skipped", "skipped")
+        shop.run_another_task("after")
+
+    assert shop.site.log().count("Cannot store the REVOKED state of task 'skipped': ProgrammingError") == 1
