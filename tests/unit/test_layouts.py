@@ -45,6 +45,12 @@ def test_settings_without_a_host_are_named(tmp_path):
     assert found.warnings == ["Without a host in the group monitoring, these settings have no effect: alertmanager_receivers."]
 
 
+def test_ignored_headers_are_hidden_from_an_earlier_release(tmp_path):
+    variables = site(tmp_path, celery_app_settings={"coalesce_ignore_headers": ["a"]}).value("__celery_app.runtime_variables")
+
+    assert [name for name in variables if "COALESCE" in name] == ["_CELERY_PLATFORM_COALESCE_IGNORE_HEADERS"]
+
+
 def test_settings_of_0_6_0_are_hidden_from_an_earlier_release(tmp_path):
     found = site(tmp_path, celery_app_settings={"coalesce": ["a"], "concurrency_limits": {"a": {"slots": 2, "per": "id"}, "b": 3}})
 

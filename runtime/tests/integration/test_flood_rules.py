@@ -8,6 +8,7 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 from kombu.utils import json
 
+from celery_platform._core.constants import STAMP_HEADER
 from celery_platform._resilience import coalescing
 from celery_platform._resilience.buckets import Buckets
 from celery_platform.settings import Settings
@@ -28,7 +29,7 @@ def test_task_is_skipped_exactly_if_the_latest_identical_success_started_after_i
     for now, (event, number) in enumerate(events):
         if event.startswith("send"):
             ledger.stamp("task", headers := {})
-            stamp = "other" * ("server" in event) + headers[coalescing.HEADER]
+            stamp = "other" * ("server" in event) + headers[STAMP_HEADER]
             waiting.append((ledger.digest(headers, number % 2), stamp, (time.time() + 600) * ("ETA" in event), event == "send", now))
         elif event == "start" and waiting:
             digest, stamp, eta, is_certain, sent = waiting.pop(number % len(waiting))
@@ -49,7 +50,7 @@ def test_task_is_skipped_exactly_if_the_latest_identical_success_started_after_i
 
 def test_task_runs_while_redis_is_unreachable():
     ledger = coalescing.Ledger(Settings(application="x", broker_url=f"redis://127.0.0.1:{free_port()}", coalesce=["*"]))
-    ledger.stamp("task", headers := {coalescing.HEADER: "inherited 1"})
+    ledger.stamp("task", headers := {STAMP_HEADER: "inherited 1"})
 
     assert (headers, ledger.start("digest", "id", "server 1")) == ({}, (None, None))
 

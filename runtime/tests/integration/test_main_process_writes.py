@@ -8,7 +8,7 @@ import celery
 import pytest
 import redis
 
-from celery_platform._resilience.coalescing import HEADER
+from celery_platform._core.constants import STAMP_HEADER
 from support.postgres import PROGRAMS, postgres
 from support.sites import wait_for
 
@@ -130,7 +130,7 @@ class Shop:
 
         match cause:
             case "skipped":
-                send("reindex", headers={HEADER: self.stamp})
+                send("reindex", headers={STAMP_HEADER: self.stamp})
             case "expired":
                 send("sleep", expires=datetime.now(UTC))
             case "revoked":

@@ -6,6 +6,7 @@ import gc
 import logging
 import logging.handlers
 import os
+import sys
 import weakref
 from collections.abc import Callable
 from datetime import UTC, datetime, timedelta
@@ -21,11 +22,14 @@ from billiard.einfo import ExceptionInfo
 from celery import Celery, states
 from celery.contrib.testing.mocks import TaskMessage
 from celery.events.state import State
+from celery.exceptions import TaskRevokedError
 from celery.schedules import BaseSchedule, crontab, schedule
 from celery.utils.log import LoggingProxy
+from celery.worker import WorkController
 from celery.worker.consumer.gossip import Gossip
 from celery.worker.request import Request
 from kombu import Connection, Consumer
+from kombu.asynchronous.semaphore import LaxBoundedSemaphore
 from kombu.asynchronous.timer import Timer
 
 # --- Schedules ---
@@ -194,6 +198,21 @@ def delay_declaration() -> bool:
         DelayedDelivery(consumer).start(consumer)
     assert declare.called
     return declare.call_count > 1
+
+
+def semaphore_release() -> bool:
+    """A worker recurses once for each prefetched task that it discards."""
+    semaphore = LaxBoundedSemaphore(1)
+    worker = SimpleNamespace(pool=None, _quick_release=semaphore.release)
+    request = SimpleNamespace(execute_using_pool=mock.Mock(side_effect=TaskRevokedError))
+    semaphore.acquire(lambda: None)
+    for _ in range(sys.getrecursionlimit()):
+        semaphore.acquire(WorkController._process_task, worker, request)
+    try:
+        semaphore.release()
+    except RecursionError:
+        return True
+    return False
 
 
 def memory_error_request() -> bool:

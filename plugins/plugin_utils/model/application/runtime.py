@@ -33,11 +33,12 @@ class Runtime(Connections):
 
     @derived
     def runtime_variables(self) -> dict[str, Any]:
-        """The settings as environment variables. After a rollback, version 0.5.0 ignores the names that begin with an underscore."""
+        """The settings as environment variables. After a rollback, a release ignores the unknown names that begin with an underscore."""
         found = {f"CELERY_PLATFORM_{name.upper()}": value for name, value in self.runtime_settings.items() if value is not None}
-        coalesce, limits = "CELERY_PLATFORM_COALESCE", "CELERY_PLATFORM_CONCURRENCY_LIMITS"
-        if coalesce in found:
-            found[f"_{coalesce}"] = found.pop(coalesce)
+        for name in ("CELERY_PLATFORM_COALESCE", "CELERY_PLATFORM_COALESCE_IGNORE_HEADERS"):
+            if name in found:
+                found[f"_{name}"] = found.pop(name)
+        limits = "CELERY_PLATFORM_CONCURRENCY_LIMITS"
         if isinstance(given := found.get(limits), Mapping) and any(isinstance(limit, Mapping) for limit in given.values()):
             found |= {f"_{limits}": given, limits: {name: one["slots"] if isinstance(one, Mapping) else one for name, one in given.items()}}
         return found

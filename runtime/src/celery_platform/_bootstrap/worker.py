@@ -16,6 +16,7 @@ from celery_platform._compat import backports
 from celery_platform._control import authorization, ping, reply_masking, revokes, scheduled_replies
 from celery_platform._execution import (
     consumer,
+    discarding,
     dispatched,
     exits,
     gevent_pool,
@@ -96,6 +97,7 @@ def _install_execution(app: Celery, settings: Settings) -> None:
     keepalive.install(app, settings)
     prefork.install(app, settings)
     dispatched.install(app, settings)
+    discarding.install(app, settings)
     shared_memory.install(app, settings)
     timers.install(app, settings)
     admission.install(app, settings)

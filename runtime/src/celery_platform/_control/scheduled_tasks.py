@@ -11,6 +11,7 @@ from typing import Any
 import redis
 from kombu.utils.encoding import bytes_to_str
 
+from celery_platform._core.constants import STAMP_HEADER
 from celery_platform._core.layout import tasks_key, times_key, wake_key
 from celery_platform._core.messages import MALFORMED_ERRORS, storable
 from celery_platform._dead_letters.model import Original
@@ -110,5 +111,7 @@ class ScheduledTasks:
         message = json.loads(bytes_to_str(payload))
         # Otherwise, the worker would schedule it again.
         message["headers"]["eta"] = None
+        # Otherwise, `coalesce` could skip it for a run from before this request.
+        message["headers"].pop(STAMP_HEADER, None)
         pipe.zadd(times_key(queue), {task.tag: 0}).hset(tasks_key(queue), task.tag, json.dumps(message)).zadd(wake_key(queue), {"": 0})
         return True

@@ -16,6 +16,8 @@ IGNORED_EVENT, REPLACED_EVENT = "task-ignored", "task-replaced"
 
 #: Begins the reason with which a redundant task is revoked.
 SKIPPED = "skipped, because the identical task"
+#: The header without which `coalesce` never skips a task. It has the ID of a Redis server, and its time just before the task was sent.
+STAMP_HEADER = "celery_platform_stamp"
 
 NO_PICKLE = "pickle is not supported, because anyone who can write to the broker could run arbitrary code"
 

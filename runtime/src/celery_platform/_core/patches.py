@@ -88,6 +88,13 @@ PARENT_DEATH_SIGNAL = Patch(
     "Makes the same system call with ctypes. If cffi is installed, as it is with cryptography, billiard imports and runs a C parser in "
     "every new pool process, which takes megabytes of private memory.",
 )
+SEMAPHORE_RELEASE = Patch(
+    "celery.worker.worker:WorkController._quick_release",
+    "A prefork worker starts the next task from within the call that discards an expired or revoked task. A few hundred such tasks in a "
+    "row end it with `RecursionError`.",
+    bug=True,
+    per_instance=True,
+)
 RESULT_RETRY = Patch(
     "celery.backends.base:Backend.exception_safe_to_retry",
     "Retries storing a result during a failover, but only on the backend object of a running task. The consumer must not wait.",

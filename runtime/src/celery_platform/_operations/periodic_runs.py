@@ -11,6 +11,7 @@ from celery.utils.time import maybe_make_aware
 
 from celery_platform._beat import entries, successes
 from celery_platform._brokers.errors import OutcomeUnknown
+from celery_platform._resilience import coalescing
 from celery_platform.exceptions import PlatformError
 from celery_platform.settings import Settings
 
@@ -55,7 +56,7 @@ def send(app: Celery, entry: ScheduleEntry) -> str | None:
     """
     successes.enable_marks()
     try:
-        with successes.marked(str(entry.name), time.time()):
+        with successes.marked(str(entry.name), time.time()), coalescing.never_skipped():
             # The base class stores nothing. Unlike `send_task`, it evaluates lazy arguments and applies the task's own options.
             result = Scheduler(app, lazy=True).apply_async(entry, advance=False)
     except SchedulingError as error:

@@ -7,6 +7,9 @@ from __future__ import annotations
 
 import hashlib
 import inspect
+import logging
+import math
+import time
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from datetime import UTC, datetime
@@ -23,6 +26,11 @@ from celery_platform._core.constants import BUILT_IN_PREFIXES
 from celery_platform._resilience.gates import Gate
 from celery_platform.settings import Settings
 from celery_platform.settings.values import _KeyedLimit
+
+logger = logging.getLogger("celery_platform.resilience")
+
+#: Seconds between two warnings about the same task.
+WARNING_INTERVAL = 3600
 
 
 def limit_of(task: str, settings: Settings) -> object:
@@ -67,13 +75,35 @@ class Buckets:
         variadic = {inspect.Parameter.VAR_POSITIONAL, inspect.Parameter.VAR_KEYWORD}
         #: With *args, the value could be passed in a position that the signature does not reveal.
         self.has_argument = limit.per in kinds or variadic & {*kinds.values()} == {inspect.Parameter.VAR_KEYWORD}
+        self._warn_at = -math.inf
 
     def number(self, args: Sequence[Any], kwargs: Mapping[str, Any]) -> int:
-        """Return the bucket of a call. Raises TypeError if the arguments do not fit."""
-        bound = self._signature.bind_partial(*args, **kwargs)
+        """Return the bucket of a call, and warn if its value is missing or uncertain. Raises TypeError if the arguments do not fit."""
+        value = kwargs[self._limit.per] if self._limit.per in kwargs else self._unnamed_value(args, kwargs)
+        return int.from_bytes(hashlib.sha256(_canonical(value).encode(errors="replace")).digest()[:8]) % self._limit.buckets
+
+    def _unnamed_value(self, args: Sequence[Any], kwargs: Mapping[str, Any]) -> Any:
+        missing = "has no value for it, so it shares one bucket with all such calls"
+        try:
+            bound = self._signature.bind_partial(*args, **kwargs)
+        except TypeError:
+            self._warn(missing)
+            raise
         bound.apply_defaults()
-        text = _canonical(bound.arguments.get(self._limit.per, kwargs.get(self._limit.per)))
-        return int.from_bytes(hashlib.sha256(text.encode(errors="replace")).digest()[:8]) % self._limit.buckets
+        # A decorator that supplies such an argument may shift the others. The signature is that of the decorated function.
+        parameters = self._signature.parameters.values()
+        omitted = [one.name for one in parameters if one.name not in bound.arguments and one.kind is not one.KEYWORD_ONLY]
+        if self._limit.per not in bound.arguments:
+            self._warn(missing)
+        elif omitted and args:
+            self._warn(f"omits {omitted[0]!r}, so another argument may be mistaken for it")
+        return bound.arguments.get(self._limit.per)
+
+    def _warn(self, problem: str) -> None:
+        if time.monotonic() >= self._warn_at:
+            self._warn_at = time.monotonic() + WARNING_INTERVAL
+            advice = "Pass the argument by name, or correct `per` in concurrency_limits"
+            logger.warning("Task %s is limited per %r, but a call %s. %s", self._name, self._limit.per, problem, advice)
 
     def name_of(self, message: Any) -> str:
         """Return `name#bucket` for a message, while the consumer handles it and can therefore decrypt it."""

@@ -10,20 +10,23 @@ import hmac
 import logging
 import math
 import time
-from collections.abc import Callable, Mapping
-from contextlib import suppress
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager, suppress
+from contextvars import ContextVar
 from typing import Any, NamedTuple
 
+import click
 from billiard.einfo import ExceptionInfo
-from celery import Celery, signals
+from celery import Celery, current_task, signals
 from celery.exceptions import TaskRevokedError
 from celery.utils.time import maybe_iso8601, maybe_make_aware
 from kombu.utils import json
+from kombu.utils.functional import LRUCache
 
 from celery_platform._brokers.broadcast import is_broadcast
 from celery_platform._brokers.redis.lua import Script
 from celery_platform._compat import extensions
-from celery_platform._core.constants import BUILT_IN_PREFIXES, SKIPPED
+from celery_platform._core.constants import BUILT_IN_PREFIXES, SKIPPED, STAMP_HEADER
 from celery_platform._core.layout import COALESCE_CLOCK, COALESCE_RUNS
 from celery_platform._core.messages import BROKER_HISTORY, MALFORMED_ERRORS, TASK_SCHEMA
 from celery_platform._dead_letters.model import SINCE_HEADER
@@ -36,17 +39,46 @@ from celery_platform.settings import Settings
 logger = logging.getLogger("celery_platform.resilience")
 
 COALESCE = Script("coalesce")
-#: The header with the server's ID and its time, from just before the task was sent.
-HEADER = "celery_platform_stamp"
 #: Seconds for which Redis is left alone after an error.
 BACKOFF = 10
 #: Characters of a digest that select its field. This bounds the hash at 65,536 records, and a collision only costs a run.
 FIELD_LENGTH = 4
 #: The headers that do not change a task's work. Any other header may, such as one that names a tenant.
 NEUTRAL = {*TASK_SCHEMA, *BROKER_HISTORY, "argsrepr", "kwargsrepr", "compression", "periodic_task_name", "baggage"}
-NEUTRAL_PREFIXES = ("celery_platform", "sentry-", "traceparent", "tracestate", "x-datadog-")
+NEUTRAL_PATTERNS = ("celery_platform*", "__django_structlog__", "sentry-*", "traceparent*", "tracestate*", "x-datadog-*", "x-request-id")
 #: A task with any of these fields has more to do than its own work.
-WORKFLOW = ("retries", "group", "chord", "chain", "callbacks", "errbacks", "replaced_task_nesting")
+WORKFLOW = ("retries", "group", "chord", "callbacks", "errbacks", "replaced_task_nesting")
+#: The most successes that a worker remembers to explain a missed skip, and the most headers that it reports.
+MAX_REMEMBERED, MAX_REPORTED = 1000, 100
+
+_never_skipped = ContextVar("never_skipped", default=False)
+
+
+@contextmanager
+def never_skipped() -> Iterator[None]:
+    """Make the tasks that the block sends run, even if they are redundant."""
+    token = _never_skipped.set(True)
+    try:
+        yield
+    finally:
+        _never_skipped.reset(token)
+
+
+def _sender_needs_run() -> bool:
+    """Return whether the task that is being sent is the body of a chord, or an operator's request. Its message would not show that."""
+    command = click.get_current_context(silent=True)
+    return (
+        _never_skipped.get()
+        or getattr(current_task, "name", None) == "celery.chord_unlock"
+        or (command is not None and getattr(command.command.callback, "__module__", None) == "celery.bin.call")
+    )
+
+
+class _ChordBackend(extensions.Wrapper):
+    def on_chord_part_return(self, *args: Any, **kwargs: Any) -> Any:
+        # This sends the body after the last header task.
+        with never_skipped():
+            return super().on_chord_part_return(*args, **kwargs)
 
 
 class Run(NamedTuple):
@@ -72,6 +104,7 @@ class Ledger:
         self._keys = [settings.key_prefix + key for key in (COALESCE_CLOCK, COALESCE_RUNS, ":absent")]
         # Without a key, a reader of Redis could test guesses of encrypted arguments.
         self._secret = settings.encryption_keys.get_secret_value().encode() if settings.encryption_keys else b""
+        self._ignored = [*NEUTRAL_PATTERNS, *map(str.lower, settings.coalesce_ignore_headers)]
 
     def applies_to(self, task: str) -> bool:
         """Return whether the setting selects a task name."""
@@ -88,15 +121,19 @@ class Ledger:
 
     def stamp(self, sender: str, headers: dict[str, Any], **_: object) -> None:
         """Add the header to an outgoing task. A header that it has inherited is too old."""
-        headers.pop(HEADER, None)
-        if self.applies_to(sender) and (reply := self._call()):
-            headers[HEADER] = f"{reply[0].decode()} {reply[1]}"
+        headers.pop(STAMP_HEADER, None)
+        if self.applies_to(sender) and not _sender_needs_run() and (reply := self._call()):
+            headers[STAMP_HEADER] = f"{reply[0].decode()} {reply[1]}"
+
+    def custom_headers(self, headers: Mapping[str, Any]) -> dict[str, Any]:
+        """Return the headers that may change a task's work."""
+        merged = {**(headers.get("headers") or {}), **headers}
+        return {name: value for name, value in merged.items() if name not in NEUTRAL and not first_match(name.lower(), self._ignored)}
 
     def digest(self, headers: Mapping[str, Any], *call: object) -> str:
         """Return the identity of a task's work. Raises one of MALFORMED_ERRORS if JSON cannot represent it."""
-        merged = {**(headers.get("headers") or {}), **headers}
-        own = {name: value for name, value in merged.items() if name not in NEUTRAL and not name.startswith(NEUTRAL_PREFIXES)}
-        return hmac.new(self._secret, json.dumps([own, *call], sort_keys=True).encode(), "sha256").hexdigest()[:32]
+        text = json.dumps([self.custom_headers(headers), *call], sort_keys=True)
+        return hmac.new(self._secret, text.encode(), "sha256").hexdigest()[:32]
 
     def start(self, digest: str, id: str, sent: object, eta: float = 0) -> tuple[Run | None, Run | None]:
         """Return the run that starts now, and the earlier run that makes it redundant."""
@@ -110,6 +147,34 @@ class Ledger:
     def succeeded(self, run: Run) -> None:
         """Record a success."""
         self._call(run.digest[:FIELD_LENGTH], json.dumps(run))
+
+
+class _Work(NamedTuple):
+    """A task's work in two parts: the digest without its headers, and a hash of each custom header."""
+
+    call: str
+    headers: frozenset[tuple[str, int]]
+
+
+class _MissedSkips:
+    """Reports a header that alone keeps a task from being skipped. It knows only the successes of this worker."""
+
+    def __init__(self) -> None:
+        self._successes = LRUCache(MAX_REMEMBERED)
+        self._reported: set[tuple[str, str]] = set()
+
+    def succeeded(self, work: _Work, run: Run) -> None:
+        self._successes[work.call] = run, work.headers
+
+    def report(self, task: str, work: _Work, sent: object, eta: float) -> None:
+        run, headers = self._successes.get(work.call) or (None, frozenset())
+        if not (run and run.covers(run.digest, sent, eta)):
+            return
+        for name in sorted({name for name, _ in headers ^ work.headers}):
+            if (task, name) not in self._reported and len(self._reported) < MAX_REPORTED:
+                self._reported.add((task, name))
+                advice = "If it does not change the task's work, add it to coalesce_ignore_headers"
+                logger.warning("Task %s is not skipped, because its header %.100r differs from an earlier run's. %s", task, name, advice)
 
 
 def _skipping(execute: Callable[..., Any]) -> Callable[..., Any]:
@@ -127,6 +192,7 @@ def _recording(on_success: Callable[..., Any]) -> Callable[..., Any]:
     def record_and_call(request: _Request, result: Any, **options: Any) -> Any:
         if request._run and not isinstance(result, ExceptionInfo) and not result[0]:
             request._ledger.succeeded(request._run)
+            request._missed.succeeded(request._work, request._run)
         return on_success(request, result, **options)
 
     return record_and_call
@@ -134,6 +200,8 @@ def _recording(on_success: Callable[..., Any]) -> Callable[..., Any]:
 
 class _Request(extensions.Wrapper):
     _ledger: Ledger
+    _missed: _MissedSkips
+    _work: _Work
     _run: Run | None = None
     _is_skipped = False
 
@@ -145,14 +213,21 @@ class _Request(extensions.Wrapper):
             cls.on_success = _recording(cls.on_success)
 
     def _redundant_after(self) -> Run | None:
-        message, earlier = self.message, None
+        message, ledger, earlier = self.message, self._ledger, None
         with suppress(*MALFORMED_ERRORS):
             if not is_broadcast(message):
                 fields = self._request_dict | (self._payload[2] or {})
-                must_run = any(map(fields.get, WORKFLOW)) or SINCE_HEADER in message.headers or message.delivery_info.get("redelivered")
-                digest = self._ledger.digest(message.headers, self.task.name, queue_of(message), self.args, self.kwargs)
+                # The last task of a chain has an empty list.
+                in_workflow = any(map(fields.get, WORKFLOW)) or fields.get("chain") is not None
+                must_run = in_workflow or SINCE_HEADER in message.headers or message.delivery_info.get("redelivered")
+                sent = None if must_run else message.headers.get(STAMP_HEADER)
                 eta = maybe_make_aware(maybe_iso8601(fields["eta"]), self.tzlocal).timestamp() if fields.get("eta") else 0
-                self._run, earlier = self._ledger.start(digest, str(self.id), None if must_run else message.headers.get(HEADER), eta)
+                call, custom = (self.task.name, queue_of(message), self.args, self.kwargs), ledger.custom_headers(message.headers)
+                hashes = frozenset((name[:100], hash(json.dumps(value, sort_keys=True))) for name, value in custom.items())
+                self._work = _Work(ledger.digest({}, *call), hashes)
+                self._run, earlier = ledger.start(ledger.digest(message.headers, *call), str(self.id), sent, eta)
+                if self._run:
+                    self._missed.report(self.task.name, self._work, sent, eta)
         return earlier
 
     def _skip(self, earlier: Run) -> None:
@@ -172,5 +247,6 @@ class _Request(extensions.Wrapper):
 def install(app: Celery, settings: Settings) -> None:
     """Make an application stamp the selected tasks, and its workers skip the redundant ones."""
     ledger = Ledger(settings)
-    signals.before_task_publish.connect(ledger.stamp, weak=False, dispatch_uid=HEADER)
-    extensions.add("request", type("Request", (_Request, extensions.Wrapper), {"_ledger": ledger}), app)
+    signals.before_task_publish.connect(ledger.stamp, weak=False, dispatch_uid=STAMP_HEADER)
+    extensions.add("request", type("Request", (_Request, extensions.Wrapper), {"_ledger": ledger, "_missed": _MissedSkips()}), app)
+    extensions.add("backend", _ChordBackend)

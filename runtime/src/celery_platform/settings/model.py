@@ -188,6 +188,8 @@ class Settings:
 
     Requires Redis as the broker or the result backend.
     """
+    coalesce_ignore_headers: list[str] = field(default_factory=list)
+    """Name patterns of headers that do not change a task's work, such as a request ID. `coalesce` ignores these headers."""
 
     # --- Differences from plain Celery ---
     accept_overrides: list[str] = field(default_factory=list)
