@@ -1,6 +1,7 @@
 """Tasks that set one time limit or both. The worker's default limits are scaled down to 4 and 6 seconds on the runtime."""
 
 import os
+import subprocess
 import time
 
 from celery import Celery, signals
@@ -46,13 +47,19 @@ def retried():
     time.sleep(30)
 
 
+@app.task(time_limit=2)
+def convert():
+    subprocess.Popen(["sh", "-c", 'sleep 5; echo true > "$PROBE_FOLDER/converted.notes"']).wait()
+
+
 @app.task
 def follow(_):
     note("followed")
 
 
 def run():
-    with worker("--concurrency=8"):
+    with worker("--concurrency=9"):
+        convert.delay()
         results = {
             "hard limit alone": short_hard.apply_async((30,), link=follow.s()),
             "hard limit of a call": neither.apply_async((30,), time_limit=2),
@@ -65,3 +72,4 @@ def run():
         for name, result in results.items():
             yield name, outcome(result) if name != "no limit" else outcome(result)[1] == "finished"
         yield "runs and callbacks after a hard limit", [len(notes("retried")), len(notes("followed"))]
+        yield "subprocess outlives a hard limit", bool(notes("converted"))

@@ -27,6 +27,7 @@ from celery_platform._execution import (
     prefork,
     shared_memory,
     strategies,
+    subprocesses,
     time_limits,
     timers,
     token_buckets,
@@ -96,6 +97,7 @@ def _install_execution(app: Celery, settings: Settings) -> None:
     gevent_pool.install(app, settings)
     keepalive.install(app, settings)
     prefork.install(app, settings)
+    subprocesses.install(app, settings)
     dispatched.install(app, settings)
     discarding.install(app, settings)
     shared_memory.install(app, settings)

@@ -15,6 +15,7 @@ from kombu.asynchronous.hub import Hub
 
 from celery_platform._compat import extensions
 from celery_platform._core import patching
+from celery_platform._execution import subprocesses
 from celery_platform.settings import Settings
 
 #: Seconds between checks for the exit of a process, and their number. Together they cover Celery's own check, every 5 seconds.
@@ -94,6 +95,7 @@ class Worker(asynpool.Worker):
             if not message:
                 return message
             kind, (job, number, *task) = message
+            subprocesses.tag_process(job)
             return kind, (job, number, _run_interruptibly, task, {})
 
         self.wait_for_job: Callable[[], Any] = wait_for_interruptible_job
