@@ -57,6 +57,7 @@
   gather_facts: false
   vars:
     ansible_become: false
+    ansible_pipelining: true
     ansible_python_interpreter: "{{ ansible_playbook_python }}"
   roles:
     - role: celery_platform.stack.lab

@@ -21,6 +21,12 @@ def results(node):
     ]
 
 
+def test_modules_run_through_the_agent(node):
+    run = node.run_playbook("-vvv", playbook="playbooks/operations/history.yml")
+
+    assert (run.returncode, "Running the module through the agent" in run.stdout) == (0, True), run.stdout[-5000:] + run.stderr
+
+
 @pytest.mark.slow
 def test_results_are_the_same_without_the_agent(node, monkeypatch):
     through_agent = results(node)

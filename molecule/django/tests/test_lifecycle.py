@@ -71,6 +71,10 @@ def test_first_deploy_has_run_the_test_task(node):
     assert node.host.file("/var/log/celery/shop/default.log").contains("celery_platform.ping.*succeeded")
 
 
+def test_release_was_built_with_uv(node):
+    assert node.host.check_output("cat /opt/celery/shop/current/venv/lib/*/site-packages/celery-*/INSTALLER") == "uv"
+
+
 def test_task_uses_the_database_and_the_cache_and_is_found_with_its_log(node):
     id = send(node)
     assert greeting(node, id) == "Hello"
