@@ -13,6 +13,7 @@ from ansible_collections.celery_platform.stack.plugins.modules import celery_rev
 
 from support import REPOSITORY
 from support.preflight import ONE_HOST, site
+from support.systemctl import systemd_in
 
 REDIS, RABBITMQ = "rediss://cache.example.net/0", "amqps://shop@mq.example.net/shop"
 WORKERS = [{"name": "mail", "queues": ["default"]}, {"name": "batch", "queues": ["default"], "time_limit": "3600"}]
@@ -45,7 +46,7 @@ def check(folder, options, run):
     parameters = {"path": str(folder), "application": "shop", "contents": [], "state": "checked", "check_command": ["check", *options]}
     module = SimpleNamespace(params=parameters, check_mode=False, run_command=run, warn=warnings.append)
     try:
-        celery_revision.Site(module, None).check()
+        celery_revision.Site(module, systemd_in(folder)[0]).check()
     except UnitError as error:
         return warnings, str(error)
     return warnings, ""
