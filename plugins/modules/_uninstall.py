@@ -109,7 +109,8 @@ class Removal:
         self._discard(*self._purged(uninstall.existing("/var/lib/prometheus/celery-platform")))
         for home in [*all_homes.values(), uninstall.MONITOR_HOME]:
             self._remove_releases(home)
-        self._discard(*uninstall.build_caches(), UV_DIRECTORY)
+        with uninstall.locked_build_caches():
+            self._discard(*uninstall.build_caches(), UV_DIRECTORY)
         self._discard(*uninstall.files(self._shared), *([] if self._shared else self._module.params["certificates"]))
         self._discard(*uninstall.records(self._shared))
         self._remove_empty(*uninstall.PARENTS)

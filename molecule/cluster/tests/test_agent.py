@@ -24,12 +24,15 @@ def results(node):
 def test_modules_run_through_the_agent(node):
     run = node.run_playbook("-vvv", playbook="playbooks/operations/history.yml")
 
-    assert (run.returncode, "Running the module through the agent" in run.stdout) == (0, True), run.stdout[-5000:] + run.stderr
+    output = run.stdout + run.stderr
+    assert (run.returncode, "Running the module through the agent" in output, "AnsiballZ" in output) == (0, True, False), output[-5000:]
 
 
 @pytest.mark.slow
 def test_results_are_the_same_without_the_agent(node, monkeypatch):
+    # The hosts record the inventory's sources, and Molecule's run had a further source.
+    node.converge()
     through_agent = results(node)
     monkeypatch.setenv("CELERY_PLATFORM_AGENT", "no")
 
-    assert through_agent == results(node)
+    assert [(one, other) for one, other in zip(through_agent, results(node), strict=True) if one != other] == []

@@ -5,13 +5,14 @@ Every path needs proof: an exact name that contains "celery-platform", a signatu
 
 from __future__ import annotations
 
+import fcntl
 import fnmatch
 import glob
 import os
 import pwd
 import re
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import suppress
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -177,6 +178,16 @@ def release_files(home: str) -> list[str]:
     support = [f"{home}/releases/{file}" for file in (HISTORY_FILE, ".building")]
     support += sorted(map(os.path.dirname, glob.glob(f"{glob.escape(home)}/py3.*-uv*/.complete")))
     return existing(*support, *(path for release in found for path in (release, f"{release}.tar.gz")))
+
+
+@contextmanager
+def locked_build_caches() -> Iterator[None]:
+    """Keep other hosts from removing the same caches at the same time. A lab's hosts share the directory."""
+    with ExitStack() as stack:
+        with suppress(FileNotFoundError):
+            stack.callback(os.close, descriptor := os.open(BUILD_CACHES, os.O_RDONLY | os.O_DIRECTORY))
+            fcntl.flock(descriptor, fcntl.LOCK_EX)
+        yield
 
 
 def build_caches() -> list[str]:
