@@ -34,6 +34,7 @@ def test_each_measurement_is_divided_by_that_of_the_release(bench, monkeypatch, 
     bench.compare("released", list(bench.SITES), 3)
 
     assert capsys.readouterr().out.splitlines()[2:] == [
+        "| First deployment, one host | 400.0 s | 200.0 s | 0.50 |",
         "| Run without changes, one host | 100.0 s | 50.0 s | 0.50 |",
         "| Deploy of one changed line, one host | 400.0 s | 200.0 s | 0.50 |",
         "| First deployment, six hosts | 400.0 s | 200.0 s | 0.50 |",
