@@ -105,7 +105,7 @@ class _KillingPool(asynpool.AsynPool):
 
     def terminate_job(self, pid: int, sig: int | None = None) -> None:
         super().terminate_job(pid, sig)
-        # A task may survive another signal, such as that of the soft time limit.
+        # A task may survive another signal, such as the soft time limit's SIGUSR1.
         if self._call_later and sig in (None, signal.SIGTERM):
             for job in [job for job in self._cache.values() if job._worker_pid == pid and not job.ready()]:
                 self._call_later(TERMINATE_GRACE, _kill_subprocesses, pid, job._job)
