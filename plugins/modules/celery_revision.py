@@ -71,10 +71,15 @@ options:
     description: >-
       For C(active), a command that tests the services after the revision has changed. Exit status 1 rolls the host back. Any other failure
       means that the test could not run, so the module fails but keeps the new revision. Each run repeats the test until it has passed. It
-      is skipped on a drained host, with a warning.
+      is skipped on a drained host, with a warning. The options C(--compare) and C(--watch) of C(celery-platform round-trip) are passed
+      only for a new release. Exit status 65 then means that it breaks tasks.
     type: list
     elements: str
     default: []
+  program:
+    description: The command line of C(celery-stack) for this inventory, for the commands in messages.
+    type: str
+    default: celery-stack
   releases:
     description: The directory of all releases, which also holds their history. Required for C(active).
     type: path
@@ -196,11 +201,12 @@ from ansible.module_utils.basic import AnsibleModule
 from ..module_utils.host import safe_paths
 from ..module_utils.host.ownership import UNITS
 from ..module_utils.host.systemd_units import DRAINED, Systemd, UnitError, remove_files, replace_link, result_of
-from ..module_utils.releases import comparison, deploy_commands, timers
+from ..module_utils.releases import broken_tasks, comparison, deploy_commands, timers
 from ..module_utils.releases.application_removal import remove_others, remove_producers
 from ..module_utils.releases.application_script import ANSWER, ScriptError, answer_in
+from ..module_utils.releases.broken_tasks import BrokenTasks
 from ..module_utils.releases.legacy_layout import LegacyLayout
-from ..module_utils.releases.release_history import FAILED_CHECK, FAILED_START, History
+from ..module_utils.releases.release_history import BROKE_TASKS, FAILED_CHECK, FAILED_START, History
 from ..module_utils.releases.release_pruning import prune
 from ..module_utils.releases.revisions import (
     PLATFORM,
@@ -321,6 +327,7 @@ class Site:
         self.wanted = identity(self._next, self._paths)
         self._goes_back = module.params.get("rollback") == "back"
         self._problem, self._untested_workers = "", False
+        self._broken: BrokenTasks | None = None
         self.revisions: dict[str, Any] = {}
 
     @cached_property
@@ -434,24 +441,36 @@ class Site:
                 history.records[name].commit = self._module.params["commit"]
             self._prune_releases(history)
 
-    def _try(self) -> str:
+    def _try(self, compare: bool = False) -> str:
         """Run the test task; return why it could not be run, or '' if it passed.
 
         Raises:
-            UnitError: if the broker was reachable and the services did not run the task.
+            UnitError: if the broker was reachable and the services did not run the task, or if tasks are broken and the host rolls back.
         """
         found = self.services.read()
         nodes = {found[unit].option("hostname"): unit for unit in self.units(self.running()) if found[unit].is_worker}
         idle = {*self.services.deferred(found), *(unit for unit in found if found[unit]["ActiveState"] == "inactive")}
         skipped = [f"--worker={node}" for node, unit in nodes.items() if unit in idle]
         command = [word for word in self._module.params["try_command"] if word not in skipped]
+        command = command if compare else broken_tasks.without_comparison(command)
         if not command or (skipped and len(skipped) == len(nodes)):
             return ""
         for delay in (*RETRY_DELAYS, None):
-            code, out, error = self._module.run_command(["timeout", str(CHECK_TIME), *command])
+            code, out, error = self._module.run_command(["timeout", str(CHECK_TIME + broken_tasks.watch_of(command)), *command])
             if code != os.EX_UNAVAILABLE or delay is None:
                 break
             time.sleep(delay)
+        # An image from a registry may have an older runtime package.
+        if compare and code == 2 and "No such option" in error:
+            return self._try()
+        for line in error.splitlines():
+            if line.startswith(WARNING):
+                self._module.warn(f"{self.application} on {socket.gethostname()}: {line.removeprefix(WARNING)}")
+        if code == os.EX_DATAERR and (answer := answer_in(out)):
+            self._broken = BrokenTasks(answer["celery-platform"], command, self.application, self._module.params["program"])
+            if self._broken.rolls_back and self.services.record.fallback:
+                raise self._broken
+            return str(self._broken)
         output = "\n".join((out + error).strip().splitlines()[-CHECK_LINES:])
         if code == 1:
             silent = "".join(re.findall("No reply from (.+)", error)[-1:]).split(", ")
@@ -526,7 +545,7 @@ class Site:
             self._wait_until_serving()
             # Before the test, which skips these workers.
             deferred = self.services.deferred(self.services.read())
-            obstacle = self._try() if history.untested and not drained else ""
+            obstacle = self._try(history.untested == "release") if history.untested and not drained else ""
         except UnitError as error:
             if self._is_earlier_fault(error, self.wanted != before):
                 self._keep(history, error)
@@ -583,7 +602,7 @@ class Site:
             # An operator may have stopped a worker in the meantime.
             units = [unit for unit in self.units(self.running()) if found[unit]["ActiveState"] != "inactive" or found[unit]["Job"]]
             self.services.wait_until_serving(units)
-            obstacle = self._try() if history.untested else ""
+            obstacle = self._try(history.untested == "release") if history.untested else ""
         except UnitError as error:
             if self._is_earlier_fault(error, True):
                 self._keep(history, error)
@@ -598,6 +617,8 @@ class Site:
         self._prune_releases(history)
 
     def _report_obstacle(self, obstacle: str, history: History) -> None:
+        if self._broken:
+            raise UnitError(self._broken.report(rolled_back=False))
         if obstacle and self._goes_back:
             self._module.warn(f"{socket.gethostname()} was rolled back, but the test task could not be run. {obstacle}")
         elif obstacle:
@@ -642,6 +663,7 @@ class Site:
             UnitError: always, unless a rollback finds that both revisions fail. It then switches to its target again.
         """
         failed, message = self.running(), f"The new revision failed to start. Rolled back to the previous revision.\n{error}"
+        message = self._broken.report(rolled_back=True) if self._broken else message
         self.services.record.fallback = ""
         try:
             self.switch(revision, undo=True)
@@ -660,7 +682,7 @@ class Site:
                 )
             message += f"\nWith the previous revision: {second}"
         finally:
-            history.set_outcome(release, FAILED_START)
+            history.set_outcome(release, BROKE_TASKS if self._broken else FAILED_START)
             history.save()
         # The failed revision would keep its release from being pruned.
         self._remove_revisions()
@@ -783,6 +805,7 @@ def main() -> None:
             "check_command": {"type": "list", "elements": "str", "default": []},
             "compare": {"type": "bool", "default": False},
             "try_command": {"type": "list", "elements": "str", "default": []},
+            "program": {"type": "str", "default": "celery-stack"},
             "releases": {"type": "path"},
             "keep_releases": {"type": "int", "default": 3},
             "commit": {"type": "str", "default": ""},

@@ -6,6 +6,7 @@ import re
 import pytest
 from ansible_collections.celery_platform.stack.plugins.module_utils.formats.receivers import slack_text
 from ansible_collections.celery_platform.stack.plugins.module_utils.health import monitoring, rabbitmq, survey, units
+from ansible_collections.celery_platform.stack.plugins.module_utils.health.applications import Application, Threshold
 from ansible_collections.celery_platform.stack.plugins.module_utils.health.expected import Expected, Outcome
 from ansible_collections.celery_platform.stack.plugins.module_utils.health.findings import (
     BLOCKING,
@@ -19,7 +20,6 @@ from ansible_collections.celery_platform.stack.plugins.module_utils.health.findi
 from ansible_collections.celery_platform.stack.plugins.module_utils.health.notifications import MESSAGE_LENGTH, Tracker
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.operations.registry import OPERATIONS
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.status import causes, output
-from ansible_collections.celery_platform.stack.plugins.plugin_utils.status.applications import Application, Threshold
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.status.clusters import Brokers, Group
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.status.hosts import HostState
 

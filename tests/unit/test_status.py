@@ -6,6 +6,7 @@ import json
 from typing import Any
 
 import pytest
+from ansible_collections.celery_platform.stack.plugins.module_utils.health.applications import Application
 from ansible_collections.celery_platform.stack.plugins.module_utils.health.findings import BLOCKING, PROBLEM
 from ansible_collections.celery_platform.stack.plugins.module_utils.health.units import describe, judge, plain
 from ansible_collections.celery_platform.stack.plugins.module_utils.host.systemctl import parse_properties
@@ -13,7 +14,6 @@ from ansible_collections.celery_platform.stack.plugins.plugin_utils.commands imp
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.filters.released.status import site_status, status_table
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.reports.text import aligned, running_tasks
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.status.applications import (
-    Application,
     beats_first,
     drained_queues,
     queue_readers,

@@ -69,7 +69,9 @@ ALERTS = {
     "CeleryWorkerDown": Check(BLOCKING, REPAIR),
     "CeleryBeatStale": Check(PROBLEM, "logs"),
     "CeleryCountdownsStalled": Check(PROBLEM, "exec celery-platform queues"),
-    "CeleryQueueStalled": Check(BLOCKING, "restart"),
+    "CeleryQueueStalled": Check(PROBLEM, "restart"),
+    "CeleryMostTasksFail": Check(PROBLEM, "logs"),
+    "CeleryTasksFailing": Check(WARNING, "logs"),
     "CeleryQueueLate": Check(WARNING, "backlog"),
     "CeleryQueuePausedTooLong": Check(WARNING, "resume"),
     "CeleryTasksSetAsideTooLong": Check(WARNING, "backlog list"),
@@ -80,14 +82,14 @@ ALERTS = {
 #: The alerts that need a history or describe the monitoring itself, with their next commands. `status` reads them from Prometheus.
 RELAYED_ALERTS = {
     "CeleryQueueGrowing": "backlog",
-    **dict.fromkeys(("CeleryTasksFailing", "CeleryMostTasksFail", "CeleryLimitsSuspended"), "logs"),
+    "CeleryLimitsSuspended": "logs",
     "CeleryUnacknowledgedTooOld": "restart",
     **dict.fromkeys(("CeleryEventsMissing", "CeleryExporterBehind", "CeleryQueueLengthsMissing", "RabbitmqUnroutable"), SHELL),
     **dict.fromkeys(("PrometheusRuleFailures", "AlertmanagerNotificationsFailing"), SHELL),
     **dict.fromkeys(("TargetMissing", "PrometheusReloadFailed"), REPAIR),
 }
 #: The alerts of which a direct check sees only some cases. They are relayed too.
-PARTLY_CHECKED = ("CeleryQueueStalled", "CeleryQueueLate", "HostDiskFilling")
+PARTLY_CHECKED = ("CeleryQueueStalled", "CeleryQueueLate", "CeleryMostTasksFail", "CeleryTasksFailing", "HostDiskFilling")
 CHECKS = ALERTS | {
     "CeleryUnacknowledgedTooOld": Check(WARNING, "restart", "CeleryLostTasksWait"),
     "ServiceMissing": Check(PROBLEM, REPAIR, "HostServiceFailing"),
@@ -165,7 +167,8 @@ class Finding:
 
 def is_urgent(name: str) -> bool:
     """Return whether a host's own finding is a page. The host cannot see whether another one stands in for a service that is down."""
-    pages = ("HostDiskFull", "CertificateAboutToExpire", "RedisMemoryFull", "CeleryWorkerUnresponsive", "MonitoringDown")
+    pages: tuple[str, ...] = ("HostDiskFull", "CertificateAboutToExpire", "RedisMemoryFull", "CeleryWorkerUnresponsive", "MonitoringDown")
+    pages += ("CeleryQueueStalled", "CeleryMostTasksFail", "CeleryBeatStale")
     return name in pages or (CHECKS[name].severity is BLOCKING and name not in ("CheckFailed", "ReleasesDiffer"))
 
 
@@ -182,6 +185,6 @@ def failed(host: str, subject: str, error: object) -> Finding:
 def distinct(findings: Iterable[Finding]) -> list[Finding]:
     """Return the first finding for each key. A direct finding replaces a relayed alert."""
     found: dict[str, Finding] = {}
-    for finding in sorted(findings, key=lambda finding: bool(finding.rating)):
+    for finding in sorted(findings, key=lambda finding: (bool(finding.rating), finding.rating == WARNING.value)):
         found.setdefault(finding.key, finding)
     return list(found.values())

@@ -65,8 +65,10 @@ def relayed(host: str, alerts: Iterable[Mapping[str, Any]], now: float) -> Itera
         if is_firing or (name in RELAYED_ALERTS and _age(alert["activeAt"], now) >= PENDING_TIME):
             text = printable(alert["annotations"].get("summary") or name, DETAIL_LENGTH)
             # Host and subject match those of a direct finding, which then replaces this one.
-            queue = labels.get("queue") and ": ".join(filter(None, (labels.get("application"), labels["queue"])))
-            where, subject = "" if queue else labels.get("instance", host), queue or labels.get("mountpoint") or text
+            where, subject = labels.get("instance", host), labels.get("mountpoint") or text
+            if labels.get("queue") or name in ("CeleryTasksFailing", "CeleryMostTasksFail"):
+                prefix = f"{labels['application']}: " if labels.get("application") else ""
+                where, subject = "", prefix + (labels.get("queue") or labels.get("task", ""))
             if "mountpoint" in labels and labels.get("device", "").startswith("/"):
                 subject = mounts.setdefault((where, labels["device"]), subject)
             severity = PROBLEM if is_firing and labels.get("severity") == "page" else WARNING

@@ -12,6 +12,7 @@ from contextlib import suppress
 from dataclasses import asdict, dataclass, field
 from functools import partial
 from pathlib import Path
+from typing import Any
 
 from ..formats.receivers import Receiver
 from ..host.checks_layout import TEST_ANSWER, TEST_REQUEST
@@ -20,6 +21,7 @@ from .expected import Expected, Outcome
 from .findings import Finding, distinct
 from .notifications import CONFIRMATIONS, Entry, Tracker
 from .web import read_metrics
+from .work import Watch
 
 HEARTBEAT = "celery_monitoring_valid_until_timestamp_seconds"
 #: The number of intervals for which a monitoring host's result is valid.
@@ -42,6 +44,8 @@ class Settings:
     ignored: list[str]
     #: The URL of the dead man's switch, unless Alertmanager calls it.
     watchdog: str = field(default="", repr=False)
+    #: The fields of each `Watch`.
+    watches: list[dict[str, Any]] = field(default_factory=list)
 
 
 def _check_units(expected: Expected) -> Outcome:
@@ -102,15 +106,17 @@ def run(settings: Settings, runtime: Path, state: Path) -> None:
     The history is kept in `runtime`, which is writable when the disk is full, and in `state`, which survives a reboot.
     """
     host = settings.expected.host
+    files = [runtime / "findings.json", state / "findings.json"]
+    tracker, unmonitored = _load(files)
     outcomes = survey.run(host, _probes(settings))
+    for watch in settings.watches:
+        outcomes |= Watch(**watch).check(host, [key for key, entry in tracker.entries.items() if entry.announced])
     for outcome in outcomes.values():
         outcome.findings = [finding for finding in outcome.findings if finding.name not in settings.ignored]
     findings = distinct(finding for outcome in outcomes.values() for finding in outcome.findings)
     valid_until = time.time() + VALID_RUNS * settings.interval if _monitors(outcomes.get("state of monitoring")) else 0
     _write(runtime / "metrics.prom", _metrics(findings, valid_until), 0o644)
 
-    files = [runtime / "findings.json", state / "findings.json"]
-    tracker, unmonitored = _load(files)
     unmonitored = 0 if any(map(_monitors, outcomes.values())) else unmonitored + 1
     for finding in findings:
         if finding.key not in tracker.entries:

@@ -27,6 +27,7 @@ REMOVED_RECORDS = 30
 FAILED_BUILD = "failed to build"
 FAILED_CHECK = "failed its check"
 FAILED_START = "failed to start"
+BROKE_TASKS = "broke tasks"
 ROLLED_BACK = "rolled back"
 #: The outcome of a release that version 0.2.0 built, which recorded neither starts nor failures.
 UNKNOWN = "unknown"

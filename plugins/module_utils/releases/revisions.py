@@ -68,10 +68,10 @@ def settings_digest(revision: str) -> str:
 
 
 def unit_text(revision: str, unit: str) -> list[str]:
-    """Return the lines of a unit's file in a revision's directory, except the line that names a container's release."""
+    """Return the lines of a unit's file in a revision's directory, except the lines that name a container's release."""
     name = units_of(revision).get(unit)
     lines = Path(revision, "units", name).read_text(encoding="utf-8").splitlines() if name else []
-    return [line for line in lines if not line.startswith("Image=")]
+    return [line for line in lines if not line.startswith(("Image=", "Environment=WORKER_RELEASE="))]
 
 
 def unit_of(path: str) -> str:

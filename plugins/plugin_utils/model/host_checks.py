@@ -6,10 +6,13 @@ from dataclasses import dataclass
 from typing import Any
 
 from ...module_utils.formats.receivers import ALLOWED, Receiver
+from ...module_utils.health.applications import Threshold
 from ...module_utils.health.expected import Expected
 from ...module_utils.health.findings import CHECKS, RELAYED_ALERTS
-from ...module_utils.host.checks_layout import APT_SETTINGS, FILES, PROGRAM, SETTINGS, STATE, TEXTFILE, TIMER
+from ...module_utils.host.checks_layout import APT_SETTINGS, FILES, PROGRAM, RUNTIME, SETTINGS, STATE, TEXTFILE, TIMER
+from ..queues import queue_list
 from ..values.addresses import endpoint, local_address
+from .inputs import Settings, as_number
 from .network import Flow
 from .section import Section, as_data, derived
 from .topology import runs_companion
@@ -20,6 +23,16 @@ LIBRARY = (
     *(f"host/{name}" for name in ("checks_layout", "systemd_units", "text", "unit_files", "verified_files")),
     *("formats/receivers", "redis/client", "redis/__init__", "releases/service_state"),
 )
+#: The hosts of a group that check an application's work. The second reports while the workers of the first are down.
+REPORTERS = 2
+
+
+def read_threshold(settings: Settings, variable: str, application: str = "", key: str = "") -> Threshold:
+    """Return the threshold of an alert. With the `key` that names the subject of an exception, it has the application's exceptions."""
+    overrides = settings.items(f"{variable}_overrides") if key else []
+    # An exception for this application replaces a general one.
+    matching = [one for scope in ("", application) for one in overrides if (one.get("application") or "") == scope]
+    return Threshold(settings.number(variable), {str(one[key]): as_number(one["seconds"]) for one in matching})
 
 
 @dataclass(frozen=True)
@@ -162,6 +175,37 @@ class HostChecks(Section):
             "health of monitoring", self.settings.port("exporters_node_port"), self.settings.items("exporters_groups"), ["monitoring"]
         )
 
+    def _watch(self, name: str) -> dict[str, Any]:
+        settings, site = self.settings, self.model.site
+        inventory, own = site.inventory, site.hosts_by_application[name]
+        workers, beats = ([host for host in settings.group(group) if host in own] for group in ("celery_worker", "celery_beat"))
+
+        def reporters(hosts: list[str]) -> list[tuple[str, list[str]]]:
+            return [(inventory.machine_of(host), inventory.worker_names({host} & {*workers})) for host in hosts[:REPORTERS]]
+
+        pool = site.application_setting(name, "celery_worker_pool")
+        solo = [worker for worker in inventory.workers(workers) if (worker.get("pool") or pool) == "solo"]
+        expected = {
+            "label": name if len(site.hosts_by_application) > 1 else "",
+            "beats": [False] * len(beats),
+            "queue_wait": read_threshold(settings, "prometheus_queue_wait", name, "queue"),
+            "periodic_grace": read_threshold(settings, "prometheus_periodic_grace", name, "entry"),
+            "beat_interval": self.model.prometheus.beat_interval,
+            "solo": [queue for worker in solo for queue in queue_list(worker["queues"])],
+        }
+        # Without Redis, only beat's host can read its report.
+        subjects = {"tasks": reporters(workers), "queues": reporters(workers), "schedule": reporters(beats)}
+        return {"name": name, "file": f"{RUNTIME}.{name}.json", "expected": expected, "reporters": subjects}
+
+    @derived
+    def watches(self) -> list[dict[str, Any]]:
+        """The applications whose work this machine checks, as the fields of `Watch` in module_utils/health/work.py."""
+        settings, site = self.settings, self.model.site
+        if settings.group("monitoring") or not settings.text("host_checks_webhook"):
+            return []
+        found = [self._watch(name) for name, hosts in site.hosts_by_application.items() if {*hosts} & {*site.machine_names}]
+        return [as_data(one) for one in found if any(site.machine in dict(machines) for machines in one["reporters"].values())]
+
     @derived
     def timer_settings(self) -> dict[str, Any]:
         """The fields of `Settings` in module_utils/health/timer.py."""
@@ -174,6 +218,7 @@ class HostChecks(Section):
             "webhook": settings.text("host_checks_webhook"),
             "watchdog": self.watchdog,
             "monitors": self.monitors,
+            "watches": self.watches,
             "ignored": settings.items("host_checks_ignored"),
         }
 

@@ -4,12 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from functools import cached_property
+from functools import cached_property, partial
 
+from ...module_utils.health.applications import Application, Row
 from ...module_utils.health.findings import Finding
-from ..model.inputs import Settings, as_number
+from ..commands import command
+from ..model.host_checks import read_threshold
+from ..model.inputs import Settings
 from ..queues import queue_list
-from ..status.applications import Application, Row, Threshold
 from ..status.clusters import Brokers, Group
 from ..status.hosts import HostState
 from .fleet import Fleet
@@ -83,26 +85,21 @@ class Expectations:
     def _label(self, application: str) -> str:
         return application if any(duty.application != application for duty in self._duties) else ""
 
-    def _threshold(self, variable: str, application: str = "", key: str = "") -> Threshold:
-        settings = self._settings("monitoring")
-        overrides = settings.items(f"{variable}_overrides") if key else []
-        # An exception for this application replaces a general one.
-        matching = [one for scope in ("", application) for one in overrides if (one.get("application") or "") == scope]
-        return Threshold(settings.number(variable), {str(one[key]): as_number(one["seconds"]) for one in matching})
-
     def application(self, name: str) -> Application:
         """Return the expected state of an application. It has the thresholds of the alerts."""
-        queues = self._by_queue(name)
+        queues, threshold = self._by_queue(name), partial(read_threshold, self._settings("monitoring"))
         return Application(
             label=self._label(name),
             beats=[duty.is_drained for duty in queues.pop("", ())],
             drained={queue for queue, duties in queues.items() if all(duty.is_drained for duty in duties)},
             consumers={queue: sum(bool(duty.runs and duty.answers) for duty in duties) for queue, duties in queues.items()},
-            queue_wait=self._threshold("prometheus_queue_wait", name, "queue"),
-            periodic_grace=self._threshold("prometheus_periodic_grace", name, "entry"),
-            longest_pause=self._threshold("prometheus_longest_pause"),
-            longest_set_aside=self._threshold("prometheus_longest_set_aside"),
+            queue_wait=threshold("prometheus_queue_wait", name, "queue"),
+            periodic_grace=threshold("prometheus_periodic_grace", name, "entry"),
+            longest_pause=threshold("prometheus_longest_pause"),
+            longest_set_aside=threshold("prometheus_longest_set_aside"),
             beat_interval=self.fleet.host().model.prometheus.beat_interval,
+            solo={queue for queue, duties in queues.items() if any(duty.runs and not duty.answers for duty in duties)},
+            undrain_command=command("undrain"),
         )
 
     def redundant_groups(self, queues: Sequence[Row]) -> list[Group]:

@@ -6,10 +6,10 @@ from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
+from ...module_utils.health.applications import NO_CONSUMER, STALLED
 from ...module_utils.health.findings import BLOCKING, PROBLEM, Finding
 from ...module_utils.host.text import printable, table
 from ..commands import command
-from .applications import NO_CONSUMER, STALLED
 from .clusters import Group
 from .hosts import HostState, running_releases
 

@@ -105,6 +105,8 @@ celery_app_rollback_commands: []
 # How many hosts switch to a new revision at once: a number, a share (50%), or a list of them, one after the other: with [1, 100%] one host
 # goes first, and the others follow if its services have come up.
 celery_app_deploy_serial: 1
+# Seconds to watch each host after a new release.
+celery_app_deploy_watch: 0
 # Further systemd units that workers, beat and producers start after and stop before, such as postgresql.service.
 celery_app_after: []
 # Further environment variables of the application. Everyone on the host can read them: no secrets.

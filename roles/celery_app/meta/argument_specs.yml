@@ -275,6 +275,12 @@ argument_specs:
           100%]), one host switches first, and the others follow once its services have started.
         type: raw
         default: 1
+      celery_app_deploy_watch:
+        description: >-
+          Seconds for which a deploy watches each host's tasks after a switch to a new release. If the release breaks a task, the host
+          rolls back. With C(0), the deploy compares the runs only once, and fails without a rollback.
+        type: int
+        default: 0
       celery_app_rollback_commands:
         description: >-
           Commands that undo the active release's database changes, such as C(python manage.py migrate orders 0007).

@@ -2,7 +2,8 @@
 - name: Wait for the workers that are finishing tasks
   celery_platform.stack.celery_revision:
     application: "{{ celery_app_name }}"
-    try_command: "{{ __celery_app.round_trip if 'celery_worker' in group_names else [] }}"
+    try_command: "{{ __celery_app.switch_test }}"
+    program: "{{ '' | celery_platform.stack._command }}"
     links: "{{ __celery_app.links }}"
     releases: "{{ celery_app_home }}/releases"
     keep_releases: "{{ celery_app_keep_releases }}"

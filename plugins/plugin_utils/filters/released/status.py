@@ -8,11 +8,12 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import asdict
 from typing import Any
 
+from ....module_utils.health.applications import PAUSE_LABELS, Application, describe_pause  # noqa: F401 Released.
 from ....module_utils.health.expected import Outcome
 from ....module_utils.health.findings import BLOCKING, PROBLEM, Finding, Severity, distinct
 from ....module_utils.health.rabbitmq import stalled_countdowns
 from ...reports.text import aligned, plain, running_tasks  # noqa: F401 Released.
-from ...status.applications import PAUSE_LABELS, Application, describe_pause, drained_queues, queue_readers  # noqa: F401 Released.
+from ...status.applications import drained_queues, queue_readers
 from ...status.hosts import HostState, check_releases, running_releases
 from ...status.output import QUEUE_ROW, RED, ROW, queue_table, service_table  # noqa: F401 Released.
 

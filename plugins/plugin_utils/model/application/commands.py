@@ -24,6 +24,18 @@ class Commands(Connections):
         return [*self.cli, "round-trip", *(f"--worker={name}" for name in self.model.site.inventory.worker_names([self.settings.host]))]
 
     @derived
+    def switch_test(self) -> list[str]:
+        """The command that tests the host after a switch. In a deploy of code, it also compares the tasks' runs with earlier releases."""
+        settings = self.settings
+        if not settings.in_group("celery_worker"):
+            return []
+        if self.is_rollback or settings.switch("site_keep_release") or "CeleryTasksFailing" in settings.items("host_checks_ignored"):
+            return self.round_trip
+        peers = self.model.site.inventory.worker_names(host for host in settings.group("celery_worker") if host in self.hosts)
+        watch = settings.number("celery_app_deploy_watch")
+        return [*self.round_trip, *(f"--compare={name}" for name in peers), *([f"--watch={watch}"] if watch else [])]
+
+    @derived
     def demo(self) -> str:
         """The command that sends tasks through all queues."""
         is_example = self.name == "orders" and self.settings.text("celery_app_source") == "examples/orders"

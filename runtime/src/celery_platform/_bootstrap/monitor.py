@@ -19,12 +19,18 @@ def load_monitor(app: Celery | None = None) -> Celery:
         BadSettings: if the settings are invalid.
         UnsupportedVersion: if a library lacks the target of a patch.
     """
-    app, settings = app or Celery("monitor"), load_settings()
-    configuration.apply(app, settings)
-    install(app, settings)
+    app = load_reader(app)
     # After install, so that the copy has the mailbox class of the Redis transport.
     app.control.mailbox = monitor_mailbox(app.control.mailbox)
     event_receivers.validate_monitor_events()
+    return app
+
+
+def load_reader(app: Celery | None = None) -> Celery:
+    """Like `load_monitor`, for a process that has the workers' credentials."""
+    app, settings = app or Celery("monitor"), load_settings()
+    configuration.apply(app, settings)
+    install(app, settings)
     if settings.uses_redis_broker:
         # Otherwise kombu redelivers tasks while it waits for replies. Only workers may do that.
         app.conf.broker_transport_options |= {"ack_emulation": False}

@@ -34,7 +34,7 @@ from celery_platform._execution import (
     verdicts,
     watchdog,
 )
-from celery_platform._observability import alerts, delay_probes, event_receivers, stacks, task_events, telemetry
+from celery_platform._observability import alerts, delay_probes, event_receivers, run_recorder, stacks, task_events, telemetry
 from celery_platform._observability.logs import destinations, printing, records
 from celery_platform._resilience import protection
 from celery_platform._results import conditional, deferred, retries, started, unstored
@@ -140,6 +140,7 @@ def _install_observability(app: Celery, settings: Settings) -> None:
     stacks.install(app, settings)
     delay_probes.install(app, settings)
     event_receivers.install(app, settings)
+    run_recorder.install(app, settings)
     task_events.install(app, settings)
     telemetry.install(app, settings)
     # After task_events, so that it sees a failure before its event is shortened or dropped as a duplicate.

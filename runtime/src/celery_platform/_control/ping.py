@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Container, Iterator, Sequence
+from collections.abc import Collection, Container, Iterator, Sequence
 from contextlib import suppress
 from typing import NamedTuple
 
@@ -14,6 +14,7 @@ from kombu.exceptions import OperationalError
 
 from celery_platform._brokers.errors import OutcomeUnknown
 from celery_platform._core.constants import PING
+from celery_platform._observability import run_summary
 from celery_platform.settings import Settings
 
 #: Seconds between two polls for results.
@@ -22,6 +23,10 @@ POLL_INTERVAL = 0.005
 PING_INTERVAL, MAX_BATCH = 0.1, 50
 #: Seconds to wait for surplus pings after the last worker has answered, so that their results can be deleted.
 CLEANUP_TIMEOUT = 2
+#: Seconds between two looks at the runs of the workers that have not answered a ping.
+RUNS_INTERVAL = 3
+#: The number of dead processes that ends a worker's test early.
+MAX_LOST = 5
 #: The header that makes a ping retry once, after so many seconds. Drills use it.
 RETRY_HEADER = "ping_retry"
 
@@ -36,6 +41,10 @@ class PingResult(NamedTuple):
 
 class SkippedPing(PingResult):
     """The outcome for a worker whose queues are all paused."""
+
+
+class UntestedPing(PingResult):
+    """The outcome for a worker that has neither completed a run nor failed, because its tasks take longer than the test."""
 
 
 def install(app: Celery, _: Settings) -> None:
@@ -102,14 +111,30 @@ def ping_queues(app: Celery, names: list[str], timeout: float) -> Iterator[PingR
     yield from (PingResult(name, None, f"no reply within {timeout:g} s") for name in waiting)
 
 
+def _judge_busy(app: Celery, workers: Collection[str], elapsed: float, is_final: bool) -> Iterator[PingResult]:
+    """Yield a result for the workers whose runs decide their test. With `is_final`, yield one for every worker that replies."""
+    for worker, runs in run_summary.ask(app, workers, timeout=1).items():
+        if runs is None or worker not in workers:
+            continue
+        if runs.lost > runs.completed and (is_final or runs.lost >= MAX_LOST):
+            names = sorted(name for name, tally in runs.tasks.items() if tally.error.startswith("WorkerLostError"))
+            yield PingResult(worker, None, f"its process died in {runs.lost} runs of {', '.join(names[:5]) or 'the test task'}")
+        elif runs.completed and not runs.lost:
+            yield PingResult(worker, None)
+        elif is_final and runs.uptime < elapsed - RUNS_INTERVAL and not runs.completed:
+            yield PingResult(worker, None, "it restarted during the test, and has completed no run")
+        elif is_final and (runs.completed or runs.tasks or not runs.idle):
+            yield (PingResult if runs.completed else UntestedPing)(worker, None)
+
+
 def ping_workers(
     app: Celery, workers: list[str], timeout: float, paused: Container[str] = (), *, fallback: Sequence[str] = ()
 ) -> Iterator[PingResult]:
     """Send pings until each worker has run one, and yield a PingResult with the worker's name in place of the queue's.
 
     Other workers may consume the same queues and always receive the ping first; Redis prefers the consumer that has waited longest. Each
-    batch is therefore larger than the previous one. A worker that is busy, or whose queue is long, passes if it has started any other
-    task. Its PingResult has neither seconds nor an error.
+    batch is therefore larger than the previous one. A worker that is busy, or whose queue is long, passes once it has completed any run,
+    unless its processes die more often. Its PingResult then has neither seconds nor an error, as it has without a result backend.
 
     Args:
         app: The application.
@@ -121,7 +146,8 @@ def ping_workers(
     Raises:
         kombu.exceptions.OperationalError: if the broker or the result backend cannot be reached.
     """
-    started = time.monotonic()
+    started = looked = time.monotonic()
+    has_results = bool(app.conf.result_backend)
     silent, queues = set(workers), dict[str, str]()
     results: list[AsyncResult] = []
     batch_size = 0
@@ -134,13 +160,11 @@ def ping_workers(
                     queues[worker] = names[0]
                 else:
                     yield SkippedPing(worker, None)
-        if not app.conf.result_backend:
-            yield from (PingResult(worker, None) for worker in queues)
-            queues = {}
         batch_size = min(batch_size + 1, MAX_BATCH)
         try:
             for name in sorted({*queues.values(), *(fallback if silent else ())}) * batch_size:
-                results.append(app.send_task(PING, queue=name, expires=timeout, retry=False, ignore_result=False))
+                result = app.send_task(PING, queue=name, expires=timeout, retry=False, ignore_result=not has_results)
+                results += [result] * has_results
         except RuntimeError as error:
             # Celery raises this if the result backend is unavailable (celery/backends/redis.py, E_LOST).
             raise OperationalError(str(error)) from error
@@ -149,10 +173,14 @@ def ping_workers(
             if queues.pop(worker, None) or (fallback and worker in silent):
                 silent.discard(worker)
                 yield PingResult(worker, time.monotonic() - started)
-    stats = (app.control.inspect(destination=list(queues), timeout=1).stats() or {}) if queues else {}
+        if queues and (not has_results or time.monotonic() > looked + RUNS_INTERVAL):
+            looked = time.monotonic()
+            for answer in _judge_busy(app, [*queues], looked - started, is_final=False):
+                del queues[answer.queue]
+                yield answer
+    final = {answer.queue: answer for answer in _judge_busy(app, [*queues], timeout, is_final=True)} if queues else {}
     for worker in sorted(silent | queues.keys()):
-        has_run_tasks = any(count for name, count in stats.get(worker, {}).get("total", {}).items() if name != PING)
-        yield PingResult(worker, None, "" if has_run_tasks else f"no reply within {timeout:g} s")
+        yield final.get(worker) or PingResult(worker, None, f"no reply within {timeout:g} s")
     deadline = time.monotonic() + CLEANUP_TIMEOUT
     while results and time.monotonic() < deadline:
         time.sleep(PING_INTERVAL)

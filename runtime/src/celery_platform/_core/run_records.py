@@ -1,7 +1,7 @@
 """The files in which workers record their runs. This module also runs on hosts outside the package, so it has no dependencies.
 
-All workers of an application on a host share one directory. Each line of a file is one `Period` as JSON. A process writes its minutes
-to `<hour>.<process>.jsonl`, where the hour is a Unix time. They are later merged into `<hour>.jsonl`, which then replaces them.
+All workers of an application on a host share one directory. Each line of a file is one `Period` as JSON. A process writes each minute
+to `<hour>.<random>.jsonl`, where the hour is a Unix time. These files are later merged into `<hour>.jsonl`, which then replaces them.
 Other releases read these files, so fields may be added but not changed.
 """
 

@@ -16,6 +16,7 @@ from celery_platform._compat import extensions
 from celery_platform._core import outcomes
 from celery_platform._core.constants import IGNORED_EVENT, REPLACED_EVENT
 from celery_platform._core.outcomes import Outcome, Verdict
+from celery_platform._observability.run_recorder import note_run
 from celery_platform.settings import Settings
 
 
@@ -31,27 +32,37 @@ def _on_retry(sender: Task, reason: object = None, einfo: ExceptionInfo | None =
 
 
 def _recording_success(on_success: Callable[..., Any]) -> Callable[..., Any]:
-    def record_and_call(request: Request, result: Any, **options: Any) -> Any:
+    def record_and_call(request: _JudgedRequest, result: Any, **options: Any) -> Any:
         if isinstance(result, ExceptionInfo):
             # Pools without processes report a BaseException, such as SystemExit, this way.
             return request.on_failure(result, return_ok=True)
         if not result[0]:
             outcomes.record(request, outcomes.SUCCEEDED)
+            request._count_run(result[2])
         return on_success(request, result, **options)
 
     return record_and_call
 
 
 class _JudgedRequest(Request):
+    _is_counted = False
+
     def __init_subclass__(cls, **options: Any) -> None:
         # Celery derives a class for each task (create_request_cls), whose methods do not call super().
         super().__init_subclass__(**options)
         if "on_success" in vars(cls):
             cls.on_success = _recording_success(cls.on_success)
 
+    def _count_run(self, seconds: float | None = None, info: ExceptionInfo | None = None) -> None:
+        # Celery reports a hard time limit twice.
+        if not self._is_counted:
+            self._is_counted = True
+            note_run(self, outcomes.verdict_of(self), seconds, info)
+
     def on_failure(self, exc_info: ExceptionInfo, *args: Any, **kwargs: Any) -> Any:
         outcomes.record(self, verdict := outcomes.classify(self, exc_info))
         result = super().on_failure(exc_info, *args, **kwargs)
+        self._count_run(info=exc_info)
         if verdict.reason == outcomes.REJECTED:
             self._announce_failure(exc_info.traceback)
         elif isinstance(outcomes.exception_of(exc_info), Ignore):
@@ -63,6 +74,8 @@ class _JudgedRequest(Request):
         if not soft:
             outcomes.record(self, Verdict(Outcome.FAILURE, outcomes.TIME_LIMIT, TimeLimitExceeded(timeout)))
         result = super().on_timeout(soft, timeout)
+        if not soft:
+            self._count_run()
         if not soft and not state.should_terminate:
             self._announce_failure("")
         return result

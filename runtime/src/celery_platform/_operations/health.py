@@ -1,4 +1,4 @@
-"""Reads the ages and the schedule that `celery-stack status` compares with its thresholds."""
+"""Reads the ages, the schedule and the runs that `celery-stack status` and the hosts' checks compare with their thresholds."""
 
 from __future__ import annotations
 
@@ -14,16 +14,20 @@ from celery_platform._brokers.redis.message import summarize
 from celery_platform._brokers.redis.set_aside import SetAsideStore
 from celery_platform._brokers.stats import RedisPoller
 from celery_platform._core.masking import masker
+from celery_platform._core.run_records import Tallies
+from celery_platform._observability import run_summary
 from celery_platform.settings import Settings
 
 #: Seconds within which a running beat renews its report.
 REPORT_AGE = 30
+#: Seconds to wait for the next reply of a worker. The second attempt is for busy hosts.
+REPLY_TIMEOUTS = (0.5, 2)
 
 
 def read_health(app: Celery, settings: Settings) -> dict[str, dict[str, Any]]:
-    """Return the sections `schedule` and, on Redis, `waits`. Ages are in seconds. A section that cannot be read has only an `error`."""
+    """Return the sections `schedule`, `work` and, on Redis, `waits`, with ages in seconds. An unreadable section has only an `error`."""
     found = {}
-    for name, read in ({"schedule": _schedule} | ({"waits": _waits} if settings.uses_redis_broker else {})).items():
+    for name, read in ({"schedule": _schedule, "work": _work} | ({"waits": _waits} if settings.uses_redis_broker else {})).items():
         try:
             found[name] = read(app, settings)
         except Exception as error:
@@ -45,6 +49,21 @@ def _schedule(app: Celery, settings: Settings) -> dict[str, Any]:
         "report_age": now - report.time if report else None,
         "tick_age": now - report.tick if report and report.tick else None,
         "overdue": {record.name: late for record in records if (record.enabled or record.pending) and (late := record.overdue(now))},
+    }
+
+
+def _work(app: Celery, _: Settings) -> dict[str, Any]:
+    replies = run_summary.ask(app, None, REPLY_TIMEOUTS[0]) or run_summary.ask(app, None, REPLY_TIMEOUTS[1])
+    found = [summary for summary in replies.values() if summary]
+    tasks, queues = Tallies.merged(summary.tasks for summary in found), {queue for summary in found for queue in summary.queues}
+    return {
+        "workers": sorted(replies),
+        "latest": {name: sum(getattr(summary.latest, name) for summary in found) for name in ("succeeded", "failed")},
+        "tasks": {
+            name: {"succeeded": one.succeeded, "failed": one.failed, "error": one.error} for name, one in tasks.items() if one.errors
+        },
+        "regressions": [one for release in {summary.release for summary in found} for one in run_summary.regressions(replies, release)],
+        "idle": {queue: min(summary.idle for summary in found if queue in summary.queues) for queue in queues},
     }
 
 

@@ -48,6 +48,8 @@ class QueueStatus:
     scheduled: int | None
     consumers: int | None
     paused: Pause | None = None
+    #: The waiting tasks that a limit holds.
+    held: int = 0
 
     @property
     def stalled(self) -> bool:
@@ -65,7 +67,9 @@ def read_status(app: Celery, settings: Settings) -> tuple[list[QueueStatus], int
     snapshot, waiting = _poll(app, settings)
     names = [queue.name for queue in settings.queues]
     pauses = pausing.current_pauses(app, settings)
-    found = [QueueStatus(name, waiting[name], snapshot.scheduled.get(name), None, pauses.get(name)) for name in names]
+    found = [
+        QueueStatus(name, waiting[name], snapshot.scheduled.get(name), None, pauses.get(name), snapshot.held.get(name, 0)) for name in names
+    ]
     consumers = Counter(snapshot.consumers)
     # Redis does not know the consumers of a queue, so ask the workers.
     for timeout in REPLY_TIMEOUTS if settings.uses_redis_broker else ():

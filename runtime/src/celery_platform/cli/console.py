@@ -82,18 +82,22 @@ def read_settings() -> Settings:
 
 
 @contextmanager
-def open_deployment(*, moves: bool = False) -> Iterator[tuple[Celery, Store]]:
+def open_deployment(*, moves: bool = False, imports: bool = True) -> Iterator[tuple[Celery, Store]]:
     """Load the application as its services do, and yield it with its dead letter store.
 
     Publishing in the block fails at once during a RabbitMQ alarm, and is not repeated after a lost confirmation. `moves` is for commands
-    that move tasks one by one, and resume after an error.
+    that move tasks one by one, and resume after an error. Without `imports`, an empty application stands in, which can only read.
 
     Raises:
         click.ClickException: if the broker is neither Redis nor RabbitMQ, or if the block raises a broker error.
     """
     settings = read_settings()
-    from celery_platform.worker import app
+    if imports:
+        from celery_platform.worker import app
+    else:
+        from celery_platform._bootstrap.monitor import load_reader
 
+        app = load_reader()
     store = store_for(app, settings)
     if store is None:
         raise click.ClickException("This command requires a Redis or RabbitMQ broker.")

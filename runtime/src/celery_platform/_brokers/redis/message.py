@@ -128,6 +128,8 @@ class Message(virtual.Message):
     """A message that wraps a malformed payload as its body. kombu's class raises, which terminates every worker that receives it."""
 
     def __init__(self, payload: dict[str, Any], channel: virtual.Channel | None = None, **options: Any) -> None:
+        #: The Unix time at which the message was published, if it records that.
+        self.sent_at = payload[SENT_AT] if is_number(payload.get(SENT_AT)) else None
         try:
             super().__init__(payload, channel=channel, **options)  # type: ignore[no-untyped-call]
         except MALFORMED_ERRORS:

@@ -27,7 +27,8 @@ def _describe_delays(delays: DelayStatus) -> str:
 
 @click.command()
 @click.option("--json", "as_json", is_flag=True, help="Print JSON.")
-def queues(as_json: bool) -> None:
+@click.option("--without-application", is_flag=True, hidden=True)
+def queues(as_json: bool, without_application: bool = False) -> None:
     """Show the number of waiting tasks and consumers for each queue, and which queues are paused.
 
     On RabbitMQ, also counts the delayed tasks, and checks their delivery with a probe.
@@ -38,9 +39,9 @@ def queues(as_json: bool) -> None:
     from celery_platform._operations.health import read_health
 
     settings = read_settings()
-    with open_deployment() as (app, _):
+    with open_deployment(imports=not without_application) as (app, _):
         found, dead = read_status(app, settings)
-        delays = read_delays(app) if settings.uses_rabbitmq else None
+        delays = read_delays(app) if settings.uses_rabbitmq and not without_application else None
         health = read_health(app, settings) if as_json else {}
     if as_json:
         described = [asdict(queue) | {"paused": queue.paused and queue.paused.as_json()} for queue in found]

@@ -3,19 +3,26 @@
 from __future__ import annotations
 
 import os
+import time
+from typing import Any
 
 import click
 from celery import Celery
 from celery.exceptions import BackendError
 from kombu.exceptions import KombuError
 
+from celery_platform._brokers.errors import Unconfirmed
 from celery_platform._brokers.pauses.model import Pause
-from celery_platform._brokers.rabbitmq.alarms import no_wait
+from celery_platform._brokers.rabbitmq.alarms import Blocked, no_wait
 from celery_platform._core.masking import masker
 from celery_platform._operations.pausing import known_pauses
+from celery_platform.cli._answers import print_answer
 from celery_platform.cli.console import printable, read_settings
 from celery_platform.exceptions import PlatformError
 from celery_platform.settings import Settings
+
+#: Seconds to wait for the workers' figures. It passes only if a worker is stopped.
+COMPARE_TIMEOUT = 2
 
 
 class Unavailable(click.ClickException, PlatformError):
@@ -29,10 +36,13 @@ class Unavailable(click.ClickException, PlatformError):
     "--timeout", type=click.FloatRange(min=0, min_open=True), default=30, show_default=True, help="Seconds to wait for all replies."
 )
 @click.option("--worker", "workers", multiple=True, help="Test this worker (name@host) instead of each queue. Can be repeated.")
-def round_trip(timeout: float, workers: tuple[str, ...]) -> None:
+@click.option("--compare", "peers", multiple=True, hidden=True)
+@click.option("--watch", type=click.IntRange(min=0), default=0, hidden=True)
+def round_trip(timeout: float, workers: tuple[str, ...], peers: tuple[str, ...] = (), watch: int = 0) -> None:
     """Send a test task to each queue and print the round-trip time.
 
-    Paused queues are skipped. A worker whose queues are all paused passes if it replies to remote control.
+    Paused queues are skipped. A worker whose queues are all paused passes if it replies to remote control. A busy worker passes if it
+    has completed a run, fails if its processes die instead, and is reported as untested if it has only long tasks.
     """
     settings = read_settings()
     from redis import RedisError
@@ -47,6 +57,7 @@ def round_trip(timeout: float, workers: tuple[str, ...]) -> None:
         # A queue may have been paused in the meantime.
         if missing and (latest := known_pauses(app, settings)).keys() - pauses.keys():
             missing = _ping(app, settings, missing, bool(workers), timeout, latest)
+        found = _watch(app, workers, peers, watch) if peers and not missing else []
     except Unavailable:
         raise
     except Exception as error:
@@ -56,6 +67,30 @@ def round_trip(timeout: float, workers: tuple[str, ...]) -> None:
         raise click.ClickException(f"Cannot send the test task or read its result: {type(error).__name__}: {cause}") from error
     if missing:
         raise click.ClickException(f"No reply from {', '.join(missing)}")
+    if found:
+        print_answer(found)
+        raise click.exceptions.Exit(os.EX_DATAERR)
+
+
+@no_wait()
+def _watch(app: Celery, workers: tuple[str, ...], peers: tuple[str, ...], seconds: int) -> list[dict[str, Any]]:
+    """For a deploy, return the tasks that the release of `workers` has broken. `peers` are all workers of the application."""
+    from celery_platform._observability import run_summary
+
+    deadline = time.monotonic() + seconds
+    while True:
+        try:
+            summaries = run_summary.ask(app, peers, COMPARE_TIMEOUT)
+        except (Unconfirmed, Blocked):
+            # A full broker must not stop the deploy that cures it.
+            summaries = {}
+        release = next((summary.release for worker in workers if (summary := summaries.get(worker))), None)
+        found = [] if release is None else list(run_summary.regressions(summaries, release))
+        if found or time.monotonic() >= deadline:
+            if release is None:
+                click.echo("Warning: The release's tasks were not compared with earlier runs, because no worker reported them.", err=True)
+            return found
+        time.sleep(1)
 
 
 @no_wait()
@@ -78,8 +113,11 @@ def _ping(app: Celery, settings: Settings, targets: list[str], are_workers: bool
             outcome = f"{answer.seconds * 1000:.0f} ms"
         elif isinstance(answer, ping.SkippedPing):
             outcome = "skipped; all its queues are paused"
-        elif are_workers and app.conf.result_backend:
-            outcome = answer.error or "busy with application tasks"
+        elif isinstance(answer, ping.UntestedPing):
+            outcome = "untested"
+            click.echo(f"Warning: {answer.queue} is untested, because it is busy and completed no run within {timeout:g} s.", err=True)
+        elif are_workers:
+            outcome = answer.error or "has completed a run"
         else:
             outcome = answer.error or "sent; the reply cannot be checked without a result backend"
         if answer.error:

@@ -1,0 +1,62 @@
+"""Writes, merges and deletes the files that `_core/run_records.py` describes. All functions raise OSError."""
+
+from __future__ import annotations
+
+import fcntl
+import os
+from collections.abc import Iterable
+from dataclasses import replace
+from pathlib import Path
+
+from celery_platform._core import run_records
+from celery_platform._core.run_records import HOUR, MINUTE, WEEK, Period, Tallies
+
+#: Seconds from the start of an hour until its minutes are merged. Readers show the last 60 minutes one by one.
+MERGE_AFTER = 2 * HOUR + MINUTE
+
+
+def _write(path: Path, content: bytes) -> None:
+    draft = path.with_suffix(".new")
+    try:
+        draft.write_bytes(content)
+        draft.replace(path)
+    finally:
+        draft.unlink(missing_ok=True)
+
+
+def save(directory: Path, start: float, token: str, line: bytes) -> None:
+    """Write the minute that began at a Unix time. A later call with the same token replaces it."""
+    directory.mkdir(mode=0o700, exist_ok=True)
+    _write(directory / f"{int(start // HOUR * HOUR)}.{token}.jsonl", line)
+
+
+def _by_release(periods: Iterable[Period]) -> bytes:
+    merged: dict[str, Period] = {}
+    for period in periods:
+        total = merged.setdefault(period.release, replace(period, tasks=Tallies()))
+        total.minutes |= period.minutes
+        for name, tally in period.tasks.items():
+            total.tasks.of(name).add(tally)
+    return b"".join(period.to_line() for period in merged.values())
+
+
+def tidy(directory: Path, now: float) -> None:
+    """Merge the minutes of past hours, and delete the hours that are more than a week old."""
+    descriptor = os.open(directory, os.O_RDONLY)
+    try:
+        fcntl.flock(descriptor, fcntl.LOCK_EX)
+        for hour, is_whole, path in list(run_records.files(directory)):
+            if hour < now - WEEK - HOUR:
+                path.unlink()
+            elif hour < now - MERGE_AFTER and not is_whole:
+                if not (whole := directory / f"{hour}.jsonl").exists():
+                    _write(whole, _by_release(run_records.read(directory, hour, hour + HOUR)))
+                path.unlink()
+        # A killed process leaves its draft.
+        for draft in directory.glob("*.new"):
+            if draft.name < str(int(now - MERGE_AFTER)):
+                draft.unlink()
+    finally:
+        # A pool process that was forked in the meantime shares the lock.
+        fcntl.flock(descriptor, fcntl.LOCK_UN)
+        os.close(descriptor)

@@ -1,0 +1,210 @@
+"""Counts a worker's runs by task and minute, for deploys, alerts and `celery-stack tasks`.
+
+The end of a run only appends to a queue. A native thread counts the runs and writes them, so no task waits for a lock or for the disk.
+"""
+
+from __future__ import annotations
+
+import atexit
+import logging
+import os
+import re
+import secrets
+import sys
+import time
+from collections import Counter, deque
+from contextlib import suppress
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+from billiard.einfo import ExceptionInfo
+from celery import Celery, bootsteps
+from celery.exceptions import Reject, Retry
+from celery.worker import state
+from celery.worker.request import Request
+
+from celery_platform._core import monkey, outcomes, run_records
+from celery_platform._core.constants import PING
+from celery_platform._core.outcomes import Outcome, Verdict
+from celery_platform._core.run_records import DAY, HOUR, MAX_TEXT, MINUTE, TAIL, Period, Tallies, Tally, bucket, text
+from celery_platform._observability import run_files, run_summary
+from celery_platform._observability.run_summary import Summary
+from celery_platform.settings import Settings
+
+if TYPE_CHECKING:
+    from celery.worker import WorkController
+
+logger = logging.getLogger("celery_platform.runs")
+
+#: The variables in which a worker's unit names the directory of the records, and a container's release after a colon.
+DIRECTORY, RELEASE = "WORKER_RUNS_DIRECTORY", "WORKER_RELEASE"
+#: Seconds between two writes. A killed worker loses the runs since the last write.
+INTERVAL = 2
+#: Seconds between two looks for files to merge or delete.
+TIDY_INTERVAL = 600
+#: The number by which a task's successes must exceed its errors to show that it works in this release.
+PROOF = 10
+_FRAME = re.compile(r'^  File "(?:.*/)?([^/"]+/[^/"]+)", line (\d+)', re.MULTILINE)
+
+#: The task's name, the verdict's outcome and reason, the error, the end, the duration and the wait. A plain tuple is the cheapest.
+_Run = tuple[str, Outcome, str, str, float, float, float | None]
+#: The runs that are not counted yet.
+_ended: deque[_Run] = deque(maxlen=100_000)
+
+
+def note_run(request: Request, verdict: Verdict, seconds: float | None = None, info: ExceptionInfo | None = None) -> None:
+    """Count a run that has ended. `seconds` is its duration if the pool has reported it, and `info` its exception."""
+    now, wait = time.time(), None
+    started = request.time_start or now
+    if sent := getattr(request.message, "sent_at", None):
+        wait = started - max(sent, request.eta.timestamp() if request.eta else 0)
+    error = _describe(verdict, info) if verdict.outcome is Outcome.FAILURE else ""
+    _ended.append((request.name, verdict.outcome, verdict.reason, error, now, now - started if seconds is None else seconds, wait))
+
+
+def _describe(verdict: Verdict, info: ExceptionInfo | None) -> str:
+    error: object = verdict.exception or (outcomes.exception_of(info) if info else None)
+    cause = error.exc if isinstance(error, Retry) else error.reason if isinstance(error, Reject) else None
+    frames = _FRAME.findall(str(info.traceback)[-20_000:]) if info and verdict.reason == outcomes.FAILED else []
+    return type(cause if isinstance(cause, BaseException) else error).__name__ + "".join(f" at {f}:{line}" for f, line in frames[-1:])
+
+
+def own_release() -> str:
+    """Return the name of the release that this process runs."""
+    return os.environ.get(RELEASE, "").rpartition(":")[2] or Path(sys.prefix).parent.resolve().name
+
+
+def _add(tally: Tally, run: _Run) -> None:
+    _, outcome, reason, error, end, seconds, wait = run
+    tally.seconds += max(seconds, 0)
+    tally.durations[bucket(seconds)] += 1
+    if wait is not None:
+        tally.waits[bucket(wait)] += 1
+    if outcome is Outcome.NEUTRAL:
+        tally.other += 1
+        return
+    tally.tail, tally.last = tally.tail[1 - TAIL :] + ("e" if error else "s"), end
+    if not error:
+        tally.succeeded += 1
+        return
+    tally.failed += bool(reason)
+    tally.retried += not reason
+    tally.error = text(error)
+
+
+class Recorder:
+    """The figures of one worker process. Without a directory, they are only kept in memory. `now` is a Unix time."""
+
+    def __init__(self, directory: Path | None, release: str, now: float) -> None:
+        self.directory, self.release = directory, release
+        self.started = self.last_end = time.monotonic()
+        self.completed = self.lost = 0
+        self.periods: deque[Period] = deque(maxlen=run_summary.WINDOW // MINUTE)
+        self._balance = Counter[str]()
+        self._tidied, self._has_warned = 0.0, False
+        # Only the second lock is held while waiting for the disk.
+        self._counting, self._writing = (monkey.original("_thread", "allocate_lock")() for _ in range(2))
+        self._begin_minute(now)
+        self._load(now)
+
+    def _load(self, now: float) -> None:
+        """Read how the tasks behaved on this host in the last day."""
+        periods: list[Period] = []
+        with suppress(OSError):
+            periods = run_records.read(self.directory, now - DAY, now + MINUTE) if self.directory else []
+        earlier = [period for period in periods if period.release != self.release]
+        self.rates = {name: run_summary.error_rate(tally) for name, tally in Tallies.merged(one.tasks for one in earlier).items()}
+        for period in periods:
+            if earlier and period.start > earlier[-1].start:
+                self._credit(period)
+        # The latest minute of this release may belong to a worker that was restarted together with this one.
+        settled = (period.tasks for period in periods if period.release != self.release or period.start < now - MINUTE)
+        self.failing = {name for name, tally in Tallies.merged(settled).items() if run_summary.has_begun_to_fail(tally)}
+
+    def _credit(self, period: Period) -> None:
+        for name in period.tasks.keys() & self.rates.keys():
+            self._balance[name] += period.tasks[name].succeeded - period.tasks[name].errors
+            if self._balance[name] >= PROOF:
+                self.rates[name] = 1
+
+    def _begin_minute(self, now: float) -> None:
+        self.periods.append(Period(now, self.release, 1 << int(now % HOUR // MINUTE)))
+        # Not from `random`, which the application may have seeded.
+        self._token, self._is_saved = secrets.token_hex(6), False
+
+    def _count(self) -> None:
+        tasks = self.periods[-1].tasks
+        if _ended:
+            self.last_end, self._is_saved = time.monotonic(), False
+        for _ in range(len(_ended)):
+            run = _ended.popleft()
+            name, reason = run[0][:MAX_TEXT], run[2]
+            if reason == outcomes.WORKER_LOST:
+                self.lost += name not in self.failing
+            elif reason != outcomes.TIME_LIMIT:
+                self.completed += 1
+            if name != PING:
+                _add(tasks.of(name), run)
+
+    def flush(self, now: float) -> None:
+        """Count the ended runs, and write the current minute if it has changed. An error is logged once, and leaves a gap."""
+        if not self._writing.acquire(timeout=INTERVAL):
+            return
+        try:
+            with self._counting:
+                self._count()
+                period, token = self.periods[-1], self._token
+                line, self._is_saved = b"" if self._is_saved else period.to_line(), True
+                if period.start // MINUTE != now // MINUTE:
+                    self._credit(period)
+                    self._begin_minute(now)
+            if self.directory and line:
+                run_files.save(self.directory, period.start, token, line)
+            if self.directory and abs(now - self._tidied) > TIDY_INTERVAL:
+                self._tidied = now
+                run_files.tidy(self.directory, now)
+        except Exception as error:
+            self._is_saved = False
+            if not self._has_warned:
+                logger.warning("Cannot record this worker's runs in %s: %s: %s", self.directory, type(error).__name__, error)
+            self._has_warned = True
+        finally:
+            self._writing.release()
+
+    def summary(self, queues: list[str], is_working: bool) -> Summary:
+        """Return the figures up to this moment."""
+        with self._counting:
+            self._count()
+            tasks, latest = Tallies.merged(period.tasks for period in self.periods), Tally()
+            for period in list(self.periods)[-run_summary.SHORT_WINDOW // MINUTE :]:
+                for tally in period.tasks.values():
+                    latest.add(tally)
+        now, rates = time.monotonic(), {name: self.rates[name] for name in tasks.keys() & self.rates.keys()}
+        idle = 0 if is_working else now - self.last_end
+        return Summary(self.release, now - self.started, idle, queues, self.completed, self.lost, tasks, latest, rates)
+
+
+def install(app: Celery, settings: Settings) -> None:
+    """Make an application's workers record the runs that are passed to `note_run`."""
+
+    class RunRecords(bootsteps.StartStopStep):
+        recorder: Recorder | None = None
+
+        def start(self, worker: WorkController) -> None:
+            if self.recorder:
+                return
+            directory, pid = os.environ.get(DIRECTORY), os.getpid()
+            recorder = self.recorder = Recorder(Path(directory) if directory else None, own_release(), time.time())
+            monkey.repeat_in_native_thread(INTERVAL, lambda: recorder.flush(time.time()))
+            # Not the `worker_shutdown` signal, which a cold shutdown does not send.
+            atexit.register(lambda: recorder.flush(time.time()) if os.getpid() == pid else None)
+
+        def info(self, worker: WorkController) -> dict[str, Any]:
+            def is_in_time(request: Request) -> bool:
+                limit = request.time_limits[0] or request.task.time_limit or worker.time_limit or settings._longest_run
+                return not request.time_start or time.time() - request.time_start < limit
+
+            queues, is_working = sorted(app.amqp.queues.consume_from), any(map(is_in_time, list(state.active_requests)))
+            return {run_summary.STATS_KEY: self.recorder.summary(queues, is_working).to_json()} if self.recorder else {}
+
+    app.steps["worker"].add(RunRecords)
