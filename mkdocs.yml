@@ -54,6 +54,7 @@ nav:
       - docs/reference/environments.md
       - docs/reference/managed-brokers.md
       - docs/reference/findings.md
+      - docs/reference/recorded-runs.md
       - docs/reference/metrics.md
       - docs/reference/compatibility.md
       - docs/reference/broker-data.md

@@ -48,6 +48,8 @@ class Host:
         self.faults = {}
         #: The error of connecting to the broker, by letter.
         self.broker_errors = {}
+        #: The error of a task that a release breaks, by letter.
+        self.task_errors = {}
         self.tests_run, self.failed = 0, False
         (folder / "run").mkdir(parents=True)
         (self.top / "next/units").mkdir(parents=True)
@@ -60,6 +62,10 @@ class Host:
             subprocess.run(command, check=True)
         elif command[-1] == "check":
             return int(self.faults.get(self.letter("next")) == "check"), "", "ImportError"
+        elif "--compare=celery@default" in command:
+            if error := self.task_errors.get(self.letter()):
+                return 65, json.dumps({"celery-platform": [{"task": "shop.mail", "errors": 9, "runs": 9, "error": error}]}), ""
+            return 0, "", "Warning: celery@default is untested"
         elif command[-1] == "round-trip":
             self.tests_run += 1
             fault = self.faults.get(self.letter())
@@ -101,7 +107,7 @@ class Host:
 
     def revision(self, state, **params):
         defaults = {"contents": ["*"], "check_command": ["check"], "try_command": ["round-trip"], "links": [], "commit": ""}
-        defaults |= {"overlap": True, "wait": False}
+        defaults |= {"overlap": True, "wait": False, "program": "celery-stack -e production"}
         module = self.module(**defaults | {"state": state, "keep_releases": self.keep, "rollback": None, "failure_note": ""} | params)
         return celery_revision.work(module, self.systemd(module))
 
@@ -825,3 +831,35 @@ def test_changed_configuration_file_restarts_the_services_and_needs_the_deploy_c
     host.write("credentials/shop.cfg", "database = other")
     assert host.deploy("a", **commands)["done"] == {UNIT: "restarted", WEB: "restarted"}
     assert host.checked["commands_due"]
+
+
+COMPARE = ["round-trip", "--compare=celery@default"]
+
+
+def test_release_that_breaks_a_task_fails_each_deploy_until_it_is_fixed(host):
+    host.deploy("a", try_command=COMPARE)
+    assert [warning.rpartition(": ")[2] for warning in host.warnings] == ["celery@default is untested"]
+    host.task_errors["b"] = "NameError"
+    for _ in range(2):
+        message = host.fail_to_deploy("b", None, try_command=COMPARE)
+        assert "shop.mail failed in 9 of 9 runs with NameError\nThis host keeps the new release." in message
+        assert "Roll back: celery-stack -e production rollback --application shop" in message
+        assert "celery-stack -e production dead-letters replay --all --task shop.mail" in message
+    assert (host.letter(), (host.top / "previous").resolve().name[0]) == ("b", "a")
+    host.deploy("c", try_command=COMPARE)
+    assert host.letter() == "c"
+
+
+def test_deploy_of_settings_is_not_compared(host):
+    host.deploy("a", try_command=COMPARE)
+    host.task_errors["a"] = "OSError"
+    host.deploy("a", "MAIL=other", try_command=COMPARE)
+    assert host.tests_run == 1
+
+
+@pytest.mark.parametrize(("options", "error"), [(["--watch=60"], "NameError"), ([], "WorkerLostError")])
+def test_host_rolls_back_if_it_is_watched_or_its_processes_die(host, options, error):
+    host.deploy("a")
+    host.task_errors["b"] = error
+    assert f"with {error}\nRolled this host back" in host.fail_to_deploy("b", None, try_command=COMPARE + options)
+    assert (host.letter(), "broke tasks" in host.row("b")) == ("a", True)

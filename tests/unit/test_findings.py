@@ -25,6 +25,8 @@ from ansible_collections.celery_platform.stack.plugins.plugin_utils.status.hosts
 
 FULL = Finding("HostDiskFull", "app1", "the disk is full")
 
+NO_RUNS = {"latest": {"succeeded": 0, "failed": 0}, "tasks": {}, "regressions": []}
+
 
 def messages(tracker, announce=True):
     sent = []
@@ -86,7 +88,8 @@ def test_expected_unit(properties, expected):
         ({"beats": []}, "CeleryBeatMissing"),
         ({"beats": [], "entries": 0, "report_age": None}, ""),
         ({"health": None}, "CeleryBeatStale?"),
-        ({"health": {"waits": {"error": "timeout"}}}, "CeleryQueueLate?"),
+        ({"health": {"waits": {"error": "timeout"}, "work": NO_RUNS}}, "CeleryQueueLate?"),
+        ({"health": {}}, "CeleryTasksFailing?"),
         ({"delays": {"tasks": 1, "stalled": None}}, "CeleryCountdownsStalled?"),
         ({"stdout": "", "stderr": "Error: ConnectionError: refused"}, "CeleryBrokerDown"),
         ({"stdout": "", "stderr": "ImportError: shop"}, "CeleryBrokerDown?"),
@@ -97,7 +100,7 @@ def test_application(changes, expected):
         return {name: changes.get(name, value) for name, value in fields.items()}
 
     schedule = changed(entries=1, report_age=5, tick_age=None, overdue={})
-    health = {"schedule": schedule, "waits": changed(oldest={}, expired_lease=0, set_aside=0)}
+    health = {"schedule": schedule, "waits": changed(oldest={}, expired_lease=0, set_aside=0), "work": NO_RUNS}
     answer = changed(queues=[changed(name="mail", waiting=1, consumers=2, paused=None)], dead_letters=0, health=health, delays=None)
     thresholds = [Threshold(300, {"mail": 600, "unwatched": 0})] * 4
     application = Application("", (), {"mail": 2}, changes.get("beats", [False]), *thresholds, beat_interval=300)

@@ -132,7 +132,7 @@ def test_delayed_tasks_are_counted_and_a_stall_does_not_block_an_upgrade(stalled
 
 def test_queues_are_named_with_their_application():
     rows, findings = check(queues(("default", 3, 0), dead_letters=1), "billing")
-    assert texts(findings) == ["billing: queue default has 3 tasks and no consumer"]
+    assert texts(findings, PROBLEM) == ["billing: queue default has 3 tasks and no consumer"]
     assert rows[0] == "billing: default 3 7 0 NO CONSUMER"
     assert rows[1] == "billing: dead letters 1 celery-exec --application billing celery-platform dead-letters list"
 
@@ -199,7 +199,7 @@ def test_tasks_may_wait_only_for_drained_workers():
 
     rows, findings = check(queues(("default", 3, 0), ("batch", 2, 0)), drained=drained_queues(duties, "orders"))
 
-    assert texts(findings) == ["queue default has 3 tasks and no consumer"]
+    assert texts(findings, PROBLEM) == ["queue default has 3 tasks and no consumer"]
     assert rows[:2] == ["default 3 7 0 NO CONSUMER", f"batch 2 7 0 waiting for `{command('undrain')}`"]
 
 

@@ -21,6 +21,14 @@ class Handler(BaseHTTPRequestHandler):
         self.end_headers()
 HTTPServer(("127.0.0.1", 8099), Handler).serve_forever()
 """
+TRAFFIC = """
+import select, sys, uuid
+from celery_platform.worker import app
+results = []
+while not select.select([sys.stdin], [], [], 0.2)[0]:
+    results.append(app.send_task("accounts.tasks.register", [str(uuid.uuid4())]))
+print(*{result.get(120).partition(",")[0] for result in results})
+"""
 
 
 def stack(node, line):
@@ -61,10 +69,15 @@ def alerts(node):
 
 @pytest.fixture(scope="module")
 def second_release(node, alerts):
-    """Deploy a release with another greeting. The webhook starts first, so that it would receive a wrong shutdown alert."""
+    """Deploy a release with another greeting under traffic, and return the greetings of that traffic.
+
+    The webhook starts first, so that it would receive a wrong shutdown alert.
+    """
     tasks = node.inventory.parents[1] / "accounts/tasks.py"
     tasks.write_text(tasks.read_text().replace("Hello", "Welcome"))
-    node.converge()
+    with subprocess.Popen(node.ssh("celery-exec", "python", "-c", TRAFFIC), stdin=subprocess.PIPE, stdout=subprocess.PIPE) as traffic:
+        node.converge()
+        return sorted(traffic.communicate(timeout=180)[0].decode().split())
 
 
 def test_first_deploy_has_run_the_test_task(node):
@@ -101,9 +114,19 @@ def test_database_schedule_runs(node):
     wait_for("a successful periodic task", has_succeeded, every=2)
 
 
+def test_second_release_takes_over_the_traffic(second_release):
+    assert second_release == ["Hello", "Welcome"]
+
+
 @pytest.mark.usefixtures("second_release")
-def test_second_release_runs(node):
-    assert greeting(node, send(node)) == "Welcome"
+def test_recorded_runs_equal_the_tasks_that_ran(node):
+    users = int(node.host.check_output("runuser -u postgres -- psql -At lab -c 'SELECT count(*) FROM auth_user'"))
+
+    def recorded():
+        tasks = json.loads(stack(node, "tasks --json"))["shop"]["tasks"]
+        return [(task["runs"], task["succeeded"]) for task in tasks if task["name"] == "accounts.tasks.register"]
+
+    wait_for("the recorded runs", lambda: recorded() == [(users, users)], every=2, why=lambda: f"{recorded()} for {users} users")
 
 
 @pytest.mark.usefixtures("second_release")
@@ -146,6 +169,12 @@ def test_one_setting_delivers_a_failed_task_and_the_test_alert(node, alerts):
     assert alerts.content_string.count("This is a test alert") == 2
     assert node.host.check_output("rm /run/switch && systemctl start host-checks && cat /run/switch") == "{}"
     wait_for("the failure", lambda: alerts.contains("accounts.tasks.register failed with TypeError"), seconds=90, every=2)
+
+
+def test_host_reports_a_failing_task(node, alerts):
+    node.celery_python("[app.send_task('accounts.tasks.count_users', [0]).get(120, propagate=False) for _ in range(10)]")
+    node.host.check_output("systemctl start host-checks && systemctl start host-checks")
+    assert alerts.content_string.count("FIRING CeleryTasksFailing") == 1, alerts.content_string
 
 
 def test_rotation_replaces_the_passwords_and_keeps_the_release(node):

@@ -67,17 +67,21 @@ def run(fleet: Fleet, options: Mapping[str, Any]) -> Report:
 
     status = output.document(states, findings, redundant, causes.attribute(findings, groups))
     status |= {"queues": queues, "backups": backups["files"], "deployment": fleet.deployment["id"]}
-    return replace(_report(status, options, backups["summary"], fleet.coloured), extra={"duties": duties})
+    notes = [backups["summary"]]
+    # Only RabbitMQ reports no number of scheduled tasks.
+    if not fleet.members("monitoring") and any(queue.get("scheduled", 0) is None for queue in queues):
+        notes.append("Late queues are not detected: RabbitMQ does not report how long tasks have waited. A monitoring host estimates it.")
+    return replace(_report(status, options, notes, fleet.coloured), extra={"duties": duties})
 
 
-def _report(status: Mapping[str, Any], options: Mapping[str, Any], backups: str, coloured: bool) -> Report:
+def _report(status: Mapping[str, Any], options: Mapping[str, Any], notes: Sequence[str], coloured: bool) -> Report:
     failing = [text for text in status["problems"] if options["strict"] or text not in status["nonblocking_problems"]]
     count = f"{output.counted(len(failing), 'problem')} found"
     error = "\n- ".join([f"{count}:", *failing])
     if options["format"] == "json":
         text = json.dumps(status, indent=4, sort_keys=True)
     else:
-        text = output.text(status, [backups, status["deployment"] and f"Deployment ID: {status['deployment']}"], options["all"], coloured)
+        text = output.text(status, [*notes, status["deployment"] and f"Deployment ID: {status['deployment']}"], options["all"], coloured)
         # The text already lists them.
         error = status["summary"] if options["strict"] else error
     return Report(status, text, [error] if failing else [])

@@ -1,4 +1,4 @@
-"""Circuit breakers, dead letters, metrics and alerts follow the table of run outcomes in docs/explanation/delivery.md."""
+"""Circuit breakers, dead letters, metrics, run records and alerts follow the table of run outcomes in docs/explanation/delivery.md."""
 
 from __future__ import annotations
 
@@ -10,6 +10,8 @@ import pytest
 import redis
 from prometheus_client import CollectorRegistry
 
+from celery_platform._core import run_records
+from celery_platform._core.run_records import Tallies
 from celery_platform._exporter.event_metrics import EventMetrics
 from celery_platform._observability.event_validation import sanitize_event
 from celery_platform._resilience.circuit_breaker import circuit_keys
@@ -110,6 +112,7 @@ def test_outcome_table(site: Site, redis_url: str, webhook: Webhook, pool: str) 
     site.set(broker_url=f"{redis_url}/0", result_backend=f"{redis_url}/0", key_prefix="shop:", max_runs="1")
     site.set(breakers=json.dumps({name: {"failures": 5, "reset": 600} for name in table}))
     site.secret(alert_webhook=webhook.url)
+    site.environment["WORKER_RUNS_DIRECTORY"] = str(site.folder / "runs")
     client, app = redis.Redis.from_url(redis_url), site.producer()
     keys = {name: "shop:" + circuit_keys(name)[0] for name in table}
     client.mset(dict.fromkeys(keys.values(), 1))
@@ -137,6 +140,12 @@ def test_outcome_table(site: Site, redis_url: str, webhook: Webhook, pool: str) 
     assert counted("neutral") == dict.fromkeys(("throws", "ignores", "requeues", "requeues_error"), 1)
     assert counted("succeeded") == {"returns": 2, "replaces": 1, "last": 1}
     assert counted("rejected") == {"rejects": 1, "requeues": 1, "requeues_error": 1}
+    tallies = Tallies.merged(period.tasks for period in run_records.read(site.folder / "runs", 0, 2**40))
+    assert {name: tally.failed for name, tally in tallies.items() if tally.failed} == counted("failed")
+    assert {name: tally.succeeded for name, tally in tallies.items() if tally.succeeded} == counted("succeeded")
+    retried = [name for name, (outcome, reason) in table.items() if outcome == FAILURE and not reason]
+    assert {name: tally.retried for name, tally in tallies.items() if tally.retried} == dict.fromkeys(retried, 1)
+    assert (tallies["retries_error"].error, tallies["polls"].other, tallies["throws"].other) == ("OSError", 1, 1)
     assert not metrics._unended
     assert metrics.longest_running() == 0
     assert sorted(re.findall(r"(\w+) failed with", webhook.all())) == failed

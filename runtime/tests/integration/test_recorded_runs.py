@@ -1,0 +1,135 @@
+"""Real workers record their runs, and the deploy's test and the hosts' checks judge them."""
+
+import json
+import uuid
+
+import pytest
+from ansible_collections.celery_platform.stack.plugins.module_utils.health.work import Watch
+
+from celery_platform._core import run_records
+from celery_platform._core.run_records import Tallies, percentile
+from support.shop import shop
+from support.sites import cli, wait_for
+
+__all__ = ["shop"]
+
+APPLICATION = """
+import os, time
+from celery import Celery
+
+app = Celery("shop")
+app.conf.worker_lost_wait = 0.1
+FAULT = os.environ.get("FAULT")
+
+@app.task(name="reset_password")
+def reset_password(secret, seconds=0):
+    time.sleep(seconds)
+    if FAULT == "dies":
+        os._exit(1)
+    if FAULT == "raises":
+        raise NameError(secret)
+"""
+NODE = "celery@one"
+on_redis = pytest.mark.parametrize("shop", ["redis"], indirect=True)
+
+
+@pytest.fixture
+def start(shop):
+    shop.write(APPLICATION)
+
+    def worker(release, fault="", *options):
+        shop.environment |= {"WORKER_RUNS_DIRECTORY": str(shop.folder / "runs"), "WORKER_RELEASE": release, "FAULT": fault}
+        return shop.worker(f"--hostname={NODE}", "--without-mingle", "--without-gossip", *options)
+
+    return worker
+
+
+def send(shop, count, seconds=0):
+    app = shop.producer()
+    return [app.send_task("reset_password", [f"s3cret-{uuid.uuid4()}", seconds]) for _ in range(count)]
+
+
+def run(shop, count, seconds=0):
+    results = send(shop, count, seconds)
+    wait_for("the tasks", lambda: all(result.ready() for result in results), why=shop.log)
+
+
+def round_trip(shop, *options, status=0):
+    return cli(shop, "round-trip", f"--worker={NODE}", *options, status=status)
+
+
+def findings(shop):
+    file = shop.folder / "work.json"
+    file.write_text(cli(shop, "queues", "--json", "--without-application").stdout)
+    watch = Watch("shop", str(file), {"beats": []}, {"tasks": [("one", [NODE])], "queues": [("one", [NODE])], "schedule": []})
+    return [(one.name, one.level, one.text) for outcome in watch.check("one", ()).values() for one in outcome.findings]
+
+
+def test_broken_release_is_recorded_and_reported(shop, start):
+    with start("old"):
+        run(shop, 12, 0.05)
+        assert findings(shop) == []
+    with start("new", "raises"):
+        run(shop, 20)
+        answer = round_trip(shop, f"--compare={NODE}", status=65).stdout.splitlines()[-1]
+        shop.write("raise SystemExit('The checks must not import the application.')")
+        found = findings(shop)
+
+    error = "NameError at site/shop.py:15"
+    assert json.loads(answer)["celery-platform"] == [{"task": "reset_password", "release": "new", "errors": 20, "runs": 20, "error": error}]
+    assert found == [
+        ("CeleryMostTasksFail", "problem", "20 of 20 tasks failed in the last five minutes"),
+        ("CeleryTasksFailing", "problem", f"reset_password has failed in 20 of 20 runs since release new, with {error}"),
+    ]
+    periods = run_records.read(shop.folder / "runs", 0, 2**40)
+    old, new = (Tallies.merged(period.tasks for period in periods if period.release == name) for name in ("old", "new"))
+    assert [(name, tally.succeeded, tally.failed) for name, tally in (*old.items(), *new.items())] == [
+        ("reset_password", 12, 0),
+        ("reset_password", 0, 20),
+    ]
+    assert percentile(old["reset_password"].durations, 0.5) > 0.04
+    assert old["reset_password"].waits.total() == (0 if "amqp" in shop.environment["CELERY_PLATFORM_BROKER_URL"] else 12)
+    assert b"s3cret" not in b"".join(path.read_bytes() for path in (shop.folder / "runs").iterdir())
+
+
+@on_redis
+def test_release_passes_during_an_outage_that_began_before_it(shop, start):
+    with start("old"):
+        run(shop, 30)
+    with start("old", "raises"):
+        run(shop, 2)
+    with start("new", "raises"):
+        run(shop, 10)
+        assert round_trip(shop, f"--compare={NODE}").stderr == ""
+        assert [finding[:2] for finding in findings(shop)] == [("CeleryTasksFailing", "warning")]
+
+
+@on_redis
+def test_busy_worker_fails_if_its_processes_die(shop, start):
+    send(shop, 500)
+    with start("new", "dies"):
+        assert "its process died in" in round_trip(shop, status=1).stdout
+
+
+@on_redis
+def test_busy_worker_passes_after_a_run_although_it_cannot_write_its_records(shop, start):
+    (shop.folder / "runs").touch()
+    send(shop, 500, 0.5)
+    with start("new"):
+        tested = round_trip(shop)
+    assert (tested.stdout, tested.stderr, shop.log().count("Cannot record")) == (f"{NODE}: has completed a run\n", "", 1)
+
+
+@on_redis
+def test_worker_with_only_long_tasks_is_reported_as_untested(shop, start):
+    send(shop, 1, 600)
+    with start("new", "", "--pool=threads") as worker:
+        assert f"Warning: {NODE} is untested" in round_trip(shop, "--timeout=4").stderr
+        worker.kill()
+
+
+@on_redis
+def test_worker_is_tested_without_a_result_backend(shop, start):
+    del shop.environment["CELERY_PLATFORM_RESULT_BACKEND"]
+    with start("new"):
+        assert round_trip(shop).stdout == f"{NODE}: has completed a run\n"
