@@ -67,7 +67,9 @@ def findings(shop):
 
 def test_broken_release_is_recorded_and_reported(shop, start):
     with start("old"):
-        run(shop, 12, 0.05)
+        shop.run("python", "-c", "from celery_platform.worker import app; app.send_task('reset_password', ['', 0.05]).get(90)")
+        # Plain Celery does not record when it sends a task.
+        run(shop, 11, 0.05)
         assert findings(shop) == []
     with start("new", "raises"):
         run(shop, 20)
@@ -88,7 +90,7 @@ def test_broken_release_is_recorded_and_reported(shop, start):
         ("reset_password", 0, 20),
     ]
     assert percentile(old["reset_password"].durations, 0.5) > 0.04
-    assert old["reset_password"].waits.total() == (0 if "amqp" in shop.environment["CELERY_PLATFORM_BROKER_URL"] else 12)
+    assert old["reset_password"].waits.total() == (0 if "amqp" in shop.environment["CELERY_PLATFORM_BROKER_URL"] else 1)
     assert b"s3cret" not in b"".join(path.read_bytes() for path in (shop.folder / "runs").iterdir())
 
 
