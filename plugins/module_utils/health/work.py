@@ -48,7 +48,7 @@ class Watch:
         output = ""
         with suppress(OSError):
             output = Path(self.file).read_text(errors="replace")
-        fields = {name: Threshold(**value) if isinstance(value, dict) else value for name, value in self.expected.items()}
+        fields = {**self.expected, **{name: Threshold(**value) for name, value in self.expected.items() if isinstance(value, dict)}}
         rows, findings = Application(**fields, is_patient=True).check({"stdout": output, "stderr": output}, time.time())
         running = parse_answer(output)["health"]["work"].get("workers", ()) if rows else ()
         outcomes = {}
