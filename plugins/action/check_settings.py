@@ -38,6 +38,7 @@ from ansible_collections.celery_platform.stack.plugins.plugin_utils.model_inputs
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.paths import ROLES, ROOT, shown
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.queues import is_single_queue
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.role_variables import with_role_variables
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.rules import expanded
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.run import run_lock
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.variable_names import (
     PREFIX,
@@ -309,15 +310,7 @@ class ActionModule(ActionBase):
     `runtime_secrets` one that holds its credentials. Each value is the role's variable that its template names first. Both may also
     name the attribute `connection` or `secrets` of a client in the model.
 
-    `rules` is a list of dicts with these keys:
-
-    - `variable`: the setting that is judged.
-    - `that`: a condition over the role's variables, judged unless it depends on one that is missing or does not fit.
-    - `allowed`: what is allowed, in words.
-    - `found` (optional): an expression for what is wrong. Numbers, words and yes or no are shown without it; lists
-      and dicts never are, since they may hold secrets.
-    - `problem` (optional): instead of `found`, a template that completes the sentence after the variable's name.
-    - `file` (optional): the file to edit, if it is not the one that sets the variable; or "none, ", and what it is.
+    docs/development/rules.md describes the keys of an entry in `rules`.
 
     `controller_packages` lists the Python packages that the role needs on the controller.
 
@@ -593,7 +586,7 @@ class ActionModule(ActionBase):
         for warning in self._rules.get("warnings", []):
             if self._can_judge(warning["that"]) and not templar.evaluate_conditional(warning["that"]):
                 self._warnings.append(text(warning, "text"))
-        for rule in [*self._rules.get("rules", []), *self._rules_of_environments()]:
+        for rule in map(expanded, [*self._rules.get("rules", []), *self._rules_of_environments()]):
             name = rule["variable"]
             if not self._can_judge(rule["that"]):
                 continue

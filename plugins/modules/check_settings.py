@@ -22,6 +22,7 @@ options:
       - Rules that replace those of the role. Use this option with a single role.
       - A rule has the C(variable) to check, the condition C(that), and a description of the C(allowed) values.
       - It may have an expression for the offending value (C(found)) or a template for the message (C(problem)), and the C(file) to edit.
+      - Without C(that), a rule fails if C(found) is not empty, or if the variable is outside its C(range).
     type: list
     elements: dict
 author: Celery Platform

@@ -37,5 +37,5 @@ rules:
     that: 1 <= alertmanager_repeat_page <= alertmanager_repeat_ticket | int
     allowed: a number of hours from 1 to the value of alertmanager_repeat_ticket
   - variable: alertmanager_repeat_ticket
-    that: alertmanager_repeat_ticket <= 96
+    range: [null, 96]
     allowed: at most 96 hours, because Alertmanager keeps its notification log for only 120 hours

@@ -121,7 +121,6 @@ rules:
     that: 0 <= celery_app_deploy_watch | int <= 3600
     allowed: 0 to 3600
   - variable: celery_app_after
-    that: celery_app_after | celery_platform.stack.invalid_unit_names | length == 0
     found: celery_app_after | celery_platform.stack.invalid_unit_names
     allowed: full names of systemd units, such as postgresql.service or postgresql@15-main.service
   - variable: celery_app_after
@@ -129,11 +128,9 @@ rules:
     found: __probe.order_cycles
     allowed: units that do not start after the workers, beat or multi-user.target. The listed units would create an ordering cycle
   - variable: celery_app_deploy_commands
-    that: celery_app_deploy_commands | celery_platform.stack.invalid_commands | length == 0
     found: celery_app_deploy_commands | celery_platform.stack.invalid_commands
     allowed: non-empty commands with balanced quotes
   - variable: celery_app_rollback_commands
-    that: celery_app_rollback_commands | celery_platform.stack.invalid_commands | length == 0
     found: celery_app_rollback_commands | celery_platform.stack.invalid_commands
     allowed: non-empty commands with balanced quotes
   - variable: celery_app_user
@@ -170,7 +167,6 @@ rules:
     found: celery_app_python_download | list
     allowed: either mirror, or archive together with its sha256 of 64 hexadecimal digits
   - variable: celery_app_build_commands
-    that: celery_app_build_commands | celery_platform.stack.invalid_commands | length == 0
     found: celery_app_build_commands | celery_platform.stack.invalid_commands
     allowed: non-empty commands with balanced quotes
   - variable: celery_app_build_commands
@@ -193,7 +189,6 @@ rules:
       an empty list if packages_vendor is true, because build packages are not vendored. Use celery_app_vendor to install prebuilt wheels,
       which need no compiler
   - variable: celery_app_egress
-    that: __celery_app_egress.problems | length == 0
     found: __celery_app_egress.problems
     allowed: inventory groups, hosts, networks, or everywhere. The host names of external brokers must resolve on the controller
   # By these, systemd tells the packets of a service.
@@ -212,11 +207,9 @@ rules:
     that: celery_app_home is match('^/[A-Za-z0-9._/@+-]+$')
     allowed: an absolute path of letters, digits, . _ / @ + and -
   - variable: celery_app_environment
-    that: celery_app_environment | select('in', __celery_app.credential_variables) | length == 0
     found: celery_app_environment | select('in', __celery_app.credential_variables)
     allowed: names other than the NAME_FILE variables that are generated for celery_app_credentials
   - variable: celery_app_secret_environment
-    that: celery_app_secret_environment | select('in', __celery_app.other_variables) | length == 0
     found: celery_app_secret_environment | select('in', __celery_app.other_variables)
     allowed: names that are not already set by celery_app_environment or generated for celery_app_credentials (NAME_FILE)
   - variable: celery_app_cache_url_variables
@@ -230,25 +223,20 @@ rules:
     found: celery_app_cache_url_variables
     allowed: names of letters, digits and _ that neither Celery nor another variable of the inventory sets
   - variable: celery_app_broker_url_variables
-    that: __celery_app_wrong_url_variables | length == 0
     found: __celery_app_wrong_url_variables
     allowed: >-
       names of letters, digits and _ that no other variable of the inventory sets. Of Celery's and the runtime package's own variables,
       only CELERY_BROKER_URL is allowed
   - variable: celery_app_state_folders
-    that: celery_app_state_folders | reject('match', '^(?!.*\.\.)[A-Za-z0-9_][A-Za-z0-9._-]*(/[A-Za-z0-9._-]+)*/?$') | length == 0
     found: celery_app_state_folders | reject('match', '^(?!.*\.\.)[A-Za-z0-9_][A-Za-z0-9._-]*(/[A-Za-z0-9._-]+)*/?$')
     allowed: paths relative to celery_app_source that contain only letters, digits and . _ - /, and no ".."
   - variable: celery_app_state_files
-    that: celery_app_state_files | reject('match', '^(?!.*\.\.)[A-Za-z0-9_][A-Za-z0-9._-]*(/[A-Za-z0-9._-]+)*$') | length == 0
     found: celery_app_state_files | reject('match', '^(?!.*\.\.)[A-Za-z0-9_][A-Za-z0-9._-]*(/[A-Za-z0-9._-]+)*$')
     allowed: paths relative to celery_app_source that contain only letters, digits and . _ - /, and no ".."
   - variable: celery_app_writable_paths
-    that: celery_app_writable_paths | reject('match', '^(/(?![.][.]?(/|$))[A-Za-z0-9._@+-]+)+$') | length == 0
     found: celery_app_writable_paths | reject('match', '^(/(?![.][.]?(/|$))[A-Za-z0-9._@+-]+)+$')
     allowed: absolute paths of letters, digits, . _ / @ + and -
   - variable: celery_app_writable_paths
-    that: celery_app_writable_paths | select('match', __celery_app.closed_paths) | length == 0
     found: celery_app_writable_paths | select('match', __celery_app.closed_paths)
     allowed: >-
       directories outside celery_app_home, the system directories (/boot, /dev, /etc, /opt/celery, /proc, /sys, /usr) and the directories
@@ -262,7 +250,6 @@ rules:
       less than half of rabbitmq_consumer_timeout ({{ rabbitmq_consumer_timeout }}). That timeout also counts the time that a
       prefetched task waits for the previous task. With a longer limit, RabbitMQ could redeliver tasks that are still running
   - variable: celery_app_credentials
-    that: celery_app_credentials | reject('match', '^(?![.][.]?$)[A-Za-z0-9_.-]{1,200}$') | length == 0
     found: celery_app_credentials | reject('match', '^(?![.][.]?$)[A-Za-z0-9_.-]{1,200}$')
     allowed: names of letters, digits, _ . and -
   - variable: celery_app_credentials
@@ -270,7 +257,6 @@ rules:
     found: "['environment']"
     allowed: any name except "environment" if celery_app_runtime is container. That name is reserved for celery_app_secret_environment
   - variable: celery_app_credentials
-    that: celery_app_credentials | select('in', __celery_app.secrets) | length == 0
     found: celery_app_credentials | select('in', __celery_app.secrets)
     allowed: >-
       names that the runtime package does not reserve. Rename these credentials, or set them through celery_app_broker_password,
@@ -280,11 +266,9 @@ rules:
     found: celery_app_credentials | list
     allowed: names that differ in more than case and punctuation, because each name becomes an environment variable NAME_FILE
   - variable: celery_app_credentials
-    that: celery_app_credentials.values() | reject('string') | length == 0
     found: celery_app_credentials | dict2items | rejectattr('value', 'string') | map(attribute='key')
     allowed: string values. Quote values that YAML would read as another type ("12345678", "no")
   - variable: celery_app_credentials
-    that: celery_app_credentials | dict2items | selectattr('value', 'match', '^$|.*ANSIBLE_VAULT') | length == 0
     found: celery_app_credentials | dict2items | selectattr('value', 'match', '^$|.*ANSIBLE_VAULT') | map(attribute='key')
     allowed: a non-empty, decrypted value for each credential. The listed credentials are empty or still encrypted
   - variable: celery_app_companions

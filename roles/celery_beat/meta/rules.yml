@@ -1,7 +1,7 @@
 ---
 rules:
   - variable: celery_beat_max_interval
-    that: celery_beat_max_interval | int >= 1
+    range: [1, null]
     allowed: 1 or more seconds
   - variable: celery_beat_max_interval
     that: (celery_beat_scheduler != __celery_beat.redbeat and not __celery_beat.shares_lock) or celery_beat_max_interval | int <= 10

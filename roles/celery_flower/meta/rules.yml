@@ -2,7 +2,6 @@
 rules:
   # With a slash behind it, the path of a further application's Flower begins as a page of the first one's.
   - variable: celery_app_name
-    that: __celery_monitor.applications[1:] | selectattr('name', 'in', __celery_flower_pages) | length == 0
     found: __celery_monitor.applications[1:] | map(attribute='name') | select('in', __celery_flower_pages)
     allowed: >-
       application names that differ from Flower's own pages ({{ __celery_flower_pages | join(', ') }}), because each application is served
@@ -15,14 +14,11 @@ rules:
       celery_flower_users | rejectattr('name', 'match', '^[A-Za-z0-9_.@-]+$') | length == 0
     found: celery_flower_users | map(attribute='name')
     allowed: names of letters, digits, _ . @ and -
-  - variable: celery_flower_max_tasks
-    that: celery_flower_max_tasks >= 1
-    allowed: 1 or more
+  - {variable: celery_flower_max_tasks, range: [1, null]}
   - variable: celery_flower_options
     that: celery_flower_options | reject('match', '^[a-z][a-z0-9_]*$') | length == 0
     found: celery_flower_options | list
     allowed: Flower option names, which consist of lower-case letters, digits and _
   - variable: celery_flower_options
-    that: celery_flower_options | select('in', __celery_flower_owned_options) | length == 0
     found: celery_flower_options | select('in', __celery_flower_owned_options)
     allowed: Flower options that the role does not manage. Remove the listed options, and use the celery_flower_* variable if there is one

@@ -22,7 +22,6 @@ probes:
       services: "{{ celery_producer_units + ['multi-user.target'] if celery_producer_units else [] }}"
 rules:
   - variable: celery_app_after
-    that: celery_app_after | celery_platform.stack.invalid_unit_names | length == 0
     found: celery_app_after | celery_platform.stack.invalid_unit_names
     allowed: full names of systemd units, such as postgresql.service or postgresql@15-main.service
   - variable: celery_app_after
@@ -30,16 +29,13 @@ rules:
     found: __probe.producer_cycles
     allowed: units that do not start after celery_producer_units or multi-user.target. The listed units would create an ordering cycle
   - variable: celery_producer_units
-    that: celery_producer_units | reject('match', '^[A-Za-z0-9:_.@-]+[.]service$') | length == 0
     found: celery_producer_units | reject('match', '^[A-Za-z0-9:_.@-]+[.]service$')
     allowed: names of systemd services, such as gunicorn.service
   - variable: celery_producer_units
-    that: celery_producer_units | select('match', '^(celery-|flower[.]|redis-|rabbitmq-|prometheus|nginx[.])') | length == 0
     found: celery_producer_units | select('match', '^(celery-|flower[.]|redis-|rabbitmq-|prometheus|nginx[.])')
     allowed: your own services only. Remove the services that Celery Platform manages
   # systemd lets nobody but the user that it starts a service as read the service's secrets.
   - variable: celery_producer_units
-    that: __probe.units | rejectattr('user') | length == 0
     found: __probe.units | rejectattr('user') | map(attribute='name')
     allowed: >-
       services whose unit sets User=, because only that user can read the service's secrets. Set User= with systemctl edit, and remove the
@@ -59,7 +55,6 @@ rules:
       | selectattr('name', 'equalto', celery_producer_user) | length == 0
     allowed: a name that differs from the application's user and all other broker users
   - variable: celery_producer_python_path
-    that: celery_producer_python_path | reject('match', '^/[^:]*$') | length == 0
     found: celery_producer_python_path | reject('match', '^/[^:]*$')
     allowed: absolute paths without a colon
   - variable: celery_producer_python_path

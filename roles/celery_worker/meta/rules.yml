@@ -3,7 +3,6 @@ environments: [[celery_worker_list, __celery_worker.environment]]
 service_environments: [[celery_worker_list, __celery_worker.environment]]
 rules:
   - variable: celery_worker_list
-    that: __celery_worker.refused_arguments | length == 0
     found: __celery_worker.refused_arguments
     allowed: >-
       the application's own options, --include, --max-tasks-per-child, --optimization and --prefetch-multiplier, written as --name or
@@ -20,21 +19,13 @@ rules:
     found: celery_worker_list | map(attribute='name')
     allowed: names of letters, digits, _ and ., at most 100 characters long
   - variable: celery_worker_list
-    that: celery_worker_list | selectattr('queues', 'falsy') | length == 0
     found: celery_worker_list | selectattr('queues', 'falsy') | map(attribute='name')
     allowed: at least one queue for each worker
   - variable: celery_worker_list
-    that: celery_worker_list | map(attribute='queues') | flatten | reject('in', __celery_app.queue_names) | length == 0
     found: celery_worker_list | map(attribute='queues') | flatten | reject('in', __celery_app.queue_names) | unique
     allowed: queues that are listed in celery_app_queues
+  - {variable: celery_worker_list.concurrency, range: [1, null]}
   - variable: celery_worker_list
-    that: celery_worker_list | selectattr('concurrency', 'defined') | rejectattr('concurrency', 'ge', 1) | length == 0
-    found: celery_worker_list | selectattr('concurrency', 'defined') | map(attribute='concurrency')
-    allowed: a concurrency of 1 or more
-  - variable: celery_worker_list
-    that: celery_worker_list | selectattr('concurrency_max', 'defined') | list
-      | celery_platform.stack.workers_that_cannot_grow(celery_worker_concurrency,
-      celery_worker_pool) | length == 0
     found: celery_worker_list | selectattr('concurrency_max', 'defined') | list
       | celery_platform.stack.workers_that_cannot_grow(celery_worker_concurrency,
       celery_worker_pool)
@@ -43,30 +34,22 @@ rules:
     that: celery_worker_list | selectattr('cpu_quota', 'defined') | rejectattr('cpu_quota', 'match', '^[1-9][0-9]{0,6}%$') | length == 0
     found: celery_worker_list | selectattr('cpu_quota', 'defined') | map(attribute='cpu_quota')
     allowed: a cpu_quota as a percentage of one CPU, such as 150%
+  - {variable: celery_worker_list.cpu_weight, range: [1, 10000]}
   - variable: celery_worker_list
-    that: >-
-      celery_worker_list | selectattr('cpu_weight', 'defined') | map(attribute='cpu_weight')
-      | reject('in', range(1, 10001)) | length == 0
-    found: celery_worker_list | selectattr('cpu_weight', 'defined') | map(attribute='cpu_weight')
-    allowed: a cpu_weight from 1 to 10000
-  - variable: celery_worker_list
-    that: __celery_worker.invalid_memory_limits | length == 0
     found: __celery_worker.invalid_memory_limits
     allowed: >-
       a memory_max of at least 32M. Use a size such as 512M, 512Mi or 2GB, a percentage of the host's memory up to 100%, or infinity
   - variable: celery_worker_list
-    that: __celery_worker.limits | map('string') | reject('match', '^[0-9]{1,9}$') | length == 0
     found: __celery_worker.limits | map('string') | reject('match', '^[0-9]{1,9}$')
     allowed: a soft_time_limit, time_limit and max_memory_per_child from 0 to 999999999
   - variable: celery_worker_list
-    that: __celery_worker.invalid_arguments | length == 0
     found: __celery_worker.invalid_arguments
     allowed: --max-tasks-per-child=N and --prefetch-multiplier=N with an integer N, --optimization=default or fair, and --include=MODULES
   - variable: celery_worker_watchdog
     that: celery_worker_watchdog == 0 or 5 <= celery_worker_watchdog < 10 ** 9
     allowed: 5 or more seconds, or 0 for no watchdog
   - variable: celery_worker_stop_margin
-    that: 0 <= celery_worker_stop_margin < 10 ** 9
+    range: [0, 999999999]
     allowed: 0 or more seconds
   - variable: celery_worker_list
     that: >-
@@ -75,13 +58,9 @@ rules:
     found: celery_worker_list | selectattr('time_limit', 'defined') | map(attribute='time_limit')
     allowed: time limits below celery_app_visibility_timeout. Otherwise, kombu's Redis transport redelivers tasks that are still running
   - variable: celery_worker_list
-    that: __celery_worker.without_grace | length == 0
     found: __celery_worker.without_grace
     allowed: a soft_time_limit below the time_limit for each worker. A worker that omits a limit uses the application's value
-  - variable: celery_worker_concurrency
-    that: celery_worker_concurrency is none or celery_worker_concurrency | int >= 1
-    allowed: 1 or more
+  - {variable: celery_worker_concurrency, range: [1, null]}
   - variable: celery_app_queues
-    that: __celery_app.queue_names | reject('in', __celery_worker.consumed_queues) | length == 0
     found: __celery_app.queue_names | reject('in', __celery_worker.consumed_queues)
     allowed: queues that at least one worker consumes. Add the listed queues to a worker in celery_worker_list, or remove them

@@ -55,9 +55,5 @@ rules:
       or ('everywhere' in firewall_ssh_sources and hostvars[inventory_hostname].ansible_port is defined)
     problem: cannot be checked, because the SSH session on {{ inventory_hostname }} has no SSH_CONNECTION variable
     allowed: a login that keeps SSH_CONNECTION. Otherwise use [everywhere], and set ansible_port to the port on which sshd listens
-  - variable: firewall_connections
-    that: 100 <= firewall_connections <= 65535
-    allowed: a number from 100 to 65535
-  - variable: firewall_rollback_seconds
-    that: 10 <= firewall_rollback_seconds <= 600
-    allowed: a number from 10 to 600
+  - {variable: firewall_connections, range: [100, 65535]}
+  - {variable: firewall_rollback_seconds, range: [10, 600]}

@@ -24,9 +24,8 @@ rules:
     problem: is not a valid URL
     allowed: an http:// or https:// URL, or "" to disable the watchdog
   - variable: host_checks_interval
-    that: 10 <= host_checks_interval <= 86400
+    range: [10, 86400]
     allowed: a number of seconds from 10 to 86400
   - variable: host_checks_ignored
-    that: __host_checks.unknown_names | length == 0
     found: __host_checks.unknown_names
     allowed: names of findings as the status shows them, such as CeleryBeatMissing

@@ -14,9 +14,7 @@ rules:
     problem: is set for a host that has syslog-ng
     allowed: >-
       "" for this host, because installing rsyslog would remove syslog-ng. Configure syslog-ng to forward the journal instead
-  - variable: log_forwarder_port
-    that: 1 <= log_forwarder_port <= 65535
-    allowed: a number from 1 to 65535
+  - {variable: log_forwarder_port, range: [1, 65535]}
   - variable: log_forwarder_server_name
     that: log_forwarder_server_name is match('^[A-Za-z0-9.:*_-]+$')
     allowed: a host name that appears in the log collector's certificate

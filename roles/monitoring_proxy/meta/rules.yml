@@ -17,9 +17,7 @@ rules:
     that: monitoring_proxy_users | map(attribute='name') | unique | length == monitoring_proxy_users | length
     found: monitoring_proxy_users | map(attribute='name')
     allowed: a unique name for each user
-  - variable: monitoring_proxy_port
-    that: 1 <= monitoring_proxy_port | int <= 65535
-    allowed: a number from 1 to 65535
+  - {variable: monitoring_proxy_port, range: [1, 65535]}
   - variable: monitoring_proxy_tls
     that: not monitoring_proxy_tls or 'pki' in group_names
     problem: is true, but {{ inventory_hostname }} has no certificate

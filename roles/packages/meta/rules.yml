@@ -17,7 +17,6 @@ rules:
       or change a host's
       roles or Debian release
   - variable: packages_sources
-    that: packages_sources | reject('match', '^deb (\[[^]"]+\] )?[a-z0-9+]+:\S+ \S+') | length == 0
     found: packages_sources | reject('match', '^deb (\[[^]"]+\] )?[a-z0-9+]+:\S+ \S+') | map('regex_replace', '://[^/@]*@', '://')
     allowed: lines in sources.list(5) format, such as `deb https://mirror.example.org/debian trixie main`
   - variable: packages_proxy

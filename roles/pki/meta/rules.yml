@@ -103,7 +103,7 @@ rules:
     problem: contains a CA {{ 'that has expired' if __pki_ca_days_left | int < 0 else 'with ' ~ __pki_ca_days_left ~ ' days left' }}
     allowed: a CA that is valid for longer than pki_renew_days. Run `celery-stack replace-ca`
   - variable: pki_certificate_days
-    that: 0 < pki_certificate_days <= 825
+    range: [1, 825]
     allowed: a number from 1 to 825, because clients reject certificates with a longer lifetime
   - variable: pki_renew_days
     that: 0 < pki_renew_days < pki_certificate_days
@@ -117,7 +117,6 @@ rules:
     found: pki_addresses
     allowed: IPv4 and IPv6 addresses. Write IPv6 addresses in compressed, lower-case form
   - variable: pki_names
-    that: (pki_names + pki_addresses) | map('lower') | select('in', __pki.of_others) | length == 0
     found: (pki_names + pki_addresses) | map('lower') | select('in', __pki.of_others)
     allowed: >-
       names and addresses (in pki_names and pki_addresses) that belong to this host only. Remove those of other inventory hosts, and

@@ -23,11 +23,9 @@ rules:
       true or unset, because Prometheus monitors RabbitMQ on hosts other than {{ inventory_hostname }}. To stop monitoring RabbitMQ, set
       rabbitmq_targets to []
   - variable: prometheus_scrape_interval
-    that: 5 <= prometheus_scrape_interval <= 60
+    range: [5, 60]
     allowed: 5 to 60 seconds, because alert rules evaluate windows of a few minutes
-  - variable: prometheus_retention_days
-    that: prometheus_retention_days >= 1
-    allowed: 1 or more
+  - {variable: prometheus_retention_days, range: [1, null]}
   - variable: prometheus_retention_size
     that: prometheus_retention_size | celery_platform.stack.native_size('prometheus') is match('^[1-9]([0-9]*[MGT]|[0-9]{6,})B$')
     allowed: a size of at least 1MB with a unit such as MB, GB or Gi
@@ -43,20 +41,18 @@ rules:
   - variable: prometheus_assets
     that: prometheus_assets is match('^/[A-Za-z0-9._/@+-]+$')
     allowed: an absolute path of letters, digits, . _ / @ + and -
-  - variable: prometheus_queue_length
-    that: prometheus_queue_length >= 0
-    allowed: 0 or more
+  - {variable: prometheus_queue_length, range: [0, null]}
   - variable: prometheus_queue_wait
-    that: 0 <= prometheus_queue_wait <= 31536000
+    range: [0, 31536000]
     allowed: 1 to 31536000 seconds (a year), or 0 to disable the alert
   - variable: prometheus_periodic_grace
-    that: 0 <= prometheus_periodic_grace <= 31536000
+    range: [0, 31536000]
     allowed: 1 to 31536000 seconds (a year), or 0 to disable the alert
   - variable: prometheus_longest_pause
-    that: 0 <= prometheus_longest_pause <= 31536000
+    range: [0, 31536000]
     allowed: 1 to 31536000 seconds (a year), or 0 to disable the alert
   - variable: prometheus_longest_set_aside
-    that: 0 <= prometheus_longest_set_aside <= 31536000
+    range: [0, 31536000]
     allowed: 1 to 31536000 seconds (a year), or 0 to disable the alert
   - variable: prometheus_queue_wait_overrides
     that: not prometheus_queue_wait_overrides | celery_platform.stack.invalid_thresholds('queue', __celery_monitor.applications)

@@ -80,32 +80,30 @@ rules:
     allowed: >-
       distinct ports from 1024 to 65535 for rabbitmq_port, rabbitmq_management_port, rabbitmq_metrics_port and rabbitmq_metrics_tls_port
   - variable: rabbitmq_memory_watermark
-    that: 0 <= rabbitmq_memory_watermark | float <= 1
+    range: [0, 1]
     allowed: a fraction of the host's memory, from 0 to 1
   - variable: rabbitmq_net_ticktime
-    that: rabbitmq_net_ticktime | int > 0
+    range: [1, null]
     allowed: a positive number of seconds
   - variable: rabbitmq_consumer_timeout
-    that: rabbitmq_consumer_timeout | int > 0
+    range: [1, null]
     allowed: a positive number of seconds
   - variable: rabbitmq_managed_consumer_timeout
-    that: rabbitmq_managed_consumer_timeout | int > 0
+    range: [1, null]
     allowed: a positive number of seconds
   - variable: rabbitmq_dead_letters_expire
-    that: rabbitmq_dead_letters_expire | int >= 0
+    range: [0, null]
     allowed: a number of seconds that is not negative
   - variable: rabbitmq_dead_letters_max
-    that: rabbitmq_dead_letters_max | int >= 0
+    range: [0, null]
     allowed: a number that is not negative
   - variable: rabbitmq_bind
     that: rabbitmq_bind | length > 0
     allowed: at least one address
   - variable: rabbitmq_bind
-    that: rabbitmq_bind | select('search', '[][ ]') | length == 0
     found: rabbitmq_bind | select('search', '[][ ]')
     allowed: addresses of the host. Write IPv6 addresses without brackets
   - variable: rabbitmq_bind
-    that: rabbitmq_bind | select('in', __probe.foreign_binds) | length == 0
     found: rabbitmq_bind | select('in', __probe.foreign_binds)
     allowed: >-
       addresses of the interfaces of {{ inventory_hostname }}. {{ __site.address_advice }}
@@ -137,7 +135,6 @@ rules:
     that: rabbitmq_cookie is match('^[!-~]+$')
     allowed: ASCII letters, digits and punctuation
   - variable: rabbitmq_plugins
-    that: rabbitmq_plugins | reject('match', '^[a-z][a-z0-9_]*$') | length == 0
     found: rabbitmq_plugins | reject('match', '^[a-z][a-z0-9_]*$')
     allowed: plugin names as shown by rabbitmq-plugins list
   - variable: rabbitmq_tls_name
@@ -151,7 +148,6 @@ rules:
     found: rabbitmq_users | map(attribute='name')
     allowed: any name except guest, which is RabbitMQ's default user
   - variable: rabbitmq_users
-    that: __rabbitmq.users | map(attribute='password', default='') | reject | length == 0
     found: __rabbitmq.users | map(attribute='name') | zip(__rabbitmq.users | map(attribute='password', default=''))
       | rejectattr(1) | map('first')
     allowed: >-
@@ -160,13 +156,10 @@ rules:
     that: __rabbitmq.users | selectattr('purpose', 'defined') | selectattr('purpose', 'equalto', 'administrator') | length > 0
     allowed: a password for the RabbitMQ administrator
   - variable: rabbitmq_users
-    that: rabbitmq_users | selectattr('application', 'defined') | map(attribute='application')
-      | reject('in', __rabbitmq.application_names) | length == 0
     found: rabbitmq_users | selectattr('application', 'defined') | map(attribute='application')
       | reject('in', __rabbitmq.application_names)
     allowed: applications that are listed in rabbitmq_applications
   - variable: rabbitmq_settings
-    that: rabbitmq_settings | select('match', __rabbitmq_owned_settings) | length == 0
     found: rabbitmq_settings | select('match', __rabbitmq_owned_settings)
     allowed: settings that the role does not manage. Remove the listed settings, and use their rabbitmq_* variables instead
   - variable: rabbitmq_settings

@@ -70,9 +70,7 @@ rules:
       {{ __redis.other }}, because {{ inventory_hostname }} already uses it and its data cannot be migrated. To switch and start empty,
       wait until all queues are empty (celery-stack status), stop the server (systemctl disable --now {{ __redis.other }}-server), move
       everything out of /var/lib/{{ __redis.other }}, and run the playbook again
-  - variable: redis_port
-    that: 1 <= redis_port | int <= 65535
-    allowed: a number from 1 to 65535
+  - {variable: redis_port, range: [1, 65535]}
   - variable: redis_port
     that: __probe.ports[__redis.config] | default(redis_port | int) == redis_port | int
     allowed: >-
@@ -93,7 +91,7 @@ rules:
     found: redis_after
     allowed: full names of systemd units, such as wg-quick@wg0.service
   - variable: redis_min_replicas_max_lag
-    that: redis_min_replicas_max_lag | int >= 0
+    range: [0, null]
     allowed: a number of seconds, 0 or more
   - variable: redis_cache_maxmemory
     that: redis_cache_maxmemory | celery_platform.stack.native_size('redis') is match('^([1-9][0-9]*([kKmMgG][bB]?)?)?$')
@@ -102,11 +100,9 @@ rules:
     that: redis_bind | length > 0
     allowed: at least one address of the host
   - variable: redis_bind
-    that: redis_bind | select('search', '[][ ]') | length == 0
     found: redis_bind | select('search', '[][ ]')
     allowed: addresses of the host. Write IPv6 addresses without brackets
   - variable: redis_bind
-    that: redis_bind | select('in', __probe.foreign_binds) | length == 0
     found: redis_bind | select('in', __probe.foreign_binds)
     allowed: >-
       addresses of the interfaces of {{ inventory_hostname }}. {{ __site.address_advice }}
@@ -140,7 +136,6 @@ rules:
     file: hosts.yml
     allowed: true only for hosts in the group pki. Add the host to that group, or set false to disable encryption on a trusted network
   - variable: redis_users
-    that: __redis.users | map(attribute='password', default='') | reject | length == 0
     found: __redis.users | map(attribute='name') | zip(__redis.users | map(attribute='password', default='')) | rejectattr(1)
       | map('first')
     allowed: a password for each listed user. Set it in the user's entry, or in its dedicated variable, such as redis_exporter_password
@@ -159,7 +154,7 @@ rules:
       a rename in two deploys, so that the replicas stay connected. First keep both users, set redis_replication_user to the new name and
       deploy to all hosts. Then remove the old user and deploy again
   - variable: redis_backup_max_age
-    that: redis_backup_max_age >= 0
+    range: [0, null]
     allowed: a number of seconds, or 0 to disable the check
   - variable: redis_backup_recipients
     that: redis_backup_recipients | reject('match', 'age1|ssh-(ed25519|rsa) ') | length == 0
@@ -169,7 +164,6 @@ rules:
     that: not __redis.replicated or __redis.sentinel_user is truthy
     allowed: a password for the Sentinels. It is required because the group redis has several hosts
   - variable: redis_settings
-    that: redis_settings | select('in', __redis_owned_settings) | length == 0
     found: redis_settings | select('in', __redis_owned_settings)
     allowed: >-
       settings that the role does not manage. Use the matching redis_* variables instead. In place of user and rename-command, restrict

@@ -29,7 +29,6 @@ rules:
       {{ __probe.ports[__redis_sentinel.config] }}, the current Sentinel port on {{ inventory_hostname }}. It cannot be changed,
       because other hosts connect to it
   - variable: redis_sentinel_bind
-    that: redis_sentinel_bind | select('search', '[][ ]') | length == 0
     found: redis_sentinel_bind | select('search', '[][ ]')
     allowed: addresses of the host. Write IPv6 addresses without brackets
   - variable: redis_sentinel_master
@@ -40,10 +39,10 @@ rules:
     problem: (the password of the user {{ __redis.sentinel_user.name }}) contains whitespace or a quote
     allowed: a password without whitespace or quotes, because Sentinel would write them to its state file and then fail to parse it
   - variable: redis_sentinel_down_after
-    that: 500 <= redis_sentinel_down_after | int <= 15000
+    range: [500, 15000]
     allowed: 500 to 15000 milliseconds, so that failover begins before a crashed Redis restarts after 20 seconds
   - variable: redis_sentinel_failover_timeout
-    that: redis_sentinel_failover_timeout | int > 0
+    range: [1, null]
     allowed: a positive number of milliseconds
   - variable: group redis_sentinel
     that: groups['redis'] | default([]) | length > 1

@@ -1,11 +1,9 @@
 ---
 # Rules for variables that hold an environment, by the keys under which a role's meta/rules.yml names them. ENVIRONMENT is that variable.
 environments:
-  - that: ENVIRONMENT | reject('match', '^[A-Za-z_][A-Za-z0-9_]*$') | length == 0
-    found: ENVIRONMENT | reject('match', '^[A-Za-z_][A-Za-z0-9_]*$')
+  - found: ENVIRONMENT | reject('match', '^[A-Za-z_][A-Za-z0-9_]*$')
     allowed: names of letters, digits and _ that do not start with a digit
-  - that: ENVIRONMENT.values() | reject('string') | length == 0
-    found: ENVIRONMENT | dict2items | rejectattr('value', 'string') | map(attribute='key')
+  - found: ENVIRONMENT | dict2items | rejectattr('value', 'string') | map(attribute='key')
     allowed: >-
       string values. Use quotes ("8", "false"), because YAML converts no, 0644 and 1.10 to false, 420 and 1.1
   - that: ENVIRONMENT.values() | map('string') | select('search', __site_refused_characters) | length == 0
@@ -13,8 +11,7 @@ environments:
     allowed: values without NUL characters or unpaired Unicode surrogates
 # Of services that run with the runtime package.
 service_environments:
-  - that: ENVIRONMENT | select('match', '^CELERY_PLATFORM_') | length == 0
-    found: ENVIRONMENT | select('match', '^CELERY_PLATFORM_')
+  - found: ENVIRONMENT | select('match', '^CELERY_PLATFORM_')
     allowed: application variables only. Configure the runtime package with celery_app_settings or the matching role variable
   - that: >-
       ENVIRONMENT | select('in', __site_celery_variables) | reject('eq', 'CELERY_RESULT_BACKEND') | length == 0

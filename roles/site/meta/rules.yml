@@ -45,7 +45,6 @@ rules:
     found: __site.machine_applications
     allowed: a different application for each inventory name of the same machine ({{ __site.machine_names | join(', ') }})
   - variable: site_takeover
-    that: site_takeover | reject('in', __site_takeover_effects) | length == 0
     found: site_takeover | reject('in', __site_takeover_effects)
     allowed: a list with any of {{ __site_takeover_effects | join(', ') }}
   - variable: "{{ inventory_hostname }}"
@@ -58,14 +57,12 @@ rules:
       a different host, or site_takeover: [{{ __probe.in_use | join(', ') }}] to take the services over.
       {{ __site.refused_takeovers | map(attribute='key') | map('extract', __site_takeover_effects) | join(' ') }}
   - variable: "{{ inventory_hostname }}"
-    that: __probe.foreign | length == 0
     found: __probe.foreign
     file: none, these paths are on the host
     allowed: >-
       a host on which these paths do not exist. Celery Platform did not create them, and would overwrite them. Rename them, or change
       celery_app_name or celery_app_home if the paths contain that value
   - variable: "{{ inventory_hostname }}"
-    that: __probe.closed | length == 0
     found: __probe.closed
     file: none, these directories are on the host
     allowed: >-
