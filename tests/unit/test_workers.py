@@ -6,6 +6,7 @@ import re
 from pathlib import Path
 from typing import Any
 
+import pytest
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.values.workers import (
     environment_of_workers,
     pool_options,
@@ -115,3 +116,11 @@ def test_a_worker_has_a_share_of_its_hosts_memory_unless_it_says_otherwise(tmp_p
         worker = {"name": "one", "queues": ["default"], **own}
         unit = site(tmp_path / most, worker=worker).render("celery_worker/templates/celery-worker.service.j2")
         assert re.findall(r"^MemoryMax=(.*)$", unit, re.MULTILINE) == [most]
+
+
+@pytest.mark.parametrize("value", ["2", 2.0])
+def test_integer_keys_reach_the_unit_as_integers(value: Any) -> None:
+    keys = ("concurrency", "concurrency_max", "cpu_weight", "max_memory_per_child", "soft_time_limit", "time_limit")
+    (unit,) = worker_units([{"name": "2", **dict.fromkeys(keys, value)}], "worker", "service")
+
+    assert {key: repr(found) for key, found in unit["vars"]["worker"].items()} == {"name": "'2'", **dict.fromkeys(keys, "2")}

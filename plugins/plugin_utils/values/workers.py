@@ -7,9 +7,11 @@ from collections.abc import Iterable
 from typing import Any
 
 from ..queues import queue_list
+from ..variable_names import role_options
 from .sizes import native_size
 
-INTEGER_KEYS = ("concurrency", "concurrency_max", "cpu_weight", "max_memory_per_child", "soft_time_limit", "time_limit")
+#: Read on import, which happens once, before Ansible forks its workers.
+INTEGER_KEYS = tuple(key for key, spec in role_options("celery_worker")["celery_worker_list"]["options"].items() if spec["type"] == "int")
 #: The runtime package's default. Here it is only the lower bound of an autoscaling worker.
 DEFAULT_CONCURRENCY = 2
 #: Python and Celery alone need more than this many bytes. A lower limit is a number without its unit.
