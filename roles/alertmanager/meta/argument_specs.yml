@@ -30,11 +30,14 @@ argument_specs:
       alertmanager_receivers:
         description: >-
           Additional notification channels in Alertmanager's receiver syntax, as one list per type (email_configs, pagerduty_configs,
-          webhook_configs). Only Alertmanager can read the secrets in these lists.
+          webhook_configs). Only Alertmanager can read the secrets in these lists. See
+          https://prometheus.io/docs/alerting/latest/configuration/#receiver.
         type: dict
         default: {}
       alertmanager_global:
-        description: Global Alertmanager settings that all receivers share, such as smtp_smarthost and smtp_from.
+        description: >-
+          Global Alertmanager settings that all receivers share, such as smtp_smarthost and smtp_from. Only Alertmanager can read the
+          secrets among them.
         type: dict
         default: {}
       alertmanager_watchdog_url:

@@ -161,10 +161,11 @@ argument_specs:
         choices: [redis, rabbitmq]
         default: redis
       celery_app_redis_password:
-        description: Password of the application's user in Redis and Sentinel, at least 24 characters.
+        description: Password of the application's user in Redis and Sentinel, at least 24 characters. Store it in the vault.
         type: str
       celery_app_rabbitmq_password:
-        description: Password of the application's user in RabbitMQ, at least 24 characters. Required if the broker is RabbitMQ.
+        description: >-
+          Password of the application's user in RabbitMQ, at least 24 characters. Required if the broker is RabbitMQ. Store it in the vault.
         type: str
       celery_app_broker_url:
         description: >-
@@ -187,7 +188,7 @@ argument_specs:
           Redis password.
         type: str
       celery_app_sentinel_user:
-        description: User name for externally managed Sentinels, if they have ACL users.
+        description: User name for externally managed Sentinels, if they have ACL users. Set their master name in C(redis_sentinel_master).
         type: str
         default: ""
       celery_app_sentinel_password:
@@ -197,7 +198,8 @@ argument_specs:
       celery_app_tls_ca_file:
         description: >-
           Path on the hosts of the CA bundle for a managed broker or result backend. By default, the system CAs verify these servers. The
-          inventory's own servers are always verified against C(pki_ca_file) alone.
+          inventory's own servers are always verified against C(pki_ca_file) alone. Connections to externally managed Sentinels use TLS if
+          this is not empty.
         type: str
       celery_app_queues:
         description: >-
@@ -252,14 +254,16 @@ argument_specs:
         type: dict
         default: {}
       celery_app_encryption_keys:
-        description: Keys from C(celery-platform generate-key). The first key encrypts, and all keys can decrypt.
+        description: >-
+          Keys for the runtime setting C(encryption), from C(celery-platform generate-key). The first key encrypts, and all keys can
+          decrypt.
         type: list
         elements: str
         default: []
       celery_app_alert_webhook:
         description: >-
           URL to which workers and beat send failed tasks and crashes, in the format of C(alertmanager_webhook). Without a monitoring host,
-          that is the default. An empty value disables these alerts.
+          that is the default. An empty value disables these alerts. Store it in the vault.
         type: str
       celery_app_deploy_commands:
         description: >-
@@ -309,14 +313,15 @@ argument_specs:
         default: {}
       celery_app_secret_environment:
         description: >-
-          Secrets to pass as environment variables, as a mapping of names to strings. Only the application's services and C(celery-exec)
-          receive them. The values are masked in logs, alerts and remote control replies, so do not use ordinary words.
+          Secrets to pass as environment variables, such as C(SECRET_KEY) or C(DATABASE_URL), in a mapping of names to strings. Only the
+          application's services and C(celery-exec) receive them. The values are masked in logs, alerts and remote control replies, so do
+          not use ordinary words.
         type: dict
         default: {}
       celery_app_cache_url_variables:
         description: >-
-          Names of environment variables that receive the URL of the cache instance of Redis, also on producers. The instance is started
-          if no host has one. It evicts keys when it is full, and loses them when it restarts.
+          Names of environment variables, such as C(REDIS_URL), that receive the URL of the cache instance of Redis, also on producers. The
+          instance is started if no host has one. It evicts keys when it is full, and loses them when it restarts.
         type: list
         elements: str
         default: []
@@ -326,9 +331,9 @@ argument_specs:
         default: false
       celery_app_broker_url_variables:
         description: >-
-          Names of environment variables that receive the broker's URL with its password, for an application that runs tasks inline
-          unless its own broker setting is given. Producers receive the URL of their own user. C(CELERY_BROKER_URL) is allowed, but is set
-          only until the application has loaded its configuration.
+          Names of environment variables, such as C(PRETALX_CELERY_BROKER), that receive the broker's URL with its password, for an
+          application that runs tasks inline unless its own broker setting is given. Producers receive the URL of their own user.
+          C(CELERY_BROKER_URL) is allowed, but is set only until the application has loaded its configuration.
         type: list
         elements: str
         default: []
@@ -419,7 +424,7 @@ argument_specs:
       celery_app_umask:
         description: >-
           Umask of workers, beat and C(celery-exec), as a quoted octal number such as C("0027"). Defaults to C("0077"), or to C("0022") in
-          containers.
+          containers. C("0027") lets the group read new files, and C("0007") also lets it write them.
         type: str
       celery_app_shared_group:
         description: >-

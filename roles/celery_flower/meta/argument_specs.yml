@@ -30,7 +30,7 @@ argument_specs:
         default: 10000
       celery_flower_options:
         description: >-
-          Additional Flower options, such as natural_time and tasks_columns. Do not include secrets, because every user on the host can
-          read these options.
+          Additional Flower options, such as natural_time and tasks_columns. Do not include secrets, because every user on the host can read
+          these options. See https://flower.readthedocs.io/en/latest/config.html.
         type: dict
         default: {}

@@ -11,14 +11,18 @@ argument_specs:
         type: str
         default: monitoring
       celery_monitor_redis_password:
-        description: Password of the monitoring user in Redis and Sentinel, at least 24 characters. Required if the broker is Redis.
+        description: >-
+          Password of the monitoring user in Redis and Sentinel, at least 24 characters. Required if the broker is Redis. Store it in the
+          vault.
         type: str
       celery_monitor_rabbitmq_password:
-        description: Password of the monitoring user in RabbitMQ, at least 24 characters. Required if the broker is RabbitMQ.
+        description: >-
+          Password of the monitoring user in RabbitMQ, at least 24 characters. Required if the broker is RabbitMQ. Store it in the vault.
         type: str
       celery_monitor_broker_url:
         description: >-
-          Broker URL for monitoring, without a password. Defaults to C(celery_app_broker_url) with C(celery_monitor_user) as the user.
+          Broker URL for monitoring, without a password. Defaults to C(celery_app_broker_url), with C(celery_monitor_user) as the user if
+          the server belongs to this inventory.
         type: str
       celery_monitor_broker_password:
         description: >-

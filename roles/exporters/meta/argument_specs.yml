@@ -19,7 +19,7 @@ argument_specs:
       exporters_address:
         description: >-
           Address or DNS name at which Prometheus reaches the host. The host's certificate must include it. Defaults to
-          C(site_internal_address).
+          C(site_internal_address). Set this per host.
         type: str
       exporters_bind:
         description: Address that the exporters listen on. Defaults to C(exporters_address) with TLS, and to 127.0.0.1 without TLS.
@@ -41,7 +41,8 @@ argument_specs:
         type: int
         default: 9123
       exporters_celery_port:
-        description: TCP port of the Celery exporter, which listens on 127.0.0.1 on the monitoring hosts.
+        description: >-
+          TCP port of the Celery exporter, which listens on 127.0.0.1 on the monitoring hosts. Further applications use the following ports.
         type: int
         default: 9808
       exporters_blackbox_port:

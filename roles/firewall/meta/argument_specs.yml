@@ -54,7 +54,9 @@ argument_specs:
         elements: int
         default: []
       firewall_extra_rules:
-        description: Additional rules in nftables syntax. They are evaluated before the flows and apply only to new connections.
+        description: >-
+          Additional rules in nftables syntax. They are evaluated before the flows and apply only to new connections. An example is C(ip
+          saddr 192.0.2.0/24 drop).
         type: list
         elements: str
         default: []
@@ -65,7 +67,8 @@ argument_specs:
         type: int
         default: 2000
       firewall_addresses:
-        description: Source addresses or DNS names of the host's outgoing packets, if they differ from C(site_internal_address).
+        description: >-
+          Source addresses or DNS names of the host's outgoing packets, if they differ from C(site_internal_address). Set this per host.
         type: list
         elements: str
       firewall_rollback_seconds:

@@ -7,8 +7,8 @@ argument_specs:
     options:
       host_checks_webhook:
         description: >-
-          URL of the receiver that a host notifies while there is no working monitoring. By default,
-          C(alertmanager_webhook), or else C(celery_app_alert_webhook). An empty value disables the notifications.
+          URL of the receiver that a host notifies while there is no working monitoring. By default, C(alertmanager_webhook), or else
+          C(celery_app_alert_webhook). An empty value disables the notifications. Store it in the vault.
         type: str
       host_checks_interval:
         description: Seconds between runs. A finding is sent when two consecutive runs have seen it.

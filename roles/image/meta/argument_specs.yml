@@ -23,5 +23,7 @@ argument_specs:
         type: str
         default: docker.io/library/debian:trixie-slim
       image_directory:
-        description: Directory on the controller in which images are built. Defaults to a subdirectory of C(celery_app_build_directory).
+        description: >-
+          Directory on the controller in which images are built. Defaults to a subdirectory of C(celery_app_build_directory) for each
+          application and deployment, so that deployments can build at the same time.
         type: path

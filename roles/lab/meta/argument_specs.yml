@@ -13,7 +13,9 @@ argument_specs:
         choices: [started, absent, saved, restored]
         default: started
       lab_release:
-        description: Debian or (untested) Ubuntu release of the lab hosts. Defaults to the LAB_RELEASE environment variable, or else trixie.
+        description: >-
+          Release of the lab hosts: Debian 12 (bookworm) or 13 (trixie), or, untested, Ubuntu 24.04 (noble) or 26.04 (resolute). Defaults to
+          the LAB_RELEASE environment variable, or else trixie.
         type: str
         choices: [bookworm, trixie, noble, resolute]
       lab_host_number:
@@ -40,16 +42,17 @@ argument_specs:
       lab_preloaded_packages:
         description: >-
           Debian packages that are downloaded once into the host image, instead of by each host. Defaults to C(rabbitmq-server) if several
-          hosts run RabbitMQ, and otherwise to none.
+          hosts run RabbitMQ, and otherwise to none. Only RabbitMQ is large enough to justify the additional image.
         type: list
         elements: str
       lab_nested:
         description: >-
           Whether the lab hosts can run containers. Enabled by default if any host has C(celery_app_runtime) set to C(container) when the
-          hosts are created.
+          hosts are created. Each host then gets an additional capability and its own container storage.
         type: bool
       lab_directory:
-        description: Directory on the controller for the lab's state. Defaults to C(.lab) in the checkout.
+        description: >-
+          Directory on the controller for the lab's state: its SSH key, known hosts and pip's cache. Defaults to C(.lab) in the checkout.
         type: path
       lab_inventory:
         description: Directory of the lab's inventory, or its file if environments share the directory. This path identifies the lab.

@@ -28,7 +28,7 @@ argument_specs:
       monitoring_proxy_bind:
         description: >-
           Addresses that the proxy listens on. With TLS, the default is all IPv4 addresses (C(*)) and, if the host has IPv6, all IPv6
-          addresses (C([::])). Without TLS, the default is 127.0.0.1.
+          addresses (C([::])). Without TLS, the default is 127.0.0.1. nginx rejects C([::]) on a host without IPv6.
         type: list
         elements: str
       monitoring_proxy_port:

@@ -27,7 +27,7 @@ argument_specs:
       pki_client_certificate_file:
         description: >-
           Path of the certificate for client programs, such as the application. With C(pki_private_ca=false), the file must already exist,
-          and the default is the host's certificate.
+          and the default is the host's certificate. A generated client certificate cannot be used to impersonate the host's servers.
         type: path
       pki_client_key_file:
         description: >-
@@ -45,10 +45,11 @@ argument_specs:
         default: true
       pki_ca_directory:
         description: >-
-          Directory of the private CA on the controller. Hosts trust every C(*.crt) file in it, and C(ca.crt) issues new certificates.
+          Directory of the private CA on the controller, with its key C(ca.key). Hosts trust every C(*.crt) file in it, and C(ca.crt) issues
+          new certificates. The role's README describes the default.
         type: path
       pki_ca_passphrase:
-        description: Passphrase that encrypts the private CA's key, at least 24 characters.
+        description: Passphrase that encrypts the private CA's key, at least 24 characters. Store it in the vault.
         type: str
       pki_certificate_days:
         description: Validity of a new certificate in days, 1 to 825. A certificate never outlives its CA.

@@ -25,7 +25,7 @@ argument_specs:
         type: int
         default: 15
       prometheus_retention_days:
-        description: Number of days to keep metrics.
+        description: Number of days to keep metrics, unless they reach C(prometheus_retention_size) first.
         type: int
         default: 30
       prometheus_retention_size:

@@ -10,12 +10,12 @@ argument_specs:
       rabbitmq_address:
         description: >-
           Address or DNS name at which clients reach this node. The host's certificate must include it. Defaults to
-          C(site_internal_address).
+          C(site_internal_address). Set this per host.
         type: str
       rabbitmq_host:
         description: >-
           The part of the node name after the @, which other nodes use to reach this host. Preflight refuses to change it on an existing
-          node. Defaults to the first label of the inventory host name.
+          node. Defaults to the first label of the inventory host name. Set this per host.
         type: str
       rabbitmq_node_name:
         description: The part of the node name before the @, the same on all hosts. Change it only to match an existing node.
@@ -57,7 +57,8 @@ argument_specs:
         type: int
         default: 15691
       rabbitmq_cookie:
-        description: Erlang cookie, the shared secret with which nodes authenticate each other. At least 24 characters.
+        description: >-
+          Erlang cookie, the shared secret with which nodes authenticate each other. At least 24 characters. Store it in the vault.
         type: str
         required: true
       rabbitmq_applications:
@@ -77,7 +78,8 @@ argument_specs:
             elements: str
             required: true
       rabbitmq_administrator_password:
-        description: Password of the RabbitMQ user C(administrator), which has all permissions. At least 24 characters.
+        description: >-
+          Password of the RabbitMQ user C(administrator), which has all permissions. At least 24 characters. Store it in the vault.
         type: str
       rabbitmq_users:
         description: >-
@@ -130,7 +132,7 @@ argument_specs:
         type: int
         default: 5000
       rabbitmq_user_channels:
-        description: Maximum number of channels per user across all connections. Administrators are exempt.
+        description: Maximum number of channels per user across all connections, or -1 for no limit. Administrators are exempt.
         type: int
         default: 50000
       rabbitmq_earlier_clients:

@@ -17,12 +17,12 @@ argument_specs:
       redis_address:
         description: >-
           Address or DNS name at which clients and other hosts reach this Redis. The host's certificate must include it. Defaults to
-          C(site_internal_address).
+          C(site_internal_address). Set this per host.
         type: str
       redis_bind:
         description: >-
           Addresses that Redis listens on. Defaults to 127.0.0.1 and, with TLS, C(redis_address). Prefix an address with a minus sign to
-          make it optional.
+          make it optional, as in C(-::1).
         type: list
         elements: str
       redis_port:
@@ -30,7 +30,7 @@ argument_specs:
         type: int
         default: 6379
       redis_requirepass:
-        description: Password of the Redis administrator, the user C(default). At least 24 characters.
+        description: Password of the Redis administrator, the user C(default). At least 24 characters. Store it in the vault.
         type: str
         required: true
       redis_tls:
@@ -42,22 +42,26 @@ argument_specs:
         description: Previous value of C(redis_requirepass), which Redis also accepts during a password change.
         type: str
       redis_replication_password:
-        description: Password of the Redis user C(replication), at least 24 characters. Required if Redis runs on several hosts.
+        description: >-
+          Password of the Redis user C(replication), at least 24 characters. Required if Redis runs on several hosts. Store it in the vault.
         type: str
       redis_replication_user:
         description: Name of the user that replicas log in as. Defaults to the first user, by name, with the purpose C(replication).
         type: str
         default: ""
       redis_sentinel_password:
-        description: Password of the Redis user C(sentinel), at least 24 characters. Required if Sentinel is deployed.
+        description: >-
+          Password of the Redis user C(sentinel), at least 24 characters. Required if Sentinel is deployed. Store it in the vault.
         type: str
       redis_exporter_password:
         description: >-
-          Password of the Redis user C(exporter), which can read counters and lengths. At least 24 characters. Required if the
-          C(monitoring) group has a host.
+          Password of the Redis user C(exporter), which can read counters and lengths. At least 24 characters. Required if the C(monitoring)
+          group has a host. Store it in the vault.
         type: str
       redis_operator_password:
-        description: Password of the read-only Redis user C(operator), at least 24 characters.
+        description: >-
+          Password of the read-only Redis user C(operator), at least 24 characters. The user exists only if this is set. Store it in the
+          vault.
         type: str
       redis_users:
         description: >-
@@ -111,7 +115,7 @@ argument_specs:
       redis_cache_maxmemory:
         description: >-
           Memory limit of an optional second Redis instance, a cache that evicts the least recently used keys. Set this only for the host
-          that should run the cache. An empty value disables the cache.
+          that should run the cache, because caches on several hosts do not share their data. An empty value disables the cache.
         type: str
         default: ""
       redis_cache_port:
@@ -182,13 +186,14 @@ argument_specs:
         default: ~/.ssh/id_ed25519
       redis_settings:
         description: >-
-          Additional redis.conf settings, as a mapping of names to values. If you remove a setting, it returns to its default at the next
-          restart.
+          Additional redis.conf settings, as a mapping of names to values. They override the role's settings. If you remove a setting, it
+          returns to its default at the next restart.
         type: dict
         default: {}
       redis_kernel_settings:
         description: >-
-          Whether to apply the kernel settings that Redis recommends. They are skipped in containers, which share the host's kernel.
+          Whether to apply the kernel settings that Redis recommends (C(vm.overcommit_memory)). They are skipped in containers, which share
+          the host's kernel.
         type: bool
         default: true
       redis_client_groups:

@@ -9,7 +9,8 @@ argument_specs:
     options:
       redis_sentinel_bind:
         description: >-
-          Addresses that Sentinel listens on. Defaults to the addresses of Redis. Prefix an address with a minus sign to make it optional.
+          Addresses that Sentinel listens on. Defaults to the addresses of Redis. Prefix an address with a minus sign to make it optional,
+          as in C(-::1).
         type: list
         elements: str
       redis_sentinel_port:
@@ -32,7 +33,8 @@ argument_specs:
         type: int
         default: 30000
       redis_sentinel_endpoints:
-        description: Addresses of the Sentinels as host:port, for use by other roles. Computed from the inventory.
+        description: >-
+          Addresses of the Sentinels as host:port, for use by other roles. Computed from the inventory, and empty without Sentinels.
         type: list
         elements: str
       redis_sentinel_flows:

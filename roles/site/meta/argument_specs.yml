@@ -79,7 +79,9 @@ argument_specs:
         type: dict
         default: {}
       site_roles:
-        description: Roles of the host, in the order in which their settings are validated. Computed from the host's groups.
+        description: >-
+          Roles of the host, in the order in which their settings are validated. Computed from the host's groups. A host alias has only the
+          roles of its application.
         type: list
         elements: str
       site_certificate_names:
