@@ -119,7 +119,8 @@ bench-code-deploy: $(VENV)/test ## Time a deploy of one changed line, without a 
 bench-scale: packages ## Time runs on 2, 12 and 40 hosts with workers (half an hour)
 	@$(BIN)/python bench/scale.py
 
-docs: $(VENV)/test ## Generate the tables of variables and settings
+docs: $(VENV)/test ## Generate the tables of variables and settings, and the comments in defaults/
+	@$(BIN)/python scripts/role_defaults.py
 	@for role in roles/*/; do $(BIN)/aar-doc --output-template scripts/role-variables.md.j2 $$role markdown; done
 	@PYTHONPATH=collections $(BIN)/python scripts/runtime_settings.py
 	@$(BIN)/python scripts/all_settings.py
