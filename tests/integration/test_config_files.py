@@ -315,7 +315,8 @@ WRONG = {
 
 
 def test_producers_get_the_whole_runtime_package_and_lose_stale_subpackages(tmp_path: Path) -> None:
-    entry = yaml.safe_load((REPOSITORY / "roles/celery_producer/vars/main.yml").read_text())["__celery_producer_host_files"][0]
+    tasks = yaml.safe_load((REPOSITORY / "roles/celery_producer/tasks/main.yml").read_text())
+    entry = next(task for task in tasks if task["name"] == "Configure producer services")["vars"]["__celery_producer_host_files"][0]
     source, copy = REPOSITORY / "runtime/src/celery_platform", tmp_path / "host/celery_platform"
     for name in ("settings.py", "lua/claim.lua", "_core/gone/module.py", "__pycache__/kept.pyc"):
         (copy / name).parent.mkdir(parents=True, exist_ok=True)

@@ -554,7 +554,8 @@ def test_a_producer_has_secrets_of_its_own_in_its_environment(tmp_path: Path) ->
     assert f"EnvironmentFile={file}\n" in here.render("celery_producer/templates/producer.conf.j2", "web")
     assert '--property=EnvironmentFile="-$PWD/$application/secret.env"' in here.render("celery_producer/templates/celery-producer-exec.j2")
     # What is secret is root's alone, and a change of it restarts the services.
-    written = next(one for one in here.value("__celery_producer_host_files", "web") if one["path"] == file)
+    entries = here.task_value("celery_producer/tasks/main.yml", "__celery_producer_host_files", "web")
+    written = next(entry for entry in entries if entry["path"] == file)
     assert (written["mode"], written["secret"]) == ("0600", True)
     assert file in here.value("__celery_producer.files", "web")
 

@@ -30,7 +30,7 @@ def install(root, group, enabled):
     for name in ("apt/apt.conf.d", "needrestart/conf.d"):
         (root / "etc" / name).mkdir(parents=True)
     (root / "etc/apt/apt.conf.d/90local").write_text(HOST_CONFIGURATION)
-    for file in here.value("__packages_upgrade_files"):
+    for file in here.task_value("packages/tasks/main.yml", "__packages_upgrade_files"):
         if file["when"]:
             (root / file["path"][1:]).write_text(here.render(f"packages/templates/{file['template']}"))
     return root

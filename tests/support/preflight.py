@@ -109,6 +109,12 @@ class Site:
         """Return what an expression over the variables of a host stands for."""
         return Templar(self.loader, variables=self.variables(host)).evaluate_expression(trust_as_template(expression))
 
+    def task_value(self, file: str, name: str, host: str = "one") -> Any:
+        """Return the value of a variable that a task in a role's file (`packages/tasks/main.yml`) defines."""
+        tasks = self.loader.load_from_file(str(REPOSITORY / "roles" / file), trusted_as_template=True)
+        own = next(task["vars"] for task in tasks if name in task.get("vars", {}))
+        return Templar(self.loader, variables=self.variables(host) | own).evaluate_expression(trust_as_template(name))
+
     def render(self, template: str, host: str = "one") -> str:
         """Return a role's template (`celery_app/templates/celery.env.j2`) as the host gets it."""
         role = template.partition("/")[0]

@@ -84,6 +84,17 @@ def test_readme_links_to_templates_and_model_section(role: str) -> None:
     assert expected - set(re.findall(r"\]\(([^)]+)\)", (folder / "README.md").read_text())) == set()
 
 
+@pytest.mark.parametrize("role", sorted(set(ROLES) - {"common"}))
+def test_tasks_name_their_templates(role: str) -> None:
+    """Only a template that another one includes may be missing from the tasks. Those of `common` are included by other roles."""
+    folder = REPOSITORY / "roles" / role
+    templates = list(folder.glob("templates/**/*.j2"))
+    tasks = "".join(str(yaml.load(path.read_text(), yaml.CBaseLoader)) for path in folder.glob("tasks/*.yml"))
+    includes = re.findall(r"[{<]%-? *(?:include|import|from|extends) +(\S+)", "".join(path.read_text() for path in templates))
+
+    assert {path.name for path in templates} - set(re.findall(r"[\w.-]+\.j2", tasks + " ".join(includes))) == set()
+
+
 def test_the_runtimes_settings_are_what_make_docs_writes() -> None:
     written = runpy.run_path(str(REPOSITORY / "scripts/runtime_settings.py"))
 

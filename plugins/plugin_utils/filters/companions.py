@@ -31,7 +31,7 @@ def _listed(value: str | Iterable[str] | None) -> list[str]:
 def companion_units(
     companions: Iterable[Entry], prefix: str, names: Sequence[str], first_host: str, directory: str = ""
 ) -> list[dict[str, Any]]:
-    """Return the unit files of the companions and timers that a host runs."""
+    """Return the `path` and the template's `vars` for each unit file of the companions and timers that a host runs."""
     units = []
     for companion in companions:
         schedule = companion.get("schedule")
@@ -40,7 +40,7 @@ def companion_units(
         variables = {"companion": {"name": companion["name"], "words": shlex.split(companion["command"]), "schedule": schedule or ""}}
         stem = f"{TIMERS}/{prefix}-timer@{companion['name']}" if schedule else f"units/{prefix}-companion@{companion['name']}"
         for kind in ("service", "timer") if schedule else ("service",):
-            units.append({"path": os.path.join(directory, f"{stem}.{kind}"), "template": f"companion.{kind}.j2", "vars": variables})
+            units.append({"path": os.path.join(directory, f"{stem}.{kind}"), "vars": variables})
     return units
 
 

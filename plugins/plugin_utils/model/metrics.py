@@ -29,8 +29,8 @@ class Exporter:
     #: Whether this host runs it.
     here: bool
     packages: list[str]
-    #: Entries for the module config_files.
-    files: list[Entry]
+    #: The path of its unit file, or of the drop-in for a packaged unit.
+    file: str
     #: Entries for the module probe_ownership.
     claims: list[Entry]
     #: An entry for the module systemd_units.
@@ -68,17 +68,14 @@ class Exporters(Section):
         """All exporters but Celery's, of which each application has one."""
         settings, redis = self.settings, ["prometheus-redis-exporter"]
         credentials = [self.passwords, settings.text("pki_ca_file")]
-        node = self._exporter("node", True, ["prometheus-node-exporter", "dbus"], "node.conf.j2", [])
-        of_redis = self._exporter("redis", self.has_redis, redis, "redis.conf.j2", credentials)
+        node = self._exporter("node", True, ["prometheus-node-exporter", "dbus"], [])
+        of_redis = self._exporter("redis", self.has_redis, redis, credentials)
         # The cache has its own job, because it may be full and has no replicas.
-        cache = self._exporter("redis_cache", settings.host in self.cache_hosts, redis, "redis-cache.service.j2", credentials)
-        sentinel = self._exporter("sentinel", self.has_sentinel, redis, "sentinel.service.j2", credentials)
+        cache = self._exporter("redis_cache", settings.host in self.cache_hosts, redis, credentials)
+        sentinel = self._exporter("sentinel", self.has_sentinel, redis, credentials)
         # Its package brings the unit of Redis's exporter.
         sentinel["claims"].insert(0, {"service": "prometheus-redis-exporter.service"})
-        blackbox = self._exporter(
-            "blackbox", self.collects, ["prometheus-blackbox-exporter"], "blackbox.conf.j2", [self.blackbox_config], is_local=True
-        )
-        blackbox["files"].append({"path": self.blackbox_config, "template": "celery-platform-blackbox.yml.j2"})
+        blackbox = self._exporter("blackbox", self.collects, ["prometheus-blackbox-exporter"], [self.blackbox_config], is_local=True)
         return [
             Exporter(**node, **self._published("node", "hosts", self.model.site.measured_hosts, settings.items("exporters_groups"))),
             Exporter(**of_redis, **self._published("redis", "Redis", settings.group("redis"), ["redis"])),
@@ -87,7 +84,7 @@ class Exporters(Section):
             Exporter(**blackbox, target=Target("blackbox", settings.port("exporters_blackbox_port"), [settings.host])),
         ]
 
-    def _exporter(self, job: str, here: bool, packages: list[str], template: str, files: list[str], is_local: bool = False) -> Entry:
+    def _exporter(self, job: str, here: bool, packages: list[str], files: list[str], is_local: bool = False) -> Entry:
         """Return the fields that describe an exporter on its host. A unit that its package brings gets a drop-in."""
         name, variable = f"prometheus-{job.replace('_', '-')}-exporter", f"exporters_{job}_port"
         unit, port = f"{name}.service", self.settings.port(variable)
@@ -96,7 +93,7 @@ class Exporters(Section):
         return {
             "here": here,
             "packages": packages,
-            "files": [{"path": f"{UNITS}/{unit}.d/celery-platform.conf" if is_packaged else f"{UNITS}/{unit}", "template": template}],
+            "file": f"{UNITS}/{unit}.d/celery-platform.conf" if is_packaged else f"{UNITS}/{unit}",
             "claims": [
                 {"service": unit, "takeover": "exporters", "packages": [name]} if is_packaged else {"unit": unit},
                 {"port": port, "variable": variable, "binds": [bind], "holders": [unit]},
@@ -119,6 +116,11 @@ class Exporters(Section):
     @derived
     def here(self) -> list[Exporter]:
         return [exporter for exporter in self.known if exporter.here]
+
+    @derived
+    def files(self) -> dict[str, Entry]:
+        """The `path` and `when` of each exporter's unit file, by job. The task adds the template."""
+        return {exporter.target.job: {"path": exporter.file, "when": exporter.here} for exporter in self.known}
 
     @derived
     def packages(self) -> list[str]:
@@ -198,10 +200,7 @@ class Exporters(Section):
 
     @derived
     def celery_files(self) -> list[Entry]:
-        return [
-            {"path": f"{UNITS}/{self._celery_unit(monitored)}", "template": "celery.service.j2", "application": monitored.name}
-            for monitored in self._monitored()
-        ]
+        return [{"path": f"{UNITS}/{self._celery_unit(monitored)}", "application": monitored.name} for monitored in self._monitored()]
 
     @derived
     def celery_units(self) -> list[Entry]:

@@ -57,7 +57,7 @@ class CeleryWorker(Section):
     @derived
     def files(self) -> list[dict[str, Any]]:
         application = self.model.celery_app
-        return workers.worker_units(self._workers(), f"{application.next}/units/{application.units}-worker", application.unit_type)
+        return workers.unit_files(self._workers(), f"{application.next}/units/{application.units}-worker", application.unit_type)
 
     @derived
     def claims(self) -> list[dict[str, str]]:
@@ -178,8 +178,7 @@ class CeleryProducer(Client):
 
     @derived
     def drop_ins(self) -> list[dict[str, str]]:
-        units = self.settings.items("celery_producer_units")
-        return [{"path": f"/etc/systemd/system/{unit}.d/{self.drop_in}", "template": "producer.conf.j2"} for unit in units]
+        return [{"path": f"/etc/systemd/system/{unit}.d/{self.drop_in}"} for unit in self.settings.items("celery_producer_units")]
 
     @derived
     def gone(self) -> list[dict[str, str]]:

@@ -29,18 +29,20 @@ def _normalized(worker: dict[str, Any]) -> dict[str, Any]:
     return {key: int(float(value)) if key in INTEGER_KEYS else value for key, value in worker.items() if value is not None}
 
 
-def worker_units(workers: Iterable[dict[str, Any]], prefix: str, unit_type: str) -> list[dict[str, Any]]:
-    """Return the unit file of each worker as `config_files` takes it, with `worker` for its template.
+def unit_files(workers: Iterable[dict[str, Any]], prefix: str, unit_type: str) -> list[dict[str, Any]]:
+    """Return the `path` of each worker's unit file, and the `vars` for its template.
 
     Args:
         workers: entries of `celery_worker_list`.
         prefix: what the files' paths begin with.
         unit_type: what they end with: service, or container for Quadlet.
     """
-    return [
-        {"path": f"{prefix}@{worker['name']}.{unit_type}", "template": "celery-worker.service.j2", "vars": {"worker": worker}}
-        for worker in map(_normalized, workers)
-    ]
+    return [{"path": f"{prefix}@{worker['name']}.{unit_type}", "vars": {"worker": worker}} for worker in map(_normalized, workers)]
+
+
+def worker_units(workers: Iterable[dict[str, Any]], prefix: str, unit_type: str) -> list[dict[str, Any]]:
+    """Return `unit_files` as complete entries for `config_files`. Only users' plays call this released filter."""
+    return [file | {"template": "celery-worker.service.j2"} for file in unit_files(workers, prefix, unit_type)]
 
 
 def environment_of_workers(workers: Iterable[dict[str, Any]]) -> dict[str, Any]:

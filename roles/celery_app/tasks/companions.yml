@@ -1,7 +1,8 @@
 ---
 - name: Configure the companions
   celery_platform.stack.config_files:
-    files: "{{ __units }}"
+    files: "{{ __units | selectattr('path', 'search', '[.]service$') | map('combine', {'template': 'companion.service.j2'})
+      + __units | selectattr('path', 'search', '[.]timer$') | map('combine', {'template': 'companion.timer.j2'}) }}"
   vars:
     __units: "{{ celery_app_companions | celery_platform.stack._companion_units(__celery_app.units, [inventory_hostname] + group_names,
       __celery_app.hosts | first, __celery_app.next) }}"

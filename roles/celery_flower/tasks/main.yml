@@ -25,6 +25,16 @@
       celery_platform.stack.config_files:
         transaction: celery_monitor
         files: "{{ __celery_flower_common_files + query('celery_platform.stack.for_applications', '__celery_flower_files') | flatten }}"
+      vars:
+        __celery_flower_common_files:
+          - {path: "{{ __celery_flower.credential }}", content: "{{ __celery_flower.user_lines }}\n", mode: "0600", secret: true}
+          - {path: "{{ __celery_flower.etc }}/flowerconfig-*.py", state: absent, containing: '"flower_users"'}
+        # Evaluated for each monitored application.
+        __celery_flower_files:
+          - {path: "{{ __celery_flower.config }}", template: flowerconfig.py.j2, application: "{{ celery_app_name }}"}
+          - path: "/etc/systemd/system/{{ __celery_flower.name }}{{ __celery_monitor.suffix }}.service"
+            template: flower.service.j2
+            application: "{{ celery_app_name }}"
 
     - name: Start Flower
       celery_platform.stack.systemd_units:

@@ -1,13 +1,4 @@
 ---
-__celery_flower_common_files:
-  - {path: "{{ __celery_flower.credential }}", content: "{{ __celery_flower.user_lines }}\n", mode: "0600", secret: true}
-  - {path: "{{ __celery_flower.etc }}/flowerconfig-*.py", state: absent, containing: '"flower_users"'}
-# Of each application that is looked at.
-__celery_flower_files:
-  - {path: "{{ __celery_flower.config }}", template: flowerconfig.py.j2, application: "{{ celery_app_name }}"}
-  - path: "/etc/systemd/system/{{ __celery_flower.name }}{{ __celery_monitor.suffix }}.service"
-    template: flower.service.j2
-    application: "{{ celery_app_name }}"
 __celery_flower_gone:
   - {name: flower*.service, state: absent}
   - {name: celery-platform-flower*.service, state: absent}

@@ -21,7 +21,24 @@
   celery_platform.stack.config_files:
     # Without a restart, nothing shows whether the new files work.
     transaction: "{{ __celery_producer.transaction if celery_producer_units and celery_producer_restart else omit }}"
-    files: "{{ __celery_producer_host_files + __celery_producer.drop_ins + __celery_producer.gone }}"
+    files: "{{ __celery_producer_host_files + __celery_producer_drop_ins + __celery_producer.gone }}"
+  vars:
+    __celery_producer_host_files:
+      - path: "{{ __celery_producer.package }}/celery_platform"
+        source: "{{ 'runtime/src/celery_platform' | celery_platform.stack.collection_path }}"
+        recursive: true
+        only: true
+      - path: "{{ __celery_producer.etc }}/credentials"
+        # Not a byte more than the secret, as for the services.
+        contents: "{{ __celery_producer.credentials }}"
+        mode: "0600"
+        directory_mode: "0700"
+        only: true
+        secret: true
+      - {path: "{{ __celery_producer.etc }}/producer.env", template: producer.env.j2}
+      - {path: "{{ __celery_producer.etc }}/secret.env", template: secret.env.j2, mode: "0600", secret: true}
+      - {path: /usr/local/sbin/celery-producer-exec, template: celery-producer-exec.j2, mode: "0755"}
+    __celery_producer_drop_ins: "{{ __celery_producer.drop_ins | map('combine', {'template': 'producer.conf.j2'}) }}"
   tags: [celery_producer]
 
 - name: Restart the services in the user's own play, host by host

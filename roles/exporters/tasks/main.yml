@@ -24,9 +24,9 @@
     - name: Configure the exporters
       celery_platform.stack.config_files:
         transaction: exporters
-        files: "{{ __exporters_shared_files + __exporters.here | map(attribute='files') | flatten + __exporters.celery_files }}"
+        files: "{{ __exporters_files + __exporters.celery_files | map('combine', {'template': 'celery.service.j2'}) }}"
       vars:
-        __exporters_shared_files:
+        __exporters_files:
           - {path: "{{ __exporters.passwords | dirname }}", state: directory, mode: "0700"}
           - path: "{{ __exporters.passwords }}"
             content: "{{ __exporters.redis_passwords | to_nice_json }}\n"
@@ -34,6 +34,12 @@
             secret: true
             when: "{{ __exporters.has_redis or __exporters.has_sentinel }}"
           - {path: "{{ __exporters.web_config }}", template: celery-platform-web.yml.j2, when: "{{ exporters_tls }}"}
+          - "{{ __exporters.files.node | combine({'template': 'node.conf.j2'}) }}"
+          - "{{ __exporters.files.redis | combine({'template': 'redis.conf.j2'}) }}"
+          - "{{ __exporters.files.redis_cache | combine({'template': 'redis-cache.service.j2'}) }}"
+          - "{{ __exporters.files.sentinel | combine({'template': 'sentinel.service.j2'}) }}"
+          - "{{ __exporters.files.blackbox | combine({'template': 'blackbox.conf.j2'}) }}"
+          - {path: "{{ __exporters.blackbox_config }}", template: celery-platform-blackbox.yml.j2, when: "{{ __exporters.collects }}"}
 
     - name: Start the required exporters and stop unused exporters
       celery_platform.stack.systemd_units:

@@ -10,7 +10,7 @@
       celery_platform.stack.firewall_table:
         table: "{{ __firewall.table }}"
         path: "{{ __firewall_file }}"
-        content: "{{ __firewall_content }}"
+        content: "{{ lookup('ansible.builtin.template', 'table.nft.j2') }}"
         state: kept
 
   rescue:

@@ -7,7 +7,7 @@
   celery_platform.stack.firewall_table:
     table: "{{ __firewall.table }}"
     path: "{{ __firewall_file }}"
-    content: "{{ __firewall_content }}"
+    content: "{{ lookup('ansible.builtin.template', 'table.nft.j2') }}"
     rollback_seconds: "{{ firewall_rollback_seconds }}"
     state: tried
   register: __firewall_tried

@@ -6,4 +6,3 @@ __firewall_wrong_flows: "{{ __firewall_resolved.problems | rejectattr('variable'
 # What other hosts reach now, and would no longer.
 __firewall_lost_ports: "{{ __probe.listening
   | celery_platform.stack.lost_ports(__firewall_resolved.flows, firewall_closed_ports) }}"
-__firewall_content: "{{ lookup('ansible.builtin.template', 'table.nft.j2') }}"

@@ -42,7 +42,14 @@
             group: "{{ __monitoring_proxy.account }}"
             mode: "0640"
             secret: true
-          - {path: "{{ __monitoring_proxy.directory }}/www", contents: "{{ __monitoring_proxy_pages }}", only: true}
+          # The start page, and the style that the runbooks share with it.
+          - path: "{{ __monitoring_proxy.directory }}/www"
+            contents:
+              index.html: "{{ lookup('ansible.builtin.template', 'index.html.j2') }}"
+              style.css: "{{ lookup('ansible.builtin.file', 'style.css', rstrip=false) }}"
+              start.js: "{{ lookup('ansible.builtin.file', 'start.js', rstrip=false) }}"
+              icon.svg: "{{ lookup('ansible.builtin.file', 'icon.svg', rstrip=false) }}"
+            only: true
           - {path: "{{ __monitoring_proxy.config }}", template: nginx.conf.j2, validate: "{{ __monitoring_proxy_validate }}"}
           - path: "/etc/systemd/system/{{ __monitoring_proxy.service }}"
             template: proxy.service.j2

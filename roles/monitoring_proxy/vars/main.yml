@@ -5,12 +5,6 @@ __monitoring_proxy_validate: >-
   systemd-run --quiet --wait --pipe --collect --uid={{ __monitoring_proxy.account }}
   --property=SupplementaryGroups={{ pki_group if monitoring_proxy_tls else '' }} --property=AmbientCapabilities=CAP_NET_BIND_SERVICE
   --property=TemporaryFileSystem=/run/{{ __monitoring_proxy.name }}:mode=1777 /usr/sbin/nginx -t -q -e stderr -c %s
-# What nginx itself shows, by file name: the start page, and the style that the runbooks share with it.
-__monitoring_proxy_pages:
-  index.html: "{{ lookup('ansible.builtin.template', 'index.html.j2') }}"
-  style.css: "{{ lookup('ansible.builtin.file', 'style.css', rstrip=false) }}"
-  start.js: "{{ lookup('ansible.builtin.file', 'start.js', rstrip=false) }}"
-  icon.svg: "{{ lookup('ansible.builtin.file', 'icon.svg', rstrip=false) }}"
 # Scripts inside the pages of the Flower that celery_platform[monitor] pins, as a Content-Security-Policy names them.
 __monitoring_proxy_flower_scripts:
   - sha256-A0YIP5A+DKoseGAUTHRoMPDkKPK5cKzfYH3mjcCKtj8=

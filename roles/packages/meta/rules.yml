@@ -5,7 +5,7 @@ probes:
     arguments:
       # What Ansible's module for apt needs.
       packages: "{{ ['python3-apt'] + (['unattended-upgrades'] if packages_unattended_upgrades else []) }}"
-      paths: "{{ __packages_upgrade_files | map(attribute='path') }}"
+      paths: "{{ __packages_upgrade_paths.values() | list }}"
 rules:
   - variable: packages_vendor
     that: not packages_vendor or __packages_lacking | length == 0

@@ -13,6 +13,14 @@
       - {path: "{{ __packages_sources_file }}", content: "{{ __packages.lines | join('\n') }}\n", mode: "0600", secret: true}
       - {path: "{{ __packages_lists }}", state: directory}
       - {path: "{{ __packages.repository }}", state: directory, when: "{{ packages_vendor and __packages.wanted | length > 0 }}"}
+    __packages_upgrade_files:
+      - path: "{{ __packages_upgrade_paths.schedule }}"
+        template: unattended-upgrades.conf.j2
+        when: "{{ packages_unattended_upgrades | bool }}"
+      - {path: "{{ __packages_upgrade_paths.brokers }}", template: apt-brokers.conf.j2, when: "{{ __packages.brokers | length > 0 }}"}
+      - {path: "{{ __packages_upgrade_paths.needrestart }}", template: needrestart.conf.j2, when: "{{ __packages.rolling_units != [] }}"}
+    __packages_stale_files: "{{ __packages_upgrade_files | rejectattr('when') | map(attribute='path') | select('in', __probe.paths)
+      | map('community.general.dict_kv', 'path') | map('combine', {'state': 'absent'}) }}"
     # Without these records, the run after an interrupted one could not tell a newly installed service from the host's own.
     __packages_records: "{{ __probe.records | default([]) | celery_platform.stack.entries('path', content='') }}"
   when: __packages_files | length > 0
