@@ -1,22 +1,29 @@
 ---
-# TCP port, on 127.0.0.1 only: people come through monitoring_proxy.
+# `make docs` generates the comments from meta/argument_specs.yml. Edit only the values here.
+
+# TCP port of Alertmanager. It listens only on 127.0.0.1; users connect through the monitoring proxy.
 alertmanager_port: 9093
-# TCP port of the relay to receivers other than Slack, on 127.0.0.1.
+# TCP port on 127.0.0.1 of the service that converts Alertmanager's messages for receivers other than Slack.
 alertmanager_relay_port: 29093
-# What Prometheus collects (roles/prometheus); see exporters_targets.
+# Prometheus scrape targets for Alertmanager, in the format of `exporters_targets`.
 alertmanager_targets:
   - {job: alertmanager, port: "{{ alertmanager_port }}", hosts: ["{{ inventory_hostname }}"], path: /alertmanager/metrics}
-# Where people find it, for links in messages.
+# URL of Alertmanager for links in notifications. Defaults to its URL behind the host's monitoring proxy.
 alertmanager_external_url: "{{ prometheus_external_url | regex_replace('prometheus/$', 'alertmanager/') }}"
-# URL that receives all alerts (docs/how-to/alerts.md). A secret. Without any receiver, preflight warns that alerts are only shown.
+# URL of a Slack-compatible webhook, Discord, Teams, ntfy or an SMTP server that receives all alerts, with or without a monitoring host.
+# Store it in the vault. Without it or other receivers, alerts are only displayed, and preflight warns.
 alertmanager_webhook: ""
-# Further ways to tell people, as Alertmanager has them in a receiver (email_configs, pagerduty_configs, webhook_configs, …), and
-# settings that these share (`global`: smtp_smarthost, …). May hold secrets: the file is read by Alertmanager alone.
-# https://prometheus.io/docs/alerting/latest/configuration/#receiver
+# Additional notification channels in Alertmanager's receiver syntax, as one list per type (email_configs, pagerduty_configs,
+# webhook_configs). Only Alertmanager can read the secrets in these lists. See
+# https://prometheus.io/docs/alerting/latest/configuration/#receiver.
 alertmanager_receivers: {}
+# Global Alertmanager settings that all receivers share, such as smtp_smarthost and smtp_from. Only Alertmanager can read the secrets among
+# them.
 alertmanager_global: {}
-# URL of a dead man's switch, to which is posted every minute, as long as alerts work. A secret; empty for none.
+# URL of a dead man's switch, which receives POST requests while alerting works: every minute from Alertmanager, or else after each run of a
+# host's checks. Store it in the vault. An empty value disables these requests.
 alertmanager_watchdog_url: ""
-# Hours after which an alert that is still there is told again: one that pages, and one that does not.
+# Hours between repeated notifications for a firing alert with severity `page`.
 alertmanager_repeat_page: 2
+# Hours between repeated notifications for a firing alert with severity `ticket`.
 alertmanager_repeat_ticket: 24

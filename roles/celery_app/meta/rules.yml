@@ -117,9 +117,7 @@ rules:
   - variable: celery_app_deploy_serial
     that: "[celery_app_deploy_serial] | flatten | map('string') | reject('match', '^([1-9][0-9]*|[1-9][0-9]?%|100%)$') | length == 0"
     allowed: a number of hosts, a percentage (50%), or a list of these ([1, 100%])
-  - variable: celery_app_deploy_watch
-    that: 0 <= celery_app_deploy_watch | int <= 3600
-    allowed: 0 to 3600
+  - {variable: celery_app_deploy_watch, range: [0, 3600]}
   - variable: celery_app_after
     found: celery_app_after | celery_platform.stack.invalid_unit_names
     allowed: full names of systemd units, such as postgresql.service or postgresql@15-main.service

@@ -1,8 +1,11 @@
 ---
-# Scheduler class, such as django_celery_beat.schedulers:DatabaseScheduler. If empty, beat uses the application's beat_scheduler. Without
-# that, it uses Celery's file-based scheduler on one host, and RedBeat on several.
+# `make docs` generates the comments from meta/argument_specs.yml. Edit only the values here.
+
+# Scheduler class, such as django_celery_beat.schedulers:DatabaseScheduler. If empty, beat uses the application's `beat_scheduler`. Without
+# that, it uses Celery's file-based scheduler on one host, and redbeat.RedBeatScheduler on several.
 celery_beat_scheduler: ""
-# Longest time in seconds that beat sleeps before it looks at the schedule again.
+# Maximum number of seconds that beat sleeps between checks of the schedule. Defaults to the application's `beat_max_loop_interval` or the
+# scheduler's own interval, but at most 60. With RedBeat or several beat hosts, it is at most 5.
 celery_beat_max_interval: "{{ __celery_beat.default_interval }}"
-# Seconds without a tick after which beat is taken to be stuck, and restarted. A tick may wait for the broker.
+# Seconds without a scheduler tick before systemd considers beat stuck and restarts it. Allow for ticks that wait for the broker.
 celery_beat_watchdog: 600

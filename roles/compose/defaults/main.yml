@@ -1,15 +1,18 @@
 ---
-# Whether the containers shall run: started or absent, with all that they keep.
+# `make docs` generates the comments from meta/argument_specs.yml. Edit only the values here.
+
+# Desired state of the containers. `absent` also deletes their data. Choices: started, absent.
 compose_state: started
-# Start Flower, the exporter and Prometheus, too.
+# Whether to also start Flower, the Celery exporter and Prometheus.
 compose_monitoring: false
-# Name that containers and volumes begin with.
+# Compose project name, which is the prefix of container and volume names. Defaults to the application name.
 compose_name: "{{ celery_app_name }}"
-# Folder on this machine for what Compose reads.
+# Directory on the controller for the Compose project. Defaults to `.lab/compose/` followed by the inventory name.
 compose_directory: "{{ __site_environment.source
   | celery_platform.stack._compose_directory('.lab/compose' | celery_platform.stack.output_path, compose_name | default('')) }}"
-# Containers of each worker.
+# Number of containers for each worker.
 compose_replicas: 3
-# Ports on 127.0.0.1 for Flower and Prometheus.
+# TCP port on 127.0.0.1 at which Flower is published.
 compose_flower_port: 5555
+# TCP port on 127.0.0.1 at which Prometheus is published.
 compose_prometheus_port: 9090

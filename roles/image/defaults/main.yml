@@ -1,10 +1,14 @@
 ---
-# Program that builds images on the controller: podman or docker.
+# `make docs` generates the comments from meta/argument_specs.yml. Edit only the values here.
+
+# Container engine that builds images on the controller. Defaults to Podman when it is installed, and otherwise to Docker. Choices: podman,
+# docker.
 image_engine: "{{ 'podman' if lookup('ansible.builtin.pipe', 'command -v podman || true') else 'docker' }}"
-# Image that the application's is built on. Where no registry answers, mmdebstrap makes one with Debian's Python.
+# Base image for the application image. If the registry is unreachable, mmdebstrap builds a replacement with Debian's Python.
 image_python_base: docker.io/library/python:3.13-slim
-# The same for what is Debian's packages, as on hosts: the brokers of the role compose.
+# Base image for the brokers of the compose role, which are installed from Debian packages. If the registry is unreachable, mmdebstrap
+# builds a replacement.
 image_debian_base: docker.io/library/debian:trixie-slim
-# Folder on the controller that images are built in.
-# Two deployments of one application may build at the same time.
+# Directory on the controller in which images are built. Defaults to a subdirectory of `celery_app_build_directory` for each application and
+# deployment, so that deployments can build at the same time.
 image_directory: "{{ celery_app_build_directory }}/image-{{ [celery_app_name, __site_deployment.id | default('')] | select | join('-') }}"

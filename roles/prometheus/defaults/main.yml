@@ -1,32 +1,47 @@
 ---
-# What the site is called in alerts.
+# `make docs` generates the comments from meta/argument_specs.yml. Edit only the values here.
+
+# Name of the deployment in the `site` label of alerts. Defaults to the name of the environment.
 prometheus_site: "{{ __site_environment.name }}"
-# TCP port, on 127.0.0.1 only: people come through monitoring_proxy.
+# TCP port of Prometheus. It listens only on 127.0.0.1; users connect through the monitoring proxy.
 prometheus_port: 9090
-# What it collects of itself; see exporters_targets.
+# Scrape targets for the metrics of Prometheus itself, in the format of `exporters_targets`.
 prometheus_targets:
   - {job: prometheus, port: "{{ prometheus_port }}", hosts: ["{{ inventory_hostname }}"], path: /prometheus/metrics}
-# Where people find it, for links in alerts.
+# URL of Prometheus for links in alerts. Defaults to its URL behind the host's monitoring proxy.
 prometheus_external_url: "{{ __prometheus.proxy_url }}/prometheus/"
-# Seconds between two looks at everything.
+# Seconds between scrapes, 5 to 60.
 prometheus_scrape_interval: 15
-# How long metrics are kept: days and size on disk, whichever comes first.
+# Number of days to keep metrics, unless they reach `prometheus_retention_size` first.
 prometheus_retention_days: 30
+# Maximum disk space for metrics, as a size such as 10GB or 512Mi. The oldest data is deleted first.
 prometheus_retention_size: 10GB
-# Folder with what Prometheus shows besides its own pages, under /prometheus/user/: runbooks, dashboards.
+# Directory of the static files, such as runbooks and dashboards, that Prometheus serves at /prometheus/user/.
 prometheus_assets: /usr/local/share/celery-platform/prometheus
-# Where the runbooks are that alerts name, as <alert>.html: docs/runbooks of this project, which the host itself shows.
+# Base URL of the runbooks. Each alert links to a page with the alert's name and the suffix `.html`. Defaults to the copy of docs/runbooks
+# that the monitoring host serves.
 prometheus_runbook_url: "{{ prometheus_external_url }}user/runbooks"
-# Waiting tasks above which a queue that grows is told of.
+# Number of waiting tasks above which a growing queue triggers an alert.
 prometheus_queue_length: 1000
-# Seconds that a task may take, while others of its queue wait: if unset, the time limit of the queue's workers.
+# Seconds that a task can run while other tasks wait before its queue counts as stalled. Defaults to the time limit of the workers that
+# consume the queue.
 prometheus_longest_task:
-# Seconds that a task may wait in its queue, and the exceptions: [{queue: batch, seconds: 7200, application: shop}]. 0 disables an alert.
+# Seconds that a task can wait in its queue before the queue counts as late (`CeleryQueueLate`). 0 disables the alert.
 prometheus_queue_wait: 300
+# Thresholds that replace `prometheus_queue_wait` for individual queues.
+#   queue: Name of a queue in `celery_app_queues`. Required.
+#   seconds: Seconds that a task can wait in this queue. 0 disables the alert for it. Required.
+#   application: Application that the queue belongs to. Defaults to every application that has no override of its own for the queue.
 prometheus_queue_wait_overrides: []
-# Seconds from a periodic task's due time until it must have succeeded, and the exceptions: [{entry: nightly-report, seconds: 7200}].
+# Seconds after its due time by which a periodic task must have succeeded (`CeleryPeriodicTaskOverdue`), including its time in the queue and
+# its runtime. 0 disables the alert.
 prometheus_periodic_grace: 1800
+# Grace periods that replace `prometheus_periodic_grace` for individual periodic tasks.
+#   entry: Name of the schedule entry, as `celery-platform periodic list` shows it. Required.
+#   seconds: Grace period of this entry in seconds. 0 disables the alert for it. Required.
+#   application: Application that the entry belongs to. Defaults to every application that has no override of its own for the entry.
 prometheus_periodic_grace_overrides: []
-# Seconds that a queue may stay paused, and that tasks may stay set aside.
+# Seconds that a queue can stay paused before `CeleryQueuePausedTooLong` fires. 0 disables the alert.
 prometheus_longest_pause: 3600
+# Seconds that tasks can stay set aside before `CeleryTasksSetAsideTooLong` fires. 0 disables the alert.
 prometheus_longest_set_aside: 86400

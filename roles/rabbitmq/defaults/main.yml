@@ -1,65 +1,90 @@
 ---
-# Address or name of the host that the clients use; its certificate must hold it. Set per host.
+# `make docs` generates the comments from meta/argument_specs.yml. Edit only the values here.
+
+# Address or DNS name at which clients reach this node. The host's certificate must include it. Defaults to `site_internal_address`. Set
+# this per host.
 rabbitmq_address: "{{ site_internal_address }}"
-# What stands behind the @ in the node's name, and what other nodes call the host. It must never change. Set per host.
+# The part of the node name after the @, which other nodes use to reach this host. Preflight refuses to change it on an existing node.
+# Defaults to the first label of the inventory host name. Set this per host.
 rabbitmq_host: "{{ inventory_hostname_short | lower }}"
 # The part of the node name before the @, the same on all hosts. Change it only to match an existing node.
 rabbitmq_node_name: rabbit
-# Fewest hosts to accept: a quorum queue survives the loss of one of three. With 1, a single host is allowed, too.
+# Minimum number of RabbitMQ hosts. A quorum queue needs three nodes to survive the loss of one. Set this to 1 to allow a single host.
 rabbitmq_minimum_nodes: 3
-# Encrypt all connections, also between nodes, and let in only hosts with a certificate: where more than one host is involved.
+# Whether client and inter-node connections require mutual TLS, with certificates from the pki role. Enabled by default if RabbitMQ and its
+# clients span more than one host.
 rabbitmq_tls: "{{ __rabbitmq.for_others }}"
-# A name that the certificates of all nodes hold besides their own, for clients that verify just one.
+# Additional name in the certificate of every node, for clients that can verify only one name. An empty value adds no name.
 rabbitmq_tls_name: rabbitmq.internal
-# Addresses that clients connect to, and the port.
+# Addresses on which RabbitMQ listens for clients. Defaults to 127.0.0.1 and, with TLS, `rabbitmq_address`.
 rabbitmq_bind: "{{ ['127.0.0.1'] + ([rabbitmq_address] if rabbitmq_tls or __rabbitmq.for_others else []) }}"
+# TCP port for AMQP clients. Defaults to 5671 with TLS, and to 5672 without TLS.
 rabbitmq_port: "{{ 5671 if rabbitmq_tls else 5672 }}"
-# Ports for the management API and for metrics, both on 127.0.0.1 only, and for metrics over TLS, where a certificate is asked for.
+# TCP port of the management API, which listens only on 127.0.0.1.
 rabbitmq_management_port: 15672
+# TCP port that serves Prometheus metrics on 127.0.0.1.
 rabbitmq_metrics_port: 15692
+# TCP port that serves Prometheus metrics to other hosts. It requires mutual TLS.
 rabbitmq_metrics_tls_port: 15691
-# What the nodes know each other by (Erlang's cookie). No default: the vault sets it.
+# Erlang cookie, the shared secret with which nodes authenticate each other. At least 24 characters. Store it in the vault. Required.
 # rabbitmq_cookie:
-# Applications: each has a vhost of its name, and in it its queues and all that Celery needs beside them.
+# Applications that use RabbitMQ. Each gets a vhost of the same name, with its queues and the other objects that Celery needs. Defaults to
+# the `celery_app_name` and `celery_app_queues` of all hosts.
+#   name: Name of the application and its vhost. Required.
+#   queues: Names of the application's queues. Required.
 rabbitmq_applications: "{{ __rabbitmq.applications }}"
-# Password of the user administrator. No default: the vault sets it.
+# Password of the RabbitMQ user `administrator`, which has all permissions. At least 24 characters. Store it in the vault.
 # rabbitmq_administrator_password:
-# Users besides it and those of celery_app and celery_monitor, or more about these, by name. Each: name, password, and purpose:
-# administrator, or for one application (`application`; if unset, the first one, or all) worker, producer or monitoring.
+# Additional RabbitMQ users. To customize a user that is created from `celery_app_rabbitmq_password` or `celery_monitor_rabbitmq_password`,
+# add an entry with that user's name. Users that the role created are deleted when they leave the inventory.
+#   name: User name. Required.
+#   password: The user's password, at least 24 characters. For a user that has its own password variable, defaults to that variable.
+#   purpose: Purpose of the user, which determines its permissions. An administrator has all permissions, and a worker has those that
+#     workers and beat need. A producer can only send tasks. A monitoring user can only receive events and inspect workers. Choices:
+#     administrator, worker, producer, monitoring.
+#   application: Application whose vhost the user can access. Defaults to the first entry of `rabbitmq_applications`, or to all applications
+#     for a monitoring user.
 rabbitmq_users: []
-# The most that each application's vhost can have, and each user but administrators in all; -1 for no limit.
+# Maximum number of connections to an application's vhost across all nodes, or -1 for no limit.
 rabbitmq_vhost_connections: 10000
+# Maximum number of queues in an application's vhost, including event, control and reply queues, or -1 for no limit.
 rabbitmq_vhost_queues: 5000
+# Maximum number of connections per user across all nodes, or -1 for no limit. Administrators are exempt.
 rabbitmq_user_connections: 5000
+# Maximum number of channels per user across all connections, or -1 for no limit. Administrators are exempt.
 rabbitmq_user_channels: 50000
-# How long the dead letters of each application are kept, in seconds, and how many: beyond that, the oldest are removed. As in Redis, where
-# the application's own settings say it.
+# Seconds to keep each application's dead letters. Defaults to `dead_letters_expire` in `celery_app_settings`, or else 90 days.
 rabbitmq_dead_letters_expire: "{{ celery_app_settings.dead_letters_expire | default(7776000) }}"
+# Maximum number of dead letters per application. Beyond this limit the oldest are deleted. Defaults to `dead_letters_max` in
+# `celery_app_settings`, or else 10000.
 rabbitmq_dead_letters_max: "{{ celery_app_settings.dead_letters_max | default(10000) }}"
-# Keep what workers and producers of earlier releases send to, where RabbitMQ has it: set it to false on the command line, once all of
-# them are updated.
+# Whether to keep the existing exchanges and permissions that workers and producers of earlier versions publish with. Set this to false on
+# the command line once all workers and producers are upgraded.
 rabbitmq_earlier_clients: true
-# Share of the memory, and free disk space, below which publishers are held up.
+# Fraction of the host's memory above which RabbitMQ blocks publishers.
 rabbitmq_memory_watermark: 0.4
+# Free disk space below which RabbitMQ blocks publishers, as a size such as 1GB or 512Mi.
 rabbitmq_disk_free_limit: 1GB
-# Seconds after which a message that is not acknowledged is handed out again: longer than any task takes and waits in a worker.
+# Seconds until RabbitMQ redelivers an unacknowledged message. Must exceed the longest time that a task waits in a worker and runs.
 rabbitmq_consumer_timeout: 86400
-# The consumer timeout of a managed RabbitMQ, in seconds. It configures nothing: the deploy warns about longer time limits.
+# The consumer timeout of a managed RabbitMQ in seconds, which clients cannot read. The deploy warns about longer time limits. Setting it
+# does not change the server.
 rabbitmq_managed_consumer_timeout: 1800
-# Seconds without a sign of life after which nodes take each other for lost.
+# Seconds without a response before a node considers another node down.
 rabbitmq_net_ticktime: 15
+# Complete list of the plugins to enable.
 rabbitmq_plugins: [rabbitmq_management, rabbitmq_prometheus]
-# Any other rabbitmq.conf setting, as name: value; wins over those of the role.
+# Additional rabbitmq.conf settings, as a mapping of names to values. They override the role's settings.
 rabbitmq_settings: {}
-# Upgrade the package, one node at a time: set it on the command line.
+# Whether to upgrade the RabbitMQ package, one node at a time. Set this on the command line.
 rabbitmq_upgrade: false
-# The groups whose hosts connect to it.
+# Inventory groups whose hosts connect to RabbitMQ.
 rabbitmq_client_groups: [celery_worker, celery_beat, celery_producer, celery_flower, monitoring]
-# Where it is, as host:port, for other roles.
+# Addresses of the RabbitMQ nodes as host:port, for use by other roles. Computed from the inventory.
 rabbitmq_endpoints: "{{ __rabbitmq.endpoints }}"
-# Names that certificates of the nodes must hold (roles/pki).
+# Names that the pki role must include in the certificates of the nodes. Computed from the inventory.
 rabbitmq_certificate_names: "{{ [rabbitmq_host, rabbitmq_tls_name] | select if 'rabbitmq' in group_names else [] }}"
-# What Prometheus collects (roles/prometheus); see exporters_targets.
+# Prometheus scrape targets for RabbitMQ, in the format of `exporters_targets`.
 rabbitmq_targets:
   - job: rabbitmq
     port: "{{ rabbitmq_metrics_tls_port if rabbitmq_tls else rabbitmq_metrics_port }}"
@@ -74,5 +99,5 @@ rabbitmq_targets:
     address: rabbitmq_address
     path: /metrics/detailed
     params: {family: [queue_coarse_metrics, queue_consumer_count, ra_metrics]}
-# What the firewall lets in (roles/firewall).
+# Inbound connections that the firewall allows, in the format of `firewall_flows`. By default, the nodes and their clients can connect.
 rabbitmq_flows: "{{ __rabbitmq.flows }}"
