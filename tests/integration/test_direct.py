@@ -6,6 +6,7 @@ import re
 import signal
 import subprocess
 import sys
+import time
 from urllib.request import urlopen
 
 import pytest
@@ -180,6 +181,26 @@ def test_both_paths_show_the_same_history_with_former_hosts(site):
 
     assert direct == played
     assert [(run["details"], run["hosts"]) for run in direct] == [("{{ 1 + 1 }}", ["a", "b", "former"])]
+
+
+@pytest.mark.needs("mounts")
+@pytest.mark.parametrize("direct", ["yes", pytest.param("no", marks=slow)])
+def test_tasks_reads_the_log_directory_and_names_an_unreachable_host(site, direct):
+    now = int(time.time())
+    record = {"start": now, "release": "1", "minutes": 1 << now // 60 % 60, "tasks": {"{{ 1 + 1 }}": {"succeeded": 3, "failed": 1}}}
+    (runs := site.folder / "log/celery/shop/runs").mkdir(parents=True)
+    (runs / f"{now - now % 3600}.1.jsonl").write_text(json.dumps(record))
+    site.program("python-a", f"""exec unshare -m sh -c 'mount --bind {site.folder}/log /var/log && exec "$@"' - {sys.executable} "$@\"""")
+    (site.folder / "host_vars").mkdir()
+    (site.folder / "host_vars/b.yml").write_text(f"{{ansible_connection: ssh, ansible_ssh_executable: {site.folder}/ssh-b}}")
+    site.program("ssh-b", "echo No route to host >&2; exit 255")
+
+    done = site.run("tasks", "--period", "day", "--json", CELERY_STACK_DIRECT=direct)
+
+    assert done.returncode == 0, done.stderr
+    figures = json.loads(done.stdout)["shop"]
+    assert [(task["name"], task["runs"], task["error_share"]) for task in figures["tasks"]] == [("{{ 1 + 1 }}", 4, 0.25)]
+    assert (len(figures["series"]), [*figures["missing_hosts"]]) == (24, ["b"])
 
 
 SESSION = """

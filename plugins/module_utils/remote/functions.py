@@ -8,7 +8,7 @@ from typing import Any
 
 from ..host import deployment_record
 from ..host.audit_log import Store
-from . import commands, journal
+from . import commands, journal, task_runs
 
 PACKAGE_STATUS = "/var/lib/dpkg/status"
 
@@ -20,4 +20,5 @@ FUNCTIONS: dict[str, Callable[..., dict[str, Any]]] = {
     "pipe": commands.pipe,
     "journal": journal.read,
     "follow": journal.follow,
+    "runs": task_runs.summarize,
 }

@@ -155,6 +155,20 @@ INSPECT = (
         **_READS,
     ),
     Operation(
+        "tasks",
+        "operations.tasks",
+        "Show each task's runs, errors, duration and wait, from the workers' records.",
+        (
+            Option("period", "tasks_period", "The period, which ends now.", choices=("hour", "day", "week"), default="hour"),
+            Option("task", "tasks_task", "Count only the task with this name."),
+            _application("tasks_application", make=""),
+            _format("tasks_format", make=""),
+        ),
+        direct="tasks",
+        unreachable=Unreachable.SKIPPED,
+        **_READS,
+    ),
+    Operation(
         "workers",
         "operations.workers",
         "Show the tasks that each worker is running, and for how long.",
