@@ -82,6 +82,7 @@ def measure(url: str, runs: int) -> None:
         "A group": link(listing, "group="),
         "A dead letter": "failure?id=bench-7",
         "Task": "task?id=bench-7",
+        "Tasks": "tasks",
         "Workers": "workers",
         "Schedule": "schedule",
         "History": "history",

@@ -8,8 +8,12 @@ from typing import Any
 
 from flask import Blueprint, abort, request
 
+from ...plugins.module_utils.formats.run_records import OTHERS
+from ...plugins.module_utils.remote.task_runs import PERIODS
 from ...plugins.plugin_utils.filters.runbooks import page_name, rendered
+from ...plugins.plugin_utils.operations import tasks_text
 from ...plugins.plugin_utils.paths import ROOT
+from . import chart
 from . import failures as selection
 from .context import application, can_browse, console, counts, filters, is_automatic, page, read
 from .readings import Command, Reading
@@ -22,6 +26,8 @@ RUNBOOKS = ROOT / "docs/runbooks"
 TASK_INTERVALS = {"running": 3, "reserved": 3, "queued": 10, "held": 10, "scheduled": 30}
 #: Seconds for which opening a page again shows the same answer about a task.
 REVISIT_SECONDS = 10
+#: Seconds between two reads of the runs, by period. Summing up a week can take seconds of CPU time on each worker host.
+RUNS_INTERVALS = {"hour": 10, "day": 60, "week": 300}
 
 
 def _paged(rows: Sequence[Any]) -> dict[str, Any]:
@@ -107,6 +113,19 @@ def task() -> str:
     interval = None if previous.report.problems else TASK_INTERVALS.get(fields(previous).get("state", ""))
     reading = read(command, interval or _on_request(REVISIT_SECONDS))
     return page("task", id=id_, reading=reading, task=fields(reading))
+
+
+@pages.get("/tasks")
+def tasks() -> str:
+    """Show the runs of all tasks, or of one task."""
+    period, name = request.args.get("period", "hour"), request.args.get("name", "")
+    if period not in PERIODS:
+        abort(404, f"There is no period {period}. Choose one of: {', '.join(PERIODS)}.")
+    command = Command.of("tasks", period=period, application=application(), task=name)
+    reading = read(command, RUNS_INTERVALS[period])
+    figures = (reading.data or {}).get(application())
+    shown = {"figures": figures, "chart": chart.layout(figures)} if figures else {}
+    return page("tasks", reading=reading, period=period, periods=PERIODS, name=name, others=OTHERS, texts=tasks_text, **shown)
 
 
 @pages.get("/workers")

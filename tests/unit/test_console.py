@@ -17,7 +17,7 @@ from support.waiting import wait_for
 
 MARKUP = "\"'><script>\ud800\x1b\n"
 EARLIER, NOW = "2020-01-01T00:00:00+00:00", datetime.now(UTC).isoformat(timespec="seconds")
-PAGES = ("/", "/failures", "/failure?id=1", "/task?id=1", "/workers", "/schedule", "/history")
+PAGES = ("/", "/failures", "/failure?id=1", "/task?id=1", "/tasks", "/workers", "/schedule", "/history")
 CHANGES = ("/pause?queue=a", "/resume?queue=a", "/run?entry=a", "/task/revoke?id=1", "/failure/replay?id=1&failed=1", "/failures/delete")
 CHANGES += ("/queue/set-aside?queue=a&task=b",)
 

@@ -136,6 +136,8 @@ def test_flood_is_set_aside_and_brought_back_and_a_scheduled_task_is_cancelled(b
         ("/", "#queues", "critical"),
         ("/", "#hosts .badge", ""),
         ("/queue?name=batch", "#held", "Held"),
+        ("/tasks", "#chart", "Runs per minute"),
+        ("/tasks?period=week", "#tasks", "orders.tasks."),
         ("/workers", "h2", "celery@batch"),
         ("/schedule", "table", "expire_carts"),
         ("/history", "#releases", "current"),
