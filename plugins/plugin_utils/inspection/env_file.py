@@ -18,8 +18,11 @@ RESERVED = re.compile(
     r"|PATH|HOME|TMPDIR|PYTHONPATH|VIRTUAL_ENV"
 )
 SECRET_NAME = re.compile(rf"{SECRET.pattern}|dsn|salt|pepper|hook|private|signing|licen[sc]e|(^|_)pin(_|$)", re.IGNORECASE)
-#: A login in a URL, a named password, a PEM block, or something random.
-SECRET_VALUE = re.compile(r"://\S*@|(?i:pass|pwd|token|secret|key|sig)\w*[\"']?\s*[=:]|-----BEGIN|[A-Za-z0-9+=]{20}|[0-9a-f-]{32}")
+_SECRET_WORD = "(?i:pass|pwd|token|secret|key|sig)"  # noqa: S105
+#: A login in a URL, a named password, a PEM block, or something random. Each scan ends where the next begins, which keeps a search linear.
+SECRET_VALUE = re.compile(
+    rf"://(?:(?!://)\S)*@|{_SECRET_WORD}(?:(?!{_SECRET_WORD})\w)*[\"']?\s*[=:]|-----BEGIN|[A-Za-z0-9+=]{{20}}|[0-9a-f-]{{32}}"
+)
 #: Secrets are masked in logs, which would make these values unreadable everywhere.
 ORDINARY_VALUE = re.compile(r"(?i)|true|false|yes|no|on|off|none|null|[0-9]{1,3}")
 
