@@ -15,12 +15,24 @@ from .project import UsageError
 from .selection import DefaultingGroup, site_from
 
 if TYPE_CHECKING:
-    from ..plugins.plugin_utils.direct.variables import Variables
+    from ..plugins.plugin_utils.direct.variables import Outcome, Variables
+    from .project import Site
 
 #: For each name, its value and whether that is a secret. None removes the variable.
 Changes = dict[str, tuple[str, bool] | None]
 
 variables = DefaultingGroup("variables", help="List, set, import or remove the application's environment variables. The default is `list`.")
+
+
+def _report(site: Site, changes: Changes, outcome: Outcome) -> None:
+    states = {None: "set", True: "set, encrypted", False: "set in the vault, not encrypted"}
+    lines = [f"{name}: {states[outcome.secrets.get(name)] if change else 'removed'}" for name, change in changes.items()]
+    click.echo("\n".join(lines) if outcome.is_changed else "Nothing was changed.")
+    if not all(outcome.secrets.values()):
+        encrypt = f"{workflows.typed('vault', site, from_make=False)} encrypt"
+        click.echo(f"Warning: {outcome.vault} is not encrypted. Before you commit it, run: {encrypt}", err=True)
+    if outcome.is_changed:
+        click.echo(f"To apply this, run: {workflows.typed('deploy', site, from_make=False)}")
 
 
 def _command(name: str) -> Callable[[Callable[..., Changes | None]], click.Command]:
@@ -36,12 +48,8 @@ def _command(name: str) -> Callable[[Callable[..., Changes | None]], click.Comma
                 changes = function(opened, **{key: value for key, value in given.items() if not key.startswith("ansible_")})
                 if changes is None:
                     return
-                if not opened.change(changes):
-                    click.echo("Nothing was changed.")
-                    return
-            for variable, change in changes.items():
-                click.echo(f"{variable}: {'removed' if not change else 'set in the vault' if all(change) else 'set'}")
-            click.echo(f"To apply this, run: {workflows.typed('deploy', site, from_make=False)}")
+                outcome = opened.change(changes)
+            _report(site, changes, outcome)
 
         return run
 

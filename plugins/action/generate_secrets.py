@@ -29,7 +29,8 @@ from ansible_collections.celery_platform.stack.plugins.plugin_utils.inventories 
     unsaved_vaults,
     vault_files,
 )
-from ansible_collections.celery_platform.stack.plugins.plugin_utils.inventories.variable_files import _Loader, read, replace
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.inventories.variable_files import read, replace
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.inventories.yaml_values import Loader
 
 #: Length of a secret in characters. 40 letters and digits carry 238 bits.
 LENGTH = 40
@@ -69,7 +70,7 @@ def rewritten(text: str, values: Mapping[str, Any], gone: Iterable[str] = ()) ->
     """
     before = read(text)
     wanted = {name: value for name, value in {**before, **values}.items() if name not in gone}
-    pairs = yaml.compose(text, Loader=_Loader).value if before else []
+    pairs = yaml.compose(text, Loader=Loader).value if before else []
     for key, value in reversed(pairs):
         # What is written over several lines ends, to YAML, where the next name begins.
         written = text[value.start_mark.index : value.end_mark.index]

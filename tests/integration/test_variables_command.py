@@ -1,10 +1,12 @@
 """`celery-stack variables` and `vault` on a lab's inventory."""
 
 import json
+import shutil
 import subprocess
 import sys
 
 import pytest
+from ansible.parsing.vault import VaultLib, VaultSecret
 
 from support import REPOSITORY
 from support.build_site import write
@@ -67,3 +69,38 @@ def test_lab_imports_database_addresses_only_after_a_confirmation(stack, tmp_pat
 )
 def test_mistake_is_refused(stack, words, message):
     assert message in stack(f"variables {words}", 2)
+
+
+def test_unencrypted_secret_is_reported_until_the_advice_is_followed(stack):
+    assert "API_KEY: set in the vault, not encrypted" in stack("variables set API_KEY", stdin="hunter2")
+    advice = stack("variables set API_KEY", stdin="hunter2").partition("is not encrypted. Before you commit it, run: celery-stack -i shop")[
+        2
+    ]
+
+    stack(f"{advice} --vault-id right")
+
+    assert stack("variables set API_KEY --vault-id right", stdin="hunter2") == "Nothing was changed.\n"
+
+
+def test_ansible_reads_a_secret_that_was_encrypted_inline(stack, tmp_path):
+    inline = VaultLib().encrypt("old", VaultSecret(FILES["right"].encode())).decode()
+    write(tmp_path, {"shop/hosts.yml": FILES["shop/hosts.yml"] + f"all: {{vars: {{other: !vault {json.dumps(inline)}}}}}\n"})
+    write(tmp_path, {"shop/group_vars/README": "See the wiki."})
+
+    assert "API_KEY: set, encrypted" in stack("variables set API_KEY --vault-id right", stdin="hunter2 {{ 7 * 7 }}")
+
+    assert not any("hunter2" in file.read_text() for file in tmp_path.rglob("*.yml"))
+    debug = ["adhoc", "-i", "shop", "one", "--vault-id", "right", "-m", "debug", "-a", "msg={{ celery_app_secret_environment | to_json }}"]
+    shown = subprocess.check_output([sys.executable, "-m", "ansible", *debug], cwd=tmp_path, text=True, stdin=subprocess.DEVNULL)
+    assert "hunter2 {{ 7 * 7 }}" in shown
+
+
+def test_new_vault_never_hides_a_variable_file(stack, tmp_path):
+    folder = tmp_path / "shop/group_vars/all"
+    (folder / "main.yml").rename(folder.with_suffix(".yml"))
+    shutil.rmtree(folder)
+
+    stack("variables set REGION=eu")
+
+    assert "Move the file to shop/group_vars/all/main.yml" in stack("variables set API_KEY", 2, "hunter2")
+    assert not folder.exists()

@@ -6,22 +6,36 @@ import fcntl
 import os
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
+from dataclasses import dataclass
 from pathlib import Path
 
 from ansible import context
 from ansible.errors import AnsibleError
+from ansible.parsing.vault import EncryptedString
 
 from ..inspection import env_file, importing
 from ..inspection.questions import InspectionError
-from ..inventories import inventory_layout, vault_files
+from ..inventories import inventory_layout, inventory_sources, vault_files
 from ..inventories.application_environment import PLAIN, SECRET, SETTINGS, URL_LISTS, ApplicationEnvironment
 from ..inventories.variable_files import EditError
+from ..inventories.yaml_values import Encrypted
 from ..paths import ROLES, shown
 from .inventory import Inventory
 from .route import UnsupportedError
 
 #: The exceptions of this module.
 ERRORS = (AnsibleError, EditError, InspectionError, OSError, UnsupportedError)
+
+
+@dataclass(frozen=True)
+class Outcome:
+    """The result of `Variables.change`."""
+
+    is_changed: bool
+    #: For each variable that was stored as a secret, whether it is encrypted.
+    secrets: dict[str, bool]
+    #: The vault's path, for messages.
+    vault: str
 
 
 class Variables:
@@ -52,6 +66,9 @@ class Variables:
             values = self._inventory.templar(host).template(values) if isinstance(values, str) else values
             for name in values:
                 value = None if description else values[name]
+                if isinstance(value, EncryptedString):
+                    found[str(name)] = "(secret)"
+                    continue
                 is_shown = isinstance(value, str | int) and not env_file.is_secret(name, str(value))
                 found[str(name)] = str(value) if is_shown else description or "(looks like a secret, but is not in the vault)"
         return dict(sorted(found.items()))
@@ -73,22 +90,23 @@ class Variables:
         secrets = self._inventory.variables_of(self._hosts[0])[SECRET]
         return {name: (value, name in secrets or env_file.is_secret(name, value)) for name, value in found.items()}, remarks
 
-    def change(self, changes: dict[str, tuple[str, bool] | None]) -> bool:
-        """Set each variable, or remove it for None. Return whether a file has changed."""
+    def change(self, changes: dict[str, tuple[str, bool] | None]) -> Outcome:
+        """Set each variable, or remove it for None."""
         with self._opened() as environment:
-            before = [file.text for file in environment.files.values()]
             for name, change in changes.items():
                 if change:
                     environment.set(name, change[0], is_secret=change[1])
-                elif name in environment.names():
+                elif name in environment:
                     environment.unset(name)
                 else:
                     raise EditError(f"The inventory does not list the variable {name}.")
             sources = self._sources()
-            for (path, file), text in zip(environment.files.items(), before, strict=True):
-                if file.text != text and (others := vault_files.sharers(path, inventory_layout.from_sources(tuple(sources)), sources)):
+            for path, file in environment.files.items():
+                if file.is_changed and (others := vault_files.sharers(path, inventory_layout.from_sources(tuple(sources)), sources)):
                     raise EditError(f"{shown(path)} also applies to {shown(others[0])}. Give this environment its own file.")
-            return environment.save()
+            secret, plain = environment.entries(SECRET), environment.entries(PLAIN)
+            secrets = {name: environment.is_encrypted(name) for name in changes if name in secret or isinstance(plain.get(name), Encrypted)}
+            return Outcome(environment.save(), secrets, shown(environment.vault.path))
 
     @staticmethod
     def _sources() -> list[Path]:
@@ -112,6 +130,8 @@ class Variables:
         lock = os.open(self._sources()[0], os.O_RDONLY)
         try:
             fcntl.flock(lock, fcntl.LOCK_EX)
-            yield ApplicationEnvironment(places, target.vault, target.others, loader._vault.secrets or ())
+            # The hosts file can refer to secrets too, and can have encrypted values.
+            others = [*target.others, *(file for source in self._sources() for file in inventory_sources.files_of(source))]
+            yield ApplicationEnvironment(places, target.vault, others, loader._vault.secrets or ())
         finally:
             os.close(lock)

@@ -3,40 +3,62 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Sequence
+from collections import Counter
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import suppress
+from functools import cached_property
 from itertools import count
 from pathlib import Path
 from typing import Any
 
-from .variable_files import TEMPLATE, VariableFile
-from .vault_files import EXAMPLE
+from ansible.errors import AnsibleError
+
+from ..paths import shown
+from . import vault_keys
+from .variable_files import EditError, VariableFile
+from .vault_files import EXAMPLE, hidden_by
+from .yaml_values import TEMPLATE, Encrypted, Verbatim
 
 PLAIN, SECRET = "celery_app_environment", "celery_app_secret_environment"
 #: These list the variables that receive a URL from the deployment.
 URL_LISTS = ("celery_app_broker_url_variables", "celery_app_cache_url_variables")
 SETTINGS = (PLAIN, SECRET, *URL_LISTS)
 REFERENCE = re.compile(r"\{\{ *(vault_\w+) *\}\}")
+_PREFIX = "vault_env_"
 
 
 def escaped(value: str) -> str:
     """Return a template that evaluates to the value."""
-    return TEMPLATE.sub(r"{{ '\g<0>' }}", value)
+    template, replacements = TEMPLATE.subn(r"{{ '\g<0>' }}", value)
+    # Jinja turns a template's carriage returns into line feeds.
+    return template.replace("\r", "{{ '%c' % 13 }}") if replacements else value
 
 
 class ApplicationEnvironment:
     """The variables of one application. Nothing is written before `save`. Methods raise EditError and OSError."""
 
     def __init__(self, places: dict[str, Path], vault: Path, others: Iterable[Path], secrets: Sequence[tuple[str, Any]]) -> None:
-        """Read the files. `places` has the file of each of SETTINGS, and `others` are the inventory's further variable files."""
-        self.files = {path: VariableFile(path, secrets) for path in dict.fromkeys((vault, *places.values(), *others))}
-        self.vault = self.files[vault]
+        """Read the files. `places` has the file of each of SETTINGS. `others` are the inventory's further files, in any format."""
+        self.files = {path: VariableFile(path, secrets) for path in dict.fromkeys((vault, *places.values()))}
+        self._unreadable: list[Path] = []
+        for path in (path for path in others if path not in self.files):
+            try:
+                self.files[path] = VariableFile(path, secrets)
+            except (EditError, OSError):
+                # Ansible does not read it for these hosts either.
+                self._unreadable.append(path)
+        self.vault, self._secrets = self.files[vault], secrets
         self._places = {setting: self.files[path] for setting, path in places.items()}
         self._generated = VariableFile(vault.with_name(EXAMPLE)).values
         self._unused: list[str] = []
 
+    def __contains__(self, name: str) -> bool:
+        """Return whether a variable is set."""
+        return any(name in self.entries(setting) for setting in SETTINGS)
+
     def entries(self, setting: str) -> dict[str, Any]:
         """Return the variables in one of SETTINGS, with their values as written."""
-        found = self._places[setting].values.get(setting)
+        found = self._places[setting].get(setting)
         return dict.fromkeys(found) if isinstance(found, list) else found if isinstance(found, dict) else {}
 
     def names(self) -> list[str]:
@@ -44,40 +66,131 @@ class ApplicationEnvironment:
         return [name for setting in SETTINGS for name in self.entries(setting)]
 
     def set(self, name: str, value: str, *, is_secret: bool) -> None:
-        """Set a variable, and remove it from the other settings. An empty value is never a secret."""
+        """Set a variable, and remove it from the other settings. An empty value is never a secret.
+
+        A secret is encrypted if anything else in the inventory is. An inline `!vault` entry stays encrypted while it stays in its setting.
+        """
         setting = SECRET if is_secret and value else PLAIN
-        if setting == SECRET:
-            # A generated secret is not overwritten, because a new vault would replace the operator's value with a random one.
-            key = own if (own := self._own_key(name)) and own not in self._generated else self._new_key(name)
-            self.vault.set_literal(key, value)
-        self._places[setting].set_entry(setting, name, f"{{{{ {key} }}}}" if setting == SECRET else escaped(value))
+        written: str
+        if value and isinstance(old := self.entries(setting).get(name), Encrypted):
+            written = self._encrypted(value, old, self._places[setting])
+        else:
+            written = f"{{{{ {self._store(name, value)} }}}}" if setting == SECRET else escaped(value)
+        self._places[setting].set_entry(setting, name, written)
         self.unset(name, [other for other in SETTINGS if other != setting])
 
     def unset(self, name: str, settings: Iterable[str] = SETTINGS) -> None:
         """Remove a variable, and its secret unless another setting refers to that."""
         for setting in (setting for setting in settings if name in self.entries(setting)):
-            if setting == SECRET and (key := self._own_key(name)):
-                self._unused.append(key)
+            if setting == SECRET:
+                self._unused += filter(None, [self._own_key(name)])
+                self._mentions[self._key(name)] -= 1
             if setting in URL_LISTS:
                 self._places[setting].set(setting, [other for other in self.entries(setting) if other != name])
             else:
                 self._places[setting].set_entry(setting, name, None)
 
+    def is_encrypted(self, name: str) -> bool:
+        """Return whether a variable's value is stored encrypted, inline or with its whole file."""
+        setting = SECRET if name in self.entries(SECRET) else PLAIN
+        if key := self._key(name):
+            return bool(self.vault.key) or isinstance(self.vault.get(key), Encrypted)
+        return bool(self._places[setting].key) or isinstance(self.entries(setting).get(name), Encrypted)
+
     def save(self) -> bool:
         """Write the files, and return whether any has changed. In this order, an interruption leaves no reference without its secret."""
-        changed = [file.save() for file in self.files.values()]
+        # Every edit is validated before the first file is written.
+        changed = [file for file in self.files.values() if file.is_changed]
+        for file in changed:
+            file.save()
         for key in self._unused:
             self.vault.set(key, None)
-        return self.vault.save() or any(changed)
+        return self.vault.save() or bool(changed)
 
-    def _mentions(self, key: str) -> int:
-        return sum(len(re.findall(rf"\b{key}\b", re.sub(r"(?m)^ *#.*", "", file.text))) for file in self.files.values())
+    def _store(self, name: str, value: str) -> str:
+        """Put a secret into the vault, and return its key."""
+        # A generated secret is not overwritten, because a new vault would replace the operator's value with a random one.
+        if not (key := self._own_key(name)) or key in self._generated:
+            self._mentions[self._key(name)] -= 1
+            keys = (f"{_PREFIX}{name.lower()}{f'_{number}' if number > 1 else ''}" for number in count(1))
+            key = next(key for key in keys if not self._mentions[key])
+            self._mentions[key] = 2
+        if isinstance(old := self.vault.get(key), Encrypted):
+            self.vault.set(key, self._encrypted(value, old, self.vault))
+        else:
+            self.vault.set(key, _inline(value, self._inline_key) if self._inline_key else Verbatim(value))
+        return key
+
+    def _encrypted(self, value: str, old: Encrypted, file: VariableFile) -> Encrypted:
+        """Return the replacement for an inline value, with the same vault ID. An unchanged value keeps its ciphertext."""
+        try:
+            plaintext, key = vault_keys.decrypt(old.encode(), self._secrets)
+        except AnsibleError:
+            raise _locked(file.path) from None
+        return old if plaintext == value.encode() else _inline(value, key)
+
+    @cached_property
+    def _inline_key(self) -> vault_keys.Key | None:
+        """The key for encrypting the vault's new values inline, or None. For a new vault, this also chooses the whole file's key."""
+        is_new = not self.vault.path.exists()
+        if is_new and (hidden := hidden_by(self.vault.path)):
+            raise EditError(
+                f"Secrets belong in {shown(self.vault.path)}, but that directory would hide {shown(hidden)} from Ansible. "
+                f"Move the file to {shown(self.vault.path.with_name('main.yml'))}."
+            )
+        if self.vault.key:
+            return None
+        locked = []
+        # Ansible decrypts an inline value only when it is used, so a mistyped password has not been noticed yet.
+        for file, ciphertext in self._ciphertexts():
+            try:
+                return vault_keys.decrypt(ciphertext.encode(), self._secrets)[1]
+            except AnsibleError:
+                locked.append(file.path)
+        key = next((file.key for file in self.files.values() if file.key), None)
+        locked += [path for path in self._unreadable if _is_encrypted_file(path)]
+        if locked and (not key or locked[0] == self.vault.path):
+            raise _locked(locked[0])
+        if is_new:
+            self.vault.key = key or vault_keys.default_key(self._secrets)
+        return None if is_new else key
+
+    def _ciphertexts(self) -> Iterator[tuple[VariableFile, Encrypted]]:
+        """Yield the inventory's inline values, those of the vault first."""
+        for file in (file for file in self.files.values() if "$ANSIBLE_VAULT" in file.text):
+            # It may be a README.
+            with suppress(EditError):
+                yield from ((file, ciphertext) for ciphertext in vault_keys.inline_ciphertexts(file.values))
+
+    @cached_property
+    def _mentions(self) -> Counter[str]:
+        """How often the files name each key of the vault, including its definition. An anchor counts as a further use."""
+        text = re.sub(r"(?m)^[ \t]*#.*", "", "\n".join(file.text for file in self.files.values()))
+        return Counter(re.findall(r"\bvault_\w+", text) + re.findall(r"\b(vault_\w+)[\"']?:\s+(?:!\w+\s+)?&", text))
+
+    def _key(self, name: str) -> str:
+        """Return the key that a secret variable refers to, or ''."""
+        found = REFERENCE.fullmatch(str(self.entries(SECRET).get(name)))
+        return found[1] if found else ""
 
     def _own_key(self, name: str) -> str:
-        """Return the vault's key for a variable, unless another setting uses it too."""
-        found = REFERENCE.fullmatch(str(self.entries(SECRET).get(name)))
-        return found[1] if found and found[1] in self.vault.values and self._mentions(found[1]) == 2 else ""
+        """Return the vault's key for a variable, unless another setting uses it too or an unreadable file might."""
+        key = self._key(name)
+        is_own = self._mentions[key] == 2 and self.vault.get(key) is not None and (not self._unreadable or key.startswith(_PREFIX))
+        return key if is_own else ""
 
-    def _new_key(self, name: str) -> str:
-        keys = (f"vault_env_{name.lower()}{f'_{number}' if number > 1 else ''}" for number in count(1))
-        return next(key for key in keys if not self._mentions(key))
+
+def _inline(value: str, key: vault_keys.Key) -> Encrypted:
+    return Encrypted(key.encrypt(value.encode()).decode())
+
+
+def _is_encrypted_file(path: Path) -> bool:
+    with suppress(OSError):
+        return path.read_bytes().startswith(b"$ANSIBLE_VAULT")
+    return False
+
+
+def _locked(path: Path) -> EditError:
+    return EditError(
+        f"Cannot decrypt the secrets in {shown(path)}, so a new secret cannot be encrypted like them. {vault_keys.UNLOCK_ADVICE}"
+    )

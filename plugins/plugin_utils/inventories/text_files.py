@@ -24,7 +24,7 @@ def decode(content: bytes) -> str:
     if problem := encoding_problem(content):
         raise ValueError(problem)
     try:
-        return content.decode("utf-8-sig").replace("\r\n", "\n")
+        return content.decode("utf-8-sig").replace("\r\n", "\n").replace("\r", "\n")
     except UnicodeDecodeError as error:
         line = error.object.count(b"\n", 0, error.start) + 1
         raise ValueError(f"is not UTF-8 (line {line}). {RESAVE}") from None
@@ -32,8 +32,8 @@ def decode(content: bytes) -> str:
 
 def encode_like(original: bytes, text: str) -> bytes:
     """Return decoded text with the BOM and the line endings of the original file."""
-    if original.partition(b"\n")[0].endswith(b"\r"):
-        text = text.replace("\n", "\r\n")
+    ending = re.search(rb"\r\n?|\n", original)
+    text = text.replace("\n", ending[0].decode()) if ending else text
     return text.encode("utf-8-sig" if original.startswith(codecs.BOM_UTF8) else "utf-8")
 
 

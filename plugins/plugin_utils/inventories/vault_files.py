@@ -97,6 +97,12 @@ def target(sources: Sequence[Path], loader: Any) -> Target:
     return Target(vault, home / EXAMPLE, others, inline)
 
 
+def hidden_by(vault: Path) -> Path | None:
+    """Return the file that Ansible would no longer read if a vault's directory were created, such as group_vars/all.yml."""
+    directory, entity = _scope(vault)
+    return None if not directory or vault.parent.is_dir() else next(_variable_files(directory, [entity]), None)
+
+
 def _directory(source: Path) -> Path:
     return source.parent if source.is_file() else source
 
