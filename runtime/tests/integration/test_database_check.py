@@ -40,3 +40,18 @@ def test_address_is_checked_if_the_application_connects_only_in_tasks(site, port
 
     site.environment["DATABASE_URL"] = URL.format(user="postgres", port=free_port())
     assert "Cannot connect to the server in DATABASE_URL" in cli(site, "check", "--database", status=1).stderr
+
+
+@pytest.mark.parametrize("password", ["Xk3a#9zQw", "Xk3@9z/Qw", "Xk3@9z?Qw"])
+def test_error_of_a_driver_that_misreads_the_url_shows_no_part_of_the_password(site, port, password):
+    # The creator stands in for a driver, so that no misread host name is looked up.
+    engine = (
+        "engine = sqlalchemy.create_engine(os.environ['DATABASE_URL'], creator=lambda: int(f'{engine.url.host} {engine.url.password}'))"
+    )
+    site.write(f"import os, sqlalchemy\n{engine}\n{APPLICATION}")
+    site.environment["DATABASE_URL"] = f"postgresql+psycopg2://postgres:{password}@127.0.0.1:{port}/postgres"
+
+    errors = cli(site, "check", "--database", status=1).stderr
+
+    assert "Cannot connect to the database" in errors
+    assert not any(part in errors for part in ("Xk3", "9z", "Qw"))

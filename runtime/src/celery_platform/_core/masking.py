@@ -10,23 +10,29 @@ from collections.abc import Callable, Iterable, Mapping
 from enum import Enum
 from pathlib import Path
 from typing import Any
-from urllib.parse import quote, quote_plus, unquote, urlsplit
+from urllib.parse import quote, quote_plus, unquote
 
 from kombu.entity import Queue
 
+from celery_platform._core.urls import split_login
 from celery_platform.settings import MASK, SecretStr, Settings
 
 Mask = Callable[[str], str]
 #: Secrets with fewer characters are not masked, because they would match parts of ordinary words.
 MIN_SECRET_LENGTH = 4
-#: Matches the password in a URL, even if it contains an unquoted @.
-URL_PASSWORD = re.compile(r"""(?<=://)([^\s:/@'"]*):[^\s/'"]*@""")
+#: Matches the password in a URL, even if it contains an unencoded @, or a / that does not follow a port.
+URL_PASSWORD = re.compile(r"""(?<=://)([^\s:/'"\[]{0,256}):(?:[^\s/'"]*|(?!//|\d+[^\w+])[^\s@'"]{0,256})@""")
+
+
+def password_parts(password: str) -> set[str]:
+    """Return the parts of a URL's password that a parser may take for a host, a port or a path, and quote in its error."""
+    return {part for text in re.split(r"[#?/@:\[\]]", password) for part in (text, unquote(text)) if part}
 
 
 def secrets_of(settings: Settings) -> set[str]:
     """Return the strings that this process must not reveal: secret settings, all credentials and the application's secret variables.
 
-    Each line of a secret setting (`encryption_keys`) and the password of a URL (`DATABASE_URL`) also count as separate secrets.
+    Each line of a secret setting (`encryption_keys`) and the password of a URL (`DATABASE_URL`), with its parts, also count as secrets.
     """
     texts = {value.get_secret_value() for value in vars(settings).values() if isinstance(value, SecretStr)}
     found = {line for text in texts for line in text.splitlines()}
@@ -37,9 +43,8 @@ def secrets_of(settings: Settings) -> set[str]:
         with contextlib.suppress(OSError, UnicodeDecodeError):
             texts.add(path.read_text())
     for text in texts:
-        with contextlib.suppress(ValueError):
-            password = urlsplit(text).password or ""
-            found |= {password, unquote(password)}
+        password = split_login(text)[0].partition(":")[2] if re.match(r"\s*[\w+.-]+://", text) else ""
+        found |= {password, unquote(password), *password_parts(password)}
     return {text for text in found | {text.strip() for text in texts} if len(text) >= MIN_SECRET_LENGTH}
 
 

@@ -336,5 +336,5 @@ def describe_invalid(invalid: InvalidValue) -> str:
     name, *rest = invalid.path
     shown = MASK if is_secret(name) else repr(invalid.value)
     if name in ("broker_url", "result_backend"):
-        shown = re.sub(r"(://[^/@;]*?:)[^;]*@", rf"\1{MASK}@", shown)
+        shown = re.sub(r"(://[^/;:]*:)(?:(?!;[\w+]+://).)*@", rf"\1{MASK}@", shown)
     return problem(name.upper(), f"is {shown}", invalid.allowed, "".join(f"[{part}]" for part in rest))

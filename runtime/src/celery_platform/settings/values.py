@@ -5,6 +5,7 @@ from __future__ import annotations
 import base64
 import dataclasses
 import re
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Annotated, Any
@@ -76,9 +77,9 @@ def _queue_name(name: str) -> None:
 
 
 def _no_password(value: str) -> None:
-    for url in value.split(";"):
-        login, at, _ = url.partition("://")[2].partition("@")
-        if at and ":" in login:
+    for url in re.split(r";(?=[\w+]+://)", value):
+        # The user's name may contain an @ too.
+        if re.match(r"[^@]*:[^@]*@|[^/?]*:[^/?]*@", url.partition("://")[2]):
             raise ValueError("a URL without a password (supply the password as a credential)")
 
 
@@ -112,9 +113,12 @@ def known_time_zone(name: str) -> None:
 
 def http_url(value: SecretStr) -> None:
     """Raise ValueError unless the value is an HTTP or HTTPS URL with a host."""
-    parts = urlsplit(value.get_secret_value())
-    if parts.scheme not in ("http", "https") or not parts.hostname:
-        raise ValueError("an http:// or https:// URL")
+    # The error of urlsplit may quote a part of a password.
+    with suppress(ValueError):
+        parts = urlsplit(value.get_secret_value())
+        if parts.scheme in ("http", "https") and parts.hostname:
+            return
+    raise ValueError("an http:// or https:// URL")
 
 
 def callable_path(value: str) -> None:
