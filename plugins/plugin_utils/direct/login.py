@@ -27,6 +27,11 @@ ADVICE = {
     **dict.fromkeys(("a password is required", "interactive authentication is required", "Missing sudo password"), SUDO_ADVICE),
     "HOST IDENTIFICATION HAS CHANGED": "The host's key differs from its entry in known_hosts.",
     "Host key verification failed": "Add the host's key to known_hosts, or confirm it with `celery-stack status` in a terminal.",
+    # With ControlPersist, OpenSSH discards the errors of a proxy, and this is all that remains.
+    "UNKNOWN port 65535": (
+        "The jump host or ProxyCommand failed. Add the jump host's key to known_hosts, or confirm it with `celery-stack status` in a "
+        "terminal. For other causes, run ssh to the jump host."
+    ),
     "waiting for privilege escalation prompt": "On Ubuntu 26.04, set ansible_become_exe: sudo.ws.",
 }
 
