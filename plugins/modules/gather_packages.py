@@ -65,7 +65,7 @@ def run(*command: str | Path) -> bytes:
     environment = os.environ | {"LC_ALL": "C.UTF-8"}
     completed = subprocess.run(command, env=environment, capture_output=True, stdin=subprocess.DEVNULL, check=False)  # noqa: S603
     if completed.returncode:
-        lines = re.sub(r"://[^/@\s]*@", "://", completed.stderr.decode(errors="replace")).strip().splitlines()
+        lines = re.sub(r"://[^/\s]*@", "://", completed.stderr.decode(errors="replace")).strip().splitlines()
         raise GatherError("\n".join([line for line in lines if line.startswith("E: ")][:TOLD] or lines[-TOLD:]))
     return completed.stdout
 

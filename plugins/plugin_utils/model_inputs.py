@@ -35,7 +35,7 @@ UNSTORED = re.compile(
     r"|^(celery_app_source|celery_app_config_files|packages_sources|packages_proxy|alertmanager_(watchdog_url|receivers|global))$"
 )
 #: A URL with a password. The preflight refuses it, but reads the model first.
-LOGIN = re.compile(r"://[^/@:]*:[^;]*@")
+LOGIN = re.compile(r"://[^/;:]*:(?:(?!;[\w+]+://).)*@")
 #: Words by which a template reads something other than this host's variables.
 EXTERNAL = frozenset(("hostvars", "vars", "lookup", "query", "q", "now", "random"))
 #: Variables that hold no templates, and are large.

@@ -36,7 +36,8 @@ OF_INTEGRATIONS = ("alertmanager_global", "alertmanager_receivers")
 PUBLIC_KEY = re.compile(r"(^|_)(to|from|smarthost|hello|channel|title|text|message|description|severity|priority|timeout|username|file)$")
 #: A lookup that may query a secret store.
 STORE = re.compile(r"""\b(lookup|query|q)\(\s*['"](?!(ansible\.builtin\.)?(env|file|fileglob|template|vars|ini|csvfile|sequence)['"])""")
-URL_LOGIN = re.compile(r"(://[^\s:/@]*:|https?://)[^\s/]*@")
+#: A password may contain an unencoded @, or a / that does not follow a port.
+URL_LOGIN = re.compile(r"(://[^\s:/]*:|https?://)[^\s/]*@|(://[^\s:/@\[]*:)(?!//|\d+[^\w+])[^\s@]*@")
 URL_QUERY = re.compile(r"(https?://[^\s?]*)\?\S*")
 
 
@@ -91,7 +92,7 @@ def _public(setting: str, key: str, value: Any) -> Any:
         return value
     if (setting in OF_INTEGRATIONS and not PUBLIC_KEY.search(key)) or (setting not in OF_TASKS and SECRET_KEY.search(key)):
         return HIDDEN
-    return URL_QUERY.sub(r"\1", URL_LOGIN.sub(r"\1", value))
+    return URL_QUERY.sub(r"\1", URL_LOGIN.sub(r"\1\2", value))
 
 
 def _without_named_secrets(value: Any) -> Any:

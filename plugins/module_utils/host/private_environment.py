@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING, Any
 if TYPE_CHECKING:
     from ansible.module_utils.basic import AnsibleModule
 
-#: User and password of a URL.
-LOGIN = re.compile(r"://[^/@\s]*@")
+#: User and password of a URL. As for pip, they extend to the last @ before the path.
+LOGIN = re.compile(r"://(?:git|[^/\s]*)@")
 #: Names of variables whose value is secret, whatever it is.
 SECRET = re.compile(r"pass|pwd|token|secret|key|auth|credential|(^|_)(pw|pat)(_|$)", re.IGNORECASE)
 

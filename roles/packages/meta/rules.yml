@@ -17,7 +17,7 @@ rules:
       or change a host's
       roles or Debian release
   - variable: packages_sources
-    found: packages_sources | reject('match', '^deb (\[[^]"]+\] )?[a-z0-9+]+:\S+ \S+') | map('regex_replace', '://[^/@]*@', '://')
+    found: packages_sources | reject('match', '^deb (\[[^]"]+\] )?[a-z0-9+]+:\S+ \S+') | map('regex_replace', '://[^/]*@', '://')
     allowed: lines in sources.list(5) format, such as `deb https://mirror.example.org/debian trixie main`
   - variable: packages_proxy
     that: packages_proxy is match('^((http|https|socks5h)://[^\s"]+)?$')
