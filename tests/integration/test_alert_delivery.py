@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 import socket
 import subprocess
 import sys
@@ -15,6 +16,7 @@ from pathlib import Path
 
 import pytest
 import yaml
+from ansible_collections.celery_platform.stack.plugins.module_utils.health.web import get
 from ansible_collections.celery_platform.stack.plugins.module_utils.probes.alert_paths import through_alertmanager
 
 from support import REPOSITORY
@@ -147,24 +149,41 @@ def listens(port):
         return client.connect_ex(("127.0.0.1", port)) == 0
 
 
-def test_alertmanager_reaches_each_kind_of_receiver_and_pages_only_for_pages(tmp_path):
+@contextmanager
+def alertmanager(folder, ca="", **settings):
+    """Run Alertmanager and the relay with the role's configuration and credentials, and yield Alertmanager's URL."""
     port, relay_port = free_port(), free_port()
+    inventory = site(folder / "inventory", ONE_HOST | {"monitoring": ["one"]}, alertmanager_relay_port=relay_port, **settings)
+    (folder / "prometheus-alertmanager.yml").write_text(inventory.render("alertmanager/templates/alertmanager.yml.j2"))
+    (folder / "webhook").write_text(inventory.value("alertmanager_webhook"))
+    if "LoadCredential=proxy:" in inventory.render("alertmanager/templates/relay.service.j2"):
+        (folder / "proxy").write_text(inventory.value("__alertmanager.relay_proxy"))
+    command = [sys.executable, "-BS", REPOSITORY / "roles/alertmanager/files/relay/relay.py", str(relay_port)]
+    with ExitStack() as stack:
+        relay = stack.enter_context(subprocess.Popen(command, env={"CREDENTIALS_DIRECTORY": folder, "SSL_CERT_FILE": ca}))
+        stack.callback(relay.kill)
+        stack.enter_context(running(folder, "prometheus-alertmanager", port, "--storage.path=silences", "--cluster.listen-address="))
+        wait_for("both servers", lambda: listens(port) and listens(relay_port), seconds=60)
+        yield f"http://127.0.0.1:{port}"
 
+
+def fire(url, *summaries, name="TestAlert", severity="page"):
+    """Raise one alert for each summary. Alertmanager sends a TestAlert and the Watchdog without delay."""
+    labels = {"alertname": name, "site": "shop", "severity": severity, "test": severity}
+    annotations = {"description": "x" * 200, "runbook_url": "https://docs.shop.test/runbook"}
+    alerts = [{"labels": labels | {"id": text}, "annotations": annotations | {"summary": text}} for text in summaries]
+    get(f"{url}/api/v2/alerts", post=json.dumps(alerts))
+
+
+def test_alertmanager_reaches_each_kind_of_receiver_and_pages_only_for_pages(tmp_path):
     def accepted(url, page=False):
         (tmp_path / "webhook").write_text(url)
         kinds = {kind: kind for kind in ["slack", *["pagerduty"] * page]}
-        return all(one["accepted"] for one in through_alertmanager(page, f"http://127.0.0.1:{port}", "shop", kinds))
+        return all(one["accepted"] for one in through_alertmanager(page, address, "shop", kinds))
 
     with chat() as server, chat() as pager, mail(tmp_path) as mailbox, ExitStack() as stack:
-        settings = {"alertmanager_webhook": server.url, "alertmanager_relay_port": relay_port}
-        settings["alertmanager_receivers"] = {"pagerduty_configs": [{"routing_key": "key", "url": pager.url}]}
-        inventory = site(tmp_path / "inventory", ONE_HOST | {"monitoring": ["one"]}, **settings)
-        (config := tmp_path / "prometheus-alertmanager.yml").write_text(inventory.render("alertmanager/templates/alertmanager.yml.j2"))
-        command = [sys.executable, "-BS", REPOSITORY / "roles/alertmanager/files/relay/relay.py", str(relay_port)]
-        relay = stack.enter_context(subprocess.Popen(command, env={"CREDENTIALS_DIRECTORY": tmp_path, "SSL_CERT_FILE": mailbox.ca}))
-        stack.callback(relay.kill)
-        stack.enter_context(running(tmp_path, "prometheus-alertmanager", port, "--storage.path=silences", "--cluster.listen-address="))
-        wait_for("both servers", lambda: listens(port) and listens(relay_port), seconds=60)
+        pagers = {"pagerduty_configs": [{"routing_key": "key", "url": pager.url}]}
+        address = stack.enter_context(alertmanager(tmp_path, mailbox.ca, alertmanager_webhook=server.url, alertmanager_receivers=pagers))
 
         assert all(map(accepted, [*(f"{server.url}/#{name}" for name in ("slack", "discord", "teams", "ntfy")), mailbox.url]))
         assert not pager.requests
@@ -174,5 +193,60 @@ def test_alertmanager_reaches_each_kind_of_receiver_and_pages_only_for_pages(tmp
     assert [request.body.count("This is a test alert") for request in server.requests] == [1] * 6
     assert [request.headers["Priority"] for request in server.requests[3:5]] == ["low", "high"]
     assert (len(pager.requests), mailbox.messages[0][1]["Subject"]) == (1, "FIRING ticket: TestAlert in shop (1)")
-    route = ["amtool", "config", "routes", "test", f"--config.file={config}"]
+    route = ["amtool", "config", "routes", "test", f"--config.file={tmp_path}/prometheus-alertmanager.yml"]
     assert [subprocess.check_output([*route, f"severity={name}"]) for name in ("ticket", "critical")] == [b"tickets\n", b"people\n"]
+
+
+@pytest.mark.parametrize("service", ["slack", "discord"])
+def test_large_group_arrives_after_rate_limits_with_every_summary_and_its_runbook(tmp_path, monkeypatch, service):
+    monkeypatch.setitem(of_roles("vars"), "site_pace", 15)
+    with chat() as server, alertmanager(tmp_path, alertmanager_webhook=f"{server.url}/#{service}") as url:
+        # The relay waits for the first limit itself, and leaves the second to Alertmanager's retries.
+        server.rate_limits += ["1", "3600"]
+        fire(url, *(f"@all\nqueue_{number}" for number in range(40)), name="CeleryQueueLate")
+        message = json.loads(wait_for("the notification", lambda: server.requests)[0].body)
+        # It did not wait for the group's next interval.
+        assert 'alertmanager_notifications_total{integration="slack"} 1\n' in get(f"{url}/metrics")
+
+    text = message.get("content") or message["attachments"][0]["text"]
+    assert len(re.findall(r"(?m)^• `@all queue_\d+`$", text)) == 40
+    assert text.endswith("\nRunbook: https://docs.shop.test/runbook")
+    assert service == "discord" or message["attachments"][0]["color"] == "danger"
+
+
+@pytest.mark.parametrize("setting", ["alertmanager_proxy", "alertmanager_global"])
+def test_relay_pager_and_watchdog_use_the_proxy(tmp_path, setting):
+    with chat() as server, chat() as proxy:
+        settings = {
+            setting: proxy.url.removeprefix("http://") if setting == "alertmanager_proxy" else {"http_config": {"proxy_url": proxy.url}},
+            "alertmanager_webhook": f"{server.url}/chat#ntfy",
+            "alertmanager_watchdog_url": f"{server.url}/switch",
+            "alertmanager_receivers": {"pagerduty_configs": [{"routing_key": "key", "url": f"{server.url}/pager"}]},
+        }
+        with alertmanager(tmp_path, **settings) as url:
+            fire(url, "down")
+            fire(url, "alive", name="Watchdog")
+            wait_for("three requests", lambda: len(proxy.requests + server.requests) >= 3)
+
+    assert sorted(request.path for request in proxy.requests) == [f"{server.url}/{name}" for name in ("chat", "pager", "switch")]
+
+
+def test_pagerduty_gets_a_valid_severity_from_the_label(tmp_path):
+    templates = [
+        "{{ .CommonLabels.severity }}",
+        "{{- (index .Alerts 0).Labels.severity | toUpper -}}",
+        "{{ with $level := .CommonLabels.severity }}{{ $copy := $level }}{{ $copy }}{{ else }}error{{ end }}",
+        '{{ if eq .CommonLabels.severity "page" }}error{{ else }}info{{ end }}',
+    ]
+    with chat() as pager:
+        configs = [
+            {"routing_key": "key", "url": f"{pager.url}/{number}", "severity": f"{{% raw %}}{template}{{% endraw %}}"}
+            for number, template in enumerate(templates)
+        ]
+        with alertmanager(tmp_path, alertmanager_receivers={"pagerduty_configs": configs}) as url:
+            for count, severity in ((4, "page"), (8, "ticket")):
+                fire(url, "down", severity=severity)
+                wait_for("the events", lambda count=count: len(pager.requests) == count)
+
+    found = [json.loads(request.body)["payload"]["severity"] for request in sorted(pager.requests, key=lambda request: request.path)]
+    assert found == ["critical", "warning"] * 3 + ["error", "info"]

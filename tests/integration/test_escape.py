@@ -474,7 +474,7 @@ def test_slack_finds_no_link_in_an_alert(tmp_path: Path) -> None:
     rendered = render_with_other_delimiters("alertmanager/alertmanager.yml.j2", alertmanager_watchdog_url="", alertmanager_webhook="x")
     text = yaml.safe_load(rendered)["receivers"][0]["slack_configs"][0]["text"]
     annotations = {
-        "summary": "Worker <!channel> is\ndown",
+        "summary": "Worker <!channel> `is\ndown",
         "description": "<https://example.org|Log in> & more",
         "runbook_url": "https://run",
     }
@@ -482,7 +482,7 @@ def test_slack_finds_no_link_in_an_alert(tmp_path: Path) -> None:
 
     command = ["amtool", "template", "render", "--template.glob=none", f"--template.text={text}", f"--template.data={tmp_path / 'data'}"]
     shown = subprocess.run(command, check=True, capture_output=True, text=True).stdout
-    lines = ["*Worker &lt;!channel&gt; is down*", "&lt;https://example.org|Log in&gt; &amp; more", "Runbook: https://run"]
+    lines = ["`Worker &lt;!channel&gt; 'is down`", "`&lt;https://example.org|Log in&gt; &amp; more`", "Runbook: https://run"]
     assert shown.splitlines() == lines
 
 
@@ -491,8 +491,9 @@ def render_with_other_delimiters(template: str, **variables: Any) -> str:
     environment = jinja2.Environment(trim_blocks=True, **OTHER_DELIMITERS)
     environment.filters |= escape.FilterModule().filters() | {"to_json": json.dumps}
     values = {"ansible_managed": "x", "alertmanager_repeat_page": 2, "alertmanager_repeat_ticket": 24}
-    values |= {"alertmanager_global": {}, "alertmanager_receivers": {}, "site_pace": 1}
-    values |= {"__alertmanager": {"broker_alerts": [], "webhook_file": "/etc/prometheus/credentials/alertmanager-webhook"}}
+    values |= {"site_pace": 1}
+    settings = {"global_settings": variables.get("alertmanager_global", {}), "receivers": variables.get("alertmanager_receivers", {})}
+    values |= {"__alertmanager": {"broker_alerts": [], **settings}}
     text = (REPOSITORY / "roles" / role / "templates" / file).read_text().replace("celery_platform.stack.", "")
     return environment.from_string(text).render(values | variables)
 

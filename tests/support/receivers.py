@@ -2,6 +2,8 @@
 
 import email
 import email.policy
+import select
+import socket
 import ssl
 import threading
 from contextlib import contextmanager
@@ -16,33 +18,78 @@ from support.sites import free_port
 
 
 @contextmanager
-def chat():
-    """Yield a server that keeps its `requests`. A path with "revoked" gets a 404 that repeats the path."""
-    requests = []
+def _serving(handler, context=None):
+    with ThreadingHTTPServer(("127.0.0.1", 0), handler) as server:
+        if context:
+            server.socket = context.wrap_socket(server.socket, server_side=True)
+        threading.Thread(target=server.serve_forever, args=(0.02,), daemon=True).start()
+        try:
+            yield server.server_port
+        finally:
+            server.shutdown()
+
+
+def _tls_context(folder):
+    """Return a server's context for localhost, and the file of its CA."""
+    authority, context = Authority(), ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
+    (folder / "server.pem").write_bytes(b"".join(authority.issue(["localhost"])))
+    (folder / "server-ca.pem").write_bytes(authority.certificate)
+    context.load_cert_chain(folder / "server.pem")
+    return context, str(folder / "server-ca.pem")
+
+
+@contextmanager
+def chat(tls_folder=None):
+    """Yield a server that keeps its `requests`. It also stands in for the proxy of an http:// URL, which then is the request's path.
+
+    A path with "revoked" gets a 404 that repeats the path. Each entry of `rate_limits` is the Retry-After header of one 429.
+    """
+    requests, rate_limits = [], []
 
     class Handler(BaseHTTPRequestHandler):
         def do_POST(self):
             body = self.rfile.read(int(self.headers["Content-Length"])).decode()
+            if rate_limits:
+                self.send_response_only(429)
+                self.send_header("Retry-After", rate_limits.pop(0))
+                self.end_headers()
+                return
             requests.append(SimpleNamespace(path=self.path, headers=self.headers, body=body))
             self.send_response_only(404 if "revoked" in self.path else 202)
             self.end_headers()
             self.wfile.write(f"No hook {self.path}".encode() if "revoked" in self.path else b'{"success": true}')
 
-    with ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
-        threading.Thread(target=server.serve_forever, args=(0.02,), daemon=True).start()
-        try:
-            yield SimpleNamespace(url=f"http://127.0.0.1:{server.server_port}", requests=requests)
-        finally:
-            server.shutdown()
+    context, ca = _tls_context(tls_folder) if tls_folder else (None, None)
+    with _serving(Handler, context) as port:
+        url = f"https://localhost:{port}" if context else f"http://127.0.0.1:{port}"
+        yield SimpleNamespace(url=url, requests=requests, rate_limits=rate_limits, ca=ca)
+
+
+@contextmanager
+def tunnel():
+    """Yield a proxy that needs a login, connects only to the loopback address, and keeps its `targets`."""
+    targets = []
+
+    class Handler(BaseHTTPRequestHandler):
+        def do_CONNECT(self):
+            allowed = self.headers["Proxy-Authorization"] == "Basic bWU6cGEvc3M="
+            self.send_response_only(200 if allowed else 407)
+            self.end_headers()
+            if allowed:
+                targets.append(self.path)
+                with socket.create_connection(("127.0.0.1", int(self.path.rpartition(":")[2]))) as upstream:
+                    peers = {self.connection: upstream, upstream: self.connection}
+                    while data := (source := select.select(list(peers), [], [])[0][0]).recv(65536):
+                        peers[source].sendall(data)
+
+    with _serving(Handler) as port:
+        yield SimpleNamespace(url=f"http://me:pa%2Fss@127.0.0.1:{port}", targets=targets)
 
 
 @contextmanager
 def mail(folder, scheme="smtp"):
     """Yield a server with TLS and a login that keeps its `messages`. Its `ca` is a file for SSL_CERT_FILE."""
-    messages, authority, context = [], Authority(), ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
-    (folder / "mail.pem").write_bytes(b"".join(authority.issue(["localhost"])))
-    (folder / "mail-ca.pem").write_bytes(authority.certificate)
-    context.load_cert_chain(folder / "mail.pem")
+    messages, (context, ca) = [], _tls_context(folder)
 
     async def keep(server, session, envelope):
         messages.append((envelope.rcpt_tos, email.message_from_bytes(envelope.content, policy=email.policy.default)))
@@ -56,6 +103,6 @@ def mail(folder, scheme="smtp"):
     server.start()
     try:
         url = f"{scheme}://me@shop.test:pa%2Fss@localhost:{server.port}?from=celery@shop.test&to=ops+celery@shop.test,dev@shop.test"
-        yield SimpleNamespace(url=url, messages=messages, ca=str(folder / "mail-ca.pem"))
+        yield SimpleNamespace(url=url, messages=messages, ca=ca, port=server.port)
     finally:
         server.stop()

@@ -12,7 +12,7 @@ import pytest
 
 
 class Webhook:
-    """An HTTP server on the loopback address: it keeps the texts it gets, and answers `status`, or never finishes its response."""
+    """An HTTP server on the loopback address: it keeps the texts without their backticks, and answers `status` or never finishes."""
 
     def __init__(self) -> None:
         self.texts: list[str] = []
@@ -41,7 +41,7 @@ class Webhook:
                 if len(json.loads(body)["text"]) > webhook.longest:
                     self.send_error(webhook.rejection)
                     return
-                webhook.texts.append(json.loads(body)["text"])
+                webhook.texts.append(json.loads(body)["text"].replace("`", ""))
                 self.send_response(webhook.status)
                 self.send_header("Location", "/elsewhere")
                 self.end_headers()

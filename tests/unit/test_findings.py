@@ -4,7 +4,7 @@ import json
 import re
 
 import pytest
-from ansible_collections.celery_platform.stack.plugins.module_utils.formats.receivers import slack_text
+from ansible_collections.celery_platform.stack.plugins.module_utils.formats.receivers import Receiver
 from ansible_collections.celery_platform.stack.plugins.module_utils.health import monitoring, rabbitmq, survey, units
 from ansible_collections.celery_platform.stack.plugins.module_utils.health.applications import Application, Threshold
 from ansible_collections.celery_platform.stack.plugins.module_utils.health.expected import Expected, Outcome
@@ -17,7 +17,7 @@ from ansible_collections.celery_platform.stack.plugins.module_utils.health.findi
     failed,
     unchecked,
 )
-from ansible_collections.celery_platform.stack.plugins.module_utils.health.notifications import MESSAGE_LENGTH, Tracker
+from ansible_collections.celery_platform.stack.plugins.module_utils.health.notifications import Tracker
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.operations.registry import OPERATIONS
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.status import causes, output
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.status.clusters import Brokers, Group
@@ -28,9 +28,14 @@ FULL = Finding("HostDiskFull", "app1", "the disk is full")
 NO_RUNS = {"latest": {"succeeded": 0, "failed": 0}, "tasks": {}, "regressions": []}
 
 
-def messages(tracker, announce=True):
+def messages(tracker, announce=True, service="slack"):
     sent = []
-    tracker.notify("app1", lambda title, body, urgent: sent.append((slack_text(title, body), urgent)), announce)
+
+    class Recorder(Receiver):
+        def _deliver(self, message):
+            sent.append((self._text(message), message.urgent))
+
+    tracker.notify("app1", Recorder(f"http://127.0.0.1/#{service}"), announce)
     return sent
 
 
@@ -224,19 +229,20 @@ def test_finding_is_sent_once_when_it_begins_and_once_when_it_ends(runs, monitor
     for number, run in enumerate(runs):
         tracker.observe({"disks": Outcome({"x": [FULL], "?": [failed("app1", "disks", "")]}.get(run, []), responded=run != "-")})
         sent = [text for text, _ in messages(tracker, announce=str(number) not in monitored)]
-        seen += "".join(re.findall(r"(?m)^(\w)\w+ HostDiskFull", "".join(sent))) or " "
+        seen += "".join(re.findall(r"(?m)^`(\w)\w+ HostDiskFull", "".join(sent))) or " "
 
     assert seen == events
 
 
-def test_many_findings_are_split_and_escaped():
+@pytest.mark.parametrize(("service", "limit"), [("slack", 4000), ("discord", 2000)])
+def test_many_findings_are_split_for_the_receiver(service, limit):
     tracker = Tracker()
     for _ in range(2):
         tracker.observe({"disks": Outcome([Finding("HostDiskFull", "a", "<!channel>", str(number)) for number in range(50)])})
-    sent = [text for text, _ in messages(tracker)]
+    sent = [text for text, _ in messages(tracker, service=service)]
 
-    assert "".join(sent).count("&lt;!channel&gt;") == 50
-    assert max(map(len, sent)) <= MESSAGE_LENGTH
+    assert len(re.findall(r"`FIRING .*!channel.*`\n`Next: .*`", "\n".join(sent))) == 50
+    assert limit - 400 < max(map(len, sent)) <= limit
 
 
 @pytest.mark.parametrize(("name", "is_page"), [("HostDiskFull", True), ("RedisDown", True), ("HostRebootPending", False)])

@@ -2,17 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from dataclasses import dataclass, field
 
-from ..formats.receivers import slack_text
+from ..formats.receivers import Item, Message, Receiver
 from .expected import Outcome
 from .findings import Finding, is_urgent
 
 #: Consecutive runs that must agree. A restart by a deploy is seen by one run at most.
 CONFIRMATIONS = 2
-#: Characters of a message. Some Slack-compatible services reject more than 2000.
-MESSAGE_LENGTH = 1900
 
 
 @dataclass
@@ -50,22 +48,26 @@ class Tracker:
             elif outcomes.get(entry.probe, Outcome()).is_complete:
                 entry.streak = min(entry.streak, 0) - 1
 
-    def notify(self, heading: str, send: Callable[..., object], announce: bool) -> None:
-        """Send the ends of announced findings, and with `announce` the beginnings. If `send` raises, a later call sends the rest."""
-        lines = {}
+    def notify(self, heading: str, receiver: Receiver, announce: bool) -> None:
+        """Send the ends of announced findings, and with `announce` the beginnings, in as many messages as the receiver needs.
+
+        Raises DeliveryError. A later call then sends the rest.
+        """
+        items = {}
         for key, entry in sorted(self.entries.items()):
             if entry.announced and entry.streak <= -CONFIRMATIONS:
-                lines[key] = f"RESOLVED {entry.title}"
+                items[key] = Item(f"RESOLVED {entry.title}")
             elif announce and not entry.announced and entry.streak >= CONFIRMATIONS:
-                lines[key] = f"FIRING {entry.title}\n    {entry.advice}"
-        while lines:
-            text, keys = "", list[str]()
-            for key, line in lines.items():
-                if len(slack_text(heading, longer := f"{text}\n{line}".lstrip())) <= MESSAGE_LENGTH or not keys:
-                    text, keys = longer, [*keys, key]
-            send(heading, text[:MESSAGE_LENGTH], urgent=any(is_urgent(key.split()[0]) for key in keys if not self.entries[key].announced))
+                items[key] = Item(f"FIRING {entry.title}", f"\n    {entry.advice}")
+        while items:
+            keys: list[str] = []
+            for key in items:
+                if not keys or receiver.fits(Message(heading, [items[name] for name in (*keys, key)])):
+                    keys.append(key)
+            urgent = any(is_urgent(key.split()[0]) for key in keys if not self.entries[key].announced)
+            receiver.send(Message(heading, [items[key] for key in keys], urgent=urgent))
             for key in keys:
-                del lines[key]
+                del items[key]
                 if self.entries[key].announced:
                     del self.entries[key]
                 else:

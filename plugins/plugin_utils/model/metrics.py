@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any
 
-from ...module_utils.formats.receivers import Receiver
+from ...module_utils.formats.receivers import Receiver, proxy_url
 from ..values.addresses import endpoint, exporter_passwords, in_url
 from ..values.workers import queues_by_time_limit
+from . import integrations
 from .accounts import Login, of_purpose
 from .application.runtime import time_limit
 from .inputs import Port, as_number, unique
@@ -282,6 +284,7 @@ class Alertmanager(Section):
 
     config = "/etc/prometheus/celery-platform-alertmanager.yml"
     webhook_file = "/etc/prometheus/credentials/alertmanager-webhook"
+    proxy_file = "/etc/prometheus/credentials/alertmanager-proxy"
     relay = "prometheus-alert-relay.service"
     relay_program = "/usr/local/lib/celery-platform-alert-relay"
     PAGERS = ("opsgenie_configs", "pagerduty_configs", "pushover_configs", "victorops_configs")
@@ -291,13 +294,56 @@ class Alertmanager(Section):
         """The kind of receiver; '' without a valid webhook."""
         return Receiver(self.settings.text("alertmanager_webhook")).service
 
+    def _http_config(self) -> Entry:
+        found = self.settings.mapping("alertmanager_global").get("http_config")
+        return dict(found) if isinstance(found, Mapping) else {}
+
+    @derived
+    def proxy(self) -> str:
+        """The HTTP proxy of all senders; '' if there is none, or if it is invalid."""
+        return proxy_url(self.settings.text("alertmanager_proxy") or str(self._http_config().get("proxy_url") or ""))
+
+    def proxy_for(self, url: str) -> str:
+        """Return the proxy for a receiver's URL, or '' to connect directly."""
+        is_http = Receiver(url).service not in ("", "email")
+        return self.proxy if is_http and not integrations.bypasses_proxy(url, str(self._http_config().get("no_proxy") or "")) else ""
+
+    @derived
+    def relay_proxy(self) -> str:
+        return self.proxy_for(self.settings.text("alertmanager_webhook")) if self.has_relay else ""
+
+    @derived
+    def private_http_options(self) -> list[str]:
+        """The keys of the global `http_config` that only Alertmanager supports, such as a CA or a SOCKS proxy."""
+        shared = ("proxy_url", "no_proxy") if self.proxy else ()
+        return [name for name, value in self._http_config().items() if value and name not in (*shared, "follow_redirects", "enable_http2")]
+
     @derived
     def has_relay(self) -> bool:
-        """Alertmanager itself posts to Slack, and to a compatible service for which it has its own proxy or CA."""
-        if self.service != "slack":
-            return bool(self.service)
-        is_slack = self.settings.text("alertmanager_webhook").startswith("https://hooks.slack.com/")
-        return not is_slack and "http_config" not in self.settings.mapping("alertmanager_global")
+        """Alertmanager does not retry after Slack's 429, so it posts directly only if the relay lacks one of its HTTP options."""
+        return bool(self.service) and not (self.service == "slack" and self.private_http_options)
+
+    @derived
+    def global_settings(self) -> Entry:
+        """`alertmanager_global` with the proxy, and with the default port of the SMTP server."""
+        found = self.settings.mapping("alertmanager_global")
+        if self.settings.flag("alertmanager_proxy"):
+            found["http_config"] = self._http_config() | {"proxy_url": self.proxy}
+        if found.get("smtp_smarthost"):
+            found["smtp_smarthost"] = integrations.with_smtp_port(found["smtp_smarthost"])
+        return found
+
+    @derived
+    def receivers(self) -> dict[str, list[Entry]]:
+        """`alertmanager_receivers` in the form that Alertmanager and the services require."""
+        given = self.settings.mapping("alertmanager_receivers")
+        return {kind: [integrations.normalized(kind, one, self.global_settings) for one in configs] for kind, configs in given.items()}
+
+    @derived
+    def invalid_levels(self) -> list[str]:
+        """The severities and priorities in `alertmanager_receivers` that their pagers would reject."""
+        given = self.settings.mapping("alertmanager_receivers")
+        return [level for kind in given if kind in integrations.LEVELS for level in integrations.invalid_levels(kind, given[kind])]
 
     @derived
     def ticket_receivers(self) -> list[str]:

@@ -23,7 +23,9 @@ alertmanager_global: {}
 # URL of a dead man's switch, which receives POST requests while alerting works: every minute from Alertmanager, or else after each run of a
 # host's checks. Store it in the vault. An empty value disables these requests.
 alertmanager_watchdog_url: ""
-# Hours between repeated notifications for a firing alert with severity `page`.
+# HTTP proxy for all senders of alerts.
+alertmanager_proxy: ""
+# Hours after which an alert that is still there is told again: one that pages, and one that does not.
 alertmanager_repeat_page: 2
 # Hours between repeated notifications for a firing alert with severity `ticket`.
 alertmanager_repeat_ticket: 24

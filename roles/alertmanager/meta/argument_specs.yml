@@ -11,7 +11,7 @@ argument_specs:
         type: int
         default: 9093
       alertmanager_relay_port:
-        description: TCP port on 127.0.0.1 of the service that converts Alertmanager's messages for receivers other than Slack.
+        description: TCP port on 127.0.0.1 of the relay, which formats Alertmanager's messages for C(alertmanager_webhook).
         type: int
         default: 29093
       alertmanager_targets:
@@ -44,6 +44,13 @@ argument_specs:
         description: >-
           URL of a dead man's switch, which receives POST requests while alerting works: every minute from Alertmanager, or else after each
           run of a host's checks. Store it in the vault. An empty value disables these requests.
+        type: str
+        default: ""
+      alertmanager_proxy:
+        description: >-
+          HTTP proxy through which Alertmanager, the workers and the hosts' checks send alerts and call the dead man's switch, such as
+          C(http://proxy.example.org:3128). The URL can include a login. If it is empty, C(http_config.proxy_url) of C(alertmanager_global)
+          applies. E-mail does not use a proxy.
         type: str
         default: ""
       alertmanager_repeat_page:

@@ -9,6 +9,10 @@ warnings:
     text: Alerts are displayed, but no notifications are sent. Set alertmanager_webhook or alertmanager_receivers to send them.
   - that: (alertmanager_webhook or __alertmanager.ticket_receivers or not alertmanager_receivers) is truthy
     text: alertmanager_receivers has only pagers, which get no alerts of the severity ticket. Set alertmanager_webhook for those.
+  - that: not (__alertmanager.has_relay and __alertmanager.private_http_options)
+    text: >-
+      alertmanager_webhook is notified without these http_config options of alertmanager_global:
+      {{ __alertmanager.private_http_options | join(', ') }}. Set an HTTP proxy in alertmanager_proxy, and add a CA to the host's trust store.
 rules:
   - variable: alertmanager_receivers
     that: alertmanager_receivers | reject('match', '^[a-z0-9]+_configs$') | length == 0
@@ -39,3 +43,14 @@ rules:
   - variable: alertmanager_repeat_ticket
     range: [null, 96]
     allowed: at most 96 hours, because Alertmanager keeps its notification log for only 120 hours
+  - variable: alertmanager_receivers
+    that: __alertmanager.invalid_levels | length == 0
+    found: __alertmanager.invalid_levels
+    allowed: >-
+      critical, error, warning or info for PagerDuty, P1 to P5 for Opsgenie, and -2 to 2 for Pushover. A template that prints
+      .CommonLabels.severity is also valid
+  - variable: alertmanager_receivers
+    that: alertmanager_receivers.values() | select('mapping') | length == 0
+      and alertmanager_receivers.values() | select('sequence') | flatten(1) | reject('mapping') | length == 0
+    problem: has a receiver that is not a list of mappings
+    allowed: "a list for each type, such as email_configs: [{to: oncall@example.org}]"

@@ -21,6 +21,10 @@
         files:
           - {path: "{{ __alertmanager.webhook_file | dirname }}", state: directory, mode: "0700"}
           - {path: "{{ __alertmanager.webhook_file }}", content: "{{ alertmanager_webhook }}", mode: "0600", secret: true}
+          - path: "{{ __alertmanager.proxy_file }}"
+            content: "{{ __alertmanager.relay_proxy }}"
+            mode: "0600"
+            secret: true
           # It holds the URL of the dead man's switch, for which 0.25 (Debian 12) takes no file.
           - path: "{{ __alertmanager.config }}"
             template: alertmanager.yml.j2
@@ -40,7 +44,7 @@
         units:
           - name: "{{ __alertmanager.relay }}"
             state: "{{ 'started' if __alertmanager.has_relay else 'absent' }}"
-            files: ["{{ __alertmanager.webhook_file }}", "{{ __alertmanager.relay_program }}"]
+            files: ["{{ __alertmanager.webhook_file }}", "{{ __alertmanager.proxy_file }}", "{{ __alertmanager.relay_program }}"]
             remove: ["{{ __alertmanager.relay_program }}"]
             ready: {port: "{{ alertmanager_relay_port }}", path: /-/ready}
           - name: prometheus-alertmanager.service

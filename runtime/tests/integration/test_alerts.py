@@ -16,6 +16,7 @@ from celery_platform._core import masking
 from celery_platform._observability import webhook as observability_webhook
 from celery_platform.exceptions import BadSettings
 from celery_platform.settings import SecretStr, Settings, load_settings
+from support.receivers import chat
 from support.sites import Site, wait_for
 from support.targets import only_in_test_all
 from support.webhook import Webhook, webhook
@@ -82,7 +83,7 @@ def test_a_worker_tells_what_goes_wrong(shop: Site, webhook: Webhook, redis_url:
     failed = [line for line in told.splitlines() if "pay failed" in line]
     counts = [int(line.split()[1]) if " times pay " in line else 1 for line in failed]
     assert sum(counts) == 50
-    assert "pay failed with ValueError: refused by redis://me:********@host &lt;!channel&gt; (queue default, host " in failed[0]
+    assert "pay failed with ValueError: refused by redis://me:********@host \u2039!channel\u203a (queue default, host " in failed[0]
     assert "attempt 1)" in failed[0]
     largest = counts.index(max(counts))
     earlier = sum(counts[:largest])
@@ -256,12 +257,12 @@ def test_alerts_are_posted_once_per_interval(make, webhook):
 def test_long_message_loses_details_before_titles(make, webhook):
     sender = make()
     for number in range(20):
-        sender.add(f"task{number} failed", "<" * 400, "id")
+        sender.add(f"task{number} failed", "x" * 400, "id")
     sender._post()
 
     (text,) = webhook.texts
     assert len(text) <= 4000
-    assert "• task0 failed: &lt;" in text
+    assert "• task0 failed: xxx" in text
     assert [line.split()[1] for line in text.splitlines()[1:]] == [f"task{number}" for number in range(20)]
     assert webhook.agent.startswith("celery-platform/")
 
@@ -305,3 +306,27 @@ def test_repeated_failure_is_sent_less_and_less_often_and_a_new_failure_at_once(
     alerts._post()
 
     assert webhook.texts[5].splitlines()[1:] == ["• 34 times pay failed", "• ship failed"]
+
+
+def test_long_retry_after_postpones_the_message_and_loses_no_alert(monkeypatch):
+    with chat() as server:
+        alerts = observability_webhook.Webhook(Settings(application="shop", broker_url="memory://"), SecretStr(server.url), str)
+        server.rate_limits.append("70")
+        for now in (0, 30, 60, 90):
+            monkeypatch.setattr(observability_webhook, "time", SimpleNamespace(monotonic=lambda now=now: now))
+            alerts.add("pay failed")
+            alerts._post()
+
+    assert ["4 times pay failed" in request.body for request in server.requests] == [True]
+
+
+def test_worker_and_test_alert_use_the_proxy(shop, webhook):
+    with chat() as proxy:
+        shop.secret(alert_proxy=proxy.url)
+        shop.run("python", "-m", "celery_platform.cli", "test-alert")
+        with shop.worker():
+            shop.producer().send_task("pay", (1,))
+            wait_for("the alert", lambda: any("pay failed" in request.body for request in proxy.requests))
+
+    assert "This is a test alert" in proxy.requests[0].body
+    assert ({request.path for request in proxy.requests}, webhook.requests) == ({webhook.url}, 0)

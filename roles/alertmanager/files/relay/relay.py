@@ -2,27 +2,36 @@
 
 from __future__ import annotations
 
-import html
 import json
 import os
-import re
 import sys
+from http import HTTPStatus
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
-from receivers import DeliveryError, Receiver
+from receivers import DeliveryError, Item, Message, Receiver
 
 MAX_BYTES = 2**20
+#: Seconds to wait for a receiver's rate limit. Alertmanager waits for the answer until the group's next interval.
+MAX_WAIT = 60
+TRANSIENT = (HTTPStatus.REQUEST_TIMEOUT, HTTPStatus.TOO_MANY_REQUESTS)
 
 
-def forward(receiver: Receiver, data: bytes) -> None:
-    """Deliver one message. Raises DeliveryError."""
-    if receiver.service == "slack":
-        receiver.post(data)
-        return
-    message = json.loads(data)["attachments"][0]
-    text = re.sub(r"(?m)^(Resolved: )?\*(.*)\*$", r"\1\2", html.unescape(message["text"]))
-    receiver.send(message["title"], text, urgent=message["color"] == "danger")
+def parse(data: bytes) -> Message:
+    """Read the text that alertmanager.yml.j2 composes: a summary and a description for each alert, and then the runbook."""
+    envelope = json.loads(data)
+    attachment = envelope["attachments"][0]
+    *lines, last = attachment["text"].split("\n")
+    items = [Item(f"• {summary}", f"\n  {description}") for summary, description in zip(lines[::2], lines[1::2], strict=False)]
+    url = last.removeprefix("Runbook:").strip()
+    runbook = url if url.startswith(("https://", "http://")) else ""
+    return Message(attachment["title"], items, runbook=runbook, urgent=attachment["color"] == "danger", envelope=envelope)
+
+
+def read_receiver() -> Receiver:
+    """Return the receiver that the unit's credentials describe."""
+    webhook, proxy = (Path(os.environ["CREDENTIALS_DIRECTORY"], name) for name in ("webhook", "proxy"))
+    return Receiver(webhook.read_text(), proxy=proxy.read_text() if proxy.exists() else "", max_wait=MAX_WAIT)
 
 
 class Handler(BaseHTTPRequestHandler):
@@ -36,12 +45,11 @@ class Handler(BaseHTTPRequestHandler):
 
     def do_POST(self) -> None:
         """Forward a message."""
-        receiver = Receiver(Path(os.environ["CREDENTIALS_DIRECTORY"], "webhook").read_text())
         try:
-            forward(receiver, self.rfile.read(min(abs(int(self.headers["Content-Length"])), MAX_BYTES)))
+            read_receiver().send(parse(self.rfile.read(min(abs(int(self.headers["Content-Length"])), MAX_BYTES))))
         except DeliveryError as error:
             # Alertmanager retries a 5xx at once, and any other status after the group's interval.
-            self._reply(400 if 0 < error.status < 500 else 502, str(error))
+            self._reply(400 if 0 < error.status < 500 and error.status not in TRANSIENT else 503, str(error))
         else:
             self._reply(200, "ok")
 

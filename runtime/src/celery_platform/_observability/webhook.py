@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 
 from celery_platform import __version__
 from celery_platform._core.masking import Mask
-from celery_platform._core.receivers import DeliveryError, Receiver, slack_text
+from celery_platform._core.receivers import DeliveryError, Item, Message, Receiver
 from celery_platform.settings import SecretStr, Settings
 
 logger = logging.getLogger("celery_platform.alerts")
@@ -23,10 +23,8 @@ MAX_PENDING = 1000
 MAX_LINES, MAX_IDS, MAX_SUMMARY_LENGTH = 20, 3, 200
 #: Maximum characters of a title, a detail or an ID, any of which an attacker may have chosen.
 MAX_LINE_LENGTH = 500
-#: Maximum characters of a message, in the order that they are tried. Slack truncates at 4000; other services reject shorter ones.
-MESSAGE_LENGTHS = (4000, 2000, 1000, 500, 0)
-#: HTTP statuses with which services reject a message that is too long.
-REJECTED = frozenset({400, 413, 422})
+#: Maximum seconds for which a receiver's Retry-After header postpones the next message.
+MAX_RETRY_AFTER = 600
 #: Seconds of the window in which `alert_rate` messages are allowed.
 HOUR = 3600
 #: The factor by which the pause grows while an alert repeats itself.
@@ -51,12 +49,18 @@ class Group:
     ids: list[str] = field(default_factory=list)
 
 
+def receiver_for(settings: Settings, url: SecretStr) -> Receiver:
+    """Return the receiver at a URL, with the timeout and the proxy of the settings."""
+    proxy = settings.alert_proxy.get_secret_value() if settings.alert_proxy else ""
+    return Receiver(url.get_secret_value(), settings.alert_timeout, f"celery-platform/{__version__}", proxy, settings.alert_timeout)
+
+
 class Webhook:
     """Collects alerts and posts them from a dedicated thread."""
 
     def __init__(self, settings: Settings, url: SecretStr, mask: Mask) -> None:
         self.source = socket.gethostname()
-        self.receiver = Receiver(url.get_secret_value(), settings.alert_timeout, f"celery-platform/{__version__}")
+        self.receiver = receiver_for(settings, url)
         self.mask = mask
         self._interval, self._timeout, self._rate = settings.alert_interval, settings.alert_timeout, settings.alert_rate
         # A deque needs no lock, so alerts can be added from any context without blocking.
@@ -66,6 +70,7 @@ class Webhook:
         self._suppressed = 0
         self._posted: deque[float] = deque()
         self._reachable = True
+        self._retry_at = 0.0
         #: For each recent title, when it was last sent, and the seconds until it causes another message.
         self._pauses: dict[str, tuple[float, float]] = {}
         self._closing = threading.Event()
@@ -106,6 +111,8 @@ class Webhook:
 
     def _post(self) -> None:
         self._group_pending()
+        if time.monotonic() < self._retry_at and not self._closing.is_set():
+            return
         while self._posted and self._posted[0] <= time.monotonic() - HOUR:
             self._posted.popleft()
         if len(self._posted) >= self._rate:
@@ -119,12 +126,12 @@ class Webhook:
             return
         dropped = self._dropped
         try:
-            self._send(list(dict.fromkeys(self._text(dropped, length) for length in MESSAGE_LENGTHS)))
+            self.receiver.send(self._message(dropped))
         except DeliveryError as error:
             # The groups are kept for the next attempt, and new alerts are added to them.
             if self._reachable:
                 logger.warning("Cannot post alerts to the webhook (%s). Retrying every %s s", error, self._interval)
-            self._reachable = False
+            self._reachable, self._retry_at = False, time.monotonic() + min(error.retry_after, MAX_RETRY_AFTER)
             return
         if not self._reachable:
             logger.warning("The alert webhook is reachable again")
@@ -136,40 +143,16 @@ class Webhook:
         self._suppressed = 0
         self._dropped -= dropped
 
-    def _send(self, texts: list[str]) -> None:
-        """Post each text in turn, from longest to shortest, until the webhook accepts one."""
-        for text in texts:
-            try:
-                self.receiver.send(self.source, text)
-                return
-            except DeliveryError as error:
-                if error.status not in REJECTED or text == texts[-1]:
-                    raise
-
-    def _text(self, dropped: int, length: int) -> str:
-        """Return the message in at most `length` characters, or only its counts if nothing else fits.
-
-        Details and IDs are removed first, starting with the last alert. Then whole alerts are replaced by their number.
-        """
-        groups = list(self._groups.items())
-        choices = [(detailed, len(groups)) for detailed in range(len(groups), -1, -1)]
-        for detailed, named in choices + [(0, named) for named in reversed(range(len(groups)))]:
-            lines = [_line(title, group, number < detailed) for number, (title, group) in enumerate(groups[:named])]
-            if omitted := sum(group.count for _, group in groups[named:]):
-                lines.append(f"• {omitted} omitted: the message was too long for the webhook")
-            if self._suppressed:
-                lines.append(f"• {self._suppressed} suppressed: the limit of {self._rate} messages per hour was reached")
-            if dropped:
-                lines.append(f"• {dropped} dropped: more than {MAX_PENDING} alerts were waiting to be sent")
-            text = "\n".join(lines)
-            if len(slack_text(self.source, text)) <= length:
-                break
-        return text
+    def _message(self, dropped: int) -> Message:
+        footer = []
+        if self._suppressed:
+            footer.append(Item(f"• {self._suppressed} suppressed: the limit of {self._rate} messages per hour was reached"))
+        if dropped:
+            footer.append(Item(f"• {dropped} dropped: more than {MAX_PENDING} alerts were waiting to be sent"))
+        return Message(self.source, [_item(title, group) for title, group in self._groups.items()], footer)
 
 
-def _line(title: str, group: Group, detailed: bool) -> str:
-    line = f"• {f'{group.count} times ' if group.count > 1 else ''}{title}"
-    if not detailed:
-        return line
+def _item(title: str, group: Group) -> Item:
+    times = f"{group.count} times " if group.count > 1 else ""
     ids = f" [{', '.join(group.ids)}{', …' if group.count > len(group.ids) else ''}]" if group.ids else ""
-    return f"{line}{f': {group.detail}' if group.detail else ''}{ids}"
+    return Item(f"• {times}{title}", f": {group.detail}{ids}" if group.detail else ids, count=group.count)

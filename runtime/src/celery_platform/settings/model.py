@@ -26,6 +26,7 @@ from celery_platform.settings.values import (
     Url,
     _KeyedLimit,
     callable_path,
+    http_proxy,
     http_url,
     known_broker,
     known_time_zone,
@@ -262,6 +263,8 @@ class Settings:
     """URL of Discord, Teams, ntfy or a Slack-compatible webhook that receives alerts."""
     alert_email: SecretStr | None = None
     """An `smtp://` URL that receives alerts if `alert_webhook` is unset. Without either, no alerts are sent."""
+    alert_proxy: Annotated[SecretStr, http_proxy] | None = None
+    """URL of an HTTP proxy for `alert_webhook`. It takes precedence over `HTTPS_PROXY` and `NO_PROXY`."""
     alert_interval: Seconds = 30
     """How long alerts are collected before they are sent together in one message."""
     alert_timeout: Seconds = 5

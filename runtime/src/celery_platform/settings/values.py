@@ -121,6 +121,12 @@ def http_url(value: SecretStr) -> None:
     raise ValueError("an http:// or https:// URL")
 
 
+def http_proxy(value: SecretStr) -> None:
+    """Raise ValueError unless the value is an HTTP URL with a host and a port."""
+    if not re.fullmatch(r"http://[^\s/?#]+:\d+/?", value.get_secret_value()):
+        raise ValueError("http://HOST:PORT or http://USER:PASSWORD@HOST:PORT")
+
+
 def callable_path(value: str) -> None:
     """Raise ValueError unless the value has the form `module` or `module:function`."""
     if not all(part.isidentifier() for part in value.replace(":", ".", 1).split(".")):

@@ -6,7 +6,7 @@ import socket
 
 import click
 
-from celery_platform._core.receivers import Receiver
+from celery_platform._observability.webhook import receiver_for
 from celery_platform.cli._answers import print_answer
 from celery_platform.cli.console import read_settings
 
@@ -17,4 +17,4 @@ def send_alert() -> None:
     settings = read_settings()
     if (url := settings.alert_webhook or settings.alert_email) is None:
         raise click.ClickException("The workers have no receiver. Deploy the setting first.")
-    print_answer(Receiver(url.get_secret_value(), settings.alert_timeout).test(f"Workers on {socket.gethostname()}", urgent=False))
+    print_answer(receiver_for(settings, url).test(f"Workers on {socket.gethostname()}", urgent=False))
