@@ -21,6 +21,7 @@ from ansible_collections.celery_platform.stack.plugins.plugin_utils.status.hosts
 
 from support import REPOSITORY
 from support.authority import Authority
+from support.receivers import chat
 from support.sentinels import MASTER, Servers
 from support.waiting import wait_for
 from support.webhook import webhook
@@ -139,14 +140,30 @@ def test_low_memory(tmp_path, available, expected):
     assert names(resources.check_memory("a", tmp_path / "meminfo")) == expected
 
 
-def test_timer_retries_the_webhook_and_remembers_findings_across_a_reboot(tmp_path, webhook):
+def install_timer(tmp_path, **settings):
     source = REPOSITORY / "plugins/module_utils"
     shutil.copytree(source / "health", tmp_path / "checks/health")
     for name in LIBRARY:
         (tmp_path / "checks" / name).parent.mkdir(exist_ok=True)
         shutil.copy(source / f"{name}.py", tmp_path / f"checks/{name}.py")
-    settings = {"site": "shop", "release": "", "interval": 60, "webhook": webhook.url, "monitors": {}, "ignored": []}
+    settings |= {"site": "shop", "release": "", "interval": 60, "monitors": {}, "ignored": []}
     (tmp_path / "settings").write_text(json.dumps(settings | {"expected": asdict(with_certificates(tmp_path, 5))}))
+
+
+def test_timer_uses_the_proxy_and_retries_after_a_rate_limit(tmp_path):
+    environment = dict.fromkeys(["CREDENTIALS_DIRECTORY", "STATE_DIRECTORY", "RUNTIME_DIRECTORY", "PATH"], ".")
+    with chat() as server, chat() as proxy:
+        hook, switch = f"{server.url}/hook", f"{server.url}/switch"
+        install_timer(tmp_path, webhook=hook, watchdog=switch, webhook_proxy=proxy.url, watchdog_proxy=proxy.url)
+        for _ in range(2):
+            proxy.rate_limits.append("1")
+            subprocess.run([sys.executable, "-ESm", "checks.health.timer"], cwd=tmp_path, env=environment, check=True)
+
+    assert ([request.path for request in proxy.requests], server.requests) == ([switch, hook, switch], [])
+
+
+def test_timer_retries_the_webhook_and_remembers_findings_across_a_reboot(tmp_path, webhook):
+    install_timer(tmp_path, webhook=webhook.url)
 
     def run(boot):
         Path(tmp_path, boot).mkdir(exist_ok=True)

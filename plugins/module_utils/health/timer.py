@@ -44,6 +44,8 @@ class Settings:
     ignored: list[str]
     #: The URL of the dead man's switch, unless Alertmanager calls it.
     watchdog: str = field(default="", repr=False)
+    webhook_proxy: str = field(default="", repr=False)
+    watchdog_proxy: str = field(default="", repr=False)
     #: The fields of each `Watch`.
     watches: list[dict[str, Any]] = field(default_factory=list)
 
@@ -124,7 +126,8 @@ def run(settings: Settings, runtime: Path, state: Path) -> None:
     tracker.observe(outcomes)
     try:
         if settings.webhook:
-            tracker.notify(f"{host} in {settings.site}", Receiver(settings.webhook).send, announce=unmonitored >= CONFIRMATIONS)
+            receiver = Receiver(settings.webhook, proxy=settings.webhook_proxy)
+            tracker.notify(f"{host} in {settings.site}", receiver, announce=unmonitored >= CONFIRMATIONS)
     finally:
         _write(files[0], text := json.dumps(asdict(tracker) | {"unmonitored": unmonitored}))
         with suppress(OSError):
@@ -133,7 +136,7 @@ def run(settings: Settings, runtime: Path, state: Path) -> None:
 
 def _call_watchdog(settings: Settings) -> dict[str, object]:
     try:
-        accepted, answer = True, Receiver(settings.watchdog).post(b"{}")
+        accepted, answer = True, Receiver(settings.watchdog, proxy=settings.watchdog_proxy).post(b"{}")
     except ConnectionError as error:
         accepted, answer = False, str(error)
     return {"receiver": "dead man's switch", "accepted": accepted, "answer": answer}
@@ -148,7 +151,7 @@ def _answer_test(settings: Settings, runtime: Path) -> bool:
     if (file := runtime / TEST_ANSWER).exists() and request["id"] in file.read_text():
         return False
     sender = f"{settings.expected.host} in {settings.site}"
-    answers = [Receiver(settings.webhook).test(sender, request["page"])] if settings.webhook else []
+    answers = [Receiver(settings.webhook, proxy=settings.webhook_proxy).test(sender, request["page"])] if settings.webhook else []
     answers += [_call_watchdog(settings)] if settings.watchdog else []
     _write(file, json.dumps({request["id"]: answers}))
     return True

@@ -217,6 +217,8 @@ class HostChecks(Section):
             "interval": settings.number("host_checks_interval"),
             "webhook": settings.text("host_checks_webhook"),
             "watchdog": self.watchdog,
+            "webhook_proxy": self.model.alertmanager.proxy_for(settings.text("host_checks_webhook")),
+            "watchdog_proxy": self.model.alertmanager.proxy_for(self.watchdog),
             "monitors": self.monitors,
             "watches": self.watches,
             "ignored": settings.items("host_checks_ignored"),

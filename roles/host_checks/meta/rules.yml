@@ -29,3 +29,7 @@ rules:
   - variable: host_checks_ignored
     found: __host_checks.unknown_names
     allowed: names of findings as the status shows them, such as CeleryBeatMissing
+  - variable: alertmanager_proxy
+    that: __alertmanager.proxy != '' or not alertmanager_proxy
+    problem: is not a valid proxy URL
+    allowed: HOST:PORT, http://HOST:PORT or http://USER:PASSWORD@HOST:PORT, with special characters in the password percent-encoded
