@@ -30,7 +30,7 @@
       - {name: prometheus.service, groups: [monitoring]}
       - name: prometheus-alertmanager.service
         groups: [monitoring]
-        remove: ["{{ __alertmanager.config }}", "{{ __alertmanager.webhook_file }}"]
+        remove: ["{{ __alertmanager.config }}", "{{ __alertmanager.webhook_file }}", "{{ __alertmanager.proxy_file }}"]
       - {name: "{{ __alertmanager.relay }}", groups: [monitoring], remove: ["{{ __alertmanager.relay_program }}"]}
       - {name: prometheus-*-exporter*.service, groups: "{{ __site.role_groups.exporters }}", remove: ["{{ __exporters.passwords }}"]}
       - name: log-forwarder.service

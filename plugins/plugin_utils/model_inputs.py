@@ -32,7 +32,7 @@ WORD = re.compile(r"(?<![\w.])[A-Za-z_]\w*")
 #: Variables whose values are never stored: secrets, settings that may include a login, and the results of tasks.
 UNSTORED = re.compile(
     r"^(vault_|migrate_|__)|(password|requirepass|passphrase|cookie|keys|credentials|environment|webhook|_users|previous_secrets)$"
-    r"|^(celery_app_source|celery_app_config_files|packages_sources|packages_proxy|alertmanager_(watchdog_url|receivers|global))$"
+    r"|^(celery_app_source|celery_app_config_files|packages_sources|packages_proxy|alertmanager_(watchdog_url|receivers|global|proxy))$"
 )
 #: A URL with a password. The preflight refuses it, but reads the model first.
 LOGIN = re.compile(r"://[^/;:]*:(?:(?!;[\w+]+://).)*@")

@@ -106,7 +106,9 @@ def test_no_attribute_stores_a_secret(site: Site, tmp_path: Path) -> None:
     specs = (path.read_text() for path in REPOSITORY.glob("roles/*/meta/argument_specs.yml"))
     names = {name for text in specs for name in re.findall(r"(?m)^ {6}(\w+):", text) if SECRET_NAME.search(name)}
     assert len(names) > 15
-    secrets = dict.fromkeys([*names, "celery_app_alert_webhook", "alertmanager_webhook", "alertmanager_watchdog_url"], SECRET)
+    secrets = dict.fromkeys(
+        [*names, "celery_app_alert_webhook", "alertmanager_webhook", "alertmanager_watchdog_url", "alertmanager_proxy"], SECRET
+    )
     secrets |= {
         f"{role}_users": [{"name": "me", "password": SECRET}] for role in ("redis", "rabbitmq", "celery_flower", "monitoring_proxy")
     }

@@ -59,7 +59,7 @@ SIGNED = {
 }
 #: Files whose proof is the unit that a role has configured.
 OF_SERVICE = {
-    "prometheus-alertmanager.service": ("/etc/prometheus/credentials/alertmanager-webhook",),
+    "prometheus-alertmanager.service": tuple(f"/etc/prometheus/credentials/alertmanager-{name}" for name in ("webhook", "proxy")),
     "prometheus-redis-exporter.service": ("/etc/prometheus/credentials/redis.json",),
     "log-forwarder.service": ("/var/lib/log-forwarder",),
     **{f"{name}-server.service": (f"/var/lib/{name}/state.conf",) for name in IMPLEMENTATIONS},

@@ -10,7 +10,7 @@ from ..variable_names import role_options
 
 #: The settings that other roles and `status` read too. Passwords create the brokers' users, which outside clients may use.
 SHARED = re.compile(
-    r"alertmanager_(webhook|watchdog_url)|prometheus_(site|queue_wait\w*|periodic_grace\w*|longest_\w+)|redis_sentinel_master"
+    r"alertmanager_(webhook|watchdog_url|proxy|global)|prometheus_(site|queue_wait\w*|periodic_grace\w*|longest_\w+)|redis_sentinel_master"
     r"|rabbitmq_(tls_name|\w*consumer_timeout)|pki_(directory|ca_file|client_\w+)|celery_beat_scheduler|\w+_(password|user|endpoints|flows)"
 )
 

@@ -136,6 +136,8 @@ firewall_state: present
 # celery_app_build_environment:
 #   HTTPS_PROXY: http://proxy.example.org:3128
 #   PIP_INDEX_URL: https://mirror.example.org/simple
+# Send alerts through a proxy:
+# alertmanager_proxy: http://proxy.example.org:3128
 # For air-gapped hosts, run `celery-stack -e <name> vendor` before `celery-stack deploy` to download them on the controller (see
 # roles/packages):
 # packages_vendor: true

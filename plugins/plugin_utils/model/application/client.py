@@ -33,6 +33,7 @@ class Connections(Base):
             "encryption_keys": "celery_app_encryption_keys",
             "alert_webhook": "celery_app_alert_webhook",
             "alert_email": "celery_app_alert_webhook",
+            "alert_proxy": "alertmanager_proxy",
         },
     }
 
@@ -215,6 +216,10 @@ class Connections(Base):
         """A separate credential, because releases before 0.6.0 would refuse to start with this URL as their webhook."""
         url = self.settings.text("celery_app_alert_webhook")
         return url if Receiver(url).service == "email" else None
+
+    @derived
+    def alert_proxy(self) -> str | None:
+        return self.model.alertmanager.proxy_for(self.alert_webhook or "") or None
 
     @derived
     def service_credentials(self) -> dict[str, Any]:
