@@ -12,7 +12,7 @@ warnings:
   - that: not (__alertmanager.has_relay and __alertmanager.private_http_options)
     text: >-
       alertmanager_webhook is notified without these http_config options of alertmanager_global:
-      {{ __alertmanager.private_http_options | join(', ') }}. Set an HTTP proxy in alertmanager_proxy, and add a CA to the host's trust store.
+      {{ __alertmanager.private_http_options | join(', ') }}. Use alertmanager_proxy for a proxy, and the host's trust store for a CA.
 rules:
   - variable: alertmanager_receivers
     that: alertmanager_receivers | reject('match', '^[a-z0-9]+_configs$') | length == 0
