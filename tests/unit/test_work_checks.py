@@ -1,6 +1,7 @@
 """The hosts' timers report failing and late work once for the deployment."""
 
 import json
+from types import SimpleNamespace
 
 import pytest
 from ansible_collections.celery_platform.stack.plugins.module_utils.health import work
@@ -80,8 +81,8 @@ def rounds(watch):
         sent = []
         for host, tracker in [*trackers.items()] * 2:
             tracker.observe(check(watch, output, host, [key for key, entry in tracker.entries.items() if entry.announced]))
-            tracker.notify(host, lambda heading, text, **_: sent.append(f"{heading} {text.partition(':')[0]}"), announce=True)
-        return sent
+            tracker.notify(host, SimpleNamespace(fits=bool, send=sent.append), announce=True)
+        return [f"{message.title} {item.summary.partition(':')[0]}" for message in sent for item in message.items]
 
     return run
 
@@ -100,7 +101,7 @@ def test_alert_is_not_resolved_while_the_work_is_unknown(rounds, tmp_path):
     (tmp_path / "drained").touch()
     assert rounds("") == []
     (tmp_path / "drained").unlink()
-    assert rounds(answer()) == ["one RESOLVED CeleryTasksFailing"]
+    assert rounds(answer()) == ["one RESOLVED CeleryTasksFailing", "one RESOLVED CheckFailed (unknown)"]
 
 
 def test_broken_task_replaces_the_alert_of_prometheus():

@@ -44,7 +44,6 @@ rules:
     range: [null, 96]
     allowed: at most 96 hours, because Alertmanager keeps its notification log for only 120 hours
   - variable: alertmanager_receivers
-    that: __alertmanager.invalid_levels | length == 0
     found: __alertmanager.invalid_levels
     allowed: >-
       critical, error, warning or info for PagerDuty, P1 to P5 for Opsgenie, and -2 to 2 for Pushover. A template that prints

@@ -72,6 +72,12 @@ def test_password_is_masked(monkeypatch, password):
     assert "Xk3a" not in known(f"invalid port '{password.partition('#')[0]}'")
 
 
+def test_words_in_a_password_are_not_masked_elsewhere(monkeypatch):
+    monkeypatch.setenv("DATABASE_URL", "postgresql://shop:orders@2027@db/shop")
+    mask = masker(Settings(application="a:b", broker_url="amqp://a", secret_variables=["DATABASE_URL"]))
+    assert mask("orders of 2027, not orders@2027") == "orders of 2027, not ********"
+
+
 @pytest.mark.parametrize(
     "url", ["https://shop.invalid:8443/users/a@b", "http://[::1]:80/a@b", "amqp://shop@a:5672;amqp://shop@b;amqp://shop@c"]
 )

@@ -20,6 +20,8 @@ from celery_platform.settings import MASK, SecretStr, Settings
 Mask = Callable[[str], str]
 #: Secrets with fewer characters are not masked, because they would match parts of ordinary words.
 MIN_SECRET_LENGTH = 4
+#: Matches a part of a password that also occurs in ordinary text, such as the parts of `admin@2024`.
+ORDINARY = re.compile(r"[A-Z]?[a-z]{1,12}|[0-9]{1,6}")
 #: Matches the password in a URL, even if it contains an unencoded @, or a / that does not follow a port.
 URL_PASSWORD = re.compile(r"""(?<=://)([^\s:/'"\[]{0,256}):(?:[^\s/'"]*|(?!//|\d+[^\w+])[^\s@'"]{0,256})@""")
 
@@ -44,7 +46,7 @@ def secrets_of(settings: Settings) -> set[str]:
             texts.add(path.read_text())
     for text in texts:
         password = split_login(text)[0].partition(":")[2] if re.match(r"\s*[\w+.-]+://", text) else ""
-        found |= {password, unquote(password), *password_parts(password)}
+        found |= {password, unquote(password), *(part for part in password_parts(password) if not ORDINARY.fullmatch(part))}
     return {text for text in found | {text.strip() for text in texts} if len(text) >= MIN_SECRET_LENGTH}
 
 
