@@ -3,7 +3,7 @@
 
 # TCP port of Alertmanager. It listens only on 127.0.0.1; users connect through the monitoring proxy.
 alertmanager_port: 9093
-# TCP port on 127.0.0.1 of the service that converts Alertmanager's messages for receivers other than Slack.
+# TCP port on 127.0.0.1 of the relay, which formats Alertmanager's messages for `alertmanager_webhook`.
 alertmanager_relay_port: 29093
 # Prometheus scrape targets for Alertmanager, in the format of `exporters_targets`.
 alertmanager_targets:
@@ -23,9 +23,11 @@ alertmanager_global: {}
 # URL of a dead man's switch, which receives POST requests while alerting works: every minute from Alertmanager, or else after each run of a
 # host's checks. Store it in the vault. An empty value disables these requests.
 alertmanager_watchdog_url: ""
-# HTTP proxy for all senders of alerts.
+# HTTP proxy through which Alertmanager, the workers and the hosts' checks send alerts and call the dead man's switch, such as
+# `http://proxy.example.org:3128`. The URL can include a login. If it is empty, `http_config.proxy_url` of `alertmanager_global` applies.
+# E-mail does not use a proxy.
 alertmanager_proxy: ""
-# Hours after which an alert that is still there is told again: one that pages, and one that does not.
+# Hours between repeated notifications for a firing alert with severity `page`.
 alertmanager_repeat_page: 2
 # Hours between repeated notifications for a firing alert with severity `ticket`.
 alertmanager_repeat_ticket: 24
