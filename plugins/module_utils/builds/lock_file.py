@@ -1,42 +1,45 @@
-"""Lock files of uv, Poetry and Pipenv: read as requirements with hashes, as the tool that wrote one exports it."""
+"""Read the lock files of uv, Poetry and Pipenv as requirements, with their hashes and indexes."""
 
 from __future__ import annotations
 
-import json
 import os
 import re
-import shutil
-import subprocess
-import sys
-from collections.abc import Callable, Sequence
+import tomllib
+from collections import Counter
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+from packaging.utils import canonicalize_version
+
+from . import lock_sources, lock_tools, pipfile_lock, uv_lock
+from .host_configuration import UV_INDEX_VARIABLES
+from .lock_sources import PYPI, Index
 from .required_python import read_toml
-from .requirements_file import BadRequirements, Line, parse, project_name, without_logins
+from .requirements_file import OF_UV, BadRequirements, Line, parse, project_name
 
 
 @dataclass(frozen=True)
 class Tool:
-    """The program that writes a kind of lock files, and its arguments."""
+    """A program that exports its lock file, and its arguments."""
 
     program: str
-    #: What fails if the lock file does not match its project, and what prints the requirements.
+    #: Fails if the lock file is stale. Empty if the export does that itself.
     check: tuple[str, ...]
     export: tuple[str, ...]
     extra: str
     group: str
     without_hashes: str
-    #: What uv installs to run it where the machine does not have it.
+    #: The packages that uv installs to run it.
     packages: tuple[str, ...] = ()
 
 
+#: The exports have no indexes, because both tools would also list those that no deployed package needs.
 TOOLS = {
     "uv.lock": Tool(
         program="uv",
-        check=("lock", "--check"),
-        # Of the lock file as it is; no line of a package index, which would be said once more for the host.
+        check=uv_lock.CHECK,
         export=("export", "--frozen", "--no-default-groups", "--no-emit-project", "--no-header", "--no-annotate"),
         extra="--extra",
         group="--group",
@@ -44,134 +47,113 @@ TOOLS = {
     ),
     "poetry.lock": Tool(
         program="poetry",
-        check=("check", "--lock"),
+        check=(),
         export=("export", "--format=requirements.txt", "--without-urls"),
         extra="--extras",
         group="--with",
         without_hashes="--without-hashes",
-        packages=("poetry==2.5.1", "poetry-plugin-export==1.10.1"),
+        packages=lock_tools.POETRY,
     ),
 }
+#: All supported lock files. Their packages are installed without resolving dependencies again.
+NAMES = (*TOOLS, "Pipfile.lock")
+MISMATCH = uv_lock.MISMATCH
+#: With any of these variables, the inventory decides where packages come from.
+INDEX_VARIABLES = (*OF_UV, *OF_UV.values(), *UV_INDEX_VARIABLES, "PIP_NO_INDEX")
 
-
-#: Exit code of both if a lock file does not match its project; with another one, uv could not compare them: it needs a Python that the
-#: project takes for that, and none may be here.
-MISMATCH = 1
+pipenv_requirements = pipfile_lock.requirements
 
 
 def requirements(
-    path: Path, top: Path, extras: Sequence[str] = (), groups: Sequence[str] = (), warn: Callable[[str], None] = print, member: str = ""
+    path: Path,
+    top: Path,
+    extras: Sequence[str] = (),
+    groups: Sequence[str] = (),
+    warn: Callable[[str], None] = print,
+    member: str = "",
+    environment: Mapping[str, str] | None = None,
 ) -> list[Line]:
-    """Return what a lock file holds, for production, as lines of a requirements file.
+    """Return a lock file's indexes and production packages as the lines of a requirements file.
 
-    They have hashes, unless one of them is a folder or a repository, of which pip can check none.
+    Directories and repositories have no hashes, so install the lines with `lock_sources.split_by_hashes`.
 
     Args:
-        path: The lock file (`uv.lock`, `poetry.lock`), beside its pyproject.toml.
+        path: A file with one of the `NAMES`, beside its pyproject.toml or Pipfile.
         top: The application's source.
-        extras: Extras of the project that are wanted, too.
-        groups: Groups of dependencies that are wanted, too.
-        warn: Is told if it could not be compared with its project.
+        extras: Extras of the project to include.
+        groups: Dependency groups, or Pipenv's categories, to include.
+        warn: Receives a message for each check that is incomplete.
         member: The member of a uv workspace to export instead of its root.
+        environment: The build's variables. Indexes in them replace those of uv and Poetry, whose lock files have no logins.
 
     Raises:
-        BadRequirements: if it does not match its project, or cannot be exported.
+        BadRequirements: if the file is invalid or stale, or another index could replace one of its private packages.
+        OSError: if it cannot be read.
     """
-    tool = TOOLS[path.name]
-    checked = _run(tool, tool.check, path)
-    if checked.returncode == MISMATCH:
-        raise BadRequirements(f"{path.name}: does not match its pyproject.toml: {_told(checked)}")
-    if checked.returncode:
-        warn(f"{path.name} could not be compared with its pyproject.toml: {_told(checked)}")
-    export = (*tool.export, *(f"{tool.extra}={name}" for name in extras), *(f"{tool.group}={name}" for name in groups))
-    export += (f"--package={member}",) if member else ()
-    lines = parse(_exported(tool, export, path), path.name, top)
-    if any(line.address or (line.requirement and line.requirement.url) for line in lines):
-        lines = parse(_exported(tool, (*export, tool.without_hashes), path), path.name, top)
-    return lines
-
-
-def pipenv_requirements(path: Path, top: Path) -> list[Line]:
-    """Return the default packages of a Pipfile.lock, with their indexes. Raises BadRequirements and OSError."""
+    if path.name not in TOOLS:
+        return pipfile_lock.requirements(path, top, groups, warn)
+    if not path.is_file():
+        raise BadRequirements(f"{path} does not exist. Run `{TOOLS[path.name].program} lock`, and commit the result")
     try:
-        lock = json.loads(path.read_bytes())
-        packages, indexes = lock["default"], [source["url"] for source in lock["_meta"].get("sources", ())]
-        # Naming PyPI would override the hosts' mirror.
-        lines = [f"--index-url {url}" for url in indexes[:1] if not re.match(r"https://pypi\.(python\.)?org/", url)]
-        lines += [f"--extra-index-url {url}" for url in indexes[1:]]
-        has_hashes = all(package.get("hashes") for package in packages.values())
-        for name, package in packages.items():
-            hashes = "".join(f" --hash={digest}" for digest in package["hashes"]) if has_hashes else ""
-            lines.append(_pipenv_line(name, package) + hashes)
-    except (ValueError, KeyError, TypeError, AttributeError):
-        raise BadRequirements(f"{path.name}: is not a valid lock file. Run `pipenv lock`") from None
-    declared = read_toml(path.with_suffix("")).get("packages", {})
-    if missing := set(map(project_name, declared)) - set(map(project_name, packages)) - {"pip", "setuptools"}:
-        raise BadRequirements(f"{path.name}: lacks {min(missing)}, which the Pipfile lists. Run `pipenv lock`")
-    return parse("\n".join(lines), path.name, top)
+        lines = parse(_export(path, top, extras, groups, member, warn), path.name, top)
+        return _with_indexes(lines, path, top, any(map((environment or {}).get, INDEX_VARIABLES)), warn)
+    except tomllib.TOMLDecodeError as error:
+        raise BadRequirements(f"{path.name} or its pyproject.toml is not valid TOML: {error}") from error
 
 
-def _pipenv_line(name: str, package: dict[str, Any]) -> str:
-    extras = f"[{','.join(package['extras'])}]" if package.get("extras") else ""
-    marker = f" ; {package['markers']}" if package.get("markers") else ""
-    if "git" in package:
-        subdirectory = f"#subdirectory={package['subdirectory']}" if package.get("subdirectory") else ""
-        return f"{name}{extras} @ git+{package['git'].removeprefix('git+')}@{package['ref']}{subdirectory}{marker}"
-    if place := package.get("path") or package.get("file"):
-        return f"{name}{extras} @ {place}{marker}" if "://" in place else f"./{place}{extras}"
-    return f"{name}{extras}{package['version']}{marker}"
-
-
-def _exported(tool: Tool, arguments: tuple[str, ...], path: Path) -> str:
-    """Return what the tool exports.
-
-    Raises:
-        BadRequirements: if it fails.
-    """
-    exported = _run(tool, arguments, path)
-    if exported.returncode:
-        raise BadRequirements(f"{path.name}: cannot be exported: {_told(exported)}")
-    return exported.stdout
-
-
-def _told(completed: subprocess.CompletedProcess[str]) -> str:
-    """Return the end of what a tool says, on one line, without logins."""
-    lines = without_logins(completed.stderr or completed.stdout).split("\n")
-    # Poetry prints its warnings after its errors.
-    return " ".join([line for line in lines if line.startswith("Error: ")][:5] or lines[-5:]).strip()
-
-
-def _run(tool: Tool, arguments: tuple[str, ...], path: Path) -> subprocess.CompletedProcess[str]:
-    """Run the tool beside the lock file.
-
-    Raises:
-        BadRequirements: if there is no such tool, and none can be had.
-    """
-    places = f"{Path(sys.executable).parent}{os.pathsep}{os.environ.get('PATH', os.defpath)}"
-    # Set for Ansible's own environment, it would name that one.
-    environment = {name: value for name, value in os.environ.items() if name not in ("VIRTUAL_ENV", "PYTHONPATH", "PYTHONHOME")}
-
-    def run(*command: str) -> subprocess.CompletedProcess[str]:
-        return subprocess.run(  # noqa: S603
-            command, cwd=path.parent, env=environment, capture_output=True, text=True, errors="replace", stdin=subprocess.DEVNULL
+def _export(path: Path, top: Path, extras: Sequence[str], groups: Sequence[str], member: str, warn: Callable[[str], None]) -> str:
+    tool = TOOLS[path.name]
+    if tool.program == "uv":
+        program = lock_tools.uv(path)
+        uv_lock.check_current(program, path, warn)
+    else:
+        program = lock_tools.poetry(path)
+    selection = [*(f"{tool.extra}={name}" for name in extras), *(f"{tool.group}={name}" for name in groups)]
+    exported = lock_tools.run([*program, *tool.export, *selection, *([f"--package={member}"] if member else [])], path)
+    if exported.returncode and "pyproject.toml changed significantly" in exported.stderr:
+        raise BadRequirements(
+            f"{path.name}: does not match its pyproject.toml. Run `poetry lock` in its directory (with Poetry 1, add --no-update), and "
+            "commit the result"
         )
+    if exported.returncode:
+        raise BadRequirements(f"{path.name}: cannot be exported: {lock_tools.error_of(exported)}")
+    # uv's paths start at the lock file's directory, and those of a requirements file at the source.
+    return re.sub(r"(?m)^(?:-e )?(?=\.)", lambda _: f"./{os.path.relpath(path.parent, top)}/", exported.stdout)
 
-    if program := shutil.which(tool.program, path=places):
-        done = run(program, *arguments)
-        if not (required := re.search(r"Required uv version `([^`]+)`", done.stderr)):
-            return done
-        # The project refuses the bundled uv. The team's own is probably on the PATH.
-        for other in filter(None, (shutil.which("uv", path=place) for place in os.get_exec_path())):
-            if required[0] not in (done := run(other, *arguments)).stderr:
-                return done
-        raise BadRequirements(f"{path.name}: the project requires uv {required[1]}. Put that version on the PATH of the controller")
-    missing = f"{path.name}: exporting this file requires {tool.program}, which is not installed on the controller"
-    uv = shutil.which("uv", path=places)
-    if not (uv and tool.packages):
-        raise BadRequirements(missing)
-    by_uv = (uv, "tool", "run", f"--python={sys.executable}", *(f"--with={package}" for package in tool.packages), tool.program)
-    # By itself, since a failure to install it has the exit code of a lock file that does not match.
-    installed = run(*by_uv, "--version")
-    if installed.returncode:
-        raise BadRequirements(f"{missing}, and uv cannot install it: {_told(installed)}")
-    return run(*by_uv, *arguments)
+
+def _with_indexes(exported: list[Line], path: Path, top: Path, is_overridden: bool, warn: Callable[[str], None]) -> list[Line]:
+    """Add the indexes of the exported packages, and check the packages that have no hash."""
+    entries: dict[tuple[str, str], list[dict[str, Any]]] = {}
+    for entry in read_toml(path).get("package", ()):
+        entries.setdefault((project_name(entry["name"]), canonicalize_version(entry.get("version", ""))), []).append(entry)
+    lines, used, unhashed = [], Counter[Index](), []
+    for line in exported:
+        for package in entries.get((line.name, canonicalize_version(line.version)), ()) if line.version else ():
+            source = package.get("source", {})
+            if "registry" in source:
+                line, locations = uv_lock.locate(line, package, path, top)
+            elif path.name == "poetry.lock" and source.get("type", "legacy") == "legacy":
+                locations = [Index(source.get("url", PYPI))]
+            else:
+                continue
+            if lock_sources.applies_to_hosts(line.requirement and line.requirement.marker):
+                used.update(locations)
+            if lock_sources.lacks_hash(line):
+                unhashed.append((len(lines), package, locations[0] if locations else Index(source["registry"], is_flat=True)))
+        lines.append(line)
+    # The index of most packages replaces PyPI if the lock file does not use PyPI.
+    ranked = [index for index, _ in used.most_common() if not index.is_flat]
+    main = ranked[0] if ranked and not any(index.is_pypi for index in ranked) else Index()
+    others = [index for index in used if index != main and not index.is_pypi]
+    for number, package, index in unhashed:
+        if others and not index.is_pypi:
+            lines[number] = uv_lock.by_url(lines[number], package, top)
+    unverified = [(lines[number].name, index) for number, _, index in unhashed if lock_sources.lacks_hash(lines[number])]
+    fix = (
+        f"Make the index publish SHA-256 hashes, and run `{'uv lock --refresh' if path.name == 'uv.lock' else 'poetry lock --regenerate'}`"
+    )
+    lock_sources.check_unhashed(path.name, unverified, None if others else main, fix, warn)
+    # Without hashes, only the lock file's own index is known to have the right packages.
+    if is_overridden and all(index.is_pypi for _, index in unverified):
+        return lines
+    return [*parse("\n".join(lock_sources.options(main, others)), path.name, top), *lines]

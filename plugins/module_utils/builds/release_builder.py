@@ -23,6 +23,7 @@ from ..host import safe_paths
 from . import build_sandbox, host_configuration, python_probe
 from .build_errors import BuildError, Conflict, HostError, host_cause, index_failure, offered_versions
 from .build_packages import installed_packages
+from .lock_sources import split_by_hashes
 from .logins import Netrc, variables_of_git, without_repository_logins
 from .requirements_file import RUNTIME_EXTRAS, SOURCE, give_way, needs_of, project_name, without_logins
 
@@ -248,8 +249,10 @@ class Release:
         options = set(re.findall(r"(?:^|\s)--(hash|require-hashes|no-index)\b", text, re.MULTILINE))
         if options or self.locked:
             # In one resolution, they would hold for ours as well.
-            if text:
-                self.pip("install", *own, *["--require-hashes"] * bool(options - {"no-index"}), *["--no-deps"] * self.locked)
+            if self.locked:
+                self.install_lock(text)
+            elif text:
+                self.pip("install", *own, *["--require-hashes"] * bool(options - {"no-index"}))
             _, versions = self.installed()
             pinned = "".join(f"{name}=={version}\n" for name, version in sorted(versions.items()))
             (self.path / "installed.txt").write_text(pinned)
@@ -267,6 +270,14 @@ class Release:
                     self.install_runtime(own, tested, [extra])
                 except Conflict as conflict:
                     self.warnings.append(f"The release was built without celery-platform[{extra}], because {conflict}")
+
+    def install_lock(self, text: str) -> None:
+        """Install exactly the requirements in a text, and verify the hashes of those that have any. Raises BuildError on failure."""
+        file = self.path / "locked.txt"
+        for part in split_by_hashes(text):
+            file.write_text(part)
+            self.pip("install", "-r", file.name, "-c", "constraints.txt", *["--require-hashes"] * (" --hash" in part), "--no-deps")
+            file.unlink()
 
     def install_runtime(self, own: Sequence[str], tested: str, optional_extras: Sequence[str]) -> None:
         """Install the runtime package and the application's wheel.
