@@ -30,7 +30,7 @@ options:
   requirements:
     description:
       - Requirements file. Files that it includes (C(-r), C(-c)) are packed with it.
-      - Alternatively, a lock file (C(uv.lock) or C(poetry.lock)), which uv or Poetry exports on the controller.
+      - Alternatively, a lock file (C(uv.lock), C(poetry.lock) or C(Pipfile.lock)), which is checked and read on the controller.
     type: path
     required: true
   package:
@@ -418,7 +418,13 @@ def commit_of(source: Path, files: list[Path]) -> str:
 
 
 def required(
-    path: Path, source: Path, extras: Iterable[str] = (), groups: Iterable[str] = (), warn: Callable[[str], None] = print, member: str = ""
+    path: Path,
+    source: Path,
+    extras: Iterable[str] = (),
+    groups: Iterable[str] = (),
+    warn: Callable[[str], None] = print,
+    member: str = "",
+    environment: Mapping[str, str] | None = None,
 ) -> list[Line]:
     """Return the lines of a requirements file, or what a lock file is exported as; `warn` is told of what should be known.
 
@@ -426,12 +432,10 @@ def required(
         BadRequirements: if it cannot be deployed.
         OSError: if it cannot be read.
     """
-    if not path.exists() and (others := [name for name in (*lock_file.TOOLS, "Pipfile.lock", "pdm.lock") if (path.parent / name).exists()]):
+    if not path.exists() and (others := [name for name in (*lock_file.NAMES, "pdm.lock") if (path.parent / name).exists()]):
         raise BadRequirements(f"{path} does not exist, but {others[0]} does. Set celery_app_requirements to the file to use")
-    if path.name in lock_file.TOOLS:
-        return lock_file.requirements(path, source, list(extras), list(groups), warn, member)
-    if path.name == "Pipfile.lock":
-        return lock_file.pipenv_requirements(path, source)
+    if path.name in lock_file.NAMES:
+        return lock_file.requirements(path, source, list(extras), list(groups), warn, member, environment)
     if path.suffix == ".lock":
         raise BadRequirements(
             f"{path.name}: only {', '.join(lock_file.TOOLS)} and Pipfile.lock are supported. Export other lock files as requirements.txt"
@@ -597,8 +601,8 @@ def work(module: AnsibleModule, dest: Path) -> None:
         if module.params["package"]:
             (lines, locked), files = pinned(module, source, runtime, environment), []
         else:
-            lines = required(requirements, source, extras, groups, module.warn, module.params["member"])
-            locked = requirements.name in lock_file.TOOLS
+            lines = required(requirements, source, extras, groups, module.warn, module.params["member"], environment)
+            locked = requirements.name in lock_file.NAMES
             files = chosen_files(source, exclude, include, module.params["private"]) if source.is_dir() else []
             if exclude and source.is_dir():
                 dropped = set(map(Path, names_of(source))) - {path.relative_to(source) for path in files}
