@@ -382,7 +382,7 @@ def _from_directory(source: Path, name: str, work: Path, answers: Answers) -> In
         found.failure = upgrade("\n".join(["Upgrade these packages:", *conflicts(relevant, outdated)]), outdated)
         return found
     text = _pin(found, manifest.file, lines)
-    found.install(text, "--constraint=constraints.txt", *(["--no-deps"] if manifest.file in lock_file.TOOLS else []))
+    found.install(text, "--constraint=constraints.txt", *(["--no-deps"] if manifest.file in lock_file.NAMES else []))
     if found.failure:
         if unbuilt := re.search(r"(?:build `|Because (?=[^\n]+ has no wheels))([\w.-]+)(?:\{.*?\})?==([\w.]+)", found.failure.text):
             tools = native.debian_packages([unbuilt[1]]).get("celery_app_build_packages")
