@@ -75,7 +75,7 @@ def test_a_lock_file_of_uv_is_read_as_requirements_with_hashes(source: Path) -> 
     assert {path: path.read_bytes() for path in source.iterdir()} == before
 
 
-def test_a_lock_file_with_a_folder_has_no_hashes(source: Path) -> None:
+def test_local_directory_does_not_remove_the_other_hashes(source: Path) -> None:
     (source / "lib").mkdir()
     (source / "lib/pyproject.toml").write_text('[project]\nname = "lib"\nversion = "1.0"\n')
     of_folder = '[tool.uv.sources]\nlib = {path = "lib"}\n'
@@ -83,7 +83,13 @@ def test_a_lock_file_with_a_folder_has_no_hashes(source: Path) -> None:
     lock(source)
 
     lines = celery_release.required(source / "uv.lock", source)
-    assert [line.text.split(" ;")[0] for line in lines] == ["./source/lib", "client==8.1", "queue==5.5"]
+    assert [(line.text.split()[0], "--hash" in line.text) for line in lines] == [
+        ("./source/lib", False),
+        ("client==8.1", True),
+        ("queue==5.5", True),
+    ]
+    from_above = celery_release.required(source / "uv.lock", source.parent)
+    assert [line.address for line in from_above if line.address] == ["./source/shop/lib"]
 
 
 @pytest.mark.parametrize(
@@ -100,18 +106,52 @@ def test_what_a_lock_file_does_not_have_is_refused(source: Path, extras: list[st
     assert "nothing" in str(refused.value) or not extras
 
 
-def test_one_that_cannot_be_compared_is_taken_as_it_is(source: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """For a Python that is not on the controller, and that uv could not get."""
+@pytest.mark.parametrize(
+    ("old", "new", "changed"),
+    [
+        ("client>=8", "Client >= 8.0", ""),
+        ("client>=8", "client>=8.1", "client"),
+        (', "client>=8"', "", "client"),
+        ('["charts"]', '["charts", "maps"]', "maps"),
+    ],
+)
+def test_declarations_are_compared_without_a_suitable_python(source, monkeypatch, old, new, changed):
     lock(source)
     for file in source.iterdir():
         file.write_text(file.read_text().replace('">=3.11"', '">=3.99"'))
+    (source / "pyproject.toml").write_text((source / "pyproject.toml").read_text().replace(old, new))
     monkeypatch.setenv("UV_PYTHON_DOWNLOADS", "never")
 
-    told: list[str] = []
-    lines = celery_release.required(source / "uv.lock", source, warn=told.append)
-    assert [line.name for line in lines] == ["client", "queue"]
-    assert [text.partition(":")[0] for text in told] == ["uv.lock could not be compared with its pyproject.toml"]
-    assert "3.99" in told[0]
+    if changed:
+        with pytest.raises(BadRequirements, match=f"the requirement for {changed} differs. Run `uv lock`"):
+            celery_release.required(source / "uv.lock", source)
+    else:
+        warnings = []
+        assert [line.name for line in celery_release.required(source / "uv.lock", source, warn=warnings.append)] == ["client", "queue"]
+        (warning,) = warnings
+        assert warning.startswith("uv.lock could not be compared")
+        assert "3.99" in warning
+
+
+def test_path_and_shell_settings_do_not_change_the_result(source, monkeypatch, tmp_path):
+    lock(source)
+    expected = celery_release.required(source / "uv.lock", source)
+    (tmp_path / "uv").symlink_to("/bin/false")
+    (source / ".python-version").write_text("3.99")
+    for name, value in {"PATH": str(tmp_path), "UV_LOCKED": "1", "UV_PYTHON": "3.99"}.items():
+        monkeypatch.setenv(name, value)
+
+    assert celery_release.required(source / "uv.lock", source, warn=pytest.fail) == expected
+
+
+@only_in_test_all
+def test_required_version_of_uv_is_installed(source, monkeypatch):
+    lock(source)
+    with (source / "pyproject.toml").open("a") as file:
+        file.write('[tool.uv]\nrequired-version = ">=0.9, <0.10"\n')
+    monkeypatch.setenv("PATH", "/usr/bin:/bin")
+
+    assert [line.name for line in celery_release.required(source / "uv.lock", source, warn=pytest.fail)] == ["client", "queue"]
 
 
 def test_without_its_tool_a_lock_file_is_refused(source: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -120,9 +160,7 @@ def test_without_its_tool_a_lock_file_is_refused(source: Path, monkeypatch: pyte
     monkeypatch.setenv("UV_OFFLINE", "1")
     monkeypatch.setenv("UV_CACHE_DIR", str(source / "cache"))
 
-    with pytest.raises(
-        BadRequirements, match=r"poetry\.lock: exporting this file requires poetry, .*, and uv cannot install it: .*network"
-    ):
+    with pytest.raises(BadRequirements, match=r"poetry\.lock: reading this file requires poetry==.*, which uv cannot install: .*network"):
         celery_release.required(source / "poetry.lock", source)
 
 
@@ -153,8 +191,10 @@ CONTENT_HASH = "import pathlib, poetry.factory; print(poetry.factory.Factory().c
 
 @only_in_test_all
 def test_a_lock_file_of_poetry_is_read_as_requirements_with_hashes(source: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Poetry is not on this machine: uv runs it."""
-    monkeypatch.setenv("PATH", "/usr/bin:/bin")
+    (source.parent / "poetry").symlink_to("/bin/false")
+    monkeypatch.setenv("PATH", f"{source.parent}:/usr/bin:/bin")
+    # None of these makes the lock file stale, but each stops some command of Poetry.
+    settings = '[tool.poetry]\nrequires-poetry = "<2.1"\nreadme = "missing.md"\n[tool.poetry.requires-plugins]\nabsent = "*"\n'
     python = [Path(sys.executable).with_name("uv"), "tool", "run", f"--from={lock_file.TOOLS['poetry.lock'].packages[0]}", "python"]
     content_hash = subprocess.run([*python, "-c", CONTENT_HASH], cwd=source, check=True, capture_output=True, text=True).stdout.strip()
     of_extra = {"optional": "true", "marker": 'markers = "extra == \\"worker\\""'}
@@ -166,6 +206,7 @@ def test_a_lock_file_of_poetry_is_read_as_requirements_with_hashes(source: Path,
     text = "".join(POETRY_LOCK.format(**({"optional": "false", "marker": "", "hash": "0" * 64} | one)) for one in packages)
     metadata = f'[metadata]\nlock-version = "2.1"\npython-versions = ">=3.11"\ncontent-hash = "{content_hash}"\n'
     (source / "poetry.lock").write_text(f'{text}\n[extras]\nworker = ["extra"]\n\n{metadata}')
+    (source / "pyproject.toml").write_text(PROJECT.format(more="") + settings)
 
     lines = lock_file.requirements(source / "poetry.lock", source)
     assert [(line.name, f"--hash=sha256:{'0' * 64}" in line.text) for line in lines] == [("client", True), ("queue", True)]
@@ -173,5 +214,5 @@ def test_a_lock_file_of_poetry_is_read_as_requirements_with_hashes(source: Path,
     assert [line.name for line in lock_file.requirements(source / "poetry.lock", source, ["worker"])] == ["client", "extra", "queue"]
 
     (source / "pyproject.toml").write_text(PROJECT.format(more=', "extra"'))
-    with pytest.raises(BadRequirements, match=r"poetry\.lock: does not match its pyproject\.toml: .*poetry lock"):
+    with pytest.raises(BadRequirements, match=r"poetry\.lock: does not match its pyproject\.toml\. Run `poetry lock`"):
         lock_file.requirements(source / "poetry.lock", source)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import base64
+import hashlib
 import subprocess
 import threading
 from collections.abc import Iterator, Mapping
@@ -29,6 +30,7 @@ class PrivateServer(ThreadingHTTPServer):
         self.shown: set[str] = set()
         #: What was given to whom knew the login.
         self.given: list[str] = []
+        self.publishes_hashes = False
 
     def url(self, path: str) -> str:
         """Return the address of a path, with its login."""
@@ -67,7 +69,8 @@ class Handler(BaseHTTPRequestHandler):
             self.ask_git(path, query)
         elif path.startswith("/simple/"):
             files = (self.server.folder / "index").glob(f"{path.split('/')[2]}-*")
-            links = "".join(f'<a href="/index/{file.name}">{file.name}</a>' for file in files)
+            hashes = {file: f"#sha256={hashlib.sha256(file.read_bytes()).hexdigest()}" * self.server.publishes_hashes for file in files}
+            links = "".join(f'<a href="/index/{file.name}{fragment}">{file.name}</a>' for file, fragment in hashes.items())
             self.answer(200, links.encode(), {"Content-Type": "text/html"})
         else:
             self.answer(200, (self.server.folder / path[1:]).read_bytes(), {"Content-Type": "application/octet-stream"})

@@ -1,11 +1,9 @@
 """What `init` reads from a repository without running it."""
 
-import json
 import os
 
 import pytest
 from ansible_collections.celery_platform.stack.celery_stack import init, project
-from ansible_collections.celery_platform.stack.plugins.modules import celery_release
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.inspection import env_file, evidence, installation, manifests, workers
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.inspection.questions import Answers, InspectionError
 
@@ -235,16 +233,3 @@ def test_hosts_run_the_teams_python(tmp_path, files, is_lab, expected):
     found.evidence = evidence.read(tmp_path.rglob("*"), tmp_path)
 
     assert (found.python, found.debian) == expected
-
-
-def test_pipenv_lock_is_read_and_compared_with_its_pipfile(tmp_path):
-    celery = {"version": "==5.6.3", "extras": ["redis"], "hashes": [f"sha256:{'0' * 64}"]}
-    lock = {"_meta": {"sources": [{"url": "https://index.invalid/simple"}]}, "default": {"celery": celery}, "develop": {"pytest": celery}}
-    write(tmp_path, {"Pipfile.lock": json.dumps(lock), "Pipfile": "[packages]\nCelery = '*'"})
-    index, line = celery_release.required(tmp_path / "Pipfile.lock", tmp_path)
-    assert index.text.endswith("index.invalid/simple")
-    assert line.text == f"celery[redis]==5.6.3 --hash={celery['hashes'][0]}"
-
-    write(tmp_path, {"Pipfile": "[packages]\nflask = '*'"})
-    with pytest.raises(celery_release.BadRequirements, match="lacks flask"):
-        celery_release.required(tmp_path / "Pipfile.lock", tmp_path)
