@@ -51,6 +51,7 @@ nav:
       - docs/reference/operation-details.md
       - docs/reference/cli.md
       - docs/reference/init.md
+      - docs/reference/lock-files.md
       - docs/reference/environments.md
       - docs/reference/managed-brokers.md
       - docs/reference/findings.md
