@@ -126,7 +126,7 @@ def _with_indexes(exported: list[Line], path: Path, top: Path, is_overridden: bo
     entries: dict[tuple[str, str], list[dict[str, Any]]] = {}
     for entry in read_toml(path).get("package", ()):
         entries.setdefault((project_name(entry["name"]), canonicalize_version(entry.get("version", ""))), []).append(entry)
-    lines, used, unhashed = [], Counter[Index](), []
+    lines, used, unhashed = list[Line](), Counter[Index](), []
     for line in exported:
         for package in entries.get((line.name, canonicalize_version(line.version)), ()) if line.version else ():
             source = package.get("source", {})
@@ -136,7 +136,7 @@ def _with_indexes(exported: list[Line], path: Path, top: Path, is_overridden: bo
                 locations = [Index(source.get("url", PYPI))]
             else:
                 continue
-            if lock_sources.applies_to_hosts(line.requirement and line.requirement.marker):
+            if lock_sources.applies_to_hosts(line.requirement.marker if line.requirement else None):
                 used.update(locations)
             if lock_sources.lacks_hash(line):
                 unhashed.append((len(lines), package, locations[0] if locations else Index(source["registry"], is_flat=True)))

@@ -19,7 +19,7 @@ from .required_python import read_toml
 from .requirements_file import BadRequirements, Line, parse, project_name
 
 RELOCK = "Run `pipenv lock` in its directory, and commit the result"
-DEFAULT_SOURCES = [{"name": "pypi", "url": PYPI, "verify_ssl": True}]
+DEFAULT_SOURCES: list[dict[str, Any]] = [{"name": "pypi", "url": PYPI, "verify_ssl": True}]
 #: The lock file's names for the Pipfile's standard categories.
 SECTIONS = {"packages": "default", "dev-packages": "develop"}
 #: The tables of a Pipfile that are not categories of packages.
