@@ -110,7 +110,8 @@ def _export(path: Path, top: Path, extras: Sequence[str], groups: Sequence[str],
         program = lock_tools.poetry(path)
     selection = [*(f"{tool.extra}={name}" for name in extras), *(f"{tool.group}={name}" for name in groups)]
     exported = lock_tools.run([*program, *tool.export, *selection, *([f"--package={member}"] if member else [])], path)
-    if exported.returncode and "pyproject.toml changed significantly" in exported.stderr:
+    # The plugin for Poetry 1 only warns.
+    if re.search("pyproject.toml changed significantly|poetry.lock is not consistent", exported.stderr):
         raise BadRequirements(
             f"{path.name}: does not match its pyproject.toml. Run `poetry lock` in its directory (with Poetry 1, add --no-update), and "
             "commit the result"
