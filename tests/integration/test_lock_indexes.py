@@ -67,7 +67,7 @@ Queue = "==5.5"
 billing = {version = "*", index = "own"}
 lib = {path = "./lib"}
 kit = {git = "GIT", ref = "v1"}
-pywin32 = {version = "*", sys_platform = "== 'win32'"}
+pywin32 = {version = "*", markers = "sys_platform == 'win32'"}
 [workers]
 client = "==8.0"
 [scripts]
