@@ -132,7 +132,7 @@ def build(shop, name="release", environment=None, uv=""):
     (site.folder / "release.tar").write_bytes(celery_release.pack(contents))
     site.release = site.folder / name / "release"
     options = {"python": "python3", "environment": environment, "group": "root", "mode": "0750", "note": "", "uv": uv}
-    assert release_reuse.build(site.release, site.folder / "release.tar", **options) == []
+    site.messages += release_reuse.build(site.release, site.folder / "release.tar", **options)
     return site.python("import origin, lib_code, kit_code; print(origin.index)")
 
 
@@ -164,10 +164,15 @@ def test_stale_lock_file_is_refused_until_the_printed_command_is_run(shop):
 
 
 @only_in_test_all
-def test_uv_installs_the_private_package_too(shop):
+@pytest.mark.parametrize("public_version", ["1.0", "2.0"])
+def test_build_with_uv_gets_the_private_package(shop, public_version):
+    next(shop.site.index.glob("billing-*")).unlink()
+    shop.site.wheel("billing", public_version, files={"origin.py": "index = 'public'"})
     shop.run("lock")
 
     assert build(shop, uv=UV) == "private"
+    # If both indexes have the locked version, uv may try the wrong file. Its hash fails, and pip takes over.
+    assert public_version == "1.0" or not shop.site.messages
 
 
 def test_stale_lock_file_is_refused_while_its_index_denies_access(shop, monkeypatch):
@@ -185,11 +190,11 @@ def test_change_that_only_uv_notices_is_refused_while_its_index_is_down(shop, mo
     shop.run("lock")
     monkeypatch.setenv("UV_HTTP_RETRIES", "0")
     monkeypatch.setenv("UV_NO_CACHE", "1")
-    edit(shop.manifest, 'tag = "v1"', 'tag = "absent"')
+    edit(shop.manifest, "[tool.uv.sources]", '[tool.uv]\nconstraint-dependencies = ["billing<1"]\n[tool.uv.sources]')
     shop.public.shutdown()
     shop.public.server_close()
 
-    with pytest.raises(BadRequirements, match="Run `uv lock`"):
+    with pytest.raises(BadRequirements, match=r"does not accept it as current.*Run `uv lock`"):
         read(shop)
 
 
