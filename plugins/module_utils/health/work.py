@@ -58,5 +58,9 @@ class Watch:
             # Without workers, no task fails. Without beat, no task is reported as overdue.
             is_blind = any(one.unknown or one.name == "CeleryBeatStale" for one in own) or (subject == "tasks" and not running)
             outcomes[f"{subject} of {self.name}"] = Outcome(known, responded=bool(rows) and not is_blind)
-        error = replace(failed(host, f"work of {self.name}", findings[0].text), command="status") if not rows else None
+        error = (
+            replace(failed(host, f"work of {self.name}", findings[0].text.partition("cannot be read: ")[2]), command="status")
+            if not rows
+            else None
+        )
         return outcomes | {f"work of {self.name}": Outcome([error] if error and self._reports("queues", host, ()) else [])}
