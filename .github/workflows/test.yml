@@ -4,6 +4,10 @@ on: # yamllint disable-line rule:truthy
   push: {branches: [main]}
   pull_request:
 permissions: {contents: read}
+# A new push cancels the superseded run of its branch or pull request.
+concurrency:
+  group: ${{ github.workflow }}-${{ github.ref }}
+  cancel-in-progress: true
 jobs:
   test:
     uses: ./.github/workflows/job.yml
