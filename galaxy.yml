@@ -17,7 +17,7 @@ build_ignore: [
   # Hidden files, including lab state and .venv
   ".*", "*/.*",
   # Tests and development tools
-  tests, "*/tests", molecule, bench, scripts, conftest.py, CONTRIBUTING.md,
+  tests, "*/tests", molecule, extensions, bench, scripts, conftest.py, CONTRIBUTING.md,
   mkdocs.yml, mypy.ini, pyproject.toml, "requirements-*.txt",
   # The entry points of a clone
   Makefile, ansible.cfg, collections, site.yml,

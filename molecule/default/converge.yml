@@ -1,4 +1,6 @@
 ---
-# The upgrade comes from the installed tarball. The idempotence run comes from the checkout, so both must run the same code.
+# An upgrade comes from the installed tarball. The idempotence run always comes from the checkout, so both must run the same code.
 - name: Configure all services
-  import_playbook: "{{ '../../site.yml' if ansible_check_mode or 'molecule-idempotence-notest' in ansible_skip_tags else 'tarball.yml' }}"
+  import_playbook: >-
+    {{ 'tarball.yml' if lookup('ansible.builtin.env', 'TEST_UPGRADE') == 'yes'
+       and not ansible_check_mode and 'molecule-idempotence-notest' not in ansible_skip_tags else '../../site.yml' }}

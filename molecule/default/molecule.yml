@@ -1,5 +1,6 @@
 ---
-# The quickstart inventory itself, with short limits: see inventory/group_vars/all/test.yml. The last release deploys it first.
+# The quickstart inventory itself, with short limits: see inventory/group_vars/all/test.yml.
+# With TEST_UPGRADE=yes, the last release deploys it first, and the collection's tarball upgrades it. That needs the Git history.
 ansible:
   env:
     # The other scenarios run the collection's modules through the agent.

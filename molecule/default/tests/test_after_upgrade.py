@@ -1,4 +1,4 @@
-"""The host keeps the data that prepare.yml has stored with the last release."""
+"""The host keeps the data that last_release.yml has stored with the last release."""
 
 import celery_platform
 from prerequisites import RELEASES

@@ -16,6 +16,7 @@ from support.browser import Browser
 from support.console import console
 from support.nodes import Node, wait_for
 
+pytestmark = pytest.mark.needs("chromium-driver")
 testinfra_hosts = ["ansible://celery_worker"]
 
 RUN = uuid.uuid4().hex[:8]

@@ -1,5 +1,6 @@
 ---
-# What all scenarios share; a scenario's own molecule.yml holds only what differs.
+# The settings that all scenarios in molecule/ share. Molecule finds this path from galaxy.yml, but .config/molecule only in a Git clone.
+# The prerun would try to install the collection over the link in collections/.
 prerun: false
 shared_state: false
 dependency: {name: galaxy, enabled: false}
@@ -16,6 +17,14 @@ ansible:
     ANSIBLE_INJECT_FACT_VARS: "false"
     # Molecule reads this callback's output to judge idempotence.
     ANSIBLE_STDOUT_CALLBACK: ansible.builtin.default
+    # Scenarios run as on a workstation, also in a CI job (JOB_MARKERS in plugins/plugin_utils/controller.py).
+    CI: ""
+    GITHUB_ACTIONS: ""
+    GITLAB_CI: ""
+    JENKINS_URL: ""
+    TF_BUILD: ""
+    TEAMCITY_VERSION: ""
+    AWX_PRIVATE_DATA_DIR: ""
   playbooks:
     create: ${MOLECULE_PROJECT_DIRECTORY}/playbooks/lab.yml
     converge: ${MOLECULE_PROJECT_DIRECTORY}/site.yml
