@@ -16,6 +16,8 @@ FULL = "DRILLS" in os.environ
 ALL = FULL or bool(os.environ.get("TEST_ALL"))
 #: `make test-release` adds the slow tests that are not marked `nightly`.
 RELEASE = bool(os.environ.get("TEST_RELEASE"))
+#: The last release has deployed the host of the scenario `default` first.
+UPGRADE = os.environ.get("TEST_UPGRADE") == "yes"
 #: The release check runs each test file with each of these that its cases name.
 VARIANTS = re.compile("|".join(["redis|rabbitmq|sentinel|prefork|threads|solo|gevent", *RELEASES, *RELEASES.values()]))
 

@@ -19,7 +19,7 @@ from ansible.parsing.vault import VaultLib, VaultSecret
 
 from support import REPOSITORY
 from support.nodes import Node
-from support.targets import only_in_test_all, slow_cases
+from support.targets import UPGRADE, only_in_test_all, slow_cases
 from support.terminal import typed
 
 testinfra_hosts = ["ansible://celery_worker"]
@@ -126,8 +126,10 @@ def test_interactive_command_has_a_terminal(node: Node, direct: str, monkeypatch
 def test_history_names_the_deployed_release(node: Node) -> None:
     runs = json.loads(output(node, "history", "--json", "-n", "1000"))
     release = node.host.check_output("basename $(readlink -f /etc/celery/orders/current/release)")
+    # The history names a playbook that imports site.yml by its file.
+    operation = "deploy" if UPGRADE else "converge.yml"
 
-    assert any("deploy" in run["operation"] and f"release {release}" in run["details"] for run in runs), runs
+    assert any(operation in run["operation"] and f"release {release}" in run["details"] for run in runs), runs
 
 
 @pytest.fixture
