@@ -65,6 +65,12 @@ CASES = [
     ("celery_app.hosts", {}, ["app"]),
     ("celery_app.time_limit", {"celery_app_soft_time_limit": 1000, "celery_app_time_limit": None}, 1500),
     ("celery_app.soft_time_limit", {"celery_app_soft_time_limit": None, "celery_app_time_limit": 60}, 40),
+    ("celery_app.soft_time_limit", {"celery_app_soft_time_limit": None, "celery_app_time_limit": 3600}, 2400),
+    (
+        "celery_worker.without_grace",
+        {"celery_app_soft_time_limit": None, "celery_app_time_limit": 3600, "celery_worker_list": [{"name": "mail", "time_limit": 1200}]},
+        [],
+    ),
     ("celery_app.beat_units", {"celery_app_runtime": "container"}, ["units/celery-shop-beat.container"]),
     ("celery_app.source_shown", {"celery_app_source": "https://deploy:token@git.example/shop.git"}, "https://git.example/shop.git"),
     ("celery_app.round_trip", {}, ["celery-exec", "--application", "shop", "celery-platform", "round-trip", "--worker=celery@mail.app"]),

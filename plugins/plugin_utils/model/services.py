@@ -9,6 +9,7 @@ from typing import Any, ClassVar
 
 from ..queues import queue_list
 from ..values import workers
+from .application.runtime import SOFT_TIME_LIMIT
 from .connections import Client
 from .inputs import unique
 from .section import Section, derived
@@ -87,7 +88,11 @@ class CeleryWorker(Section):
 
     @derived
     def without_grace(self) -> list[str]:
-        return workers.workers_without_grace(self._workers(), self.model.celery_app.soft_time_limit, self.model.celery_app.time_limit)
+        soft = self.model.celery_app.soft_time_limit
+        # A default that grew with celery_app_time_limit does not apply to a worker with its own hard limit.
+        if self.settings.value("celery_app_soft_time_limit") is None:
+            soft = min(soft, SOFT_TIME_LIMIT)
+        return workers.workers_without_grace(self._workers(), soft, self.model.celery_app.time_limit)
 
 
 @dataclass(frozen=True)

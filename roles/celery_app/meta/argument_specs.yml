@@ -223,7 +223,8 @@ argument_specs:
       celery_app_soft_time_limit:
         description: >-
           Seconds until C(SoftTimeLimitExceeded) is raised in a task. The limit includes storing the result, which can take about 10
-          seconds during a Redis failover. 0 means no soft limit. Defaults to the application's own setting, or else 600.
+          seconds during a Redis failover. 0 means no soft limit. Defaults to the application's own setting, or else 600, or two thirds of
+          a C(celery_app_time_limit) above 900 or up to 600.
         type: int
       celery_app_time_limit:
         description: >-

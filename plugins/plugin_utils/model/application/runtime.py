@@ -64,11 +64,11 @@ class Runtime(Connections):
 
     @derived
     def soft_time_limit(self) -> Any:
-        """Seconds. Without a setting, it stays below a short hard limit."""
+        """Seconds. Without a setting, it is two thirds of a hard limit that is short, or above the default."""
         soft, hard = self.settings.value("celery_app_soft_time_limit"), self.settings.value("celery_app_time_limit")
         if soft is not None:
             return soft
-        return as_number(hard) * 2 // 3 if hard is not None and as_number(hard) <= SOFT_TIME_LIMIT else SOFT_TIME_LIMIT
+        return as_number(hard) * 2 // 3 if hard is not None and not SOFT_TIME_LIMIT < as_number(hard) <= TIME_LIMIT else SOFT_TIME_LIMIT
 
     @derived
     def time_limit(self) -> Any:

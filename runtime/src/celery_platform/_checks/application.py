@@ -89,9 +89,12 @@ def added_time_limits(app: Celery) -> str:
     if "time_limit" in limits.chosen:
         return ""
     count = sum(not name.startswith(BUILT_IN_PREFIXES) and not task.time_limit for name, task in app.tasks.items())
+    soft, hard = limits.resolve(None, None, None)
+    interrupted = f" SoftTimeLimitExceeded is raised after {soft:.0f} s." if soft else ""
+    follows = "" if "soft_time_limit" in limits.chosen else " The soft limit is two thirds of a higher value."
     return (
-        f"Default time limit: {count} tasks set none, so they are killed after {limits.resolve(None, None, None)[1]:.0f} s. "
-        "To change it, set celery_app_time_limit; 0 means no limit."
+        f"Default time limit: {count} tasks set none, so they are killed after {hard:.0f} s.{interrupted} "
+        f"To change it, set celery_app_time_limit; 0 means no limit.{follows}"
         if count
         else ""
     )

@@ -43,6 +43,11 @@ class Limits:
                 self.chosen[name] = from_command_line or getattr(settings, name) or None
             elif f"task_{name}" in settings.own:
                 self.chosen[name] = settings.own[f"task_{name}"] or None
+        self._default_soft: float = settings.soft_time_limit
+        # The default soft limit follows the worker's own hard limit, not the inventory's.
+        if hard and self._default_soft:
+            scaled = hard * Settings.soft_time_limit // Settings.time_limit
+            self._default_soft = scaled if hard > Settings.time_limit else min(self._default_soft, Settings.soft_time_limit)
 
     def _task_limit(self, task: Task | None, name: str, limit: float | None) -> float | None:
         if limit is None:
@@ -57,7 +62,7 @@ class Limits:
         task_soft, task_hard = self._task_limit(task, "soft_time_limit", soft), self._task_limit(task, "time_limit", hard)
         # Code that sets only a hard limit does not expect SoftTimeLimitExceeded.
         only_hard = task_hard or "task_time_limit" in self.settings.own
-        soft = task_soft or self.chosen.get("soft_time_limit", None if only_hard else self.settings.soft_time_limit or None)
+        soft = task_soft or self.chosen.get("soft_time_limit", None if only_hard else self._default_soft or None)
         hard = task_hard or self.chosen.get("time_limit", self.settings.time_limit)
         if soft and hard and soft >= hard and not task_hard and "time_limit" not in self.chosen:
             hard = soft * Settings.time_limit / Settings.soft_time_limit

@@ -36,10 +36,10 @@ def load_settings() -> Settings:
 
 
 def _with_fitting_defaults(settings: Settings) -> Settings:
-    """Adapt the defaults that would conflict with the given settings. The application's own values may still replace them."""
+    """Adapt the defaults that would undercut or contradict the given settings. The application's own values may replace them."""
     soft, hard, names = settings.soft_time_limit, settings.time_limit, [queue.name for queue in settings.queues]
     fitting: dict[str, Any] = {}
-    if soft >= hard and "soft_time_limit" not in settings.given:
+    if not soft < hard <= Settings.time_limit and "soft_time_limit" not in settings.given:
         fitting["soft_time_limit"] = hard * soft // Settings.time_limit
     elif soft >= hard and "time_limit" not in settings.given:
         fitting["time_limit"] = soft * hard // Settings.soft_time_limit
