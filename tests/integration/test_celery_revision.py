@@ -167,6 +167,10 @@ def test_who_deploys_an_application_that_writes_into_its_source_is_told_the_sett
     assert "celery_app_state_folders" in failed_check(tmp_path, systemd, error)
 
 
+def test_failed_check_names_the_setting_for_a_missing_library(tmp_path: Path, systemd: Systemd) -> None:
+    assert "celery_app_packages" in failed_check(tmp_path, systemd, "OSError: cannot load library 'libpango-1.0-0'\n")
+
+
 @pytest.mark.parametrize(
     ("name", "text", "told"),
     [

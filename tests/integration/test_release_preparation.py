@@ -59,6 +59,8 @@ def test_build_commands_run_once_and_only_complete_output_is_kept(tmp_path):
     write(tmp_path, {"app/manage.py": ""})
     with pytest.raises(OSError, match=r"command 2 .* status 3:\nbroken"):
         build("mkdir static", "sh -c 'echo broken; exit 3'")
+    with pytest.raises(OSError, match="Add its Debian package to celery_app_packages"):
+        build("sh -c 'echo libGL.so.1: cannot open shared object file; exit 1'")
     assert os.listdir(tmp_path / "app") == ["manage.py"]
 
     assert [build("mkdir static", "touch static/site.css") for _ in range(2)] == [2, 0]
