@@ -80,6 +80,8 @@ class Release:
 
     #: The directories that the sandbox may write to. The first is its home.
     writable: tuple[str, ...] = ("home", "tmp", "venv", SOURCE, "runtime")
+    #: Whether to build in the sandbox, if the machine has one.
+    is_sandboxed = True
 
     def __init__(
         self, path: Path, python: str, environment: Mapping[str, str], uv: str = "", group: str = "root", extras: Sequence[str] = ()
@@ -90,7 +92,7 @@ class Release:
         #: Whether the requirements are a complete lock, whose dependencies must not be resolved again.
         self.locked = False
         written = [path / name for name in self.writable]
-        self.sandbox = build_sandbox.Sandbox(path, written, group) if build_sandbox.is_possible() else None
+        self.sandbox = build_sandbox.Sandbox(path, written, group) if self.is_sandboxed and build_sandbox.is_possible() else None
         self.python = python
         self.uv = uv
         given = {**os.environ, **environment}
