@@ -233,6 +233,7 @@ def _deploy(request: Request) -> int:
     print("\nNext steps:")
     for name, purpose in steps.items():
         print(f"  {typed(name, site, request.from_make)}{' ' * (13 - len(name))}{purpose}")
+    print(f"  To send one of your tasks: {typed('exec', site, from_make=False)} celery call TASK --args '[1, 2]'")
     minutes, seconds = divmod(round(time.monotonic() - started), 60)
     print(f"\nDeployed in {minutes} min {seconds} s. Full Ansible log: {log}")
     return int(failed)

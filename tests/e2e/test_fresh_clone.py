@@ -35,6 +35,7 @@ def deploy(site, *arguments):
     print(shown)
     assert re.search(r"^Deployed in (\d+ min )?\d+ s\.", shown, re.MULTILINE)
     assert "Next steps:" in shown
+    assert "exec celery call TASK" in shown
     assert not re.search(r"TASK \[|\w+Warning: ", shown)
     return shown
 
