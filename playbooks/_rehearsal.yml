@@ -1,5 +1,5 @@
 ---
-# For `init`: runs the preflight without hosts, and writes the inputs of a worker's `celery-platform check` to __rehearsal_directory.
+# For `init`: runs the preflight without hosts, and writes the inputs of a worker's build and check to __rehearsal_directory.
 - name: Check the settings that do not depend on the hosts
   import_playbook: preflight.yml
 
@@ -26,3 +26,6 @@
           credentials: "{{ __celery_app.service_credentials }}"
           own_credentials: "{{ celery_app_credentials | list }}"
           options: "{{ __celery_app.check_options }}"
+          install: "{{ celery_app_install | bool }}"
+          python_path: "{{ celery_app_python_path }}"
+          build_commands: "{{ celery_app_build_commands }}"

@@ -12,6 +12,7 @@ from typing import Any
 from ansible.errors import AnsibleActionFail
 from ansible.plugins.action import ActionBase
 from ansible_collections.celery_platform.stack.plugins.action import generate_secrets
+from ansible_collections.celery_platform.stack.plugins.callback.progress import OUTPUT
 from ansible_collections.celery_platform.stack.plugins.module_utils.builds.requirements_file import BadRequirements
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.inspection import initialization
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.inspection.questions import Answers, InspectionError, printable
@@ -51,9 +52,13 @@ class ActionModule(ActionBase):
         except (InspectionError, EditError, BadRequirements, OSError) as error:
             raise AnsibleActionFail(str(error)) from None
 
-    @staticmethod
-    def _propose(arguments: dict[str, Any], work: Path) -> dict[str, Any]:
-        found, *_ = initialization.inspect(arguments["source"], work, Answers(), {}, has_cache=not arguments["compose"])
+    def _announce(self, step: str) -> None:
+        self._display.display(f"{printable(step)} ...", stderr=True, caplevel=OUTPUT)
+
+    def _propose(self, arguments: dict[str, Any], work: Path) -> dict[str, Any]:
+        found, *_ = initialization.inspect(
+            arguments["source"], work, Answers(), {}, has_cache=not arguments["compose"], announce=self._announce
+        )
         found.settings["celery_app_source"] = initialization.source_setting(found.settings["celery_app_source"], Path.cwd(), None)
         if arguments["compose"]:
             if found.settings.pop("celery_app_build_commands", None):
@@ -61,8 +66,10 @@ class ActionModule(ActionBase):
             if python := found.settings.pop("celery_app_python", None):
                 found.undecided.append(f"Python: to use {python}, set image_python_base.")
         undecided = [
-            *(printable(text if "celery-stack init" in run else f"{text} Run: {run}") for text, run in found.obstacles),
+            *(printable(text if not run or "celery-stack init" in run else f"{text} Run: {run}") for text, run in found.obstacles),
             *found.undecided,
+            # The example decides the broker.
+            *(text for text in found.unchecked if not text.startswith("Broker:")),
         ]
         return {"proposal": json.dumps(asdict(replace(found, questions=[]))), "summary": found.summary, "undecided": undecided}
 
@@ -84,5 +91,6 @@ class ActionModule(ActionBase):
             lambda: generator.run(task_vars=task_vars),
             is_check=self._task.check_mode,
             asks=bool(arguments["questions"]),
+            announce=self._announce,
         ).run(work)
         return {"changed": contents() != before or not folder.exists(), "report": report}

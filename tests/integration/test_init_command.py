@@ -7,6 +7,7 @@ import re
 import shutil
 import subprocess
 import sys
+import zipfile
 from pathlib import Path
 
 import pytest
@@ -122,17 +123,75 @@ def test_printed_commands_remove_the_obstacles_and_keep_edits(tmp_path):
         f"import os\n{APPLICATION}app.conf.update(task_default_queue={{'eu': 'billing'}}[os.environ['REGION']], task_serializer='pickle')\n"
     )
     shop = write(tmp_path / "shop", {"requirements.txt": "celery==5.7.0\n", "shop.py": source, ".env": "REGION=eu\nDB_HOST=db.invalid"})
-    (command,) = advice(init(shop, *LAB)[1])
+    assert advice(init(shop, *LAB)[1]) == ["celery-stack variables set REGION=VALUE"]
     main = shop / "celery-stack/inventory/group_vars/all/main.yml"
     main.write_text(main.read_text().replace("celery_app_name: shop", "celery_app_name: store  # renamed"))
 
-    (command,) = advice(follow(shop, command.replace("FILE", ".env")))
+    (command,) = advice(follow(shop, "celery-stack init --env-file .env"))
     assert command == "celery-stack init --accept task_serializer"
     assert "Ready to deploy" in follow(shop, command)
 
     assert "celery_app_name: store  # renamed" in main.read_text()
     first = yaml.safe_load(main.read_text())
     assert (first["celery_app_queues"], first["celery_app_environment"]) == (["billing"], {"REGION": "eu"})
+
+
+UNBUILDABLE = "[build-system]\nrequires = []\nbuild-backend = 'missing_backend'\n"
+
+
+@has_debians_python
+def test_rehearsal_builds_the_release_as_a_deploy_does(tmp_path, monkeypatch):
+    schedule = "app.conf.update(beat_schedule={'daily': {'task': 'shop.mail', 'schedule': 86400}}, broker_url='amqp://queue.invalid')\n"
+    files = {"requirements.txt": "celery==5.7.0\n", "pyproject.toml": UNBUILDABLE, "shop.py": APPLICATION + schedule}
+    shop = write(tmp_path / "shop", files | {"Procfile": "beat: celery -A shop beat --scheduler redbeat.RedBeatScheduler\n"})
+    for name in ("uv", "pip", "unshare"):
+        write(tmp_path, {f"bin/{name}": f"#!/bin/sh\ntouch {tmp_path}/used\nexit 1\n"})
+        (tmp_path / "bin" / name).chmod(0o755)
+    monkeypatch.setenv("PATH", f"{tmp_path}/bin:{os.environ['PATH']}")
+
+    _, output = init(shop, *LAB, "--broker=rabbitmq")
+
+    expected = ("Installing the dependencies", "missing_backend", "runs the application's schedule (shop.mail)", "Ready to deploy")
+    assert [text for text in expected if text not in output] == [], output
+    assert ("Broker:" in output, (tmp_path / "used").exists()) == (False, False)
+    settings = yaml.safe_load((shop / "celery-stack/inventory/group_vars/all/main.yml").read_text())
+    assert (settings["celery_app_install"], settings["celery_broker"]) == (False, "rabbitmq")
+
+
+@pytest.mark.slow
+@has_debians_python
+def test_rehearsal_uses_the_operators_edits(tmp_path):
+    source = f"import os\n{APPLICATION}app.conf.task_always_eager = os.getenv('SHOP_EAGER') != 'never'\n"
+    source += "app.conf.beat_schedule = {'daily': {'task': 'shop.mail', 'schedule': 86400}}\n"
+    files = {"requirements.txt": "celery==5.7.0\n", "hosts.txt": "celery==5.7.0\nidna==3.10\n", "pyproject.toml": UNBUILDABLE}
+    shop = write(tmp_path / "shop", files | {"shop.py": source})
+    (command,) = advice(init(shop, *LAB)[1])
+    follow(shop, command.replace("VALUE", "never"))
+    main, hosts = (shop / "celery-stack/inventory" / name for name in ("group_vars/all/main.yml", "hosts.yml"))
+    main.write_text(main.read_text().replace("celery_app_install: false\n", "").replace("requirements.txt", "hosts.txt"))
+    hosts.write_text(hosts.read_text().partition("    celery_beat:")[0])
+    write(shop, {"shop.py": f"import idna\n{source}"})
+
+    _, output = init(shop)
+
+    assert re.findall(r"(?m)^ +\d\. ([^.]*)", output) == ["The application's own package cannot be built"], output
+    assert (advice(output), "starts beat" in output) == ([], False)
+
+
+@has_debians_python
+def test_printed_pin_command_keeps_the_private_location(tmp_path):
+    (tmp_path / "wheels").mkdir()
+    with zipfile.ZipFile(tmp_path / "wheels/shop_billing-1.0-py3-none-any.whl", "w") as wheel:
+        wheel.writestr("shop_billing-1.0.dist-info/METADATA", "Metadata-Version: 2.1\nName: shop-billing\nVersion: 1.0\n")
+    (tmp_path / "index/shop-billing").mkdir(parents=True)
+    write(tmp_path, {"index/shop-billing/index.html": '<a href="../../wheels/shop_billing-1.0-py3-none-any.whl">wheel</a>'})
+    index = f"--extra-index-url file://{tmp_path}/index"
+    shop = write(tmp_path / "shop", {"requirements.txt": f"{index}\ncelery==5.7.0\nshop-billing\n", "shop.py": APPLICATION})
+
+    (command,) = advice(init(shop, *LAB)[1])
+    follow(shop, command)
+
+    assert {index, "shop-billing==1.0"} <= set((shop / "requirements.txt").read_text().splitlines())
 
 
 @pytest.mark.slow

@@ -68,7 +68,9 @@ def inspect(work, files, packages=(), **answers):
     write(found.directory, files)
     found.files = list(found.directory.rglob("*.py"))
     found.answers, found.evidence = Answers(**answers), evidence.read(found.directory.rglob("*"), found.directory)
-    (work / "venv").symlink_to(sys.prefix)
+    found.venv.parent.mkdir()
+    found.venv.symlink_to(sys.prefix)
+    (found.directory / "celery_platform").symlink_to(REPOSITORY / "runtime/src/celery_platform")
     found.packages = set(packages)
     return proposal.propose(found)[0]
 
@@ -286,6 +288,19 @@ def test_git_repository_with_a_setup_script_is_pinned_and_described(tmp_path):
     assert ("\nrich==" in found.pins, "flask" in found.pins) == (True, False)
 
 
+@only_in_test_all
+def test_package_that_requires_a_compiled_driver_is_installed_with_the_wheel(tmp_path):
+    project = "[project]\nname = 'shop'\nversion = '1'\ndescription = ''\ndependencies = ['celery', 'psycopg2']\n"
+    build = "[build-system]\nrequires = ['flit_core']\nbuild-backend = 'flit_core.buildapi'\n"
+    shop = write(tmp_path / "shop", {"pyproject.toml": project + build, "shop.py": INSTANCE})
+    (tmp_path / "work").mkdir()
+
+    found = installation.install(str(shop), tmp_path / "work", Answers(python=f"3.{sys.version_info.minor}", is_lab=True))
+
+    assert found.failure is None
+    assert {"shop", "psycopg2-binary", "celery-redbeat"} <= {package.name for package in found.distributions()}
+
+
 SERVICES = f"""
 import os, pathlib, redis
 URL = os.getenv("DATABASE_URL", "sqlite:///shop.db")
@@ -309,3 +324,75 @@ def test_database_and_redis_are_recognized_without_django(tmp_path, is_lab):
     assert {name: found.settings.get(name) for name in expected} == expected
     assert [command.split()[-1] for _, command in found.obstacles] == ([] if is_lab else ["DATABASE_URL", "LIMIT=VALUE"])
     assert preflight_problems(found, tmp_path / "site") == []
+
+
+def application(*lines):
+    return {"shop.py": "\n".join(["import os", INSTANCE, *lines, TASK])}
+
+
+@pytest.mark.parametrize(
+    "check",
+    [
+        "if os.environ['SHOP_STAGE'] != 'live': raise RuntimeError('unknown stage')",
+        "if os.getenv('SHOP_STAGE') != 'live': raise RuntimeError('shop.stage must be live')",
+        "assert os.environ['SHOP_STAGE'] == 'live'",
+    ],
+)
+def test_rejected_placeholder_is_not_written(tmp_path, check):
+    found = inspect(tmp_path, application(check), is_lab=True)
+
+    assert [command for _, command in found.obstacles] == ["celery-stack variables set SHOP_STAGE=VALUE"]
+    assert "celery_app_environment" not in found.settings
+
+
+def test_unnecessary_guess_is_dropped(tmp_path):
+    check = "if not os.getenv('REGION'): raise RuntimeError('REGION is required; LIMIT is optional')"
+    found = inspect(tmp_path, application("int(os.getenv('LIMIT', 2048))", check), is_lab=True)
+
+    assert list(found.settings["celery_app_environment"]) == ["REGION"]
+    assert "meant for development: LIMIT." in str(found.unchecked)
+
+
+@pytest.mark.parametrize(("word", "expected"), [("False", {"SHOP_EAGER": "False"}), ("never", None)])
+def test_eager_switch_is_written_only_if_it_works(tmp_path, word, expected):
+    found = inspect(tmp_path, application(f"celery.conf.task_always_eager = os.getenv('SHOP_EAGER') != '{word}'"))
+
+    assert found.settings.get("celery_app_environment") == expected
+
+
+def test_operators_shell_does_not_supply_variables(tmp_path, monkeypatch):
+    monkeypatch.setenv("SHOP_REGION", "eu")
+
+    assert "does not start without SHOP_REGION" in str(inspect(tmp_path, application("os.environ['SHOP_REGION']")).obstacles)
+
+
+def test_write_outside_the_sandbox_is_an_obstacle(tmp_path):
+    (obstacle,) = inspect(tmp_path, application("open('/opt/missing-shop/shop.log', 'a')")).obstacles
+
+    assert ("celery_app_writable_paths" in obstacle.text, "/opt/missing-shop/shop.log" in obstacle.text, obstacle.command) == (
+        True,
+        True,
+        "",
+    )
+
+
+def test_directories_of_a_container_image_are_moved(tmp_path):
+    settings = """import os
+INSTALLED_APPS, STATIC_URL = ['django.contrib.staticfiles'], '/static/'
+STATIC_ROOT, MEDIA_ROOT = os.getenv('STATIC_ROOT', '/home/shop/static'), '/home/shop/media'
+"""
+    found = inspect(tmp_path, DEVELOPMENT | {"shop/settings/production.py": settings})
+
+    assert found.settings["celery_app_environment"]["STATIC_ROOT"] == "/var/lib/celery/talks/static"
+    assert found.settings["celery_app_build_commands"] == ["python -m django collectstatic --noinput"]
+    assert "MEDIA_ROOT is /home/shop/media, where tasks cannot write" in str(found.unchecked)
+
+
+def test_everything_that_is_not_carried_over_is_listed(tmp_path):
+    files = application("import redis", "os.getenv('REDIS_HOST'), os.getenv('ENV_TYPE')", "def order(lane): mail.apply_async(queue=lane)")
+    files |= {"Dockerfile": "RUN apt-get install libpq5 libpango-1.0-0", "compose.yml": "services:\n  queue:\n    image: rabbitmq:4\n"}
+
+    text = "\n".join(inspect(tmp_path, files, ["psycopg"], variables={"REDIS_PORT": "6379"}).unchecked)
+
+    expected = ["celery_app_packages: [libpq5, libpango-1.0-0]", "compose.yml names RabbitMQ", "computed in shop.py:7", "ENV_TYPE"]
+    assert [part for part in (*expected, "variables set REDIS_HOST=VALUE") if part not in text] == []

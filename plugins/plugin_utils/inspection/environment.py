@@ -10,6 +10,7 @@ import re
 import shutil
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import asdict, dataclass, field
+from functools import cached_property
 from pathlib import Path
 from typing import Any
 
@@ -28,7 +29,14 @@ from .result import Proposal
 VAULT, EXAMPLE, RECORD = "group_vars/all/vault.yml", "group_vars/all/vault.yml.example", ".init.json"
 #: The settings that describe an environment's own hosts, servers or data.
 OWN = re.compile(
-    r"(ansible|site|lab|migrate)_.*|celery_broker|celery_app_(broker_url|result_backend)|.*_(bind|address|directory|tls|webhook|watchdog_url|upload_command)"
+    r"(ansible|site|lab|migrate)_.*|celery_broker|rabbitmq_minimum_nodes|celery_app_(broker_url|result_backend)"
+    r"|.*_(bind|address|directory|tls|webhook|watchdog_url|upload_command)"
+)
+#: The inspection uses the operator's values of these settings, as the deploy will.
+HONOURED = (
+    *(f"celery_app_{name}" for name in ("requirements", "lock_extras", "lock_groups", "install", "exclude", "include")),
+    *(f"celery_app_{name}" for name in ("build_environment", "build_packages", "packages", "writable_paths", "broker_url")),
+    "celery_broker",
 )
 
 
@@ -54,6 +62,13 @@ def copy_example(folder: Path) -> None:
     (folder / MAIN).parent.mkdir(parents=True)
     for name in (MAIN, EXAMPLE):
         shutil.copyfile(paths.PLAYBOOKS / "files/project" / Path(name).name, folder / name)
+
+
+def add_secrets(example: Path, names: Iterable[str]) -> None:
+    """Add the missing names to the list of generated secrets. Raises EditError and OSError."""
+    file = VariableFile(example)
+    if new := [name for name in names if name not in file.values]:
+        replace(example, (file.text.rstrip("\n") + "\n" + "".join(f"{name}:\n" for name in new)).encode())
 
 
 def derive(first: Path, folder: Path, secrets: Sequence[tuple[str, Any]]) -> str:
@@ -95,19 +110,36 @@ class Environment:
         self.variables = ApplicationEnvironment(dict.fromkeys(SETTINGS, folder / MAIN), folder / VAULT, others, secrets)
         self.main = self.variables.files[folder / MAIN]
 
+    def _rendered(self, *keys: str) -> Any:
+        """Return a setting or one of its entries with its templates evaluated; None if that needs a host."""
+        value: Any = self._known
+        try:
+            for key in keys:
+                value = value[key]
+            return Templar(DataLoader(), self._known).template(value)
+        except (AnsibleError, KeyError):
+            return None
+
+    @cached_property
+    def _known(self) -> dict[str, Any]:
+        known = {"inventory_dir": str(self.folder)}
+        for file in self.variables.files.values():
+            known |= DataLoader().load(trust_as_template(file.text)) or {}
+        return known
+
     def given(self) -> dict[str, str]:
         """Return the variables that the operator has set, as far as their values are known without a host."""
-        loader, known, found = DataLoader(), dict[str, Any](), {}
-        for file in self.variables.files.values():
-            known |= loader.load(trust_as_template(file.text)) or {}
-        for setting in (PLAIN, SECRET):
-            for name, written in self.variables.entries(setting).items():
-                if written != self.record.settings.get(setting, {}).get(name):
-                    try:
-                        found[name] = str(Templar(loader, known).template(known[setting][name]))
-                    except (AnsibleError, KeyError):
-                        continue
-        return found
+        return {
+            name: str(value)
+            for setting in (PLAIN, SECRET)
+            for name, written in self.variables.entries(setting).items()
+            if written != self.record.settings.get(setting, {}).get(name) and (value := self._rendered(setting, name)) is not None
+        }
+
+    def edited(self) -> dict[str, Any]:
+        """Return the settings of HONOURED that the operator has set or changed, as far as their values are known without a host."""
+        names = (name for name in HONOURED if name in self._known and self._known[name] != self.record.settings.get(name))
+        return {name: value for name in names if (value := self._rendered(name)) is not None}
 
     def merge(self, proposal: Proposal, forced: Collection[str], *, is_complete: bool) -> None:
         """Apply the changes since the last proposal, and all settings and variables in `forced`. An incomplete proposal only adds."""
@@ -144,10 +176,7 @@ class Environment:
 
     def save(self, proposal: Proposal) -> None:
         """Write the files."""
-        example = self.folder / EXAMPLE
-        known = VariableFile(example).values
-        if new := [name for name in proposal.secrets if name not in known and name in self.main.text]:
-            replace(example, (VariableFile(example).text.rstrip("\n") + "\n" + "".join(f"{name}:\n" for name in new)).encode())
+        add_secrets(self.folder / EXAMPLE, [name for name in proposal.secrets if name in self.main.text])
         self.variables.save()
         self.record.awaited = {name: kind for name, kind in self.record.awaited.items() if name not in self.variables.names()}
         if self.record.settings:

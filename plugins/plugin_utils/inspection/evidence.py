@@ -11,7 +11,7 @@ from pathlib import Path
 
 import yaml
 
-from . import env_file
+from . import env_file, native
 from .questions import InspectionError
 from .search import DEVELOPMENT, IGNORED, PRODUCTION
 
@@ -28,6 +28,8 @@ IMAGE = re.compile(r"""(?m)^(?:FROM .*\bpython:?|ARG PYTHON\w*=["']?)(3\.\d+)"""
 #: Other files that name the team's Python.
 VERSION_FILES = dict.fromkeys((".python-version", "runtime.txt"), r"\b(3\.\d+)")
 VERSION_FILES |= dict.fromkeys(("Pipfile", ".tool-versions", "mise.toml"), r"""(?m)^python(?:_version)?[ ="']+(3\.\d+)""")
+IMAGE_FILE = re.compile(r"(?i)(.*dockerfile|containerfile).*")
+RABBITMQ_IMAGE = re.compile(r"""(?m)^\s*image: *["']?\S*\brabbitmq\b""")
 MAX_BYTES = 256 * 1024
 
 
@@ -61,6 +63,10 @@ class Evidence:
     wsgi: str = ""
     #: The Python version that the team uses, and the file that names it.
     python: tuple[str, str] | None = None
+    #: For each Dockerfile, the system packages that it installs, by package manager.
+    system_packages: dict[str, dict[str, list[str]]] = field(default_factory=dict)
+    #: The files that start a RabbitMQ container.
+    rabbitmq_files: list[str] = field(default_factory=list)
 
     @property
     def workers(self) -> list[Command]:
@@ -92,12 +98,18 @@ def read(files: Iterable[Path], source: Path) -> Evidence:
         text = (source / name).read_text("utf-8-sig", "replace")
         if version := re.search(VERSION_FILES.get(Path(name).name) or IMAGE, text):
             found.python = found.python or (version[1], name)
+        found.rabbitmq_files += [name] if RABBITMQ_IMAGE.search(text) else []
+        if IMAGE_FILE.fullmatch(Path(name).name) and (packages := native.installed_by(text)):
+            found.system_packages[name] = packages
         for part, directory in _compose_services(text) if "compose" in name and name.endswith("ml") else [(text, "")]:
             plain = re.sub(r"\\\n", " ", re.sub(r"(?m)^\s*[#;].*", "", part))
             found.wsgi = found.wsgi or "".join(WSGI.findall(plain)[:1])
             if re.search("(?i)celery|dockerfile|containerfile", name + plain):
                 _record(found, name, [(first or second, value) for first, second, value in ASSIGNMENT.findall(_expanded(plain, {}))])
                 lines += [(name, line, Path(os.path.normpath(Path(name).parent / directory))) for line in plain.splitlines()]
+    # A development image has further tools, so it counts only if there is no other.
+    if any(_rank(name) < 2 for name in names if IMAGE_FILE.fullmatch(Path(name).name)):
+        found.system_packages = {name: packages for name, packages in found.system_packages.items() if _rank(name) < 2}
     known = found.samples | {name: next(iter(values)) for name, values in found.variables.items()}
     commands = [command for name, line, near in lines for command in _commands(name, _expanded(line, known), near, known)]
     # A README describes a developer's machine, so its options, such as --pool=solo, do not apply.

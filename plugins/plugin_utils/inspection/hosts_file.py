@@ -37,6 +37,12 @@ all:
         app1:
           ansible_host: "{PLACEHOLDER}"
 {GROUPS}"""
+REDIS, RABBITMQ = (f"    {group}:\n      hosts:\n        app1:\n" for group in ("redis", "rabbitmq"))
+
+
+def has_group(text: str, name: str) -> bool:
+    """Return whether a hosts file defines a group."""
+    return bool(re.search(rf"(?m)^ *{name}:", text))
 
 
 def is_lab(text: str) -> bool:
@@ -44,13 +50,17 @@ def is_lab(text: str) -> bool:
     return bool(re.search(r"(?m)^[^#]*lab_host_number", text))
 
 
-def wanted(file: Path, host: str, login: str, *, lab: bool) -> str:
+def wanted(file: Path, host: str, login: str, *, lab: bool, broker: str = "") -> str:
     """Return the text of a hosts file with the options applied. Raises InspectionError if that would discard an edit or a running lab."""
     text = file.read_text() if file.exists() else REMOTE
     if (lab or host) and lab != is_lab(text):
-        if read(text) != read(REMOTE if lab else LAB) or file.with_name("lab.yml").exists():
+        if read(text.replace(RABBITMQ, "")) != read(REMOTE if lab else LAB) or file.with_name("lab.yml").exists():
             raise InspectionError(f"{shown(file)} has other hosts. For a second environment, add: --directory inventories/NAME")
-        text = LAB if lab else REMOTE
+        text = (LAB if lab else REMOTE).replace(REDIS, RABBITMQ * (RABBITMQ in text) + REDIS)
+    if broker == "rabbitmq" and not has_group(text, "rabbitmq"):
+        if text.count(REDIS) != 1:
+            raise InspectionError(f"{shown(file)} has other hosts. Add the group rabbitmq there, and repeat the command.")
+        text = text.replace(REDIS, RABBITMQ + REDIS)
     account, _, address = host.rpartition("@")
     for name, value in {"ansible_user": account or login, "ansible_host": address}.items():
         if value and not is_lab(text):

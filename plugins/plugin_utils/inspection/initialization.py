@@ -18,7 +18,7 @@ from ...modules.celery_release import DOTENV
 from .. import paths
 from ..inventories.application_environment import PLAIN, SECRET
 from ..inventories.variable_files import VariableFile
-from . import entry_points, environment, hosts_file, importing, inventory
+from . import broker, entry_points, env_file, environment, hosts_file, importing, inventory
 from .installation import Installation, install
 from .loading import Loaded
 from .proposal import propose
@@ -34,6 +34,9 @@ ANSWERS = {
     "requirements": ("celery_app_requirements",),
     "python": ("celery_app_python", "lab_release"),
 }
+NEVER_CHECKED = (
+    "No host or server was contacted, and no task or deploy command was run. The hosts may lack a library that this machine has."
+)
 
 
 class UnansweredError(Exception):
@@ -41,7 +44,13 @@ class UnansweredError(Exception):
 
 
 def inspect(
-    source: str, work: Path, answers: Answers, earlier: dict[str, Any], *, has_cache: bool = True
+    source: str,
+    work: Path,
+    answers: Answers,
+    earlier: dict[str, Any],
+    *,
+    has_cache: bool = True,
+    announce: Callable[[str], None] = lambda _: None,
 ) -> tuple[Proposal, Installation, Loaded]:
     """Inspect a source below `work`. The `earlier` answers apply only where a question comes up again. Raises InspectionError."""
 
@@ -49,18 +58,18 @@ def inspect(
         return {one.option: earlier[one.option] for one in questions if earlier.get(one.option) and not getattr(answers, one.option)}
 
     try:
-        installation = install(source, Path(tempfile.mkdtemp(dir=work)), answers)
+        installation = install(source, Path(tempfile.mkdtemp(dir=work)), answers, announce)
         found, loaded = propose(installation, has_cache=has_cache)
         more = again(found.questions)
     except Question as question:
         if not (more := again([question])):
             raise
     if more:
-        return inspect(source, work, replace(answers, **more), earlier, has_cache=has_cache)
+        return inspect(source, work, replace(answers, **more), earlier, has_cache=has_cache, announce=announce)
     # Without a named version, the pins may date from before the newest Debian's Python.
     is_guess = not (answers.python or installation.evidence.python or installation.obstacles or installation.is_package)
-    if loaded.plain.error and is_guess and (oldest := installation.pythons()[0]) != installation.python:
-        older = inspect(source, work, replace(answers, python=oldest), earlier, has_cache=has_cache)
+    if loaded.plain.error and not loaded.blamed and is_guess and (oldest := installation.pythons()[0]) != installation.python:
+        older = inspect(source, work, replace(answers, python=oldest), earlier, has_cache=has_cache, announce=announce)
         if not older[2].plain.error:
             older[0].undecided.append(f"Python: the application does not install or load on {installation.python}.")
             return older
@@ -90,6 +99,19 @@ def source_setting(source: str, project: Path, folder: Path | None) -> str:
     return os.path.abspath(path) if is_shadowed else relative
 
 
+def _schedule_warning(found: Proposal, loaded: Loaded) -> list[str]:
+    """Return a warning if a lab's beat would run the application's periodic tasks."""
+    tasks = listed(set(loaded.marked.schedule))
+    if not (tasks or "celery_beat_scheduler" in found.settings or loaded.marked.scheduler):
+        return []
+    return [
+        printable(
+            f"Warning: the deploy starts beat, which runs the application's schedule{tasks and f' ({tasks})'}. These tasks can reach real "
+            "services from the lab. To prevent that, remove the group celery_beat from hosts.yml first."
+        )
+    ]
+
+
 @dataclass
 class Initialization:
     """One run of `init`. `options` are those of the operation, and `secrets` are Ansible's vault secrets."""
@@ -104,6 +126,8 @@ class Initialization:
     is_check: bool = False
     #: Whether a question ends the run, instead of becoming a remark.
     asks: bool = False
+    #: Shows the operator which step begins.
+    announce: Callable[[str], None] = lambda _: None
     _remarks: list[str] = field(default_factory=list)
 
     def run(self, work: Path) -> list[str]:
@@ -112,7 +136,9 @@ class Initialization:
         options, is_new, file = self.options, not self.folder.exists(), self.folder / "hosts.yml"
         if not is_new and not (file.is_file() and (self.folder / inventory.MAIN).is_file()):
             return [f"{paths.shown(self.folder)} exists and was not changed. To create an inventory elsewhere, add --directory."]
-        hosts = hosts_file.wanted(file, options["host"] or "", options["login"] or "", lab=bool(options["lab"]))
+        hosts = hosts_file.wanted(
+            file, options["host"] or "", options["login"] or "", lab=bool(options["lab"]), broker=options["broker"] or ""
+        )
         # A new inventory is drafted elsewhere, so that a failed inspection creates nothing.
         draft = work / "inventory" if is_new else self.folder
         if is_new and (first := self._first_environment()):
@@ -123,9 +149,11 @@ class Initialization:
         found = inspected[0] if inspected else Proposal()
         if not self.is_check:
             (draft / file.name).write_text(hosts)
+            if options["broker"]:
+                broker.choose(options["broker"], draft, self.secrets)
             if is_new:
                 shutil.copytree(draft, self.folder)
-            if is_new or found.secrets:
+            if is_new or found.secrets or options["broker"]:
                 self.generate_secrets()
             if inspected and not inspected[2].plain.error:
                 rehearse(*inspected, self.folder, self.project, self.secrets)
@@ -133,7 +161,10 @@ class Initialization:
             found.obstacles.append(Obstacle("The inventory has no host. Name one, or use --lab.", f"{INIT} --host ACCOUNT@ADDRESS"))
         elif options["host"] and (login := re.findall(r'(?m)^ +ansible_(?:user|host): "(.*)"', hosts)):
             self._remarks.append(f"Host: the deploy connects as {'@'.join(login)}.")
-        return list(self._report(found))
+        if options["broker"] == "redis" and hosts_file.has_group(hosts, "rabbitmq"):
+            self._remarks.append("Broker: hosts.yml still has the group rabbitmq. Remove it when no tasks wait there.")
+        has_lab_beat = hosts_file.is_lab(hosts) and hosts_file.has_group(hosts, "celery_beat")
+        return list(self._report(found, _schedule_warning(found, inspected[2]) if inspected and has_lab_beat else []))
 
     def _validate(self) -> None:
         if (self.folder / "__init__.py").exists():
@@ -182,10 +213,13 @@ class Initialization:
         pins = folder / f"{name}-pins.txt"
         given: dict[str, Any] = target.record.answers | kept | chosen
         answers = Answers(**given, variables=known | imported, is_lab=is_lab, name=name, secrets=(*target.variables.entries(SECRET),))
+        settings = {
+            name: value for name, value in target.edited().items() if name != "celery_app_requirements" or not options["requirements"]
+        }
+        answers = replace(answers, broker=options["broker"] or "", inventory=settings, pins=pins.read_text() if pins.exists() else "")
+        answers = replace(answers, env_file=env_file.read(Path(options["env_file"])) if options["env_file"] else {})
         try:
-            found, installation, loaded = inspect(
-                self.source, work, replace(answers, pins=pins.read_text() if pins.exists() else ""), edited
-            )
+            found, installation, loaded = inspect(self.source, work, answers, edited, announce=self.announce)
         except Question as question:
             raise UnansweredError(Proposal(questions=[question])) from None
         if found.questions and self.asks:
@@ -224,7 +258,7 @@ class Initialization:
         text = re.sub(r"celery-stack (?=deploy|variables|vault)", lambda found: found[0] + selector, text)
         return text.replace(INIT, shlex.join([*INIT.split(), *words]))
 
-    def _report(self, found: Proposal) -> Iterator[str]:
+    def _report(self, found: Proposal, warnings: list[str]) -> Iterator[str]:
         yield from found.summary
         yield f"{'Inventory':<13}{os.path.relpath(self.folder / inventory.MAIN)}{'' if self.source else ' (no application was inspected)'}"
         remarks = [*self._remarks, *found.undecided]
@@ -232,18 +266,20 @@ class Initialization:
             remarks.append("Secrets: before you commit, run `celery-stack vault encrypt`. From then on, add --ask-vault-pass.")
         yield from ["", "Remarks:"] if remarks else []
         yield from (f"  - {self._localized(printable(remark))}" for remark in dict.fromkeys(remarks))
-        yield ""
+        if self.source:
+            yield from ("", "Not checked or not carried over:")
+            yield from (f"  - {self._localized(printable(text))}" for text in (*found.unchecked, NEVER_CHECKED))
+        yield from ("", *warnings)
         if found.obstacles:
             yield self._localized(f"Not ready to deploy. Remove these obstacles, and then repeat `{INIT}`:")
         elif self.is_check:
             yield "Nothing was written, so the deploy's checks did not run."
         else:
             yield (
-                "Ready to deploy. Hosts, servers and deploy commands were not tried."
-                if self.source
-                else "Review the inventory, and deploy:"
+                "Ready to deploy, as far as it was checked. Review the list above." if self.source else "Review the inventory, and deploy:"
             )
             yield self._localized("  $ celery-stack deploy")
         for number, (text, command) in enumerate(found.obstacles, 1):
-            first, *rest = re.sub(r"[\x00-\x09\x0b-\x1f\x7f-\x9f]", " ", text).splitlines()
-            yield from (f"{number:>3}. {first}", *(f"       {line}" for line in rest), f"     $ {self._localized(command)}")
+            first, *rest = re.sub(r"[\x00-\x09\x0b-\x1f\x7f-\x9f]", " ", self._localized(text)).splitlines()
+            yield from (f"{number:>3}. {first}", *(f"       {line}" for line in rest))
+            yield from [f"     $ {self._localized(command)}"] if command else []

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 import re
-import shlex
 import shutil
 import subprocess
 import sys
@@ -15,11 +14,13 @@ from importlib import metadata
 from itertools import product
 from pathlib import Path
 
+from ansible.module_utils.parsing.convert_bool import boolean
 from packaging.requirements import Requirement
 from packaging.specifiers import SpecifierSet
 from packaging.version import Version
 
 from ...module_utils.builds import host_configuration, lock_file, pins, wheels
+from ...module_utils.builds.build_errors import BuildError
 from ...module_utils.builds.build_system import builders, pyproject
 from ...module_utils.builds.required_python import required_python
 from ...module_utils.builds.requirements_file import (
@@ -34,22 +35,22 @@ from ...module_utils.builds.requirements_file import (
     without_logins,
 )
 from ...modules import celery_release
-from .. import paths
 from ..values.sources import FRAGMENT, application_source, requirements_in
-from . import entry_points, manifests, native, upgrades
+from . import entry_points, manifests, native, trial_build, upgrades
 from .database import Database
 from .evidence import Evidence
 from .evidence import read as read_evidence
 from .questions import INIT, Answers, InspectionError, Obstacle, Question
 from .search import SEARCHED, Candidate, Findings, search
+from .trial_build import RUNTIME, SYSTEM_PATH
 
-RUNTIME = paths.ROOT / "runtime"
 #: The Python of each supported Debian release, oldest first.
 DEBIAN_PYTHONS = {"3.11": "Debian 12", pins.DEFAULT_PYTHON: "Debian 13"}
 DEBIAN_PATCH_LEVELS = {"3.11": 2, pins.DEFAULT_PYTHON: 5}
 #: The versions that `celery_app_python` can install, in order of preference.
 OTHER_PYTHONS = ("3.12", "3.14", "3.15")
 DECLARATIONS = ("pyproject.toml", "setup.py")
+SANDBOX_WRITABLE = ("/dev", "/proc/self", "/tmp", "/var/tmp", "/var/lib/celery", "/var/log/celery")  # noqa: S108
 SSH_USER = re.compile(r"(git\+)?ssh://[\w.-]+@")
 
 
@@ -57,7 +58,7 @@ SSH_USER = re.compile(r"(git\+)?ssh://[\w.-]+@")
 class Installation:
     """An application in a temporary directory."""
 
-    #: Holds `venv`, and a copy of the source that the application may write to.
+    #: Holds the release, and a copy of the source that the application may write to.
     work: Path
     name: str
     #: The value for `celery_app_source`.
@@ -85,6 +86,10 @@ class Installation:
     obstacles: list[Obstacle] = field(default_factory=list)
     #: Returns the obstacle for a problem that these requirements would solve.
     upgrade: Callable[[str, list[str]], Obstacle] = lambda problem, _: Obstacle(problem)
+    #: Why the application's own package cannot be built. It is then loaded from its directory.
+    build_error: str = ""
+    #: Shows the operator which step begins.
+    announce: Callable[[str], None] = lambda _: None
     #: The paths in the source that any attempt to load it has written to.
     written: list[str] = field(default_factory=list)
     undecided: list[str] = field(default_factory=list)
@@ -106,7 +111,7 @@ class Installation:
     def import_path(self, candidate: Candidate) -> list[Path]:
         """Return the directories that must be added to the import path for a candidate."""
         name = candidate.module.partition(".")[0]
-        paths = (path for end in ("", ".py") for path in self.work.glob(f"venv/lib/*/site-packages/{name}{end}"))
+        paths = (path for end in ("", ".py") for path in self.venv.glob(f"lib/*/site-packages/{name}{end}"))
         return [] if candidate.root == self.directory or (self.is_installed_as_package and any(paths)) else [candidate.root]
 
     @property
@@ -115,9 +120,25 @@ class Installation:
         return self.work / SOURCE
 
     @property
+    def venv(self) -> Path:
+        """The release's virtual environment."""
+        return self.work / "release/venv"
+
+    @property
+    def writable(self) -> list[str]:
+        """The directories that the hosts' sandbox leaves writable. `work` stands for the state directory."""
+        own = (str(path).lstrip("-+") for path in self.answers.inventory.get("celery_app_writable_paths") or ())
+        return [str(self.work), *SANDBOX_WRITABLE, *own]
+
+    @property
+    def may_install(self) -> bool:
+        """The operator's value of `celery_app_install`."""
+        return bool(boolean(self.answers.inventory.get("celery_app_install", True), strict=False))
+
+    @property
     def is_installed_as_package(self) -> bool:
-        """Whether a deploy installs the application into its virtual environment."""
-        return self.is_package or builders(self.directory) is not None
+        """Whether the application is installed into the virtual environment."""
+        return self.is_package or (self.may_install and not self.build_error and builders(self.directory) is not None)
 
     def allows(self, version: str) -> bool:
         """Return whether the application supports a Python such as 3.12.8, or later releases of one such as 3.12."""
@@ -156,9 +177,10 @@ class Installation:
 
     def uv(self, *arguments: str) -> str:
         """Run uv with pip's indexes. Return its error, or '' if it succeeds."""
-        program, environment = wheels.uv_like_pip(os.environ, "", "cannot install the application")
-        environment["PATH"] = f"{environment.get('PATH', os.defpath)}{os.pathsep}{Path(sys.executable).parent}"
-        environment["VIRTUAL_ENV"] = str(self.work / "venv")
+        program, environment = wheels.uv_like_pip(os.environ | self.answers.build_variables, "", "cannot install the application")
+        # The operator's PATH serves only to find an interpreter.
+        search_path = f"{environment.get('PATH', os.defpath)}{os.pathsep}{Path(sys.executable).parent}"
+        environment |= {"PATH": SYSTEM_PATH if arguments[0] == "pip" else search_path, "VIRTUAL_ENV": str(self.work / "python")}
         more = host_configuration.uv_arguments(environment) if arguments[0] == "pip" else []
         done = subprocess.run(  # noqa: S603
             [program, "--quiet", *arguments, *more],
@@ -172,12 +194,13 @@ class Installation:
         )
         return without_logins(done.stderr).strip() or "uv failed" if done.returncode else ""
 
-    def create_environment(self) -> None:
-        """Create the virtual environment with the hosts' Python, which uv may download. If that fails, any other serves for a draft."""
+    def find_python(self) -> None:
+        """Provide the hosts' Python in the directory `python`. uv may download it. If that fails, any other serves for a draft."""
+        self.announce(f"Looking for Python {self.python}")
         if not (self.allows(self.python) or self.debian):
             problem = f"The application requires Python {self.requires_python}, but the hosts would run {self.python}."
             self.failure = Obstacle(f"{problem} Workers need {min(DEBIAN_PYTHONS)} or later. Widen the requirement, or use --python.")
-        if error := self.uv("venv", "--no-project", f"--python={self.python}", *["--managed-python"] * (not self.debian), "venv"):
+        if error := self.uv("venv", "--no-project", f"--python=cpython@{self.python}", *["--managed-python"] * (not self.debian), "python"):
             problem = f"The application was not checked on Python {self.python}, which the hosts will use. uv cannot provide it:\n{error}"
             # Pins more often have wheels for an older version than for a newer one.
             others = [one for one in self.debian_pythons() if self.answers.is_lab or one == pins.DEFAULT_PYTHON]
@@ -185,25 +208,34 @@ class Installation:
             self.obstacles.append(Obstacle(problem, f"{INIT} --python {other}" if other else f"uv python install {self.python}"))
             wanted = ",".join(filter(None, (f">={min(DEBIAN_PYTHONS)}", self.requires_python.rpartition("|")[2])))
             if all(
-                self.uv("venv", "--no-project", "--no-python-downloads", f"--python={one}", "venv")
+                self.uv("venv", "--no-project", "--no-python-downloads", f"--python={one}", "python")
                 for one in (self.python, other or wanted)
             ):
                 self.failure = self.failure or self.obstacles.pop()
-                self.uv("venv", "--no-project", f"--python={sys.executable}", "venv")
+                self.uv("venv", "--no-project", f"--python={sys.executable}", "python")
 
-    def install(self, text: str, *options: str) -> None:
-        """Install the lines of a requirements file. An error becomes the `failure`."""
-        self.packages |= native.names_in(text)
-        (self.work / "requirements.txt").write_text(native.with_binary_drivers(text))
-        if (error := self.uv("pip", "install", "--requirement=requirements.txt", *options)) and not self.failure:
+    def build(self, lines: list[Line], *, locked: bool) -> None:
+        """Build the release from these requirements. An error becomes the `failure`."""
+        self.packages |= native.names_in("\n".join(line.text for line in lines if not line.is_constraint))
+        if self.failure:
+            return
+        python, variables = self.work / "python/bin/python", self.answers.build_variables
+        try:
+            release = trial_build.build(
+                self.venv.parent, python, self.directory, lines, variables, install=self.may_install, locked=locked, announce=self.announce
+            )
+        except BuildError as error:
             self.failure = Obstacle(f"The dependencies cannot be installed on this machine:\n{error}")
+            return
+        self.build_error = release.source_error
+        self.undecided += [f"Build: {warning}" for warning in release.warnings]
 
     def distributions(self) -> list[metadata.Distribution]:
         """Return the installed packages."""
-        return list(metadata.distributions(path=[str(path) for path in self.work.glob("venv/lib/*/site-packages")]))
+        return list(metadata.distributions(path=[str(path) for path in self.venv.glob("lib/*/site-packages")]))
 
 
-def install(source: str, work: Path, answers: Answers | None = None) -> Installation:
+def install(source: str, work: Path, answers: Answers | None = None, announce: Callable[[str], None] = lambda _: None) -> Installation:
     """Install a directory, a Git repository or requirements. Relative paths start at the current directory.
 
     Raises:
@@ -211,24 +243,25 @@ def install(source: str, work: Path, answers: Answers | None = None) -> Installa
     """
     answers = answers or Answers()
     path, parts = Path(source).expanduser(), application_source(source)
+    announce(f"Reading {parts['shown']}")
     try:
         if parts["repository"]:
             celery_release.fetch(parts["repository"], parts["version"], work / "clone")
             name = parts["subdirectory"] or parts["repository"].removesuffix(".git")
             # Any other login may be a token, which does not belong in main.yml.
             shown = source if SSH_USER.match(source) else parts["shown"]
-            found = _from_directory(celery_release.subdirectory_of(work / "clone", parts["subdirectory"]), name, work, answers)
+            found = _from_directory(celery_release.subdirectory_of(work / "clone", parts["subdirectory"]), name, work, answers, announce)
             inside = Path(found.source).relative_to(work / "clone")
             found.source = FRAGMENT.split(shown)[0] + (f"#subdirectory={inside}" if inside.parts else "")
             if shown != source:
                 found.undecided.append("Source: the URL's login was left out. Add it to celery_app_source from the vault.")
             return found
         if path.is_dir():
-            found = _from_directory(path.resolve(), path.resolve().name, work, answers)
+            found = _from_directory(path.resolve(), path.resolve().name, work, answers, announce)
             found.source = os.path.normpath(os.path.join(source, os.path.relpath(found.source, path.resolve())))
             return found
         if not path.exists() and (requirements := requirements_in(source)):
-            return _from_index(requirements, work, answers)
+            return _from_index(requirements, work, answers, announce)
     except (BadRequirements, OSError, ValueError) as error:
         raise InspectionError(f"Cannot inspect {parts['shown']}: {error}") from error
     raise InspectionError(
@@ -236,31 +269,35 @@ def install(source: str, work: Path, answers: Answers | None = None) -> Installa
     )
 
 
-def _resolve(requirements: Sequence[str], pythons: Sequence[str], preferred: str = "") -> tuple[str, str]:
+def _resolve(requirements: Sequence[str], pythons: Sequence[str], answers: Answers) -> tuple[str, str]:
     """Return the first of the Python versions for which the requirements resolve, and the pins."""
     try:
-        return pythons[0], pins.resolve(requirements, pythons[0], RUNTIME, {}, preferred)
+        return pythons[0], pins.resolve(requirements, pythons[0], RUNTIME, answers.build_variables, answers.pins)
     except BadRequirements:
         if len(pythons) == 1:
             raise
-        return _resolve(requirements, pythons[1:], preferred)
+        return _resolve(requirements, pythons[1:], answers)
 
 
-def _from_index(requirements: list[str], work: Path, answers: Answers) -> Installation:
+def _from_index(requirements: list[str], work: Path, answers: Answers, announce: Callable[[str], None]) -> Installation:
     first = Requirement(requirements[0])
     if not first.specifier:
-        _, newest = _resolve(requirements, [pins.DEFAULT_PYTHON])
+        _, newest = _resolve(requirements, [pins.DEFAULT_PYTHON], replace(answers, pins=""))
         version = max(Version(line.version) for line in parse(newest, "pins", work) if line.name == project_name(first.name))
         requirements = [f"{requirements[0]}=={version}", *requirements[1:]]
-    python, text = _resolve(requirements, [*DEBIAN_PYTHONS, "3.14"], answers.pins)
+    python, text = _resolve(requirements, [*DEBIAN_PYTHONS, "3.14"], answers)
     found = Installation(work, first.name, " ".join(requirements), is_package=True, pins=text, requires_python=f">={python}")
-    found.answers = answers
+    found.answers, found.announce = answers, announce
     found.directory.mkdir()
-    found.create_environment()
-    # Without a matching interpreter, the files can still be searched.
-    found.install(text, "--no-deps", *([f"--python-version={python}"] if found.failure else []))
-    if found.failure and not any(work.glob("venv/lib/*/site-packages/*.dist-info")):
-        found.install(requirements[0], "--no-deps", f"--python-version={python}")
+    found.find_python()
+    found.build(parse(text, "pins", found.directory), locked=True)
+    if found.failure:
+        # Without a release, the files can still be searched.
+        shutil.rmtree(found.venv, ignore_errors=True)
+        (work / "pins.txt").write_text(native.with_binary_drivers(text))
+        command = ("pip", "install", "--no-deps", f"--python-version={python}", f"--target={found.venv}/lib/python/site-packages")
+        if found.uv(*command, "--requirement=pins.txt"):
+            found.uv(*command, requirements[0])
     for package in found.distributions():
         name = project_name(package.name)
         # Some applications consist of several packages: apache-airflow-core, apache-airflow-providers-celery.
@@ -278,7 +315,7 @@ def _dependencies(found: Installation) -> list[str]:
     project = pyproject(found.directory).get("project", {})
     if "dependencies" in project:
         return list(project["dependencies"])
-    if not found.is_installed_as_package:
+    if builders(found.directory) is None:
         raise InspectionError(
             f"The dependencies in {found.source} cannot be read without a lock file. Run `poetry lock` or `uv lock` there."
         )
@@ -313,7 +350,8 @@ def _copy(source: Path, name: str, work: Path, answers: Answers) -> tuple[Instal
     def copied(path: Path) -> Path:
         return found.directory / path.relative_to(top)
 
-    for file in files if top == source else celery_release.chosen_files(top):
+    exclude, include = (tuple(answers.inventory.get(f"celery_app_{name}") or ()) for name in ("exclude", "include"))
+    for file in files if top == source and not exclude + include else celery_release.chosen_files(top, exclude, include):
         copied(file).parent.mkdir(parents=True, exist_ok=True)
         shutil.copy(file, copied(file), follow_symlinks=False)
         found.files += [copied(file)] if file.suffix == ".py" and copied(file).is_file() else []
@@ -322,12 +360,16 @@ def _copy(source: Path, name: str, work: Path, answers: Answers) -> tuple[Instal
     # Producers may be in another project of the repository.
     found.findings.sent |= findings.sent
     found.findings.queues |= findings.queues
+    found.findings.computed_queues = findings.computed_queues
+    if (own := str(answers.inventory.get("celery_app_requirements", ""))) and (top / own).is_file():
+        manifest = replace(manifest, file=os.path.relpath(top / own, top))
     return found, manifest
 
 
 def _declared(found: Installation, manifest: manifests.Manifest) -> list[Line]:
     """Return the requirements in a manifest."""
-    own, parts = manifest.file, manifest.settings()
+    own, edited = manifest.file, found.answers.inventory
+    parts = {name: edited.get(f"celery_app_lock_{name}", value) for name, value in manifest.settings().items()}
     if own in DECLARATIONS:
         lines = parse("\n".join(_dependencies(found)), own, found.directory)
     else:
@@ -340,10 +382,10 @@ def _declared(found: Installation, manifest: manifests.Manifest) -> list[Line]:
     return lines
 
 
-def _pin(found: Installation, own: str, lines: list[Line]) -> str:
+def _pin(found: Installation, manifest: manifests.Manifest, lines: list[Line]) -> list[Line]:
     """Choose or resolve the pins, and return the requirements to install."""
+    own = manifest.file
     is_declaration = own in DECLARATIONS
-    (found.work / "constraints.txt").write_text("".join(f"{line.text}\n" for line in lines if line.is_constraint))
     found.pins_origin = own
     if is_declaration and any(not line.requirement or without_logins(line.text) != line.text for line in lines):
         raise InspectionError(
@@ -351,38 +393,38 @@ def _pin(found: Installation, own: str, lines: list[Line]) -> str:
         )
     is_plain = all(line.requirement and not line.is_constraint and not line.requirement.url for line in lines)
     if is_declaration or (unpinned(lines) and is_plain):
-        python, resolved = _resolve([str(line.requirement) for line in lines], found.pythons(), found.answers.pins)
+        found.announce("Resolving the dependencies")
+        python, resolved = _resolve([str(line.requirement) for line in lines], found.pythons(), found.answers)
         found.pins = f"# Resolved from {own} for Python {python} or later.\n{pins.RECORD.sub('', resolved)}"
         found.undecided.append(f"Pins: the source has none, so they were resolved from {own}. Repeat init when that file changes.")
-        return found.pins
+        return parse(found.pins, "pins", found.directory)
     found.requirements_file = own
     if loose := unpinned(lines):
-        file = shlex.quote(os.path.relpath(Path(found.source, own)))
-        found.failure = Obstacle(f"{own} does not pin {loose[0]}.", f"uv pip compile --python-version {found.python} {file} -o {file}")
-    return "".join(f"{line.text}\n" for line in lines if not line.is_constraint)
+        found.failure = Obstacle(f"{own} does not pin {loose[0]}.", upgrades.pin_command(manifest, lines, found.pythons()[0]))
+    return lines
 
 
-def _from_directory(source: Path, name: str, work: Path, answers: Answers) -> Installation:
+def _from_directory(source: Path, name: str, work: Path, answers: Answers, announce: Callable[[str], None]) -> Installation:
     found, manifest = _copy(source, name, work, answers)
+    found.announce = announce
     constraints = required_python(manifest.project, manifest.directory / manifest.file, [], installed=False)["constraints"]
     alternatives = product(*(constraint["specifiers"] for constraint in constraints))
     found.requires_python = "|".join(str(SpecifierSet(",".join(specifiers))) for specifiers in alternatives)
-    found.create_environment()
+    found.find_python()
     lines = _declared(found, manifest)
     relevant = upgrades.applicable(lines, found.python)
 
     def upgrade(problem: str, wanted: list[str]) -> Obstacle:
         # Another obstacle may advise an older Python, which the new pins must then support too.
         python = found.pythons()[0] if found.obstacles else found.python
-        return Obstacle(problem, upgrades.command(manifest, lines, wanted, python, RUNTIME) or INIT)
+        return Obstacle(problem, upgrades.command(manifest, lines, wanted, python, RUNTIME))
 
     found.upgrade = upgrade
     if outdated := [need for need in needs_of(RUNTIME, ()) if conflicts(relevant, [need])]:
         found.requirements_file = manifest.file
         found.failure = upgrade("\n".join(["Upgrade these packages:", *conflicts(relevant, outdated)]), outdated)
         return found
-    text = _pin(found, manifest.file, lines)
-    found.install(text, "--constraint=constraints.txt", *(["--no-deps"] if manifest.file in lock_file.NAMES else []))
+    found.build(_pin(found, manifest, lines), locked=Path(manifest.file).name in lock_file.NAMES)
     if found.failure:
         if unbuilt := re.search(r"(?:build `|Because (?=[^\n]+ has no wheels))([\w.-]+)(?:\{.*?\})?==([\w.]+)", found.failure.text):
             tools = native.debian_packages([unbuilt[1]]).get("celery_app_build_packages")
@@ -392,13 +434,6 @@ def _from_directory(source: Path, name: str, work: Path, answers: Answers) -> In
                 else upgrade(found.failure.text, [f"{unbuilt[1]}>{unbuilt[2]}"])
             )
         return found
-    present = {project_name(package.name) for package in found.distributions()}
-    # On the hosts, the virtual environments of Python 3.11 include setuptools.
-    needs = [*needs_of(RUNTIME, ()), *["setuptools<80"] * found.python.startswith("3.11")]
-    if missing := [need for need in needs if project_name(Requirement(need).name) not in present]:
-        found.install("\n".join(missing))
     # The drivers' wheels only stand in for the pinned packages.
-    found.packages |= {name for name in present if not name.startswith("psycopg")}
-    if found.is_installed_as_package:
-        found.install(SOURCE, "--no-deps")
+    found.packages |= {name for package in found.distributions() if not (name := project_name(package.name)).startswith("psycopg")}
     return found

@@ -16,9 +16,9 @@ from functools import cache
 from pathlib import Path
 
 from ...module_utils.builds.requirements_file import without_logins
-from . import database, env_file
+from . import blame, database, env_file
 from .entry_points import SETTINGS, has_own_settings, settings_modules
-from .installation import RUNTIME, Installation
+from .installation import Installation
 from .search import PRODUCTION, Candidate
 
 PROBE = Path(__file__).with_name("probe.py")
@@ -31,12 +31,16 @@ REDIS_VARIABLE = re.compile(
     r"(?!(USE|ENABLE|DISABLE|NO)_)(\w+_)?(BROKER|CELERY_BACKEND|RESULT_BACKEND|REDIS|CACHE|\w*AMQP)(_URL|_URI|_DSN|_LOCATION)?|REDIS_\w+_URL"
 )
 DIRECTORY_VARIABLE = re.compile(r"(\w+_)?(?P<kind>DATA|MEDIA|STATIC|LOGS?)(_DIR|_ROOT|_PATH)?")
-#: A variable that selects one of several configurations.
+#: A variable whose value for production is taken from the launch files.
 SELECTOR = re.compile(r"(\w+_)?(ENV|ENVIRONMENT|CONFIG|CONFIGURATION|SETTINGS|MODE|STAGE)")
 SECRET_VARIABLE = re.compile(r"(\w+_)?SECRET(_KEY)?")
 PASSWORD = "only-for-the-inspection"  # noqa: S105
 #: Tried in turn for a variable whose value the application rejects.
 PLACEHOLDERS = ("1", "1f" * 32, "https://placeholder.invalid", "placeholder@example.com", "[]", "UTC", "INFO")
+#: Tried in turn for a variable that may control debug mode or eager mode.
+OFF = ("0", "false", "False", "")
+#: The names of such variables, by the field of the report that shows the mode. Debug mode often implies eager mode.
+SWITCHES = {"is_debug": re.compile(r"([A-Z]+_)?DEBUG"), "is_eager": re.compile(r"\w*EAGER\w*")}
 
 
 @dataclass
@@ -46,6 +50,8 @@ class Report:
     error: str = ""
     #: The missing variables that the application asked for, the last one first.
     unset: list[str] = field(default_factory=list)
+    #: All variables that it looked up one by one, the last one first.
+    read: list[str] = field(default_factory=list)
     #: The default queue first.
     queues: list[str] = field(default_factory=list)
     has_router: bool = False
@@ -90,6 +96,8 @@ class Loaded:
     #: The variables that select the production configuration, and all variables of the marked report.
     production: dict[str, str] = field(default_factory=dict)
     variables: dict[str, str] = field(default_factory=dict)
+    #: If it does not load: the variables that the error mentions by name or value.
+    blamed: list[str] = field(default_factory=list)
 
     @property
     def settings_module(self) -> str:
@@ -133,8 +141,10 @@ def _value(name: str, installation: Installation) -> str:
 
 @cache
 def _isolation() -> tuple[str, ...]:
-    works = shutil.which(ISOLATE[0]) and not subprocess.run([*ISOLATE, "true"], capture_output=True, check=False).returncode  # noqa: S603
-    return ISOLATE if works else ()
+    if not (program := shutil.which(ISOLATE[0], path=os.defpath)):
+        return ()
+    command = (program, *ISOLATE[1:])
+    return () if subprocess.run([*command, "true"], env={}, capture_output=True, check=False).returncode else command  # noqa: S603
 
 
 def run(installation: Installation, candidate: Candidate, variables: Mapping[str, str], *command: str | Path) -> str:
@@ -147,14 +157,9 @@ def execute(installation: Installation, candidate: Candidate, variables: Mapping
     """Run a command of the application without network access, if possible. Return its exit status and its masked output."""
     work = installation.work
     (work / "home").mkdir(exist_ok=True)
-    # Of the operator's environment, only the variables that are named after the application.
-    prefix = f"{candidate.module.partition('.')[0].upper()}_"
-    environment = {name: value for name, value in os.environ.items() if name.startswith(prefix)} | dict(variables)
-    environment |= {"HOME": str(work / "home"), "TMPDIR": str(work / "home"), "PATH": f"{work}/venv/bin:{os.defpath}", "LANG": "C.UTF-8"}
-    environment["PYTHONPATH"] = os.pathsep.join(map(str, (work / "runtime", installation.directory, *installation.import_path(candidate))))
-    # A copy, so that no bytecode is written into the collection.
-    if not (work / "runtime").exists():
-        shutil.copytree(RUNTIME / "src", work / "runtime")
+    folders = (installation.directory, *installation.import_path(candidate))
+    environment = {"PYTHONPATH": os.pathsep.join(map(str, folders)), **variables, "PATH": f"{installation.venv}/bin:{os.defpath}"}
+    environment |= {"HOME": str(work / "home"), "TMPDIR": str(work / "home"), "LANG": "C.UTF-8"}
     try:
         done = subprocess.run(  # noqa: S603
             [*_isolation(), *command],
@@ -180,13 +185,15 @@ def _masked(text: str, installation: Installation) -> str:
     return without_logins(text)
 
 
-def _probe(installation: Installation, candidate: Candidate, variables: Mapping[str, str]) -> Report:
+def examine(installation: Installation, candidate: Candidate, variables: Mapping[str, str]) -> Report:
+    """Load the application with exactly these variables. A failure is in the report."""
     path = installation.work / "report.json"
     path.unlink(missing_ok=True)
     names = {file.relative_to(candidate.root).parts[0] for file in installation.files if file.is_relative_to(candidate.root)}
-    roots = [candidate.root, *(installation.work.glob("venv/lib/*/site-packages") if installation.is_installed_as_package else ())]
+    roots = [candidate.root, *(installation.venv.glob("lib/*/site-packages") if installation.is_installed_as_package else ())]
     own = {root / name for root in roots for name in names}
-    error = run(installation, candidate, variables, "python", "-P", PROBE, path, str(candidate), installation.findings.setup, *own)
+    arguments = (path, str(candidate), installation.findings.setup, json.dumps(installation.writable), *own)
+    error = run(installation, candidate, variables, "python", "-P", PROBE, *arguments)
     report = Report(**json.loads(path.read_text())) if path.exists() else Report(error=error or "it exited during the import")
     installation.written += report.written
     installation.database.examples.update(report.defaults | installation.database.examples)
@@ -197,10 +204,10 @@ def _guesses(installation: Installation, report: Report, values: dict[str, str])
     """Yield the variables that may cure an error, the most likely first."""
     unset = [name for name in report.unset if name not in (*values, SETTINGS)]
     unset = [name for name in unset if REDIS_VARIABLE.fullmatch(name) or not env_file.RESERVED.fullmatch(name)]
-    words = set(re.findall(r"\w+", report.error))
-    rejected = [name for name, value in values.items() if name in words or _marker(name) in report.error or f"'{value}'" in report.error]
+    mentioned = blame.named(report.error, [*unset, *values])
+    rejected = [name for name in values if name in (*mentioned, *blame.quoted(report.error, values)) or _marker(name) in report.error]
     rejected = rejected or [*values][-1:] * report.error.startswith("ValueError")
-    yield {name: _value(name, installation) for name in unset if name in words}
+    yield {name: _value(name, installation) for name in unset if name in mentioned}
     for placeholder in PLACEHOLDERS:
         yield {name: placeholder for name in rejected if values[name] not in PLACEHOLDERS[PLACEHOLDERS.index(placeholder) :]}
     # An error such as None.split() names no variable, but usually concerns the last one that was read. Sentry is always optional.
@@ -212,14 +219,41 @@ def _guesses(installation: Installation, report: Report, values: dict[str, str])
 def _required(
     installation: Installation, probe: Callable[[dict[str, str]], Report], values: dict[str, str]
 ) -> tuple[dict[str, str], Report]:
-    """Add to the variables until the application loads. Return them and the last report."""
-    report = probe(values)
+    """Add to the variables until the application loads, and keep only the necessary additions. Return them and the last report."""
+    known, report = set(values), probe(values)
     for _ in range(MAX_ATTEMPTS):
         attempts = ((values | guess, probe(values | guess)) for guess in _guesses(installation, report, values) if guess and report.error)
         if not (progress := next((attempt for attempt in attempts if attempt[1].error != report.error), None)):
             break
         values, report = progress
+    # A guess can change the error without being needed, and would then replace the application's default.
+    for name in [name for name in values if name not in known]:
+        without = {other: value for other, value in values.items() if other != name}
+        if (attempt := probe(without)).error == report.error:
+            values, report = without, attempt
     return values, report
+
+
+def _turn_off(
+    installation: Installation, probe: Callable[[dict[str, str]], Report], mode: str, required: dict[str, str], report: Report
+) -> tuple[dict[str, str], dict[str, str], Report]:
+    """Return the variable that turns off a mode of SWITCHES, if any does, with the required variables and the report."""
+    for name in filter(SWITCHES[mode].fullmatch, (*report.unset, *required) if getattr(report, mode) else ()):
+        for value in OFF:
+            switch = {name: value}
+            # In production mode, the application may require further variables.
+            values, attempt = _required(installation, lambda values: probe(values | switch), required)  # noqa: B023
+            if not attempt.error and not getattr(attempt, mode):
+                return switch, {other: text for other, text in values.items() if other != name}, attempt
+    return {}, required, report
+
+
+def _blamed(report: Report, variables: Mapping[str, str]) -> list[str]:
+    if not report.error or blame.has_other_cause(report.error):
+        return []
+    names = [name for name in dict.fromkeys((*variables, *report.unset)) if env_file.NAME.fullmatch(name) and name != SETTINGS]
+    found = (*blame.named(report.error, names), *blame.quoted(report.error, variables))
+    return [name for name in names if name in found and not env_file.RESERVED.fullmatch(name)]
 
 
 def load(installation: Installation, candidate: Candidate) -> Loaded:
@@ -236,13 +270,13 @@ def load(installation: Installation, candidate: Candidate) -> Loaded:
         return Loaded(candidate, Report(error=installation.failure.text), Report(), settings_modules=modules, production=production)
 
     def probe(values: dict[str, str]) -> Report:
-        return _probe(installation, candidate, values | given | production)
+        return examine(installation, candidate, values | given | production)
 
+    installation.announce(f"Loading {candidate}")
     required, plain = _required(installation, probe, {})
-    switches = "|".join([r"([A-Z]+_)?DEBUG"] * plain.is_debug + [r"\w*EAGER"] * plain.is_eager)
-    if off := {name: "0" for name in plain.unset if re.fullmatch(switches, name)}:
-        production |= off
-        required, plain = _required(installation, probe, required)
+    for mode in SWITCHES:
+        switch, required, plain = _turn_off(installation, probe, mode, required, plain)
+        production |= switch
     # The database's variables are often optional, and setting one makes the application read the next.
     servers: dict[str, str] = {}
     while not plain.error and not any(database.role(name) in ("url", "host") for name in given):
@@ -257,4 +291,6 @@ def load(installation: Installation, candidate: Candidate) -> Loaded:
     if marked.error:
         marked, optional = plain, {}
     variables = required | servers | optional | given | production
-    return Loaded(candidate, plain, marked, [*required], [*required, *optional], modules, production, variables)
+    blamed = _blamed(plain, variables)
+    production = {name: value for name, value in production.items() if name not in blamed}
+    return Loaded(candidate, plain, marked, [*required], [*required, *optional], modules, production, variables, blamed)

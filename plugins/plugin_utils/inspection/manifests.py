@@ -20,6 +20,8 @@ SUPPORTED = (
     *(f"requirements{separator}{name}.txt" for name in ("production", "prod") for separator in "/-_."),
     *("requirements.txt", "requirements/base.txt", "Pipfile.lock"),
 )
+#: Without these, `uv pip compile` drops a file's private index, and its packages would be sought on the public index.
+KEEP_OPTIONS = ("--emit-index-url", "--emit-find-links", "--emit-build-options")
 #: Other formats, with the command that exports each.
 EXPORTS = {
     "Pipfile": "pipenv lock",
@@ -101,7 +103,8 @@ def _refusal(problem: str, directory: Path, command: str) -> InspectionError:
 
 def _refuse_format(file: Path) -> None:
     if file.name in EXPORTS and file.is_file():
-        raise _refusal(f"{file.name} is not supported", file.parent, EXPORTS[file.name])
+        has_options = file.suffix == ".in" and re.search(rb"(?m)^(-[if]|--[\w-]*(index-url|find-links|binary))", file.read_bytes())
+        raise _refusal(f"{file.name} is not supported", file.parent, " ".join([EXPORTS[file.name], *(KEEP_OPTIONS if has_options else ())]))
 
 
 def _members(root: Path) -> set[Path]:

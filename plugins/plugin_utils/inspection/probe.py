@@ -1,12 +1,13 @@
 """A program that loads an application in its own virtual environment, and writes what it finds to a JSON file.
 
-    python probe.py REPORT APPLICATION SETUP ROOT…
+    python probe.py REPORT APPLICATION SETUP WRITABLE ROOT…
 
-The roots are the directories and files of the application's own code.
+WRITABLE is a JSON list of directories. The roots are the directories and files of the application's own code.
 """
 
 from __future__ import annotations
 
+import errno
 import gc
 import inspect
 import json
@@ -20,36 +21,43 @@ from pathlib import Path
 from typing import Any
 
 
-def watch_environment(roots: tuple[str, ...], unset: list[str]) -> None:
-    """Append to `unset` each missing variable that the application's code asks for, directly or through a library."""
+def watch_environment(roots: tuple[str, ...], unset: list[str], read: list[str]) -> None:
+    """Append to `read` each variable that the application's code asks for, directly or through a library; to `unset` if it is missing."""
     kind: Any = type(os.environ)
     original = kind.__getitem__
 
     def get(environment: object, name: str) -> Any:
+        frame = inspect.currentframe()
+        # Beyond an import, the variable belongs to the imported library.
+        while frame and "importlib" not in frame.f_code.co_filename and not frame.f_code.co_filename.startswith(roots):
+            frame = frame.f_back
+        is_own = frame and frame.f_code.co_filename.startswith(roots)
+        read.extend([name] if is_own else [])
         try:
             return original(environment, name)
         except KeyError:
-            frame = inspect.currentframe()
-            # Beyond an import, the variable belongs to the imported library.
-            while frame and "importlib" not in frame.f_code.co_filename:
-                if frame.f_code.co_filename.startswith(roots):
-                    unset.append(name)
-                    break
-                frame = frame.f_back
+            unset.extend([name] if is_own else [])
             raise
 
     kind.__getitem__ = get
 
 
-def watch_writes(written: list[str]) -> None:
-    """Append to `written` each file or new directory in the source that is written to. Directories end with a slash."""
+def watch_writes(written: list[str], writable: list[str]) -> None:
+    """Append to `written` each file or new directory in the source that is written to. Directories end with a slash.
+
+    As in the hosts' sandbox, a write outside the directories in `writable` raises OSError.
+    """
     top = os.getcwd() + os.sep
 
     def hook(event: str, arguments: tuple[Any, ...]) -> None:
         is_write = event == "os.mkdir" or (event == "open" and arguments[2] & (os.O_WRONLY | os.O_RDWR))
         if is_write and isinstance(arguments[0], str | Path):
             path = os.path.abspath(arguments[0])
-            if path.startswith(top) and "__pycache__" not in path and not os.path.isdir(path):
+            if "__pycache__" in path or os.path.isdir(path):
+                return
+            if not any(map(Path(path).is_relative_to, writable)):
+                raise OSError(errno.EROFS, os.strerror(errno.EROFS), path)
+            if path.startswith(top):
                 written.append(path.removeprefix(top) + "/" * (event == "os.mkdir"))
 
     sys.addaudithook(hook)
@@ -160,16 +168,17 @@ def describe_error(error: Any, roots: tuple[str, ...], unset: list[str]) -> str:
     return f"{type(error).__name__}{''.join(places[-1:])}: {text}"
 
 
-def main(report: str, application: str, setup: str, *roots: str) -> None:
+def main(report: str, application: str, setup: str, writable: str, *roots: str) -> None:
     """Load the application as a worker does, and write the report."""
     unset: list[str] = []
+    read: list[str] = []
     written: list[str] = []
     found: dict[str, Any] = {}
     try:
         from celery_platform._bootstrap import discovery
 
-        watch_environment(roots, unset)
-        watch_writes(written)
+        watch_environment(roots, unset, read)
+        watch_writes(written, json.loads(writable))
         app = discovery.find(application, setup)
         # Django's system checks may need the database.
         os.environ["CELERY_SKIP_CHECKS"] = "1"
@@ -186,7 +195,8 @@ def main(report: str, application: str, setup: str, *roots: str) -> None:
         found["error"] = describe_error(error, roots, unset)
     defaults = dict(model_variables(roots))
     unset[:0] = [name for name in defaults if name not in os.environ]
-    found |= {"written": written, "defaults": {name: value for name, value in defaults.items() if isinstance(value, str)}}
+    found |= {"read": list(dict.fromkeys(reversed(read))), "written": written}
+    found |= {"defaults": {name: value for name, value in defaults.items() if isinstance(value, str)}}
     Path(report).write_text(json.dumps(found | {"unset": list(dict.fromkeys(reversed(unset)))}))
 
 

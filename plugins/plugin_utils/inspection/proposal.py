@@ -7,16 +7,19 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from ...module_utils.builds.build_system import pyproject
+from ...module_utils.host import missing_library
 from ..inventories.application_environment import PLAIN, escaped
-from . import native, variables, verdict, workers
+from . import blame, broker, database, env_file, native, variables, verdict, workers
 from .installation import DEBIAN_PYTHONS, Installation
-from .loading import Loaded, run
+from .loading import Loaded, examine, run
 from .questions import INIT, Obstacle, listed, printable
 from .result import Proposal
 from .search import DEVELOPMENT, Findings
 
 #: Names that an application supplies are written to the inventory only if they cannot be mistaken for a template.
 PLAIN_NAME = re.compile(r"[\w.:@/-]+")
+#: The number of characters that a remark quotes from the end of a build's output.
+BUILD_ERROR_LENGTH = 500
 
 
 def propose(installation: Installation, *, has_cache: bool = True) -> tuple[Proposal, Loaded]:
@@ -42,13 +45,14 @@ def propose(installation: Installation, *, has_cache: bool = True) -> tuple[Prop
     if not installation.failure:
         _migration(proposal, installation, findings, loaded)
         variables.propose(proposal, installation, loaded, has_cache=has_cache)
-    if error := loaded.plain.error:
-        proposal.obstacles.append(installation.failure or _load_failure(error + variables.reads(loaded, "CONFIG|(?<!DJANGO_)SETTINGS")))
+    if loaded.plain.error:
+        proposal.obstacles.append(installation.failure or _load_failure(installation, loaded))
     else:
         _missing_tasks(proposal, installation, loaded)
         _build_commands(proposal, installation, loaded)
         _open_questions(proposal, installation, loaded)
-    proposal.undecided = list(map(printable, proposal.undecided))
+    proposal.unchecked[:0] = [*_system_packages(proposal, installation), *broker.remarks(installation, loaded)]
+    proposal.undecided, proposal.unchecked = list(map(printable, proposal.undecided)), list(map(printable, proposal.unchecked))
     proposal.summary = [f"{label:<13}{printable(text)}" for label, text in _summary(proposal, installation, loaded).items() if text]
     return proposal, loaded
 
@@ -77,10 +81,19 @@ def _source(proposal: Proposal, installation: Installation, findings: Findings, 
     if not installation.is_package:
         settings["celery_app_requirements"] = installation.requirements_file or f"{{{{ inventory_dir }}}}/{name}-pins.txt"
     # Wheels from an index are tagged manylinux.
-    wheels = (one.read_text("WHEEL") or "" for one in installation.distributions() if one.name.lower() in installation.packages)
-    compiles = any(re.search(r"(?m)^Tag: .*-linux_", text) for text in wheels)
-    settings |= installation.lock_settings | native.debian_packages(installation.packages, compiles=compiles)
-    if not installation.is_installed_as_package and "project" in pyproject(installation.directory):
+    compiled = [one.name for one in installation.distributions() if re.search(r"(?m)^Tag: .*-linux_", one.read_text("WHEEL") or "")]
+    settings |= installation.lock_settings | native.debian_packages(installation.packages, compiles=bool(compiled))
+    if compiled:
+        proposal.unchecked.append(
+            f"Build: {listed(compiled)} compiled on this machine. The hosts get a compiler, but may need further celery_app_build_packages."
+        )
+    if installation.build_error and not loaded.plain.error:
+        settings["celery_app_install"] = False
+        proposal.unchecked.append(
+            "Build: the application runs from its directory (celery_app_install: false), without its version metadata and entry points, "
+            f"because its own package cannot be built: {installation.build_error[-BUILD_ERROR_LENGTH:]}"
+        )
+    elif not installation.is_installed_as_package and not installation.build_error and "project" in pyproject(installation.directory):
         settings["celery_app_install"] = False
     settings["celery_app_application"] = str(loaded.candidate)
     if roots := installation.import_path(loaded.candidate):
@@ -91,13 +104,48 @@ def _source(proposal: Proposal, installation: Installation, findings: Findings, 
         proposal.undecided.append(f"Extras: these are not installed, although one may hold a database driver: {listed(extras)}.")
 
 
-def _load_failure(error: str) -> Obstacle:
-    if re.search(r"Network is unreachable|Connection refused|name resolution|OperationalError|ConnectionError", error):
+def _load_failure(installation: Installation, loaded: Loaded) -> Obstacle:
+    error = loaded.plain.error
+    if blame.CONNECTION_ERROR.search(error):
         problem = "The application connects to a server while it loads, so only a deploy can check it, and its queues are unknown"
         return Obstacle(f"{problem}:\n{error}", "celery-stack deploy")
-    if re.match("ModuleNotFoundError|ImportError|SyntaxError|AttributeError.*: module ", error):
+    if missing_library.ERROR.search(error):
+        return Obstacle(f"The application needs a system library. Install it on this machine, and add it to celery_app_packages:\n{error}")
+    if blame.READ_ONLY in error:
+        return variables.write_refusal(error)
+    if loaded.blamed:
+        problem = f"The application could not be loaded. Its error mentions {listed(loaded.blamed)}, so set a value that it accepts"
+        return Obstacle(f"{problem}:\n{error}", variables.set_command(loaded.blamed, installation.answers.secrets))
+    if installation.build_error:
+        problem = "The application's own package cannot be built, and it does not load from its directory either"
+        return Obstacle(f"{problem}:\n{installation.build_error}\n{error}")
+    if blame.CODE_ERROR.match(error):
         return Obstacle(f"The application could not be loaded. Correct its code or its dependencies:\n{error}")
+    error += variables.reads(loaded, "CONFIG|(?<!DJANGO_)SETTINGS")
+    read = [name for name in loaded.plain.read if env_file.NAME.fullmatch(name) and not env_file.RESERVED.fullmatch(name)]
+    if last := [name for name in read if name not in loaded.production][:1]:
+        problem = f"The application could not be loaded. The cause is unknown, but the last variable that it read was {last[0]}"
+        return Obstacle(f"{problem}:\n{error}", variables.set_command(last, installation.answers.secrets))
     return Obstacle(f"The application could not be loaded, perhaps for lack of a variable:\n{error}", f"{INIT} --env-file FILE")
+
+
+def _system_packages(proposal: Proposal, installation: Installation) -> Iterator[str]:
+    """Yield remarks on the Dockerfiles' packages. They are not copied, because Debian may lack a name, or start it as a server."""
+    settings = proposal.settings | installation.answers.inventory
+    present = [str(name) for name in settings.get("celery_app_packages") or ()]
+    known = {*present, *(settings.get("celery_app_build_packages") or ())}
+    for file, managers in installation.evidence.system_packages.items():
+        for manager, names in managers.items():
+            missing = [name for name in names if name not in known]
+            if plain := [name for name in missing if manager == "apt" and "$" not in name]:
+                yield (
+                    f"System packages: {file} installs packages that the hosts will not get. Add or replace this line in main.yml, without "
+                    f"those that the application does not need: celery_app_packages: [{', '.join((*present, *plain))}]"
+                )
+                present += plain
+                known |= {*plain}
+            if others := [name for name in missing if name not in plain]:
+                yield f"System packages: {file} installs {listed(others)} with {manager}. Add Debian's equivalents to celery_app_packages."
 
 
 def _python(proposal: Proposal, installation: Installation) -> None:
@@ -140,7 +188,12 @@ def _queues(proposal: Proposal, installation: Installation, loaded: Loaded) -> N
     proposal.settings["celery_worker_list"], remarks = workers.propose(installation.evidence.workers, queues)
     proposal.undecided += remarks
     if loaded.marked.has_router:
-        proposal.undecided.append("Queues: a function routes the tasks. Add the queues that it returns to celery_app_queues and a worker.")
+        proposal.unchecked.append("Queues: a function routes the tasks. Add the queues that it returns to celery_app_queues and a worker.")
+    if places := installation.findings.computed_queues:
+        proposal.unchecked.append(
+            f"Queues: queue= is computed in {listed(places)}. Add its values to celery_app_queues and a worker. "
+            "Sending to any other queue raises QueueNotFound."
+        )
 
 
 def _management_command(installation: Installation, loaded: Loaded) -> str:
@@ -157,18 +210,25 @@ def _build_commands(proposal: Proposal, installation: Installation, loaded: Load
     if not report.is_django or installation.is_package:
         return
     commands = []
-    root = Path(report.paths.get("STATIC_ROOT", "/")).resolve()
-    is_writable = root.is_relative_to(installation.work) and not root.is_relative_to(installation.work / "venv")
+    # An optional variable that was set only to learn its purpose will be missing on the hosts.
+    dropped = {name for name in loaded.markers if name not in (*loaded.required, *proposal.variables()) and not database.role(name)}
+    deployed = {name: value for name, value in loaded.variables.items() if name not in dropped}
+    if dropped and report.static_storage:
+        report = examine(installation, loaded.candidate, deployed)
+    root = report.paths.get("STATIC_ROOT", "/")
+    # The trial must not write elsewhere on this machine.
+    is_writable = variables.is_writable(root, installation) and Path(root).is_relative_to(installation.work)
     if is_writable and report.static_storage and not report.static_storage.startswith("storages."):
         for command in (f"{manage} collectstatic --noinput", *[f"{manage} compress"] * report.compresses_offline):
-            if error := run(installation, loaded.candidate, loaded.variables, *command.split()):
-                proposal.undecided.append(f"Static files: `{command}` is not in celery_app_build_commands, because {error}")
+            installation.announce(f"Trying {command}")
+            if error := run(installation, loaded.candidate, deployed, *command.split()):
+                proposal.unchecked.append(f"Static files: `{command}` is not in celery_app_build_commands, because {error}")
                 break
             commands.append(command)
     elif report.static_storage:
-        proposal.undecided.append(
-            "Static files: they are not collected, because STATIC_ROOT is not in the source or the storage is remote. A web server may "
-            "need collectstatic in celery_app_build_commands."
+        proposal.unchecked.append(
+            "Static files: they are not collected, because STATIC_ROOT is not in the source or the storage is remote. A web server "
+            "may need collectstatic in celery_app_build_commands."
         )
     if any(not file.with_suffix(".mo").exists() for file in installation.directory.glob("**/LC_MESSAGES/*.po")):
         commands.append(f"{manage} compilemessages")
@@ -179,11 +239,11 @@ def _build_commands(proposal: Proposal, installation: Installation, loaded: Load
 
 def _missing_tasks(proposal: Proposal, installation: Installation, loaded: Loaded) -> None:
     if unknown := verdict.unknown_tasks(installation, loaded):
-        proposal.undecided.append(f"Tasks: the source sends or schedules these, but the workers would not know them: {listed(unknown)}.")
+        proposal.unchecked.append(f"Tasks: the source sends or schedules these, but the workers would not know them: {listed(unknown)}.")
     root = loaded.candidate.root
     paths = [file.relative_to(root).with_suffix("") for file in installation.findings.task_files if file.is_relative_to(root)]
     if unused := {".".join(path.parts).removesuffix(".__init__") for path in paths} - set(loaded.marked.modules):
-        proposal.undecided.append(f"Tasks: these modules define tasks, but loading the application did not import them: {listed(unused)}.")
+        proposal.unchecked.append(f"Tasks: these modules define tasks, but loading the application did not import them: {listed(unused)}.")
 
 
 def _alembic_programs(installation: Installation, loaded: Loaded) -> Iterator[str]:
@@ -211,15 +271,13 @@ def _migration(proposal: Proposal, installation: Installation, findings: Finding
         if program := next((one for one, error in errors if not error), ""):
             proposal.settings["celery_app_deploy_commands"] = [f"{program} upgrade head"]
         else:
-            proposal.undecided.append(f"Migrations: `{programs[0]} heads` failed, so none run. Set celery_app_deploy_commands.")
+            proposal.unchecked.append(f"Migrations: `{programs[0]} heads` failed, so none run. Set celery_app_deploy_commands.")
     else:
         proposal.undecided.append("Migrations: none were found. If the application has a database, set celery_app_deploy_commands.")
 
 
 def _open_questions(proposal: Proposal, installation: Installation, loaded: Loaded) -> None:
     report, ask = loaded.marked, proposal.undecided.append
-    if names := variables.reads(loaded, "(^|_)(E?MAIL|SMTP)_|SITE_URL|ALLOWED_HOSTS"):
-        ask(f"Mail and the site's address: their defaults apply.{names}")
     if report.wsgi:
         wsgi = installation.evidence.wsgi or ":".join(report.wsgi.rsplit(".", 1))
         companion = f'{{name: web, command: "gunicorn {wsgi} --bind 127.0.0.1:8000"}}'

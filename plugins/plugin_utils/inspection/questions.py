@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from dataclasses import dataclass, field
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 LISTED = 16
 INIT = "celery-stack init"
@@ -18,20 +18,30 @@ class Answers:
     settings: str = ""
     requirements: str = ""
     python: str = ""
+    broker: str = ""
+    #: The inventory's settings for the build and the servers, as far as the operator has changed them.
+    inventory: dict[str, Any] = field(default_factory=dict)
     #: The variables that the operator has set or imported, and the names of those in the vault.
     variables: dict[str, str] = field(default_factory=dict)
     secrets: tuple[str, ...] = ()
+    #: All variables of --env-file, including those that were not imported.
+    env_file: dict[str, str] = field(default_factory=dict)
     is_lab: bool = False
     #: The application's name in an existing environment, and its pins there, which are kept where possible.
     name: str = ""
     pins: str = ""
 
+    @property
+    def build_variables(self) -> dict[str, str]:
+        """The value of `celery_app_build_environment`."""
+        return {name: str(value) for name, value in (self.inventory.get("celery_app_build_environment") or {}).items()}
+
 
 class Obstacle(NamedTuple):
-    """A reason why a deploy would fail, and the command that removes it."""
+    """A reason why a deploy would fail, and the command that removes it, if there is one."""
 
     text: str
-    command: str = INIT
+    command: str = ""
 
 
 class InspectionError(Exception):
@@ -53,10 +63,10 @@ class Question(InspectionError):
         return printable(f"{self.problem} Choose or confirm with --{self.option} (init_{self.option}).{candidates}")
 
 
-def listed(names: Iterable[str]) -> str:
-    """Return a sorted list of limited length."""
+def listed(names: Iterable[str], limit: int = LISTED) -> str:
+    """Return a sorted list of at most `limit` names, and the number of the others."""
     found = sorted(names)
-    return ", ".join(found[:LISTED]) + (f" and {len(found) - LISTED} more" if len(found) > LISTED else "")
+    return ", ".join(found[:limit]) + (f" and {len(found) - limit} more" if len(found) > limit else "")
 
 
 def printable(text: str) -> str:

@@ -1,4 +1,4 @@
-"""Runs the checks of a deploy on the controller: the preflight with the written inventory, and then `celery-platform check`."""
+"""Runs a deploy's checks on the controller, with the written inventory: the preflight, the build commands and `celery-platform check`."""
 
 from __future__ import annotations
 
@@ -13,10 +13,15 @@ from typing import Any
 
 from .. import paths
 from ..inventories.password_pipes import serve
+from . import blame
 from .installation import Installation
-from .loading import Loaded, execute
-from .questions import INIT, Obstacle
+from .loading import SWITCHES, Loaded, examine, execute, run
+from .questions import INIT, Obstacle, listed
 from .result import Proposal
+from .variables import is_writable, set_command, write_refusal
+
+#: The build commands that need neither a network nor a system package.
+TRIED_COMMAND = re.compile(r"[\w./ -]+ (collectstatic --noinput|compress)")
 
 
 def _preflight(inventory: Path, project: Path, output: Path, secrets: Sequence[tuple[str, Any]]) -> str:
@@ -38,6 +43,7 @@ def rehearse(
     proposal: Proposal, installation: Installation, loaded: Loaded, inventory: Path, project: Path, secrets: Sequence[tuple[str, Any]]
 ) -> None:
     """Add the errors of the checks to the proposal's obstacles, and their warnings to its remarks."""
+    installation.announce("Running the deploy's checks")
     (output := installation.work / "credentials").mkdir()
     if error := _preflight(inventory, project, output, secrets):
         proposal.obstacles.append(Obstacle(f"The preflight fails. Correct this:\n{error}"))
@@ -52,6 +58,11 @@ def rehearse(
     variables = {name: loaded.variables[name] for name in loaded.required if proposal.obstacles}
     variables |= {name: value.replace(proposal.state, str(installation.work / "home")) for name, value in inputs["variables"].items()}
     variables |= {f"{name.upper()}_FILE": str(output / name) for name in inputs["own_credentials"]} | {"CREDENTIALS_DIRECTORY": str(output)}
+    variables["PYTHONPATH"] = os.pathsep.join(str(installation.directory / folder) for folder in (".", *inputs["python_path"]))
+    if inputs["install"] and installation.build_error:
+        problem = "The application's own package cannot be built. Correct that, or put `celery_app_install: false` into main.yml"
+        proposal.obstacles.append(Obstacle(f"{problem}:\n{installation.build_error}"))
+    _files(proposal, installation, loaded, variables, inputs["build_commands"])
     for name, value in settings.items():
         if value is not None:
             variables[f"CELERY_PLATFORM_{name.upper()}"] = value if isinstance(value, str) else json.dumps(value)
@@ -62,15 +73,40 @@ def rehearse(
     if not all("time_limit" in worker for worker in proposal.settings["celery_worker_list"]):
         proposal.undecided += [line for line in lines if line.startswith("Default time limit")]
     if status:
-        proposal.obstacles.append(_obstacle("\n".join(line for line in lines if not line.startswith("Warning: ")), installation))
+        proposal.obstacles.append(_obstacle("\n".join(line for line in lines if not line.startswith("Warning: ")), installation, loaded))
 
 
-def _obstacle(output: str, installation: Installation) -> Obstacle:
+def _files(proposal: Proposal, installation: Installation, loaded: Loaded, variables: dict[str, str], commands: list[str]) -> None:
+    """Check the paths that the application writes to, which this machine may allow, and run the build commands."""
+    report = examine(installation, loaded.candidate, variables)
+    tried = [command for command in commands if TRIED_COMMAND.fullmatch(command)]
+    root = report.paths.get("STATIC_ROOT", str(installation.work))
+    if blame.READ_ONLY in report.error or (tried and not is_writable(root, installation)):
+        proposal.obstacles.append(write_refusal(report.error or f"STATIC_ROOT is {root}"))
+        return
+    # A trial must not write elsewhere on this machine.
+    if report.error or not Path(root).is_relative_to(installation.work):
+        tried = []
+    for command in tried:
+        if error := run(installation, loaded.candidate, variables, *command.split()):
+            proposal.obstacles.append(Obstacle(f"`{command}` in celery_app_build_commands fails, because {error}"))
+            return
+    if others := [command for command in commands if command not in tried]:
+        proposal.unchecked.append(f"Build commands: these were not run: {listed(others)}.")
+
+
+def _obstacle(output: str, installation: Installation, loaded: Loaded) -> Obstacle:
     error = output.partition("\nError: ")[2] or output
     problem = f"The deploy's check fails:\n{error}"
     if oldest := re.search(r"requires redis-py versions (\S+)", error):
         return installation.upgrade(problem, [f"redis>={oldest[1]}"])
     refused = dict.fromkeys(re.findall(r"(?m)^([a-z_]+): ", error.partition("as it does on plain Celery.")[2]))
+    if "task_always_eager" in refused and (names := list(filter(SWITCHES["is_eager"].fullmatch, loaded.read))):
+        return Obstacle(f"{problem}\nThe application reads {listed(names)}. Set a value that turns off eager mode.", set_command(names))
+    if "task_always_eager" in refused and loaded.plain.read:
+        problem += (
+            f"\nIf one of these variables controls eager mode, set it with `celery-stack variables set`: {listed(loaded.plain.read)}."
+        )
     # Accepting these would only hide that no task reaches its worker.
     if refused and not {"task_always_eager", "task_queues"} & {*refused}:
         return Obstacle(problem, f"{INIT} --accept {','.join(refused)}")

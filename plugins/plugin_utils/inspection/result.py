@@ -25,6 +25,8 @@ class Proposal:
     questions: list[Question] = field(default_factory=list)
     #: Remarks, which do not prevent a deploy.
     undecided: list[str] = field(default_factory=list)
+    #: The parts of the application that were not checked or not carried over. A deploy or a task may fail because of them.
+    unchecked: list[str] = field(default_factory=list)
     obstacles: list[Obstacle] = field(default_factory=list)
 
     @property

@@ -7,6 +7,7 @@ import re
 import warnings
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
+from itertools import accumulate
 from pathlib import Path
 
 #: Directories whose code is not part of the running application.
@@ -23,7 +24,7 @@ PRODUCTION = re.compile(r"(?i)(^|[/._-])prod(uction)?(config|settings)?($|[/._-]
 #: A variable that the source reads, and its default if that is a constant.
 VARIABLE = re.compile(r"""(?m)^[^#\n]*?\b(?:getenv\(|environ\.get\(|environ\[)\s*["']([A-Z]\w+)["'](?:,\s*["']([^"'\n]*))?""")
 SEARCHED = "a search of the source"
-SENDING_METHODS = {"apply_async", "send_task", "set", "signature", "subtask"}
+SENDING_METHODS = {"apply_async", "apply_async_on_commit", "add_periodic_task", "retry", "send_task", "set", "signature", "subtask"}
 
 
 @dataclass(frozen=True)
@@ -58,6 +59,8 @@ class Findings:
     #: The defaults that each file gives DJANGO_SETTINGS_MODULE. Of an f-string, only the constant beginning.
     settings_modules: dict[Path, list[str]] = field(default_factory=dict)
     queues: set[str] = field(default_factory=set)
+    #: The file and line of each `queue=` argument that is not a literal.
+    computed_queues: list[str] = field(default_factory=list)
     #: The names in calls of `send_task`, and those of absolute imports.
     sent: set[str] = field(default_factory=set)
     imports: set[str] = field(default_factory=set)
@@ -98,7 +101,11 @@ def search(files: Iterable[Path], top: Path) -> Findings:
         found.candidates += dict.fromkeys(own)
         if not own and root.name != "site-packages" and re.search("celery|worker|^[aw]sgi$|^main$|^app$|^run$", file.stem):
             found.candidates += [Candidate(module, name, root, file, is_entry=True) for name in _exposed(body)][:1]
-        found.queues |= {queue for statement in body for queue in _queues(statement)}
+        for queue in (queue for statement in body for queue in _queues(statement)):
+            if not isinstance(queue, ast.Constant):
+                found.computed_queues.append(f"{file.relative_to(root if root.name == 'site-packages' else top)}:{queue.lineno}")
+            elif isinstance(queue.value, str):
+                found.queues.add(queue.value)
         found.sent |= {name for statement in body for name in _sent(statement)}
         if "." not in module and any(node.name == "setup" and "django.setup()" in ast.unparse(node) for node in _functions(body)):
             found.setup = f"{module}:setup"
@@ -156,7 +163,9 @@ def _statements(text: str) -> list[ast.stmt]:
             return ast.parse(text).body
         except (SyntaxError, ValueError):
             parts = re.split(r"(?m)^(?=[A-Za-z_])", text)
-            return [statement for part in parts if len(parts) > 2 for statement in _statements(part)]
+            offsets = accumulate((part.count("\n") for part in parts), initial=0)
+            pieces = zip(parts, offsets, strict=False) if len(parts) > 2 else ()
+            return [ast.increment_lineno(statement, offset) for part, offset in pieces for statement in _statements(part)]
 
 
 def _functions(body: Iterable[ast.stmt]) -> Iterator[ast.FunctionDef]:
@@ -186,9 +195,7 @@ def _applications(body: list[ast.stmt]) -> Iterator[tuple[str, bool]]:
     yield from ((node.name, True) for node in _functions(body) if node.name in makers and not node.name.startswith("_"))
 
 
-def _queues(statement: ast.stmt) -> Iterator[str]:
+def _queues(statement: ast.stmt) -> Iterator[ast.expr]:
     for node in ast.walk(statement):
         if isinstance(node, ast.Call) and isinstance(node.func, ast.Attribute) and node.func.attr in SENDING_METHODS:
-            for keyword in node.keywords:
-                if keyword.arg == "queue" and isinstance(keyword.value, ast.Constant) and isinstance(keyword.value.value, str):
-                    yield keyword.value.value
+            yield from (keyword.value for keyword in node.keywords if keyword.arg == "queue")

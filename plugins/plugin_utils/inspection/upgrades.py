@@ -1,10 +1,12 @@
-"""Composes the command that upgrades pinned packages with the project's own tool."""
+"""Composes the commands that pin or upgrade packages with the project's own tool."""
 
 from __future__ import annotations
 
 import os
 import re
 import shlex
+import shutil
+import sys
 from collections.abc import Collection
 from pathlib import Path
 
@@ -12,7 +14,7 @@ from packaging.requirements import Requirement
 
 from ...module_utils.builds import pins
 from ...module_utils.builds.requirements_file import BadRequirements, Line, parse
-from .manifests import Manifest
+from .manifests import KEEP_OPTIONS, Manifest
 
 #: The packages whose pins may have to move with Celery's, in the order in which they are tried.
 RELATED = (
@@ -57,13 +59,27 @@ def command(manifest: Manifest, lines: list[Line], wanted: list[str], python: st
         text = f"{tool} {shlex.join(map(str, needs))}"
     elif manifest.file.endswith(".txt") and (new := _new_pins(applicable(lines, python), [need.name for need in needs], python, runtime)):
         # pip has no command for this.
-        source = Path(manifest.file).with_suffix(".in")
-        words = [str(source) if (manifest.directory / source).is_file() else manifest.file, "-o", manifest.file]
-        words += ["--generate-hashes"] * any("--hash" in line.text for line in lines)
-        words += ["--emit-index-url", "--emit-find-links"] * any(line.options for line in lines)
-        options = f"--quiet --no-header --no-annotate --universal --python-version {python} --overrides -"
-        text = f"printf '%s\\n' {shlex.join(new)} | uv pip compile {options} {shlex.join(words)}"
+        text = f"printf '%s\\n' {shlex.join(new)} | {_compile(manifest, lines, python)} --overrides -"
     else:
         return ""
+    return _in_project(manifest, text)
+
+
+def pin_command(manifest: Manifest, lines: list[Line], python: str) -> str:
+    """Return a shell command that pins all packages of a requirements file, and keeps its indexes and hashes."""
+    return _in_project(manifest, _compile(manifest, lines, python))
+
+
+def _compile(manifest: Manifest, lines: list[Line], python: str) -> str:
+    source = Path(manifest.file).with_suffix(".in")
+    # pipx and `uv tool` do not put the bundled uv on the PATH.
+    words = ["uv" if shutil.which("uv") else str(Path(sys.executable).with_name("uv")), "pip", "compile"]
+    words += ["--quiet", "--no-header", "--no-annotate", "--universal", "--python-version", python]
+    words += [str(source) if (manifest.directory / source).is_file() else manifest.file, "-o", manifest.file]
+    words += ["--generate-hashes"] * any("--hash" in line.text for line in lines)
+    return shlex.join([*words, *KEEP_OPTIONS * any(line.options for line in lines)])
+
+
+def _in_project(manifest: Manifest, text: str) -> str:
     directory = os.path.relpath(manifest.project)
     return text if directory == "." else f"(cd {shlex.quote(directory)} && {text})"

@@ -7,15 +7,21 @@ from collections.abc import Iterable
 from pathlib import Path
 
 from ..inventories.application_environment import PLAIN, SECRET, URL_LISTS, escaped
-from . import database, env_file, importing
+from . import blame, database, env_file, importing
+from .entry_points import SETTINGS
 from .installation import Installation
-from .loading import DIRECTORY_VARIABLE, REDIS_VARIABLE, SECRET_VARIABLE, SELECTOR, Loaded
+from .loading import DIRECTORY_VARIABLE, REDIS_VARIABLE, SECRET_VARIABLE, Loaded
 from .questions import Obstacle, listed
 from .result import Proposal
 
 BROKER, CACHE = URL_LISTS
 LOOPBACK = ("localhost", "127.0.0.1")
 REDIS_LIBRARY = re.compile(r"(aio)?redis|django_redis|channels|flask_(caching|limiter|session|socketio)|fastapi_(cache|limiter)|slowapi")
+REDIS_HOST = re.compile(r"(\w+_)?(REDIS|VALKEY)_?(\w+_)?(HOST|HOSTNAME|SERVER|ADDR|ADDRESS)")
+#: Django's paths that the services or the build commands write to.
+WRITTEN_PATHS = ("STATIC_ROOT", "MEDIA_ROOT", "the database")
+#: The number of unset variables that a remark lists.
+LISTED_VARIABLES = 60
 
 
 def set_command(names: Iterable[str], secrets: Iterable[str] = ()) -> str:
@@ -63,12 +69,19 @@ def _redis(proposal: Proposal, installation: Installation, loaded: Loaded, unset
             f"Redis: {listed(names)} gets the URL of a cache instance, which evicts keys when it is full and loses them in a restart. "
             f"For data that must last, give your own server's URL: celery-stack variables set {names[0]}"
         )
-    elif uses_redis and not any("REDIS" in name or value.startswith("redis") for name, value in installation.answers.variables.items()):
+    given = installation.answers.variables
+    has_server = names or any(REDIS_HOST.fullmatch(name) or value.startswith("redis") for name, value in given.items())
+    if hosts := list(filter(REDIS_HOST.fullmatch, unset)):
+        proposal.unchecked.append(
+            f"Redis: {listed(hosts)} names no server. Celery does not need it, but other code that connects with it will fail, because the "
+            f"deployment's Redis requires a login. Make that code read REDIS_URL, or name a server of your own: {set_command(hosts)}"
+        )
+    elif uses_redis and not has_server:
         problem = (
             "The application uses Redis outside Celery, but reads no variable for a whole URL, so it cannot log in to the deployment's."
         )
         problem += " Make it read REDIS_URL, or give it a server of your own."
-        proposal.undecided.append(f"Redis: {problem}{reads(loaded, 'REDIS|CACHE')}")
+        proposal.unchecked.append(f"Redis: {problem}{reads(loaded, 'REDIS|CACHE')}")
 
 
 def _database(proposal: Proposal, installation: Installation, loaded: Loaded, unset: list[str]) -> list[str]:
@@ -83,7 +96,7 @@ def _database(proposal: Proposal, installation: Installation, loaded: Loaded, un
         return []
     if not (names or is_given or report.database not in ("", "dummy")):
         if found.kind != "sqlite" and not report.is_django:
-            proposal.undecided.append("Database: a driver is installed, but no variable for its address was found, so it is not checked.")
+            proposal.unchecked.append("Database: a driver is installed, but no variable for its address was found, so it is not checked.")
         return []
     proposal.settings["celery_app_check_database"] = True
     if is_given:
@@ -119,35 +132,53 @@ def _lab_database(proposal: Proposal, found: database.Database, names: list[str]
 
 
 def _others(proposal: Proposal, installation: Installation, loaded: Loaded, settled: set[str]) -> None:
-    missing = [name for name in loaded.required if name not in settled and env_file.NAME.fullmatch(name)]
+    missing = [name for name in loaded.required if name not in (*settled, *loaded.blamed) and env_file.NAME.fullmatch(name)]
+    # Placeholders count as accepted if the application loads, or gets as far as connecting to a server.
+    is_accepted = not loaded.plain.error or blame.CONNECTION_ERROR.search(loaded.plain.error)
     for name in filter(DIRECTORY_VARIABLE.fullmatch, missing):
         proposal.put(PLAIN, name, f"{proposal.state}/{name.lower()}")
     missing = [name for name in missing if not DIRECTORY_VARIABLE.fullmatch(name)]
     if missing and installation.answers.is_lab:
-        for name in missing:
+        for name in missing if is_accepted else ():
             value = loaded.variables[name]
             # A sample file may name a real server.
             if importing.SERVER_URL.match(value):
                 value = re.sub(r"(?<=://)[^/]*", "placeholder.invalid", value, count=1)
             proposal.put(PLAIN, name, "placeholder.invalid" if importing.SERVER_HOST.fullmatch(name) else escaped(value))
-        proposal.undecided.append(f"Environment: the lab uses sample values or placeholders for {listed(missing)}.")
+        proposal.unchecked += [f"Environment: the lab uses sample values or placeholders for {listed(missing)}."] if is_accepted else []
     elif missing:
         problem = f"The application does not start without {listed(missing)}. Set them, or repeat init with --env-file."
         proposal.obstacles.append(Obstacle(problem, set_command(missing)))
-    if selectors := [name for name in loaded.plain.unset if SELECTOR.fullmatch(name)]:
-        proposal.undecided.append(f"Environment: {listed(selectors)} is not set, so the application may use its development configuration.")
     evidence, settled = installation.evidence, settled | {*missing, *proposal.variables()}
     launched = [name for name in evidence.variables if name in (*loaded.read, *installation.findings.variables)]
     files = {*evidence.sample_files, *(file for name in launched if name not in settled for file in evidence.variables[name].values())}
     if others := {name for name in (*evidence.samples, *launched) if name not in settled and not env_file.RESERVED.fullmatch(name)}:
         proposal.undecided.append(f"Environment: these variables in {listed(files)} are not set: {listed(others)}.")
+    defaulted = [name for name in _unset(loaded) if name not in settled | others and not env_file.RESERVED.fullmatch(name)]
+    if defaulted and not loaded.plain.error:
+        proposal.unchecked.append(
+            "Environment: these variables are read but not set, so their defaults apply, which may be meant for development: "
+            f"{listed(defaulted, LISTED_VARIABLES)}."
+        )
+
+
+def write_refusal(detail: str) -> Obstacle:
+    """Return the obstacle for a write that the hosts' sandbox would refuse."""
+    advice = "Move the path to /var/lib/celery/<application>, or list its directory in celery_app_writable_paths"
+    return Obstacle(f"The application writes where the hosts' sandbox does not allow it. {advice}:\n{detail}")
+
+
+def is_writable(path: str, installation: Installation) -> bool:
+    """Return whether a build command could write to an absolute path on the hosts."""
+    return any(map(Path(path).is_relative_to, installation.writable)) and not Path(path).is_relative_to(installation.venv)
 
 
 def _directories(proposal: Proposal, installation: Installation, loaded: Loaded) -> None:
-    """Move the paths that the application would write to out of the release, which is read-only."""
-    code = (installation.directory, installation.work / "venv")
+    """Move the paths that the application would write to into the state directory. The release and most other paths are read-only."""
+    code = (installation.directory, installation.venv)
     for setting, path in loaded.plain.paths.items():
-        if not any(Path(path).is_relative_to(directory) for directory in code):
+        is_in_release = any(Path(path).is_relative_to(directory) for directory in code)
+        if not is_in_release and (setting not in WRITTEN_PATHS or is_writable(path, installation)):
             continue
         if variables := loaded.variables_in(loaded.marked.paths.get(setting, "")):
             kind = DIRECTORY_VARIABLE.fullmatch(variables[0])
@@ -157,7 +188,8 @@ def _directories(proposal: Proposal, installation: Installation, loaded: Loaded)
             variable = "celery_app_state_folders" if setting == "MEDIA_ROOT" else "celery_app_state_files"
             proposal.add(variable, escaped(str(Path(path).relative_to(installation.directory))))
         elif setting in ("MEDIA_ROOT", "the database"):
-            proposal.undecided.append(f"Files: {setting} is inside the release, which is read-only. Move it to /var/lib/celery.")
+            place, other = ("inside the release", "") if is_in_release else (path, ", or list its directory in celery_app_writable_paths")
+            proposal.unchecked.append(f"Files: {setting} is {place}, where tasks cannot write. Move it to {proposal.state}{other}.")
     for path in sorted(set(installation.written)):
         file = installation.directory / path
         folder = file if path.endswith("/") else file.parent
@@ -167,9 +199,13 @@ def _directories(proposal: Proposal, installation: Installation, loaded: Loaded)
             proposal.add("celery_app_state_folders" if is_data else "celery_app_state_files", name)
 
 
-def reads(loaded: Loaded, pattern: str) -> str:
-    """Return a sentence that names the unset variables that match a pattern, or an empty string."""
+def _unset(loaded: Loaded) -> list[str]:
     # Some libraries also look up NAME_FILE for each variable.
     twins = {f"{name}_FILE" for name in (*loaded.plain.unset, *loaded.variables)}
-    names = listed(name for name in loaded.plain.unset if re.search(pattern, name) and name not in twins)
+    return [name for name in loaded.plain.unset if name not in twins and name != SETTINGS]
+
+
+def reads(loaded: Loaded, pattern: str) -> str:
+    """Return a sentence that names the unset variables that match a pattern, or an empty string."""
+    names = listed(name for name in _unset(loaded) if re.search(pattern, name))
     return f" The application reads {names}." if names else ""

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 from .evidence import README
 from .installation import Installation
-from .loading import Loaded, load
+from .loading import SWITCHES, Loaded, load
 from .questions import InspectionError, Question, listed
 from .search import DEVELOPMENT, SEARCHED
 
@@ -30,7 +30,9 @@ def choose(installation: Installation) -> tuple[Loaded, list[Question]]:
     if len(modules) > 1:
         questions.append(Question("settings", "Several settings modules could be the one for production.", modules))
     if best.plain.is_debug:
-        problem = f"DEBUG is on in {best.settings_module or best.candidate}. If a variable controls it, set that in --env-file."
+        names_read = listed(filter(SWITCHES["is_debug"].fullmatch, best.read))
+        cause = f"Turn it off with {names_read}" if names_read else "If a variable controls it, set that"
+        problem = f"DEBUG is on in {best.settings_module or best.candidate}. {cause} in --env-file."
         questions.append(Question("settings", problem, modules) if modules else Question("application", problem, names[:1]))
     elif DEVELOPMENT.search(best.settings_module):
         questions.append(Question("settings", f"{best.settings_module} does not look like settings for production.", modules))

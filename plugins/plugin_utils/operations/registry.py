@@ -67,6 +67,7 @@ SET_UP = (
             Option("settings", "init_settings", "Django's settings module for production."),
             Option("requirements", "init_requirements", "The lock file or requirements file, relative to the source."),
             Option("python", "init_python", "The Python version for the hosts, instead of the project's or Debian 13's."),
+            Option("broker", "init_broker", "The broker to deploy. A new inventory has Redis.", choices=("redis", "rabbitmq")),
             Option("accept", "init_accept", "Celery settings of the application that the deployment may override.", Kind.LIST),
             Option("env-file", "init_env_file", "A .env file whose variables are imported. Secrets go to the vault.", Kind.PATH),
             Option("host", "init_host", "The Debian host to deploy to, as ADDRESS or ACCOUNT@ADDRESS."),

@@ -39,7 +39,7 @@ class Application:
         found = search.search(self.installed.files, site.folder)
         site.set(application=str(found.candidates[0]), queues=json.dumps([queue]), default_queue=queue, key_prefix="shop:")
         site.set(**({"setup": found.setup} if found.setup else {}))
-        site.environment |= NO_TELEMETRY | {"HOME": str(site.folder), "PATH": f"{site.folder}/venv/bin:{os.defpath}", "LANG": "C.UTF-8"}
+        site.environment |= NO_TELEMETRY | {"HOME": str(site.folder), "PATH": f"{self.installed.venv}/bin:{os.defpath}", "LANG": "C.UTF-8"}
 
     def environment(self, user):
         """Return the variables of a process that logs in as a broker user."""

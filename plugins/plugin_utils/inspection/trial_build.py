@@ -1,0 +1,136 @@
+"""Builds a release on the controller, with the code that packs it for the hosts and builds it there."""
+
+from __future__ import annotations
+
+import os
+import re
+import shutil
+import subprocess
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+from dataclasses import replace
+from pathlib import Path
+
+from ...module_utils.builds import wheels
+from ...module_utils.builds.build_errors import BuildError, Conflict, HostError
+from ...module_utils.builds.release_builder import Release
+from ...module_utils.builds.requirements_file import Line, conflicting_extras, parse
+from ...modules import celery_release
+from .. import paths
+from . import native
+
+RUNTIME = paths.ROOT / "runtime"
+#: Builds find only the system's programs. The hosts would lack a compiler that is only on the operator's PATH.
+SYSTEM_PATH = os.pathsep.join((os.defpath, "/usr/local/bin", "/opt/homebrew/bin"))
+
+
+class TrialRelease(Release):
+    """A release that belongs to the operator's account, and is built even if the application's own package fails to build."""
+
+    is_sandboxed = False
+    #: The installer's error for the application's own package.
+    source_error = ""
+    #: Whether a database driver was replaced with its wheel, for which the requirements have no hash.
+    has_replacements = False
+    _output = ""
+
+    def create_environment(self) -> None:
+        """Create the virtual environment. Raises BuildError."""
+        super().create_environment()
+        # The hosts' environments have the packages that `python -m venv` installs.
+        if self.uv and self.installed()[0].startswith("3.11."):
+            self.pip("install", "-r", "indexes.txt", "setuptools<80")
+
+    def install_source(self) -> None:
+        """Install the application's own package, or set `source_error`. Raises HostError."""
+        try:
+            super().install_source()
+        except HostError:
+            raise
+        except BuildError as error:
+            self.source_error = str(error.__cause__)
+
+    def pip(self, *arguments: str) -> None:
+        """Run the installer. Raises BuildError with all of uv's output, whose beginning names the package that failed."""
+        # Only the modules that the application imports need compiling.
+        self.environment |= {"UV_COMPILE_BYTECODE": "0"}
+        words = [word for word in arguments if word != "--require-hashes" or not self.has_replacements]
+        try:
+            super().pip(*words, *["--quiet"] * bool(self.uv and words[0] == "install"))
+        except BuildError as error:
+            complaints = [line for line in self._output.splitlines() if re.search(" requires | has requirement ", line)]
+            # The hosts will have the driver that was replaced here.
+            if words[0] == "check" and self.has_replacements and complaints and all("psycopg" in line for line in complaints):
+                return
+            if not self.uv or isinstance(error, HostError):
+                raise
+            # On a conflict, the runtime package's tested versions give way to the application's pins.
+            raise (Conflict if "No solution found" in self._output else BuildError)(self._output) from None
+
+    def execute(self, command: list[str]) -> subprocess.CompletedProcess[str]:
+        """Run a command in the release's directory."""
+        completed = super().execute(command)
+        self._output = self.masked(completed).strip()
+        return completed
+
+
+def build(
+    path: Path,
+    python: Path,
+    source: Path,
+    lines: list[Line],
+    variables: Mapping[str, str],
+    *,
+    install: bool,
+    locked: bool,
+    announce: Callable[[str], None],
+) -> TrialRelease:
+    """Build a release in the directory `path`. As on a host, pip tries again if uv fails.
+
+    Args:
+        path: A directory that does not exist yet.
+        python: The interpreter.
+        source: A directory that holds only the files of the release.
+        lines: The application's requirements.
+        variables: The value of `celery_app_build_environment`.
+        install: The value of `celery_app_install`.
+        locked: Whether the requirements list every dependency.
+        announce: Shows the operator which step begins.
+
+    Raises:
+        BuildError: uv's error, if both fail.
+        BadRequirements: if uv is missing, or pip would use another index.
+    """
+    indexes = "\n".join(line.text for line in lines if line.options)
+    uv, environment = wheels.uv_like_pip({**os.environ, **variables}, indexes, "cannot install the application")
+    environment["PATH"] = variables.get("PATH", SYSTEM_PATH)
+    replaced = [_with_binary_driver(line, source) for line in lines]
+    files = sorted(file for file in source.rglob("*") if file.is_symlink() or file.is_file())
+    extras = conflicting_extras(lines, RUNTIME)
+    entries = celery_release.contents(source, replaced, RUNTIME, files, install=install, locked=locked, without_extras=extras)
+    archive = path.with_suffix(".tar")
+    archive.write_bytes(celery_release.pack(entries))
+
+    def attempt(installer: str) -> TrialRelease:
+        shutil.rmtree(path, ignore_errors=True)
+        path.mkdir()
+        release = TrialRelease(path, str(python), environment, installer)
+        release.has_replacements = replaced != lines
+        release.build(archive)
+        return release
+
+    try:
+        announce("Installing the dependencies")
+        return attempt(uv)
+    except BuildError:
+        announce("Installing them with pip, because uv failed")
+        with suppress(BuildError):
+            return attempt("")
+        raise
+
+
+def _with_binary_driver(line: Line, source: Path) -> Line:
+    if line.is_constraint or (text := native.with_binary_drivers(line.text)) == line.text:
+        return line
+    marker = f" ; {line.requirement.marker}" if line.requirement and line.requirement.marker else ""
+    return replace(parse(text + marker, line.origin, source)[0], origin=line.origin)

@@ -1,0 +1,91 @@
+"""Findings of `init` that need no installed application."""
+
+import pytest
+import yaml
+from ansible_collections.celery_platform.stack.plugins.module_utils.host.missing_library import library_advice
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.inspection import blame, evidence, hosts_file, manifests, native, search
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.inspection.questions import InspectionError
+
+from support.build_site import write
+
+
+@pytest.mark.parametrize(
+    ("dockerfile", "expected"),
+    [
+        ("RUN apt-get update && apt-get install -y libpq5 gettext && rm -rf /var/lib/apt", {"apt": ["libpq5", "gettext"]}),
+        (
+            "RUN apt-get -qq install --no-install-recommends \\\n  # PDF\n  libcairo2=1.18* \\\n  g++ >/dev/null",
+            {"apt": ["libcairo2", "g++"]},
+        ),
+        ("RUN apt install -o Dpkg::Options::=x -t bookworm-backports ffmpeg $EXTRA; pip install rich", {"apt": ["ffmpeg", "$EXTRA"]}),
+        ("RUN --mount=type=cache,target=/var/cache/apt pip install rich\n# RUN apt-get install vim\n", {}),
+        ("RUN apk add --no-cache --virtual .build musl-dev", {"apk": ["musl-dev"]}),
+    ],
+)
+def test_system_packages_are_read_from_a_dockerfile(dockerfile, expected):
+    assert native.installed_by(dockerfile) == expected
+
+
+def test_packages_of_a_development_image_are_ignored(tmp_path):
+    write(tmp_path, {"Dockerfile": "RUN apt-get install file", "Dockerfile.dev": "RUN apt-get install vim"})
+
+    assert evidence.read(tmp_path.rglob("*"), tmp_path).system_packages == {"Dockerfile": {"apt": ["file"]}}
+
+
+@pytest.mark.parametrize("spelling", ["SHOP_LOG_LEVEL", "shop.log-level", "shopLogLevel", "log_level", "Log level"])
+def test_variable_is_recognized_in_any_spelling(spelling):
+    error = f"ValueError (config.py:3): the {spelling} is invalid in this environment"
+
+    assert blame.named(error, ["CONFIG", "ENV", "SHOP_LOG_LEVEL"]) == ["SHOP_LOG_LEVEL"]
+
+
+def test_common_word_does_not_name_a_variable():
+    assert blame.named("TypeError: the name must be a string", ["DB_NAME"]) == []
+
+
+@pytest.mark.parametrize("first_line", ["import jobs", "def of_a_newer_python(!): pass"])
+def test_computed_queue_is_located(tmp_path, first_line):
+    calls = "add.apply_async(queue='mail')\nadd.apply_async(queue=None)\nadd.s().set(\n    queue=LANE)\n"
+    write(tmp_path, {"web.py": f"{first_line}\n{calls}"})
+
+    found = search.search([tmp_path / "web.py"], tmp_path)
+
+    assert (found.queues, found.computed_queues) == ({"mail"}, ["web.py:5"])
+
+
+@pytest.mark.parametrize(
+    ("error", "is_library"),
+    [
+        ("OSError: cannot load library 'libpango-1.0-0'", True),
+        ("ImportError: libGL.so.1: cannot open shared object file: No such file or directory", True),
+        ("ImportError: failed to find libmagic.  Check your installation", True),
+        ('ImproperlyConfigured: Could not find the GDAL library (tried "gdal")', True),
+        ("FileNotFoundError: could not find /var/lib/celery/shop/library", False),
+        ("ModuleNotFoundError: No module named 'library'", False),
+    ],
+)
+def test_missing_library_names_the_setting(error, is_library):
+    assert ("celery_app_packages" in str(library_advice(error))) == is_library
+
+
+def test_rabbitmq_group_is_added_once_and_survives_the_switch_to_a_lab(tmp_path):
+    file = tmp_path / "hosts.yml"
+    for is_lab in (False, False, True):
+        file.write_text(hosts_file.wanted(file, "", "", lab=is_lab, broker="" if is_lab else "rabbitmq"))
+
+    groups = yaml.safe_load(file.read_text())["all"]["children"]
+    assert (groups["rabbitmq"], "lab" in groups, file.read_text().count("rabbitmq")) == ({"hosts": {"app1": None}}, True, 1)
+
+
+def test_rabbitmq_group_is_not_guessed_for_other_hosts(tmp_path):
+    (file := tmp_path / "hosts.yml").write_text("redis: {hosts: {one: , two: }}\n")
+
+    with pytest.raises(InspectionError, match="Add the group rabbitmq"):
+        hosts_file.wanted(file, "", "", lab=False, broker="rabbitmq")
+
+
+def test_advice_for_requirements_in_keeps_the_private_index(tmp_path):
+    write(tmp_path, {"requirements.in": "--extra-index-url https://packages.invalid/\ncelery\n"})
+
+    with pytest.raises(InspectionError, match="--emit-index-url"):
+        manifests.governing(tmp_path, tmp_path, [], [], "")
