@@ -159,7 +159,7 @@ def test_factory_in_a_src_directory_with_a_schedule(tmp_path):
     found = inspect(tmp_path, {"src/shop/__init__.py": factory, "alembic.ini": ""})
 
     assert (found.settings["celery_app_application"], found.settings["celery_app_python_path"]) == ("shop:make", ["src"])
-    assert "`alembic heads` failed" in str(found.undecided)
+    assert "`alembic heads` failed" in str(found.unchecked)
     assert "1 in beat_schedule" in found.summary[-1]
 
 

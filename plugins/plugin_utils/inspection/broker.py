@@ -16,6 +16,8 @@ from .loading import Loaded
 from .questions import INIT
 
 RABBITMQ_SECRETS = ("celery_app_rabbitmq_password", "rabbitmq_administrator_password", "rabbitmq_cookie")
+#: The lines that `choose` appends to main.yml.
+OWN_LINES = re.compile(rf"(?m)^(celery_broker|rabbitmq_minimum_nodes|{'|'.join(RABBITMQ_SECRETS)}): .*\n")
 #: The names of kombu's transports that the deployment replaces with Redis.
 TRANSPORT = re.compile(r"((?:py)?amqps?|librabbitmq|sqs|gcpubsub|azure\w+|confluentkafka|mongodb|sqla\w*)(?:\+[\w+]+)?://")
 

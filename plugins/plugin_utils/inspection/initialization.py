@@ -196,7 +196,7 @@ class Initialization:
     def _describe(self, folder: Path, work: Path, *, is_lab: bool) -> tuple[Proposal, Installation, Loaded]:
         """Inspect the application, and put the result into the inventory."""
         target, options = environment.Environment(folder, self.secrets), self.options
-        is_example = target.main.text == (paths.PLAYBOOKS / "files/project/main.yml").read_text()
+        is_example = broker.OWN_LINES.sub("", target.main.text) == (paths.PLAYBOOKS / "files/project/main.yml").read_text()
         current = {} if is_example else target.main.values
         imported, remarks = importing.read(Path(options["env_file"]), with_servers=not is_lab) if options["env_file"] else ({}, [])
         self._remarks += [f"Environment: {remark}" for remark in remarks]
