@@ -262,7 +262,7 @@ class Initialization:
         yield from found.summary
         yield f"{'Inventory':<13}{os.path.relpath(self.folder / inventory.MAIN)}{'' if self.source else ' (no application was inspected)'}"
         remarks = [*self._remarks, *found.undecided]
-        if (vault := self.folder / environment.VAULT).exists() and not vault.read_bytes().startswith(b"$ANSIBLE_VAULT"):
+        if (vault := self.folder / environment.VAULT).exists() and b"$ANSIBLE_VAULT" not in vault.read_bytes():
             remarks.append("Secrets: before you commit, run `celery-stack vault encrypt`. From then on, add --ask-vault-pass.")
         yield from ["", "Remarks:"] if remarks else []
         yield from (f"  - {self._localized(printable(remark))}" for remark in dict.fromkeys(remarks))

@@ -374,7 +374,7 @@ def _declared(found: Installation, manifest: manifests.Manifest) -> list[Line]:
         lines = parse("\n".join(_dependencies(found)), own, found.directory)
     else:
         selection = (parts["extras"], parts["groups"], found.undecided.append, manifest.member)
-        lines = celery_release.required(manifest.directory / own, manifest.directory, *selection)
+        lines = celery_release.required(manifest.directory / own, manifest.directory, *selection, found.answers.build_variables)
     found.lock_settings = {f"celery_app_lock_{name}": value for name, value in {**parts, "member": manifest.member}.items() if value}
     if own not in lock_file.TOOLS:
         module = manifest.directory / found.candidates[0].file.parent.relative_to(found.directory)

@@ -106,7 +106,8 @@ celery_app_default_queue: # default
 # priority 0 to 4. RabbitMQ 4.3 always delivers the highest number first. RabbitMQ 3.10 (Debian 12) ignores priorities.
 celery_app_routes: {}
 # Seconds until `SoftTimeLimitExceeded` is raised in a task. The limit includes storing the result, which can take about 10 seconds during a
-# Redis failover. 0 means no soft limit. Defaults to the application's own setting, or else 600.
+# Redis failover. 0 means no soft limit. Defaults to the application's own setting, or else 600, or two thirds of a `celery_app_time_limit`
+# above 900 or up to 600.
 celery_app_soft_time_limit: # 600
 # Seconds until the process that runs a task is killed. 0 turns off this limit and the default soft limit. Defaults to the application's own
 # setting, or else 900.
