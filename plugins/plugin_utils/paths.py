@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from ansible import constants
-
 COLLECTION = "celery_platform.stack"
 ROOT = Path(__file__).resolve().parents[2]
 ROLES = ROOT / "roles"
@@ -16,6 +14,9 @@ INSTALLED = (ROOT / "MANIFEST.json").exists()
 
 def user_directory() -> Path:
     """Return the directory of the user's ansible.cfg, or the current directory if the configuration is the account's or the system's."""
+    # The model reads this module, and must not depend on Ansible.
+    from ansible import constants
+
     config = Path(constants.CONFIG_FILE or "")
     return config.parent if config.name == "ansible.cfg" and config.parent != Path("/etc/ansible") else Path.cwd()
 

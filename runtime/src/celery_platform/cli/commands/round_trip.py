@@ -22,7 +22,7 @@ from celery_platform.exceptions import PlatformError
 from celery_platform.settings import Settings
 
 #: Seconds to wait for the workers' figures. It passes only if a worker is stopped.
-COMPARE_TIMEOUT = 2
+_COMPARE_TIMEOUT = 2
 
 
 class Unavailable(click.ClickException, PlatformError):
@@ -80,7 +80,7 @@ def _watch(app: Celery, workers: tuple[str, ...], peers: tuple[str, ...], second
     deadline = time.monotonic() + seconds
     while True:
         try:
-            summaries = run_summary.ask(app, peers, COMPARE_TIMEOUT)
+            summaries = run_summary.ask(app, peers, _COMPARE_TIMEOUT)
         except (Unconfirmed, Blocked):
             # A full broker must not stop the deploy that cures it.
             summaries = {}
