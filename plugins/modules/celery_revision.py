@@ -619,7 +619,7 @@ class Site:
 
     def _report_obstacle(self, obstacle: str, history: History) -> None:
         if self._broken:
-            raise UnitError(self._broken.report(rolled_back=False))
+            raise UnitError(self._broken.report())
         if obstacle and self._goes_back:
             self._module.warn(f"{socket.gethostname()} was rolled back, but the test task could not be run. {obstacle}")
         elif obstacle:
@@ -664,7 +664,7 @@ class Site:
             UnitError: always, unless a rollback finds that both revisions fail. It then switches to its target again.
         """
         failed, message = self.running(), f"The new revision failed to start. Rolled back to the previous revision.\n{error}"
-        message = self._broken.report(rolled_back=True) if self._broken else message
+        message = self._broken.report(history.name_at(f"{self.folder(revision)}/{RELEASE}")) if self._broken else message
         self.services.record.fallback = ""
         try:
             self.switch(revision, undo=True)

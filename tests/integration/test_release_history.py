@@ -861,5 +861,6 @@ def test_deploy_of_settings_is_not_compared(host):
 def test_host_rolls_back_if_it_is_watched_or_its_processes_die(host, options, error):
     host.deploy("a")
     host.task_errors["b"] = error
-    assert f"with {error}\nRolled this host back" in host.fail_to_deploy("b", None, try_command=COMPARE + options)
+    message = host.fail_to_deploy("b", None, try_command=COMPARE + options)
+    assert (f"with {error}\nRolled this host back" in message, f"rollback --to {name_of('a')} " in message) == (True, True)
     assert (host.letter(), "broke tasks" in host.row("b")) == ("a", True)

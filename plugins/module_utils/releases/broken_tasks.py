@@ -36,15 +36,16 @@ class BrokenTasks(UnitError):
         more = [f"and {len(found) - LISTED} more tasks"] if len(found) > LISTED else []
         super().__init__("\n  ".join(["These tasks mostly succeeded before this release, and now mostly fail:", *lines[:LISTED], *more]))
 
-    def report(self, rolled_back: bool) -> str:
-        """Return the message with the next commands."""
+    def report(self, restored: str = "") -> str:
+        """Return the message with the next commands. `restored` is the release to which this host has rolled back, if it has."""
         letters = f"{self._program} dead-letters"
-        state = "Rolled this host back to the previous revision." if rolled_back else "This host keeps the new release."
-        rollback = "Roll back any hosts that switched earlier" if rolled_back else "Roll back"
+        state = "Rolled this host back to the previous revision." if restored else "This host keeps the new release."
+        # Without a target, the command would go one release further back if no other host has switched.
+        rollback, target = ("Roll back any hosts that switched earlier", f" --to {restored}") if restored else ("Roll back", "")
         lines = [
             f"{self}\n{state} No further host was switched.",
             f"Show the errors: {letters} groups --since 1h {self._option}",
-            f"{rollback}: {self._program} rollback {self._option}",
+            f"{rollback}: {self._program} rollback{target} {self._option}",
             *(f"Then replay: {letters} replay --all --task {name} --since 1h {self._option}" for name in self._names),
             "If an outside service failed at the moment of the switch, deploy again when the tasks succeed.",
         ]
