@@ -283,7 +283,7 @@ argument_specs:
       celery_app_deploy_watch:
         description: >-
           Seconds for which a deploy watches each host's tasks after a switch to a new release. If the release breaks a task, the host
-          rolls back. With C(0), the deploy compares the runs only once, and fails without a rollback.
+          rolls back. With C(0), the deploy compares only the first runs, and fails without a rollback.
         type: int
         default: 0
       celery_app_rollback_commands:

@@ -1,7 +1,9 @@
 """Real workers record their runs, and the deploy's test and the hosts' checks judge them."""
 
 import json
+import re
 import uuid
+from concurrent.futures import ThreadPoolExecutor, wait
 
 import pytest
 from ansible_collections.celery_platform.stack.plugins.module_utils.health.work import Watch
@@ -92,6 +94,20 @@ def test_broken_release_is_recorded_and_reported(shop, start):
     assert percentile(old["reset_password"].durations, 0.5) > 0.04
     assert old["reset_password"].waits.total() == (0 if "amqp" in shop.environment["CELERY_PLATFORM_BROKER_URL"] else 1)
     assert b"s3cret" not in b"".join(path.read_bytes() for path in (shop.folder / "runs").iterdir())
+
+
+@on_redis
+def test_comparison_waits_for_further_runs_after_a_first_error(shop, start):
+    with start("old"):
+        run(shop, 30)
+    with start("new", "raises"), ThreadPoolExecutor() as threads:
+        run(shop, 1)
+        tested = threads.submit(round_trip, shop, f"--compare={NODE}", status=65)
+        wait_for("the test task", lambda: re.search("ping.* succeeded", shop.log()))
+        # Long enough for a comparison that does not wait to have passed.
+        wait([tested], timeout=4)
+        run(shop, 4)
+        assert '"errors": 5' in tested.result().stdout
 
 
 @on_redis

@@ -86,20 +86,25 @@ def error_rate(tally: Tally) -> float:
 
 
 def _is_worse(tally: Tally, rate: float) -> bool:
+    return tally.errors > tally.succeeded and tally.tail.count("e") > len(tally.tail) / 2 and 0 < rate <= 0.5
+
+
+def _is_significant(tally: Tally, rate: float) -> bool:
     errors, successes = tally.errors, tally.succeeded
-    if errors < MIN_ERRORS or errors <= successes or tally.tail.count("e") <= len(tally.tail) / 2 or not 0 < rate <= 0.5:
-        return False
     # The Chernoff bound on the probability of so many errors. Without it, a task that often fails would stop deploys by chance.
     share = errors / (errors + successes)
     surprise = errors * math.log(share / rate) + (successes * math.log((1 - share) / (1 - rate)) if successes else 0)
-    return math.exp(-surprise) < CHANCE
+    return errors >= MIN_ERRORS and math.exp(-surprise) < CHANCE
 
 
-def regressions(summaries: Mapping[str, Summary | None], release: str) -> Iterator[dict[str, Any]]:
-    """Yield the tasks that mostly succeeded before a release, mostly fail with it, and do not fail on workers of other releases."""
+def regressions(summaries: Mapping[str, Summary | None], release: str, *, suspected: bool = False) -> Iterator[dict[str, Any]]:
+    """Yield the tasks that mostly succeeded before a release, mostly fail with it, and do not fail on workers of other releases.
+
+    With `suspected`, also yield the tasks that have too few runs to exclude chance.
+    """
     own = [summary for summary in summaries.values() if summary and summary.release == release]
     others = Tallies.merged(summary.tasks for summary in summaries.values() if summary and summary.release != release)
     for name, tally in Tallies.merged(summary.tasks for summary in own).items():
         rate = max((summary.rates[name] for summary in own if name in summary.rates), default=1)
-        if _is_worse(tally, rate) and not has_begun_to_fail(others.get(name, Tally())):
+        if _is_worse(tally, rate) and (suspected or _is_significant(tally, rate)) and not has_begun_to_fail(others.get(name, Tally())):
             yield {"task": name, "release": release, "errors": tally.errors, "runs": tally.errors + tally.succeeded, "error": tally.error}

@@ -23,6 +23,8 @@ from celery_platform.settings import Settings
 
 #: Seconds to wait for the workers' figures. It passes only if a worker is stopped.
 _COMPARE_TIMEOUT = 2
+#: Seconds to wait for further runs if a task's first runs in a release have failed.
+_SUSPECT_TIME = 15
 
 
 class Unavailable(click.ClickException, PlatformError):
@@ -77,7 +79,7 @@ def _watch(app: Celery, workers: tuple[str, ...], peers: tuple[str, ...], second
     """For a deploy, return the tasks that the release of `workers` has broken. `peers` are all workers of the application."""
     from celery_platform._observability import run_summary
 
-    deadline = time.monotonic() + seconds
+    started = time.monotonic()
     while True:
         try:
             summaries = run_summary.ask(app, peers, _COMPARE_TIMEOUT)
@@ -86,7 +88,8 @@ def _watch(app: Celery, workers: tuple[str, ...], peers: tuple[str, ...], second
             summaries = {}
         release = next((summary.release for worker in workers if (summary := summaries.get(worker))), None)
         found = [] if release is None else list(run_summary.regressions(summaries, release))
-        if found or time.monotonic() >= deadline:
+        is_suspect = release is not None and any(run_summary.regressions(summaries, release, suspected=True))
+        if found or time.monotonic() - started >= max(seconds, _SUSPECT_TIME * is_suspect):
             if release is None:
                 click.echo("Warning: The release's tasks were not compared with earlier runs, because no worker reported them.", err=True)
             return found
