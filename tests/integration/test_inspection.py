@@ -366,6 +366,13 @@ def test_operators_shell_does_not_supply_variables(tmp_path, monkeypatch):
     assert "does not start without SHOP_REGION" in str(inspect(tmp_path, application("os.environ['SHOP_REGION']")).obstacles)
 
 
+def test_all_missing_imports_of_a_file_are_named(tmp_path):
+    tasks = "import os, yaml\nimport helpers\nimport absent_one\nfrom absent_two.frames import Frame\nif False:\n    import optional\n"
+    (obstacle,) = inspect(tmp_path, {"shop.py": INSTANCE + tasks, "helpers.py": ""}).obstacles
+
+    assert obstacle.text.endswith("No module named 'absent_one'\nThese imports of that file appear to be missing too: absent_two.")
+
+
 def test_write_outside_the_sandbox_is_an_obstacle(tmp_path):
     (obstacle,) = inspect(tmp_path, application("open('/opt/missing-shop/shop.log', 'a')")).obstacles
 

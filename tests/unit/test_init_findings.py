@@ -3,7 +3,16 @@
 import pytest
 import yaml
 from ansible_collections.celery_platform.stack.plugins.module_utils.host.missing_library import library_advice
-from ansible_collections.celery_platform.stack.plugins.plugin_utils.inspection import blame, evidence, hosts_file, manifests, native, search
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.inspection import (
+    blame,
+    evidence,
+    hosts_file,
+    manifests,
+    missing_modules,
+    native,
+    search,
+)
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.inspection.installation import Installation
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.inspection.questions import InspectionError
 
 from support.build_site import write
@@ -89,3 +98,11 @@ def test_advice_for_requirements_in_keeps_the_private_index(tmp_path):
 
     with pytest.raises(InspectionError, match="--emit-index-url"):
         manifests.governing(tmp_path, tmp_path, [], [], "")
+
+
+def test_missing_module_names_another_file_of_dependencies(tmp_path):
+    found = Installation(tmp_path, "shop", ".", is_package=False, requirements_file="uv.lock")
+    write(found.directory, {"uv.lock": "", "requirements.txt": ""})
+
+    assert "init --requirements requirements.txt" in missing_modules.advice(found, "ModuleNotFoundError: No module named 'pdf'")
+    assert missing_modules.advice(found, "ModuleNotFoundError: No module named 'shop.renamed'") == ""

@@ -38,7 +38,13 @@ def run(command: Sequence[str], path: Path) -> subprocess.CompletedProcess[str]:
 def error_of(completed: subprocess.CompletedProcess[str]) -> str:
     """Return the end of a command's output, on one line and without logins."""
     lines = without_logins(completed.stderr or completed.stdout).splitlines()
-    return " ".join([line.strip() for line in lines if line.strip() and not line.startswith(("Using ", "Resolved "))][-6:]).rstrip(".")
+    return " ".join(
+        [
+            line.strip()
+            for line in lines
+            if line.strip() and not line.startswith(("Using ", "Resolved ", "warning: ", "hint: To update the lockfile"))
+        ][-6:]
+    ).rstrip(".")
 
 
 def uv(path: Path) -> list[str]:

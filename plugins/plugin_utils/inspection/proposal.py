@@ -9,7 +9,7 @@ from pathlib import Path
 from ...module_utils.builds.build_system import pyproject
 from ...module_utils.host import missing_library
 from ..inventories.application_environment import PLAIN, escaped
-from . import blame, broker, database, env_file, native, variables, verdict, workers
+from . import blame, broker, database, env_file, missing_modules, native, variables, verdict, workers
 from .installation import DEBIAN_PYTHONS, Installation
 from .loading import Loaded, examine, run
 from .questions import INIT, Obstacle, listed, printable
@@ -120,6 +120,7 @@ def _load_failure(installation: Installation, loaded: Loaded) -> Obstacle:
         problem = "The application's own package cannot be built, and it does not load from its directory either"
         return Obstacle(f"{problem}:\n{installation.build_error}\n{error}")
     if blame.CODE_ERROR.match(error):
+        error += missing_modules.advice(installation, error)
         return Obstacle(f"The application could not be loaded. Correct its code or its dependencies:\n{error}")
     error += variables.reads(loaded, "CONFIG|(?<!DJANGO_)SETTINGS")
     read = [name for name in loaded.plain.read if env_file.NAME.fullmatch(name) and not env_file.RESERVED.fullmatch(name)]

@@ -100,6 +100,8 @@ def _obstacle(output: str, installation: Installation, loaded: Loaded) -> Obstac
     problem = f"The deploy's check fails:\n{error}"
     if oldest := re.search(r"requires redis-py versions (\S+)", error):
         return installation.upgrade(problem, [f"redis>={oldest[1]}"])
+    if "cannot load the beat scheduler" in error:
+        return Obstacle(f"{problem}\nAdd its package to the dependencies, or change or remove celery_beat_scheduler in main.yml.")
     refused = dict.fromkeys(re.findall(r"(?m)^([a-z_]+): ", error.partition("as it does on plain Celery.")[2]))
     if "task_always_eager" in refused and (names := list(filter(SWITCHES["is_eager"].fullmatch, loaded.read))):
         return Obstacle(f"{problem}\nThe application reads {listed(names)}. Set a value that turns off eager mode.", set_command(names))
