@@ -31,7 +31,7 @@ from pathlib import Path
 from ansible.module_utils.basic import AnsibleModule
 
 from ..module_utils.builds.build_sandbox import own, seal
-from ..module_utils.host.missing_library import library_advice
+from ..module_utils.host.load_errors import load_advice
 from ..module_utils.host.private_environment import LOGIN
 
 
@@ -42,7 +42,7 @@ def _run(command: Sequence[str], copy: Path, number: int) -> None:
         output = LOGIN.sub("://", done.stdout.decode(errors="replace"))[-2000:]
         shown = "".join(character for character in output if character.isprintable() or character == "\n")
         problem = f"command {number} of celery_app_build_commands exited with status {done.returncode}:"
-        raise OSError("\n".join([problem, shown, *library_advice(output)]))
+        raise OSError("\n".join([problem, shown, *load_advice(output)]))
 
 
 def build(release: Path, user: str, launcher: Sequence[str]) -> int:

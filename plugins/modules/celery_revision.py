@@ -199,7 +199,7 @@ from typing import Any
 from ansible.module_utils.basic import AnsibleModule
 
 from ..module_utils.host import safe_paths
-from ..module_utils.host.missing_library import library_advice
+from ..module_utils.host.load_errors import load_advice
 from ..module_utils.host.ownership import UNITS
 from ..module_utils.host.systemd_units import DRAINED, Systemd, UnitError, remove_files, replace_link, result_of
 from ..module_utils.releases import broken_tasks, comparison, deploy_commands, timers
@@ -415,7 +415,7 @@ class Site:
         if code:
             lines = [line for line in (out + error).strip().splitlines() if not line.startswith((WARNING, ANSWER))][-CHECK_LINES:]
             lines += [WRITABLE] if any("Read-only file system" in line for line in lines) else []
-            lines += library_advice(out + error) or other_python(os.path.join(self._next, RELEASE))
+            lines += load_advice(out + error) or other_python(os.path.join(self._next, RELEASE))
             raise UnitError(
                 "The application failed to start with the new settings. The running services were not changed.\n" + "\n".join(lines)
             )

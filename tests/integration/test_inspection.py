@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -165,7 +166,7 @@ def test_factory_in_a_src_directory_with_a_schedule(tmp_path):
 
 @only_in_test_all
 def test_application_that_does_not_load_is_still_described(tmp_path):
-    found = inspect(tmp_path, {"shop.py": "import missing_library\nfrom celery import Celery\napp = Celery()\n"})
+    found = inspect(tmp_path, {"shop.py": "import load_errors\nfrom celery import Celery\napp = Celery()\n"})
 
     assert found.settings["celery_app_application"] == "shop:app"
     assert "missing_library" in found.obstacles[0].text
@@ -371,6 +372,15 @@ def test_all_missing_imports_of_a_file_are_named(tmp_path):
     (obstacle,) = inspect(tmp_path, {"shop.py": INSTANCE + tasks, "helpers.py": ""}).obstacles
 
     assert obstacle.text.endswith("No module named 'absent_one'\nThese imports of that file appear to be missing too: absent_two.")
+
+
+def test_compilation_at_run_time_needs_its_allowance(tmp_path):
+    compiles = "import mmap\ntry: mmap.mmap(-1, 4096, prot=7)\nexcept OSError: raise OSError('cannot allocate executable memory')"
+    refused = inspect(tmp_path / "refused", application(compiles)).obstacles
+    allowed = inspect(tmp_path / "allowed", application(compiles), inventory={"celery_app_sandbox_allow": ["jit"]}).obstacles
+
+    can_refuse = tuple(map(int, re.findall(r"\d+", os.uname().release)[:2])) >= (6, 3)
+    assert (["Add jit to celery_app_sandbox_allow" in obstacle.text for obstacle in refused], allowed) == ([True] * can_refuse, [])
 
 
 def test_write_outside_the_sandbox_is_an_obstacle(tmp_path):

@@ -2,7 +2,7 @@
 
 import pytest
 import yaml
-from ansible_collections.celery_platform.stack.plugins.module_utils.host.missing_library import library_advice
+from ansible_collections.celery_platform.stack.plugins.module_utils.host.load_errors import load_advice
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.inspection import (
     blame,
     evidence,
@@ -74,7 +74,7 @@ def test_computed_queue_is_located(tmp_path, first_line):
     ],
 )
 def test_missing_library_names_the_setting(error, is_library):
-    assert ("celery_app_packages" in str(library_advice(error))) == is_library
+    assert ("celery_app_packages" in str(load_advice(error))) == is_library
 
 
 def test_rabbitmq_group_is_added_once_and_survives_the_switch_to_a_lab(tmp_path):

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Collection, Mapping
 
-from ...module_utils.host import missing_library
+from ...module_utils.host import load_errors
 
 CONNECTION_ERROR = re.compile(r"Network is unreachable|Connection refused|name resolution|OperationalError|ConnectionError")
 #: Without their prefix, these parts of a name occur in unrelated errors.
@@ -16,7 +16,7 @@ CODE_ERROR = re.compile(r"ModuleNotFoundError|ImportError|NameError|SyntaxError|
 
 def has_other_cause(error: str) -> bool:
     """Return whether an error is of a kind that a rejected value does not explain."""
-    return bool(CONNECTION_ERROR.search(error) or CODE_ERROR.match(error) or READ_ONLY in error or missing_library.ERROR.search(error))
+    return bool(CONNECTION_ERROR.search(error) or CODE_ERROR.match(error) or READ_ONLY in error or load_errors.load_advice(error))
 
 
 def named(error: str, names: Collection[str]) -> list[str]:

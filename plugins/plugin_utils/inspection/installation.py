@@ -131,6 +131,13 @@ class Installation:
         return [str(self.work), *SANDBOX_WRITABLE, *own]
 
     @property
+    def allows_jit(self) -> bool:
+        """Whether the hosts let the application compile code at run time."""
+        inventory = self.answers.inventory
+        is_lifted = bool({"jit", "browser"} & {*(inventory.get("celery_app_sandbox_allow") or ())})
+        return is_lifted or inventory.get("celery_app_runtime") == "container"
+
+    @property
     def may_install(self) -> bool:
         """The operator's value of `celery_app_install`."""
         return bool(boolean(self.answers.inventory.get("celery_app_install", True), strict=False))

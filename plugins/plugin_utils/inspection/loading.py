@@ -192,7 +192,14 @@ def examine(installation: Installation, candidate: Candidate, variables: Mapping
     names = {file.relative_to(candidate.root).parts[0] for file in installation.files if file.is_relative_to(candidate.root)}
     roots = [candidate.root, *(installation.venv.glob("lib/*/site-packages") if installation.is_installed_as_package else ())]
     own = {root / name for root in roots for name in names}
-    arguments = (path, str(candidate), installation.findings.setup, json.dumps(installation.writable), *own)
+    arguments = (
+        path,
+        str(candidate),
+        installation.findings.setup,
+        json.dumps(installation.writable),
+        "jit" * installation.allows_jit,
+        *own,
+    )
     error = run(installation, candidate, variables, "python", "-P", PROBE, *arguments)
     report = Report(**json.loads(path.read_text())) if path.exists() else Report(error=error or "it exited during the import")
     installation.written += report.written

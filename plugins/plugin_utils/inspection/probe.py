@@ -1,8 +1,9 @@
 """A program that loads an application in its own virtual environment, and writes what it finds to a JSON file.
 
-    python probe.py REPORT APPLICATION SETUP WRITABLE ROOT…
+    python probe.py REPORT APPLICATION SETUP WRITABLE JIT ROOT…
 
-WRITABLE is a JSON list of directories. The roots are the directories and files of the application's own code.
+WRITABLE is a JSON list of directories. JIT is empty unless code may be compiled at run time. The roots are the directories and files
+of the application's own code.
 """
 
 from __future__ import annotations
@@ -61,6 +62,13 @@ def watch_writes(written: list[str], writable: list[str]) -> None:
                 written.append(path.removeprefix(top) + "/" * (event == "os.mkdir"))
 
     sys.addaudithook(hook)
+
+
+def deny_executable_memory() -> None:
+    """Apply the sandbox's MemoryDenyWriteExecute=, with PR_SET_MDWE. It has no effect before Linux 6.3, or on another system."""
+    with suppress(ImportError, AttributeError):
+        ctypes = import_module("ctypes")
+        ctypes.CDLL(None).prctl(65, *map(ctypes.c_ulong, (1, 0, 0, 0)))
 
 
 def model_variables(roots: tuple[str, ...]) -> Iterator[tuple[str, object]]:
@@ -168,7 +176,7 @@ def describe_error(error: Any, roots: tuple[str, ...], unset: list[str]) -> str:
     return f"{type(error).__name__}{''.join(places[-1:])}: {text}"
 
 
-def main(report: str, application: str, setup: str, writable: str, *roots: str) -> None:
+def main(report: str, application: str, setup: str, writable: str, jit: str, *roots: str) -> None:
     """Load the application as a worker does, and write the report."""
     unset: list[str] = []
     read: list[str] = []
@@ -179,6 +187,8 @@ def main(report: str, application: str, setup: str, writable: str, *roots: str) 
 
         watch_environment(roots, unset, read)
         watch_writes(written, json.loads(writable))
+        if not jit:
+            deny_executable_memory()
         app = discovery.find(application, setup)
         # Django's system checks may need the database.
         os.environ["CELERY_SKIP_CHECKS"] = "1"

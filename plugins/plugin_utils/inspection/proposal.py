@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from ...module_utils.builds.build_system import pyproject
-from ...module_utils.host import missing_library
+from ...module_utils.host import load_errors
 from ..inventories.application_environment import PLAIN, escaped
 from . import blame, broker, database, env_file, missing_modules, native, variables, verdict, workers
 from .installation import DEBIAN_PYTHONS, Installation
@@ -51,6 +51,10 @@ def propose(installation: Installation, *, has_cache: bool = True) -> tuple[Prop
         _missing_tasks(proposal, installation, loaded)
         _build_commands(proposal, installation, loaded)
         _open_questions(proposal, installation, loaded)
+    if not installation.allows_jit and (compilers := [name for name in ("numba", "torch") if name in loaded.plain.modules]):
+        proposal.unchecked.append(
+            f"Sandbox: tasks that use {listed(compilers)} may need this line in main.yml: celery_app_sandbox_allow: [jit]"
+        )
     proposal.unchecked[:0] = [*_system_packages(proposal, installation), *broker.remarks(installation, loaded)]
     proposal.undecided, proposal.unchecked = list(map(printable, proposal.undecided)), list(map(printable, proposal.unchecked))
     proposal.summary = [f"{label:<13}{printable(text)}" for label, text in _summary(proposal, installation, loaded).items() if text]
@@ -109,8 +113,10 @@ def _load_failure(installation: Installation, loaded: Loaded) -> Obstacle:
     if blame.CONNECTION_ERROR.search(error):
         problem = "The application connects to a server while it loads, so only a deploy can check it, and its queues are unknown"
         return Obstacle(f"{problem}:\n{error}", "celery-stack deploy")
-    if missing_library.ERROR.search(error):
+    if load_errors.MISSING_LIBRARY.search(error):
         return Obstacle(f"The application needs a system library. Install it on this machine, and add it to celery_app_packages:\n{error}")
+    if load_errors.EXECUTABLE_MEMORY.search(error):
+        return Obstacle(f"{load_errors.ALLOW_JIT} in main.yml:\n{error}")
     if blame.READ_ONLY in error:
         return variables.write_refusal(error)
     if loaded.blamed:
