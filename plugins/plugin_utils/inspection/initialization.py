@@ -107,7 +107,8 @@ def _schedule_warning(found: Proposal, loaded: Loaded) -> list[str]:
     return [
         printable(
             f"Warning: the deploy starts beat, which runs the application's schedule{tasks and f' ({tasks})'}. These tasks can reach real "
-            "services from the lab. To prevent that, remove the group celery_beat from hosts.yml first."
+            "services from the lab. To prevent that, remove the group celery_beat from hosts.yml, and add "
+            "host_checks_ignored: [CeleryBeatMissing] to main.yml."
         )
     ]
 
