@@ -3,13 +3,15 @@
 import random
 import time
 from collections import Counter
+from dataclasses import replace
 
 import pytest
 
+from celery_platform._control import ping
 from celery_platform._core import run_records
 from celery_platform._core.outcomes import Outcome
 from celery_platform._core.run_records import DAY, HOUR, MAX_NAMES, OTHERS, WEEK, Tallies, bucket, percentile
-from celery_platform._observability import run_files, run_recorder
+from celery_platform._observability import run_files, run_recorder, run_summary
 from celery_platform._observability.run_recorder import Recorder
 from celery_platform._observability.run_summary import Summary, regressions
 
@@ -166,3 +168,12 @@ def test_unwritable_directory_is_logged_once_and_the_minute_is_written_later(tmp
 def test_percentile_is_within_nine_percent(seconds):
     histogram = Counter({bucket(seconds / 10): 90, bucket(seconds): 10})
     assert (percentile(histogram, 0.5), percentile(histogram, 0.95)) == pytest.approx((seconds / 10, seconds), rel=0.091)
+
+
+@pytest.mark.parametrize(("uptimes", "error"), [([3, 6, 9], ""), ([9, 2, 5], ""), ([9, 2, 5, 1], "it keeps restarting")])
+def test_worker_with_long_tasks_may_restart_once_during_its_test(monkeypatch, uptimes, error):
+    working = Recorder(None, "new", START).summary([], True)
+    replies, seen = iter({"one": replace(working, uptime=uptime)} for uptime in uptimes), {}
+    monkeypatch.setattr(run_summary, "ask", lambda *_, **__: next(replies))
+    (answer,) = [one for number in range(len(uptimes)) for one in ping._judge_busy(None, ["one"], seen, number == len(uptimes) - 1)]
+    assert (answer.error.partition(",")[0], isinstance(answer, ping.UntestedPing)) == (error, not error)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import time
 from collections.abc import Collection, Container, Iterator, Sequence
 from contextlib import suppress
+from itertools import pairwise
 from typing import NamedTuple
 
 from celery import Celery
@@ -111,18 +112,24 @@ def ping_queues(app: Celery, names: list[str], timeout: float) -> Iterator[PingR
     yield from (PingResult(name, None, f"no reply within {timeout:g} s") for name in waiting)
 
 
-def _judge_busy(app: Celery, workers: Collection[str], elapsed: float, is_final: bool) -> Iterator[PingResult]:
-    """Yield a result for the workers whose runs decide their test. With `is_final`, yield one for every worker that replies."""
+def _judge_busy(app: Celery, workers: Collection[str], uptimes: dict[str, list[float]], is_final: bool) -> Iterator[PingResult]:
+    """Yield a result for the workers whose runs decide their test. With `is_final`, yield one for every worker that replies.
+
+    `uptimes` collects each worker's replies over several calls.
+    """
     for worker, runs in run_summary.ask(app, workers, timeout=1).items():
         if runs is None or worker not in workers:
             continue
+        uptimes.setdefault(worker, []).append(runs.uptime)
+        restarts = sum(later < earlier for earlier, later in pairwise(uptimes[worker]))
         if runs.lost > runs.completed and (is_final or runs.lost >= MAX_LOST):
             names = sorted(name for name, tally in runs.tasks.items() if tally.error.startswith("WorkerLostError"))
             yield PingResult(worker, None, f"its process died in {runs.lost} runs of {', '.join(names[:5]) or 'the test task'}")
         elif runs.completed and not runs.lost:
             yield PingResult(worker, None)
-        elif is_final and runs.uptime < elapsed - RUNS_INTERVAL and not runs.completed:
-            yield PingResult(worker, None, "it restarted during the test, and has completed no run")
+        # A single restart may be the worker's own unit, which takes over from its temporary copy.
+        elif restarts > 1 and not runs.completed:
+            yield PingResult(worker, None, "it keeps restarting, and has completed no run")
         elif is_final and (runs.completed or runs.tasks or not runs.idle):
             yield (PingResult if runs.completed else UntestedPing)(worker, None)
 
@@ -150,6 +157,7 @@ def ping_workers(
     has_results = bool(app.conf.result_backend)
     silent, queues = set(workers), dict[str, str]()
     results: list[AsyncResult] = []
+    uptimes: dict[str, list[float]] = {}
     batch_size = 0
     while (silent or queues) and time.monotonic() < started + timeout:
         if silent:
@@ -175,10 +183,10 @@ def ping_workers(
                 yield PingResult(worker, time.monotonic() - started)
         if queues and (not has_results or time.monotonic() > looked + RUNS_INTERVAL):
             looked = time.monotonic()
-            for answer in _judge_busy(app, [*queues], looked - started, is_final=False):
+            for answer in _judge_busy(app, [*queues], uptimes, is_final=False):
                 del queues[answer.queue]
                 yield answer
-    final = {answer.queue: answer for answer in _judge_busy(app, [*queues], timeout, is_final=True)} if queues else {}
+    final = {answer.queue: answer for answer in _judge_busy(app, [*queues], uptimes, is_final=True)} if queues else {}
     for worker in sorted(silent | queues.keys()):
         yield final.get(worker) or PingResult(worker, None, f"no reply within {timeout:g} s")
     deadline = time.monotonic() + CLEANUP_TIMEOUT
