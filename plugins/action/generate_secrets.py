@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import base64
 import fnmatch
+import json
 import math
 import os
 import re
@@ -56,7 +57,9 @@ def random_value(name: str) -> str | list[str]:
 
 def as_yaml(name: str, value: Any) -> str:
     """Return `name: value` in YAML, with what the value needs of quotes."""
-    mapping: str = yaml.safe_dump({name: value}, default_flow_style=True, allow_unicode=True, sort_keys=False, width=math.inf)
+    # The reader's subclasses of str have no representation in YAML.
+    plain = json.loads(json.dumps({name: value}))
+    mapping: str = yaml.safe_dump(plain, default_flow_style=True, allow_unicode=True, sort_keys=False, width=math.inf)
     return mapping.strip()[1:-1]
 
 

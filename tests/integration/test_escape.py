@@ -582,6 +582,8 @@ PLAIN = {
     # The roles' preflights allow letters, digits and a few signs; numbers; or one of a few words.
     *("celery_app_home", "celery_app_name", "celery_app_user", "packages_proxy", "pki_client_group", "pki_group", "rabbitmq_plugins"),
     *("celery_app_settings.log_level", "celery_app_settings.redis_transport", "worker.pool", "user.name", "name", "queues"),
+    # An application's name, and a path that contains it.
+    *("watch.name", "watch.file"),
     *(
         "worker.concurrency",
         "worker.cpu_quota",

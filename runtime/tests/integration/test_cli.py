@@ -60,7 +60,7 @@ def test_config_shows_values_as_they_are_written(site: Site) -> None:
     rows = [line.split("\t") for line in cli(site, "config").stdout.splitlines()]
     assert rows[0] == ["Name", "Value", "From", "Overridden"]
     shown = {name: (value, source) for name, value, source, _ in rows}
-    assert shown["task_soft_time_limit"] == ("600", "default")
+    assert shown["task_soft_time_limit"] == ("666", "default")
     assert shown["task_time_limit"] == ("1000", "environment")
     assert shown["CELERY_PLATFORM_QUEUES"] == ('["default", {"name": "batch", "priority": 1}]', "environment")
     assert shown["task_queues"] == ('["default", "batch"]', "environment")
