@@ -141,7 +141,7 @@ celery_app_rollback_commands: []
 # host switches first, and the others follow once its services have started.
 celery_app_deploy_serial: 1
 # Seconds for which a deploy watches each host's tasks after a switch to a new release. If the release breaks a task, the host rolls back.
-# With `0`, the deploy compares the runs only once, and fails without a rollback.
+# With `0`, the deploy compares only the first runs, and fails without a rollback.
 celery_app_deploy_watch: 0
 # Additional systemd units, such as `postgresql.service`, that must start before workers, beat and producers, and stop after them. This sets
 # only the order and starts no unit.

@@ -67,6 +67,7 @@ def findings(shop):
     return [(one.name, one.level, one.text) for outcome in watch.check("one", ()).values() for one in outcome.findings]
 
 
+@pytest.mark.promise("A release breaks a frequent task")
 def test_broken_release_is_recorded_and_reported(shop, start):
     with start("old"):
         shop.run("python", "-c", "from celery_platform.worker import app; app.send_task('reset_password', ['', 0.05]).get(90)")
@@ -123,6 +124,7 @@ def test_release_passes_during_an_outage_that_began_before_it(shop, start):
 
 
 @on_redis
+@pytest.mark.promise("A release kills the processes")
 def test_busy_worker_fails_if_its_processes_die(shop, start):
     send(shop, 500)
     with start("new", "dies"):
