@@ -22,6 +22,7 @@ def shorten_defaults(**_):
 
 def scale(sender, **_):
     vars(sender.limits.settings).update(soft_time_limit=4, time_limit=6)
+    sender.limits._default_soft = 4
     sender.soft_time_limit, sender.time_limit = sender.limits.resolve(None, None, None)
 
 
