@@ -166,7 +166,7 @@ def test_factory_in_a_src_directory_with_a_schedule(tmp_path):
 
 @only_in_test_all
 def test_application_that_does_not_load_is_still_described(tmp_path):
-    found = inspect(tmp_path, {"shop.py": "import load_errors\nfrom celery import Celery\napp = Celery()\n"})
+    found = inspect(tmp_path, {"shop.py": "import missing_library\nfrom celery import Celery\napp = Celery()\n"})
 
     assert found.settings["celery_app_application"] == "shop:app"
     assert "missing_library" in found.obstacles[0].text
