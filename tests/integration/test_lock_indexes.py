@@ -249,3 +249,16 @@ def test_edit_that_pipenv_ignores_is_accepted(shop):
     shop.run("verify")
 
     assert {"queue", "client"} <= {line.name for line in read(shop, groups=["workers"])}
+
+
+@only_in_test_all
+@pytest.mark.parametrize("shop", ["pipenv==2027.0.6", "pipenv==2023.12.1"], indirect=True)
+def test_pipfile_without_sources_uses_the_index_of_the_hosts(shop):
+    shop.manifest.write_text(shop.manifest.read_text().partition("[packages]")[0])
+    shop.run("lock")
+    shop.manifest.write_text("[packages]\n")
+    with pytest.raises(BadRequirements, match="does not match its"):
+        read(shop)
+
+    shop.run("lock")
+    assert read(shop) == []

@@ -8,7 +8,7 @@ from ansible_collections.celery_platform.stack.plugins.module_utils.builds.requi
 
 HASH = f"sha256:{'0' * 64}"
 CELERY = {"version": "==5.6.3", "extras": ["redis"], "hashes": [HASH]}
-PYPI = {"name": "pypi", "url": "https://pypi.org/simple", "verify_ssl": True}
+PYPI = {"name": "pypi", "url": "", "verify_ssl": True}
 OWN = {"name": "own", "url": "https://own.invalid/simple", "verify_ssl": True}
 LINUX = {"markers": "sys_platform == 'linux'", "version": "==1.0"}
 

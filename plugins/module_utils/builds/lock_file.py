@@ -15,7 +15,7 @@ from packaging.utils import canonicalize_version
 
 from . import lock_sources, lock_tools, pipfile_lock, uv_lock
 from .host_configuration import UV_INDEX_VARIABLES
-from .lock_sources import PYPI, Index
+from .lock_sources import Index
 from .required_python import read_toml
 from .requirements_file import OF_UV, BadRequirements, Line, parse, project_name
 
@@ -134,7 +134,7 @@ def _with_indexes(exported: list[Line], path: Path, top: Path, is_overridden: bo
             if "registry" in source:
                 line, locations = uv_lock.locate(line, package, path, top)
             elif path.name == "poetry.lock" and source.get("type", "legacy") == "legacy":
-                locations = [Index(source.get("url", PYPI))]
+                locations = [Index(source.get("url", ""))]
             else:
                 continue
             if lock_sources.applies_to_hosts(line.requirement.marker if line.requirement else None):

@@ -15,23 +15,22 @@ from packaging.markers import Marker
 
 from .requirements_file import BadRequirements, Line
 
-PYPI = "https://pypi.org/simple"
 #: Bounds of the Python versions that a host may have. The runtime package needs 3.11.
 HOST_PYTHONS = [f"3.{minor}.{patch}" for minor in range(11, 20) for patch in (0, 99)]
 
 
 @dataclass(frozen=True)
 class Index:
-    """A package index, or with `is_flat` a page or directory of files."""
+    """A package index, or with `is_flat` a page or directory of files. Without a URL, it is PyPI or the hosts' mirror."""
 
-    url: str = PYPI
+    url: str = ""
     is_flat: bool = False
     verify_ssl: bool = True
 
     @property
     def is_pypi(self) -> bool:
         """Whether this is the public index."""
-        return bool(re.match(r"https?://pypi\.(python\.)?org/", self.url))
+        return not self.url or bool(re.match(r"https?://pypi\.(python\.)?org/", self.url))
 
 
 def options(main: Index, others: Sequence[Index]) -> list[str]:

@@ -14,12 +14,11 @@ from typing import Any
 from packaging.markers import Marker, default_environment
 
 from . import lock_sources
-from .lock_sources import PYPI, Index
+from .lock_sources import Index
 from .required_python import read_toml
 from .requirements_file import BadRequirements, Line, parse, project_name
 
 RELOCK = "Run `pipenv lock` in its directory, and commit the result"
-DEFAULT_SOURCES: list[dict[str, Any]] = [{"name": "pypi", "url": PYPI, "verify_ssl": True}]
 #: The lock file's names for the Pipfile's standard categories.
 SECTIONS = {"packages": "default", "dev-packages": "develop"}
 #: The tables of a Pipfile that are not categories of packages.
@@ -37,7 +36,7 @@ def requirements(path: Path, top: Path, categories: Sequence[str] = (), warn: Ca
     try:
         lock = json.loads(path.read_bytes())
         _check_current(path, lock, warn)
-        sources = lock["_meta"].get("sources") or DEFAULT_SOURCES
+        sources = lock["_meta"].get("sources") or [{"name": "pypi", "url": ""}]
         indexes = [Index(_with_braces(source["url"]), verify_ssl=source.get("verify_ssl", True)) for source in sources]
         named = {source.get("name"): index for source, index in zip(sources, indexes, strict=True)}
         lines, unhashed = lock_sources.options(indexes[0], indexes[1:]), []
@@ -70,6 +69,8 @@ def _check_current(path: Path, lock: Mapping[str, Any], warn: Callable[[str], No
         tables = read_toml(pipfile)
     except tomllib.TOMLDecodeError as error:
         raise BadRequirements(f"Pipfile: is not valid TOML: {error}") from error
+    # If the Pipfile has no source, the digest covers Pipenv's default, which the lock file repeats.
+    tables.setdefault("source", [source for source in lock["_meta"].get("sources", ()) if Index(source["url"]).is_pypi])
     # Newer versions of Pipenv normalize the packages' names first.
     if lock["_meta"].get("hash", {}).get("sha256") not in (_digest(tables, str), _digest(tables, project_name)):
         raise BadRequirements(f"{path.name}: does not match its Pipfile. {RELOCK}")
@@ -77,7 +78,7 @@ def _check_current(path: Path, lock: Mapping[str, Any], warn: Callable[[str], No
 
 def _digest(tables: Mapping[str, Any], spell: Callable[[str], str]) -> str:
     content: dict[str, object] = {"default": {}, "develop": {}}
-    content["_meta"] = {"sources": tables.get("source", DEFAULT_SOURCES), "requires": tables.get("requires", {})}
+    content["_meta"] = {"sources": tables["source"], "requires": tables.get("requires", {})}
     for category, packages in tables.items():
         if category not in SETTINGS:
             content[SECTIONS.get(category, category)] = {spell(name): wanted for name, wanted in packages.items()}
