@@ -111,6 +111,7 @@ class CallbackModule(Default):
     def __init__(self) -> None:
         super().__init__()
         self._print = self._display.display
+        self._pid = os.getpid()
         self._live = sys.stdout.isatty() and os.environ.get("TERM") != "dumb"
         self._plain = False
         self._quiet = False
@@ -158,7 +159,8 @@ class CallbackModule(Default):
         sys.stdout.flush()
 
     def _clear(self) -> None:
-        if self._shown:
+        # A task's forked process has no terminal. Its messages pass through `_filter` again in the main process.
+        if self._shown and os.getpid() == self._pid:
             sys.stdout.write("\r\x1b[K")
             sys.stdout.flush()
             self._shown = False

@@ -39,6 +39,15 @@ PLAYS = """
     - {name: Is rescued, block: [{name: Fails, command: "false"}], rescue: [{name: Rescue, command: "true"}]}
     - {name: Is ignored, fail: {msg: "no matter"}, ignore_errors: true}
 """
+ANNOUNCE = """
+from ansible.plugins.action import ActionBase
+from ansible_collections.celery_platform.stack.plugins.callback.progress import OUTPUT
+
+class ActionModule(ActionBase):
+    def run(self, tmp=None, task_vars=None):
+        self._display.display("Loading ...", stderr=True, caplevel=OUTPUT)
+        return {}
+"""
 
 
 class Run:
@@ -104,6 +113,16 @@ def test_on_a_terminal_the_running_task_is_shown_in_place(tmp_path: Path) -> Non
     left = [line.split("\x1b[K")[-1].strip() for line in run.shown.replace("\r\n", "\n").split("\n")]
     assert [line for line in left if line and " s " not in line] == ["said aloud"]
     assert all("·" not in line for line in left)
+
+
+def test_output_of_an_action_replaces_the_running_task_on_a_terminal(tmp_path):
+    (tmp_path / "action_plugins").mkdir()
+    (tmp_path / "action_plugins/announce.py").write_text(ANNOUNCE)
+
+    run = Run(tmp_path, "- {name: Inspect, hosts: localhost, gather_facts: false, tasks: [announce: {}]}", terminal=True)
+
+    assert "\r\x1b[KLoading ..." in run.shown
+    assert "WARNING" not in run.shown
 
 
 def failing(task: str) -> str:
