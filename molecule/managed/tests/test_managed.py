@@ -112,6 +112,9 @@ def test_all_services_use_it(brokers: Node, broker: str) -> None:
     settings = BROKERS[broker]
     node, given = brokers, ["-e", json.dumps(settings)]
     deployed = node.host.run("grep ^CELERY_PLATFORM_RESULT_BACKEND= /etc/celery/orders/celery.env").stdout
+    if deployed:
+        # A periodic task in the previous broker would stop the run.
+        node.host.check_output("systemctl stop celery-orders-beat")
     if deployed and ("sentinel://" in deployed) != ("celery_app_sentinel_user" in settings):
         # The guard cannot tell that an unmanaged Sentinel leads to the same Redis.
         assert node.stranded_results(r"The result backend changes from Redis database 1 at \S+ to Redis database 1 at \S+", *given) >= 1
