@@ -36,6 +36,11 @@ def test_every_public_playbook_is_registered():
     assert files - {operation.file for operation in OPERATIONS.values()} == {"operations/deployed.yml", "operations/remove_compose.yml"}
 
 
+def test_no_playbook_has_the_name_of_a_directory():
+    # Ansible would resolve the playbook's qualified name to the directory.
+    assert [path for path in PLAYBOOKS.rglob("*.yml") if path.with_suffix("").is_dir()] == []
+
+
 @pytest.mark.parametrize("operation", OPERATIONS.values(), ids=OPERATIONS)
 def test_playbook_takes_the_declared_lock_and_writes_the_declared_record(operation):
     text = text_with_imports(PLAYBOOKS / operation.file)

@@ -157,7 +157,7 @@ INSPECT = (
     ),
     Operation(
         "tasks",
-        "operations.tasks",
+        "operations.task_runs",
         "Show each task's runs, errors, duration and wait, from the workers' records.",
         (
             Option("period", "tasks_period", "The period, which ends now.", choices=("hour", "day", "week"), default="hour"),
