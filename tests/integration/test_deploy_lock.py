@@ -18,8 +18,6 @@ from ansible_collections.celery_platform.stack.plugins.module_utils.host.audit_l
 from support import REPOSITORY
 from support.waiting import wait_for
 
-pytestmark = pytest.mark.slow
-
 #: Waits on the first host until the test creates `<name>.go`.
 WAIT = {"raw": "cd {{ folder }}; touch {{ run }}.waits; until [ -e {{ run }}.go ]; do sleep 0.1; done", "run_once": True}
 CHANGE = {"raw": "touch {{ folder }}/{{ run }}.changed"}
@@ -103,6 +101,7 @@ def site(tmp_path):
     site.signal_keepers(signal.SIGKILL)
 
 
+@pytest.mark.slow
 def test_overlapping_run_is_refused_on_all_hosts_and_the_next_one_is_not(site):
     first = site.hold("ci", "--limit=one", "-e", "token=secret-value")
 
@@ -125,6 +124,7 @@ def test_overlapping_run_is_refused_on_all_hosts_and_the_next_one_is_not(site):
     assert "secret-value" not in (site.folder / "one/audit.log").read_text()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGKILL], ids=["Ctrl-C", "kill -9"])
 def test_interrupted_run_releases_the_lock(site, number):
     site.hold("ci").send_signal(number)
@@ -139,10 +139,11 @@ def test_lock_of_a_dead_process_on_this_machine_is_taken_at_once(site):
     site.signal_keepers(signal.SIGKILL)
     first.kill()
 
-    assert site.run("ops", [LOCK, CHANGE])[0] == 0
+    assert site.run("ops", [LOCK, CHANGE]) == (0, "")
     assert site.outcomes() == [("ci", "lost"), ("ops", "succeeded")]
 
 
+@pytest.mark.slow
 def test_lease_is_renewed_and_a_run_that_slept_through_its_expiry_stops(site):
     site.variables["__lock_seconds"] = 2
     first = site.hold("ci")
@@ -163,6 +164,7 @@ def test_lease_is_renewed_and_a_run_that_slept_through_its_expiry_stops(site):
     assert "was removed or taken by another run" in output
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("watched", [True, False], ids=["with callback", "without callback"])
 def test_unlock_stops_the_holder_and_is_recorded(site, watched):
     site.variables["__lock_seconds"] = 16
@@ -179,6 +181,7 @@ def test_unlock_stops_the_holder_and_is_recorded(site, watched):
     assert site.outcomes() == [("ci", "stopped"), ("ops", "succeeded")]
 
 
+@pytest.mark.slow
 def test_run_stops_if_its_keeper_is_killed(site):
     first = site.hold("ci")
     site.signal_keepers(signal.SIGKILL)
@@ -190,6 +193,7 @@ def test_run_stops_if_its_keeper_is_killed(site):
     assert "The process that renews the deploy lock has ended" in output
 
 
+@pytest.mark.slow
 def test_emergency_operation_and_check_mode_pass_a_held_lock(site):
     site.hold("ci")
     record = {"celery_platform.stack.audit_record": {"operation": "pause"}}
@@ -200,6 +204,7 @@ def test_emergency_operation_and_check_mode_pass_a_held_lock(site):
     assert site.outcomes() == [("ci", "running"), ("ops", "succeeded")]
 
 
+@pytest.mark.slow
 def test_unwritable_directory_blocks_the_lock_but_not_an_emergency_operation(site):
     for host in ("one", "two"):
         (site.folder / host).touch()
@@ -211,6 +216,7 @@ def test_unwritable_directory_blocks_the_lock_but_not_an_emergency_operation(sit
     assert "Cannot write the deploy lock" in output
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("arguments", ["operations/drain.yml --limit=one", "operations/rollback.yml", "cleanup.yml"])
 def test_playbook_is_refused_while_another_run_holds_the_lock(site, arguments):
     Store(str(site.folder / "one")).acquire({"id": "1", "user": "ci"}, 3600)
@@ -228,6 +234,7 @@ def test_playbook_is_refused_while_another_run_holds_the_lock(site, arguments):
     assert not (site.folder / "two").exists()
 
 
+@pytest.mark.slow
 def test_preflight_takes_the_lock_and_invalid_settings_leave_no_trace(site):
     (playbook := site.folder / "check.yml").write_text(f"- import_playbook: {REPOSITORY}/playbooks/preflight.yml")
 
