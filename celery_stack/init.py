@@ -9,6 +9,7 @@ import sys
 import tempfile
 from pathlib import Path
 
+from ..plugins.plugin_utils import paths
 from . import project
 from .runner import LOCALHOST, Request, play, playbook, variables
 
@@ -67,7 +68,7 @@ def run(request: Request) -> int:
             click.echo("".join(f"{line}\n" for line in asked["summary"]), err=True)
             if not sys.stdin.isatty():
                 first = {f"--{one['option']}": one["choices"][0] if one["choices"] else "VALUE" for one in asked["questions"]}
-                command = shlex.join(["celery-stack", *sys.argv[1:], *(word for pair in first.items() for word in pair)])
+                command = shlex.join([paths.program(), *sys.argv[1:], *(word for pair in first.items() for word in pair)])
                 advice = f"Nothing was created. For example, run:\n  $ {re.sub(r'(?<=://)[^/ ]*@', '', command)}"
                 raise project.UsageError("\n".join([*(question["text"] for question in asked["questions"]), advice]))
             # The answer may settle the other questions too.

@@ -54,14 +54,14 @@ def _site(target: str) -> Site:
         if is_argument:
             raise UsageError("This target creates inventories/<name>. Use ENV=<name>, not INVENTORY=.")
     elif is_argument:
-        return Site(os.path.expanduser(inventory), (f"INVENTORY={inventory}",))
+        return Site(os.path.expanduser(inventory), ("-i", inventory))
     elif inventory and not name:
         raise UsageError("The INVENTORY environment variable has no effect. Pass it as an argument: make <target> INVENTORY=… or ENV=…")
     # An unset variable in `make deploy ENV=$NAME` must not select the quickstart.
     if not name and _variable("ORIGIN_OF_ENV") == "command line" and target != "environment":
         raise UsageError("ENV is empty. Name an environment in inventories/.")
     name = name or ("compose" if target == "compose" else "quickstart")
-    return Site(project.path(f"inventories/{name}"), (f"ENV={name}",))
+    return Site(project.path(f"inventories/{name}"), ("-e", name))
 
 
 def _values(operation: Operation) -> dict[str, Any]:

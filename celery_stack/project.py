@@ -137,7 +137,7 @@ class Site:
 
     #: A directory or a hosts file.
     inventory: str
-    #: The words that select this inventory again.
+    #: The option of `celery-stack` that selects this inventory again, and its value. Empty if no option is needed.
     selector: tuple[str, ...]
 
     @property

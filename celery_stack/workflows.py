@@ -16,6 +16,7 @@ from contextlib import nullcontext, suppress
 from dataclasses import replace
 from pathlib import Path
 
+from ..plugins.plugin_utils import paths
 from ..plugins.plugin_utils.operations.options import Unreachable
 from ..plugins.plugin_utils.operations.registry import OPERATIONS
 from . import direct, init, project, runner
@@ -251,7 +252,10 @@ def _maintain(request: Request) -> int:
 
 def typed(name: str, site: Site, from_make: bool) -> str:
     """Return a command for the same site, in the form that the operator has used."""
-    return shlex.join(["make", name, *site.selector] if from_make else ["celery-stack", *site.selector, name])
+    if not from_make:
+        return shlex.join([paths.program(), *site.selector, name])
+    option, value = site.selector
+    return shlex.join(["make", name, f"{'ENV' if option == '-e' else 'INVENTORY'}={value}"])
 
 
 def ssh(site: Site, host: str, arguments: Sequence[str] = (), *, words: Sequence[str] = (), from_make: bool = False) -> int:

@@ -3,18 +3,12 @@
 from __future__ import annotations
 
 import shlex
-import shutil
 from pathlib import Path
 
 from ansible import context
 
 from . import paths
 from .inventories.inventory_layout import existing, from_sources
-
-
-def program() -> str:
-    """Return how to start `celery-stack`. In a clone, it is in the virtual environment."""
-    return "celery-stack" if paths.INSTALLED or shutil.which("celery-stack") else paths.shown(paths.ROOT / ".venv/bin/celery-stack")
 
 
 def selector(source: Path) -> str:
@@ -33,4 +27,4 @@ def command(arguments: str, option: str = "") -> str:
     """Return a command line for the run's inventory, or for the inventory that `option` selects."""
     if not option and (sources := existing(context.CLIARGS.get("inventory") or ())):
         option = selector(from_sources(sources).source)
-    return " ".join(filter(None, (program(), option, arguments)))
+    return " ".join(filter(None, (paths.program(), option, arguments)))

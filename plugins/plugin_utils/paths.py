@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shutil
 from pathlib import Path
 
 COLLECTION = "celery_platform.stack"
@@ -37,3 +38,8 @@ def find(name: str) -> Path:
 def shown(path: Path) -> str:
     """Return a path for a message: relative if it is below the current directory."""
     return str(path.relative_to(Path.cwd())) if path.is_relative_to(Path.cwd()) else str(path)
+
+
+def program() -> str:
+    """Return how to start `celery-stack`. In a clone, it is in the virtual environment."""
+    return "celery-stack" if INSTALLED or shutil.which("celery-stack") else shown(ROOT / ".venv/bin/celery-stack")

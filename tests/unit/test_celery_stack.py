@@ -29,7 +29,8 @@ def installation(tmp_path_factory):
     folder = tmp_path_factory.mktemp("installation")
     for name in ("celery_stack", *(f"plugins/plugin_utils/{name}" for name in ("cli", "inventories", "operations"))):
         shutil.copytree(REPOSITORY / name, folder / COLLECTION / name)
-    shutil.copy(REPOSITORY / "plugins/plugin_utils/typos.py", folder / COLLECTION / "plugins/plugin_utils")
+    for name in ("paths.py", "typos.py"):
+        shutil.copy(REPOSITORY / "plugins/plugin_utils" / name, folder / COLLECTION / "plugins/plugin_utils")
     (folder / COLLECTION / "MANIFEST.json").write_text("{}")
     shutil.copy(REPOSITORY / "scripts/celery_stack.py", folder)
     (folder / "python").symlink_to(sys.executable)

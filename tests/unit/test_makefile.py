@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import os
 import re
+import shlex
 import shutil
 import subprocess
 import sys
@@ -39,7 +40,8 @@ def checkout(tmp_path):
     shutil.copy(REPOSITORY / "Makefile", folder)
     for name in ("scripts", "celery_stack", "plugins/plugin_utils/inventories", "plugins/plugin_utils/operations"):
         shutil.copytree(REPOSITORY / name, folder / name)
-    shutil.copy(REPOSITORY / "plugins/plugin_utils/typos.py", folder / "plugins/plugin_utils")
+    for name in ("paths.py", "typos.py"):
+        shutil.copy(REPOSITORY / "plugins/plugin_utils" / name, folder / "plugins/plugin_utils")
     (folder / ".venv/bin/python").symlink_to(sys.executable)
     for name in ("requirements.txt", ".venv/controller", "../my site/hosts.yml"):
         (folder / name).touch()
@@ -118,6 +120,14 @@ def test_switches_reach_ansible_as_booleans(checkout, target, given, name):
 @pytest.mark.parametrize("target", ["deploy", "rollback"])
 def test_abandon_reaches_ansible_as_a_list_of_strings(checkout, target):
     assert extra_variable(checkout, "site_abandon_data", target, 'ABANDON=shop,012, {{"no"}}') == ["shop", "012", '{{"no"}}']
+
+
+@pytest.mark.parametrize(("argument", "option"), [("ENV=shop", "-e shop"), ("INVENTORY=../my site", "-i '../my site'")])
+def test_next_steps_select_the_inventory_in_each_programs_syntax(checkout, argument, option):
+    steps = make(checkout, "deploy", argument, PATH="/usr/bin:/bin").stdout.partition("Next steps:")[2]
+
+    assert f"  {shlex.join(['make', 'console', argument])} " in steps
+    assert f": .venv/bin/celery-stack {option} exec celery call TASK" in steps
 
 
 PASSWORD_READER = f"""#!{sys.executable}
