@@ -48,7 +48,8 @@ nav:
   - Reference:
       - docs/reference/settings.md
       - docs/reference/commands.md
-      - docs/reference/operation-details.md
+      - Rules of each command: [docs/commands/*.md]
+      - docs/reference/connections.md
       - docs/reference/cli.md
       - docs/reference/init.md
       - docs/reference/lock-files.md
@@ -68,6 +69,7 @@ nav:
       - docs/reference/public-interface.md
       - docs/reference/glossary.md
       - CHANGELOG.md
+      - Moved topics: docs/reference/operation-details.md
   - Explanation:
       - docs/explanation/delivery.md
       - docs/explanation/full-redis.md

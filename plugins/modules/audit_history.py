@@ -15,7 +15,7 @@ author: Celery Platform
 
 RETURN = r"""
 runs:
-  description: The runs, oldest first. docs/reference/operation-details.md describes their fields.
+  description: The runs, oldest first. docs/commands/history.md describes their fields.
   returned: always
   type: list
 """

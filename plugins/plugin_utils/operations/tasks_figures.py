@@ -1,4 +1,4 @@
-"""Merges the hosts' runs into the document that `tasks --json` prints. docs/reference/operation-details.md describes its fields."""
+"""Merges the hosts' runs into the document that `tasks --json` prints. docs/commands/tasks.md describes its fields."""
 
 from __future__ import annotations
 
