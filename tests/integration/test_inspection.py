@@ -413,3 +413,32 @@ def test_everything_that_is_not_carried_over_is_listed(tmp_path):
 
     expected = ["celery_app_packages: [libpq5, libpango-1.0-0]", "compose.yml names RabbitMQ", "computed in shop.py:7", "ENV_TYPE"]
     assert [part for part in (*expected, "variables set REDIS_HOST=VALUE") if part not in text] == []
+
+
+@pytest.mark.parametrize(
+    "code",
+    [
+        "import sentry_sdk\nsentry_sdk.init(dsn='')",
+        "import subprocess\nsubprocess.run(['true'])\nos.environb.get(b'SHOP_REGION')",
+    ],
+    ids=["sentry", "subprocess"],
+)
+def test_instrumentation_does_not_break_ordinary_code(tmp_path, code):
+    found = inspect(tmp_path, application(code))
+
+    assert found.obstacles == []
+    assert "1, such as shop.mail" in str(found.summary)
+
+
+def test_subprocess_does_not_hide_the_applications_error(tmp_path):
+    (obstacle,) = inspect(tmp_path, application("import subprocess", "subprocess.run(['true'])", "1 / 0")).obstacles
+
+    assert "ZeroDivisionError" in obstacle.text
+
+
+def test_failure_to_describe_the_application_is_not_its_obstacle(tmp_path):
+    found = inspect(tmp_path, DEVELOPMENT | {"shop/settings/production.py": "CACHES = None"})
+
+    assert found.obstacles == []
+    assert "1, such as shop.celery.mail" in str(found.summary)
+    assert "init could not read Django's settings" in str(found.unchecked)

@@ -48,6 +48,8 @@ class Report:
     """The result of probe.py."""
 
     error: str = ""
+    #: The parts that the probe could not read, each with its exception.
+    gaps: list[str] = field(default_factory=list)
     #: The missing variables that the application asked for, the last one first.
     unset: list[str] = field(default_factory=list)
     #: All variables that it looked up one by one, the last one first.
@@ -204,7 +206,7 @@ def examine(installation: Installation, candidate: Candidate, variables: Mapping
     report = Report(**json.loads(path.read_text())) if path.exists() else Report(error=error or "it exited during the import")
     installation.written += report.written
     installation.database.examples.update(report.defaults | installation.database.examples)
-    return replace(report, error=_masked(report.error, installation))
+    return replace(report, error=_masked(report.error, installation), gaps=[_masked(gap, installation) for gap in report.gaps])
 
 
 def _guesses(installation: Installation, report: Report, values: dict[str, str]) -> Iterator[dict[str, str]]:

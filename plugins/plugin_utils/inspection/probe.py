@@ -16,7 +16,7 @@ import os
 import sys
 import traceback
 from collections.abc import Iterator, Mapping
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from importlib import import_module
 from pathlib import Path
 from typing import Any
@@ -32,7 +32,8 @@ def watch_environment(roots: tuple[str, ...], unset: list[str], read: list[str])
         # Beyond an import, the variable belongs to the imported library.
         while frame and "importlib" not in frame.f_code.co_filename and not frame.f_code.co_filename.startswith(roots):
             frame = frame.f_back
-        is_own = frame and frame.f_code.co_filename.startswith(roots)
+        # os.environb has the same class, and `subprocess` looks up b"PATH".
+        is_own = isinstance(name, str) and frame and frame.f_code.co_filename.startswith(roots)
         read.extend([name] if is_own else [])
         try:
             return original(environment, name)
@@ -176,6 +177,15 @@ def describe_error(error: Any, roots: tuple[str, ...], unset: list[str]) -> str:
     return f"{type(error).__name__}{''.join(places[-1:])}: {text}"
 
 
+@contextmanager
+def section(subject: str, found: dict[str, Any]) -> Iterator[None]:
+    """Record an exception as a gap in the report. It is a fault of this program, and not of the application."""
+    try:
+        yield
+    except Exception as error:
+        found.setdefault("gaps", []).append(f"{subject} ({type(error).__name__}: {error})")
+
+
 def main(report: str, application: str, setup: str, writable: str, jit: str, *roots: str) -> None:
     """Load the application as a worker does, and write the report."""
     unset: list[str] = []
@@ -199,15 +209,24 @@ def main(report: str, application: str, setup: str, writable: str, jit: str, *ro
                 with suppress(Exception):
                     import_module("django.core.checks").run_checks(tags=[tag])
         app.finalize()
-        found = describe_celery(app) | describe_flask() | describe_django(roots)
-        found["modules"] = list(sys.modules)
     except (Exception, SystemExit) as error:
-        found["error"] = describe_error(error, roots, unset)
-    defaults = dict(model_variables(roots))
-    unset[:0] = [name for name in defaults if name not in os.environ]
-    found |= {"read": list(dict.fromkeys(reversed(read))), "written": written}
-    found |= {"defaults": {name: value for name, value in defaults.items() if isinstance(value, str)}}
-    Path(report).write_text(json.dumps(found | {"unset": list(dict.fromkeys(reversed(unset)))}))
+        found["error"] = type(error).__name__
+        with section("the error", found):
+            found["error"] = describe_error(error, roots, unset)
+    else:
+        found["modules"] = list(sys.modules)
+        with section("Celery's tasks, queues and schedule", found):
+            found |= describe_celery(app)
+        with section("Flask's debug mode", found):
+            found |= describe_flask()
+        with section("Django's settings", found):
+            found |= describe_django(roots)
+    with section("the pydantic settings", found):
+        defaults = dict(model_variables(roots))
+        unset[:0] = [name for name in defaults if name not in os.environ]
+        found["defaults"] = {name: value for name, value in defaults.items() if isinstance(value, str)}
+    found |= {"read": list(dict.fromkeys(reversed(read))), "unset": list(dict.fromkeys(reversed(unset))), "written": written}
+    Path(report).write_text(json.dumps(found, default=str, skipkeys=True))
 
 
 if __name__ == "__main__":

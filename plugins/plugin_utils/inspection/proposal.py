@@ -55,6 +55,7 @@ def propose(installation: Installation, *, has_cache: bool = True) -> tuple[Prop
         proposal.unchecked.append(
             f"Sandbox: tasks that use {listed(compilers)} may need this line in main.yml: celery_app_sandbox_allow: [jit]"
         )
+    proposal.unchecked += [f"Inspection: init could not read {gap}. Review the settings that depend on it." for gap in loaded.marked.gaps]
     proposal.unchecked[:0] = [*_system_packages(proposal, installation), *broker.remarks(installation, loaded)]
     proposal.undecided, proposal.unchecked = list(map(printable, proposal.undecided)), list(map(printable, proposal.unchecked))
     proposal.summary = [f"{label:<13}{printable(text)}" for label, text in _summary(proposal, installation, loaded).items() if text]
