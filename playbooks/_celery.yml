@@ -2,6 +2,7 @@
 - name: Run the deploy commands
   hosts: "{{ groups | celery_platform.stack._hosts('celery_worker:celery_beat') }}"
   vars_files: "{{ lookup('celery_platform') }}"
+  strategy: linear
   become: true
   gather_facts: false
   any_errors_fatal: true
@@ -32,6 +33,7 @@
 - name: Stop beat on hosts outside the celery_beat group
   hosts: "{{ groups | celery_platform.stack._hosts('celery_platform:!celery_beat') }}"
   vars_files: "{{ lookup('celery_platform') }}"
+  strategy: linear
   become: true
   gather_facts: false
   tasks:
@@ -51,9 +53,10 @@
 - name: Start the new revision, host by host
   hosts: "{{ groups | celery_platform.stack._hosts('celery_worker:celery_beat') }}"
   vars_files: "{{ lookup('celery_platform') }}"
+  strategy: linear
   become: true
   gather_facts: false
-  serial: "{{ hostvars[groups['celery_platform'] | first].celery_app_deploy_serial | default(1) }}"
+  serial: "{{ hostvars[groups['celery_platform'] | default([]) | first].celery_app_deploy_serial | default(1) }}"
   any_errors_fatal: true
   tasks:
     - name: Check that no earlier host became unreachable
@@ -74,6 +77,7 @@
 - name: Wait for busy workers
   hosts: "{{ groups | celery_platform.stack._hosts('celery_worker:celery_beat') }}"
   vars_files: "{{ lookup('celery_platform') }}"
+  strategy: linear
   become: true
   gather_facts: false
   any_errors_fatal: true
@@ -93,6 +97,7 @@
 - name: Restore tasks after an upgrade from 0.1.0
   hosts: "{{ groups | celery_platform.stack._hosts('celery_worker:celery_beat') }}"
   vars_files: "{{ lookup('celery_platform') }}"
+  strategy: linear
   become: true
   gather_facts: false
   tasks:

@@ -4,6 +4,7 @@
 - name: Stop services removed from the inventory
   hosts: "{{ groups | celery_platform.stack._hosts('celery_platform:!celery_alias') }}"
   vars_files: "{{ lookup('celery_platform') }}"
+  strategy: linear
   become: true
   gather_facts: false
   vars:
@@ -65,6 +66,7 @@
 - name: Remove retired servers from Sentinel
   hosts: "{{ groups | celery_platform.stack._hosts('redis_sentinel') }}"
   vars_files: "{{ lookup('celery_platform') }}"
+  strategy: linear
   become: true
   gather_facts: false
   tasks:

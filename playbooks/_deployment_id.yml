@@ -4,6 +4,7 @@
   # Not celery_platform, because --limit may select only a host that has left its groups.
   hosts: "{{ '!all' if '_celery_platform_identified' in groups or check_settings_without_hosts | default(false) else 'all' }}"
   vars_files: "{{ lookup('celery_platform') }}"
+  strategy: linear
   gather_facts: false
   tags: [always]
   tasks:

@@ -3,6 +3,7 @@
 - name: Replace a Redis master removed from the inventory
   hosts: "{{ groups | celery_platform.stack._hosts('celery_platform:!celery_alias') }}"
   vars_files: "{{ lookup('celery_platform') }}"
+  strategy: linear
   become: true
   gather_facts: false
   # Else the next play would shut out the host that is still the master.
@@ -23,6 +24,7 @@
 - name: Configure the firewall
   hosts: "{{ groups | celery_platform.stack._hosts('celery_platform:!celery_alias') }}"
   vars_files: "{{ lookup('celery_platform') }}"
+  strategy: linear
   become: true
   tasks:
     - name: Configure the firewall

@@ -2,6 +2,7 @@
 - name: Configure Flower and the proxy
   hosts: "{{ groups | celery_platform.stack._hosts('celery_flower:monitoring') }}"
   vars_files: "{{ lookup('celery_platform') }}"
+  strategy: linear
   become: true
   tasks:
     # The services need what it works out: the virtual environment, and what they are restarted for.

@@ -4,6 +4,7 @@
   hosts: "{{ groups | celery_platform.stack._hosts('all:!celery_platform:!_celery_platform_unrelated')
     if '_celery_platform_identified' in groups else '!all' }}"
   vars_files: "{{ lookup('celery_platform') }}"
+  strategy: linear
   gather_facts: false
   tags: [always]
   vars:

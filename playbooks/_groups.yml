@@ -4,6 +4,7 @@
 - name: Read which hosts belong to the deployment
   hosts: "{{ '!all' if 'celery_platform_selected' in groups else 'all' }}"
   vars_files: "{{ lookup('celery_platform') }}"
+  strategy: linear
   gather_facts: false
   tags: [always]
   tasks:

@@ -4,6 +4,7 @@
   hosts: "{{ groups | celery_platform.stack._hosts(
     'redis:redis_sentinel:rabbitmq:celery_worker:celery_beat:celery_producer:celery_flower:monitoring:!celery_alias') }}"
   vars_files: "{{ lookup('celery_platform') }}"
+  strategy: linear
   become: true
   tasks:
     - name: Configure the host's own checks
@@ -31,6 +32,7 @@
 - name: Configure metrics, alerts and dashboards
   hosts: "{{ groups | celery_platform.stack._hosts('monitoring') }}"
   vars_files: "{{ lookup('celery_platform') }}"
+  strategy: linear
   become: true
   tasks:
     - name: Configure Alertmanager

@@ -2,6 +2,7 @@
 - name: Create host certificates
   hosts: "{{ groups | celery_platform.stack._hosts('pki:!celery_alias') }}"
   vars_files: "{{ lookup('celery_platform') }}"
+  strategy: linear
   become: true
   tasks:
     - name: Create certificates

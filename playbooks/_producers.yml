@@ -3,6 +3,7 @@
 - name: Configure producer services
   hosts: "{{ groups | celery_platform.stack._hosts('celery_producer') }}"
   vars_files: "{{ lookup('celery_platform') }}"
+  strategy: linear
   become: true
   tasks:
     - name: Configure producers
@@ -11,6 +12,7 @@
 - name: Restart producer services, host by host
   hosts: "{{ groups | celery_platform.stack._hosts('celery_producer') }}"
   vars_files: "{{ lookup('celery_platform') }}"
+  strategy: linear
   become: true
   gather_facts: false
   serial: 1

@@ -2,6 +2,7 @@
 - name: Configure RabbitMQ
   hosts: "{{ groups | celery_platform.stack._hosts('rabbitmq') }}"
   vars_files: "{{ lookup('celery_platform') }}"
+  strategy: linear
   become: true
   tasks:
     - name: Configure RabbitMQ

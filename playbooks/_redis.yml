@@ -2,6 +2,7 @@
 - name: Configure Redis
   hosts: "{{ groups | celery_platform.stack._hosts('redis') }}"
   vars_files: "{{ lookup('celery_platform') }}"
+  strategy: linear
   become: true
   tasks:
     - name: Configure Redis
@@ -10,6 +11,7 @@
 - name: Configure Sentinel
   hosts: "{{ groups | celery_platform.stack._hosts('redis_sentinel') }}"
   vars_files: "{{ lookup('celery_platform') }}"
+  strategy: linear
   become: true
   tasks:
     - name: Configure Sentinel

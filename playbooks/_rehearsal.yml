@@ -6,6 +6,7 @@
 - name: Read the settings of a worker
   hosts: "{{ groups | celery_platform.stack._hosts('celery_worker') }}"
   vars_files: "{{ lookup('celery_platform') }}"
+  strategy: linear
   gather_facts: false
   roles: [celery_platform.stack.site]
   tasks:

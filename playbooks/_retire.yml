@@ -3,6 +3,7 @@
 - name: Remove retired applications
   hosts: "{{ groups | celery_platform.stack._hosts('celery_platform:!celery_alias') }}"
   vars_files: "{{ lookup('celery_platform') }}"
+  strategy: linear
   become: true
   gather_facts: false
   tasks:

@@ -8,6 +8,7 @@
 - name: Create the project files
   hosts: localhost
   vars_files: "{{ lookup('celery_platform') }}"
+  strategy: linear
   connection: local
   gather_facts: false
   vars:

@@ -2,6 +2,7 @@
 - name: Check that this machine can run a lab
   hosts: "{{ 'localhost' if groups.lab | default([]) else '!all' }}"
   vars_files: "{{ lookup('celery_platform') }}"
+  strategy: linear
   connection: local
   gather_facts: false
   vars:
@@ -25,6 +26,7 @@
 - name: Configure the lab host variables
   hosts: "{{ groups | celery_platform.stack._hosts('lab') }}"
   vars_files: "{{ lookup('celery_platform') }}"
+  strategy: linear
   gather_facts: false
   tasks:
     - name: Read the generated secrets
@@ -53,6 +55,7 @@
 - name: Start or stop the lab hosts
   hosts: "{{ 'localhost' if groups.lab | default([]) or lab_state | default('started') != 'started' else '!all' }}"
   vars_files: "{{ lookup('celery_platform') }}"
+  strategy: linear
   connection: local
   gather_facts: false
   vars:

@@ -3,6 +3,7 @@
 - name: Create the deploy lock
   hosts: "{{ '~^celery_platform$' if __first is not defined or hostvars[__first].__common_probe is not defined else '!all' }}"
   vars_files: "{{ lookup('celery_platform') }}"
+  strategy: linear
   gather_facts: false
   tags: [always]
   vars:

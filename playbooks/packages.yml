@@ -5,6 +5,7 @@
 - name: Check which packages are missing
   hosts: ~^celery_platform$
   vars_files: "{{ lookup('celery_platform') }}"
+  strategy: linear
   any_errors_fatal: true
   tasks:
     - name: Check the hosts and their role settings

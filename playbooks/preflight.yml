@@ -8,6 +8,7 @@
   # Without any host, Ansible would skip every play and report success.
   hosts: "{{ 'celery_platform' if groups['celery_platform'] | default([]) else 'localhost' }}"
   vars_files: "{{ lookup('celery_platform') }}"
+  strategy: linear
   gather_facts: false
   any_errors_fatal: true
   tags: [always]
@@ -28,6 +29,7 @@
 - name: Check which hosts are reachable
   hosts: "{{ groups | celery_platform.stack._hosts('celery_platform') }}"
   vars_files: "{{ lookup('celery_platform') }}"
+  strategy: linear
   gather_facts: false
   tags: [always]
   vars:
@@ -50,6 +52,7 @@
 - name: Check all settings
   hosts: "{{ groups | celery_platform.stack._hosts('celery_platform') }}"
   vars_files: "{{ lookup('celery_platform') }}"
+  strategy: linear
   gather_facts: false
   any_errors_fatal: true
   tags: [always]
@@ -95,6 +98,7 @@
 - name: Check the application source and the stored data
   hosts: "{{ groups | celery_platform.stack._hosts('celery_platform') }}"
   vars_files: "{{ lookup('celery_platform') }}"
+  strategy: linear
   gather_facts: false
   any_errors_fatal: true
   tags: [always]

@@ -3,6 +3,7 @@
 - name: Install the new application revision
   hosts: "{{ groups | celery_platform.stack._hosts('celery_worker:celery_beat') }}"
   vars_files: "{{ lookup('celery_platform') }}"
+  strategy: linear
   become: true
   # Where one host cannot run it, none changes what it runs.
   any_errors_fatal: true

@@ -3,6 +3,7 @@
 - name: Check that the new revision reads all stored data
   hosts: ~^celery_platform$
   vars_files: "{{ lookup('celery_platform') }}"
+  strategy: linear
   gather_facts: false
   any_errors_fatal: true
   tags: [celery_app, celery_worker, celery_beat, celery_worker_start, celery_beat_start]

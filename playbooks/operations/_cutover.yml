@@ -4,6 +4,7 @@
 - name: Stop the old deployment
   hosts: "{{ groups | celery_platform.stack._hosts('celery_platform:plain_celery') }}"
   vars_files: "{{ lookup('celery_platform') }}"
+  strategy: linear
   become: true
   gather_facts: false
   tasks:
@@ -65,6 +66,7 @@
 - name: Configure the existing Redis
   hosts: "{{ '!all' if '_migrate_failed' in groups else groups | celery_platform.stack._hosts('redis') }}"
   vars_files: "{{ lookup('celery_platform') }}"
+  strategy: linear
   become: true
   gather_facts: false
   tasks:
@@ -78,6 +80,7 @@
 - name: Configure the existing Sentinel
   hosts: "{{ '!all' if '_migrate_failed' in groups else groups | celery_platform.stack._hosts('redis_sentinel') }}"
   vars_files: "{{ lookup('celery_platform') }}"
+  strategy: linear
   become: true
   gather_facts: false
   tasks:
@@ -91,6 +94,7 @@
 - name: Configure the existing RabbitMQ
   hosts: "{{ '!all' if '_migrate_failed' in groups else groups | celery_platform.stack._hosts('rabbitmq') }}"
   vars_files: "{{ lookup('celery_platform') }}"
+  strategy: linear
   become: true
   gather_facts: false
   tasks:
@@ -104,6 +108,7 @@
 - name: Start the new workers
   hosts: "{{ '!all' if '_migrate_failed' in groups else groups | celery_platform.stack._hosts('celery_platform:plain_celery') }}"
   vars_files: "{{ lookup('celery_platform') }}"
+  strategy: linear
   become: true
   gather_facts: false
   tasks:
@@ -140,6 +145,7 @@
 - name: Restore the old deployment
   hosts: "{{ groups | celery_platform.stack._hosts('celery_platform:plain_celery') if '_migrate_failed' in groups else '!all' }}"
   vars_files: "{{ lookup('celery_platform') }}"
+  strategy: linear
   become: true
   gather_facts: false
   ignore_unreachable: true
@@ -190,6 +196,7 @@
 - name: Move the old tasks and results
   hosts: "{{ groups | celery_platform.stack._hosts('celery_platform:plain_celery') }}"
   vars_files: "{{ lookup('celery_platform') }}"
+  strategy: linear
   become: true
   gather_facts: false
   any_errors_fatal: true

@@ -8,6 +8,7 @@
 - name: Check the inventory
   hosts: "{{ 'celery_platform' if groups['celery_platform'] | default([]) else 'localhost' }}"
   vars_files: "{{ lookup('celery_platform') }}"
+  strategy: linear
   gather_facts: false
   tasks:
     - name: Read the shared variables
@@ -24,6 +25,7 @@
 - name: Create a Redis backup on the controller
   hosts: "{{ groups | celery_platform.stack._hosts('redis') }}"
   vars_files: "{{ lookup('celery_platform') }}"
+  strategy: linear
   become: true
   gather_facts: false
   vars:

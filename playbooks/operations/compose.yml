@@ -6,6 +6,7 @@
 - name: Configure facts for the containers
   hosts: "{{ groups | celery_platform.stack.assigned_hosts or '!all' }}"
   vars_files: "{{ lookup('celery_platform') }}"
+  strategy: linear
   gather_facts: false
   tasks:
     - name: Read the generated secrets
@@ -30,6 +31,7 @@
 - name: Configure the Compose project
   hosts: celery_worker[0]
   vars_files: "{{ lookup('celery_platform') }}"
+  strategy: linear
   connection: local
   gather_facts: false
   vars:

@@ -8,6 +8,7 @@
 - name: Show the settings
   hosts: ~^celery_platform$
   vars_files: "{{ lookup('celery_platform') }}"
+  strategy: linear
   gather_facts: false
   tasks:
     - name: Read the shared variables

@@ -4,6 +4,7 @@
 - name: Create the private CA
   hosts: "{{ groups['pki'] | default([]) | first | default('localhost') }}"
   vars_files: "{{ lookup('celery_platform') }}"
+  strategy: linear
   gather_facts: false
   tasks:
     - name: Read the shared variables

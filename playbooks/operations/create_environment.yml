@@ -3,6 +3,7 @@
 - name: Create an environment
   hosts: localhost
   vars_files: "{{ lookup('celery_platform') }}"
+  strategy: linear
   connection: local
   gather_facts: false
   vars:

@@ -6,6 +6,7 @@
 - name: Run tasks in all queues
   hosts: "{{ groups | celery_platform.stack._hosts('celery_worker') }}"
   vars_files: "{{ lookup('celery_platform') }}"
+  strategy: linear
   gather_facts: false
   tasks:
     - name: Read the shared variables

@@ -8,6 +8,7 @@
 - name: Check that the inventory has no undeployed changes
   hosts: ~^celery_platform$
   vars_files: "{{ lookup('celery_platform') }}"
+  strategy: linear
   become: true
   gather_facts: false
   any_errors_fatal: true

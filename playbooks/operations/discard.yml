@@ -7,6 +7,7 @@
 - name: Remove tasks that no worker will read
   hosts: ~^celery_platform$
   vars_files: "{{ lookup('celery_platform') }}"
+  strategy: linear
   gather_facts: false
   any_errors_fatal: true
   tasks:

@@ -5,6 +5,7 @@
 - name: Create missing secrets
   hosts: localhost
   vars_files: "{{ lookup('celery_platform') }}"
+  strategy: linear
   connection: local
   gather_facts: false
   vars:

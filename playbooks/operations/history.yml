@@ -9,6 +9,7 @@
 - name: Show the recorded runs
   hosts: ~^celery_platform$
   vars_files: "{{ lookup('celery_platform') }}"
+  strategy: linear
   gather_facts: false
   vars: {__operation_name: history}
   tasks:

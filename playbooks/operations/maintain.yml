@@ -7,6 +7,7 @@
 - name: Replace the certificates that are due, and load them
   hosts: ~^celery_platform$
   vars_files: "{{ lookup('celery_platform') }}"
+  strategy: linear
   become: true
   gather_facts: false
   tasks:
@@ -50,6 +51,7 @@
 - name: Restart the Sentinels that have an old certificate
   hosts: "{{ groups | celery_platform.stack._hosts('pki') }}"
   vars_files: "{{ lookup('celery_platform') }}"
+  strategy: linear
   become: true
   gather_facts: false
   serial: 1
@@ -76,6 +78,7 @@
 - name: Show the state of the certificates
   hosts: ~^celery_platform$
   vars_files: "{{ lookup('celery_platform') }}"
+  strategy: linear
   gather_facts: false
   tasks:
     - name: Create the report
@@ -112,6 +115,7 @@
 - name: Check the outcome
   hosts: ~^celery_platform$
   vars_files: "{{ lookup('celery_platform') }}"
+  strategy: linear
   gather_facts: false
   tasks:
     - name: Check that the certificates have no problem

@@ -9,6 +9,7 @@
 - name: Check the migration settings
   hosts: "{{ groups | celery_platform.stack._hosts('celery_platform:plain_celery') }}"
   vars_files: "{{ lookup('celery_platform') }}"
+  strategy: linear
   gather_facts: false
   any_errors_fatal: true
   tasks:
@@ -103,6 +104,7 @@
 - name: Check the old deployment
   hosts: "{{ groups | celery_platform.stack._hosts('celery_platform:plain_celery') }}"
   vars_files: "{{ lookup('celery_platform') }}"
+  strategy: linear
   gather_facts: false
   any_errors_fatal: true
   tasks:
@@ -146,6 +148,7 @@
 - name: Check that the application starts
   hosts: "{{ groups | celery_platform.stack._hosts('celery_worker:celery_beat') }}"
   vars_files: "{{ lookup('celery_platform') }}"
+  strategy: linear
   gather_facts: false
   any_errors_fatal: true
   tasks:
@@ -177,6 +180,7 @@
 - name: Move the remaining tasks and results
   hosts: "{{ groups | celery_platform.stack._hosts('celery_worker') }}"
   vars_files: "{{ lookup('celery_platform') }}"
+  strategy: linear
   gather_facts: false
   any_errors_fatal: true
   tasks:

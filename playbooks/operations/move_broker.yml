@@ -11,6 +11,7 @@
 - name: Move remaining tasks from the previous broker
   hosts: "{{ groups | celery_platform.stack._hosts('celery_worker') }}"
   vars_files: "{{ lookup('celery_platform') }}"
+  strategy: linear
   become: true
   gather_facts: false
   any_errors_fatal: true

@@ -6,6 +6,7 @@
 - name: Show the releases
   hosts: ~^celery_platform$
   vars_files: "{{ lookup('celery_platform') }}"
+  strategy: linear
   gather_facts: false
   vars: {__operation_name: releases}
   tasks:

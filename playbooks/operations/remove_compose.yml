@@ -4,6 +4,7 @@
 - name: Remove the Compose project
   hosts: localhost
   vars_files: "{{ lookup('celery_platform') }}"
+  strategy: linear
   connection: local
   gather_facts: false
   vars:

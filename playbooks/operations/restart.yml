@@ -9,6 +9,7 @@
   # Not celery_worker: Ansible skips a play without hosts, and reports success.
   hosts: ~^celery_platform$:localhost
   vars_files: "{{ lookup('celery_platform') }}"
+  strategy: linear
   gather_facts: false
   any_errors_fatal: true
   tasks:
@@ -45,6 +46,7 @@
 - name: Restart the workers, host by host
   hosts: "{{ groups | celery_platform.stack._hosts('celery_worker:celery_beat') }}"
   vars_files: "{{ lookup('celery_platform') }}"
+  strategy: linear
   become: true
   gather_facts: false
   serial: 1

@@ -10,6 +10,7 @@
 - name: Check the inventory
   hosts: "{{ 'celery_platform' if groups['celery_platform'] | default([]) else 'localhost' }}"
   vars_files: "{{ lookup('celery_platform') }}"
+  strategy: linear
   gather_facts: false
   tasks:
     - name: Read the shared variables
@@ -27,6 +28,7 @@
 - name: Restore the backup
   hosts: "{{ groups | celery_platform.stack._hosts('redis:celery_worker:celery_beat') }}"
   vars_files: "{{ lookup('celery_platform') }}"
+  strategy: linear
   become: true
   gather_facts: false
   ignore_unreachable: true

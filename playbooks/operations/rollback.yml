@@ -10,6 +10,7 @@
 - name: Check the release on all hosts
   hosts: "{{ groups | celery_platform.stack._hosts('celery_worker:celery_beat') }}"
   vars_files: "{{ lookup('celery_platform') }}"
+  strategy: linear
   become: true
   gather_facts: false
   # What one host lacks, or what does not start on one, becomes current on none.
@@ -81,6 +82,7 @@
 - name: Run the rollback commands
   hosts: "{{ groups | celery_platform.stack._hosts('celery_worker:celery_beat') }}"
   vars_files: "{{ lookup('celery_platform') }}"
+  strategy: linear
   become: true
   gather_facts: false
   any_errors_fatal: true
@@ -98,9 +100,10 @@
 - name: Start the release, host by host
   hosts: "{{ groups | celery_platform.stack._hosts('celery_worker:celery_beat') }}"
   vars_files: "{{ lookup('celery_platform') }}"
+  strategy: linear
   become: true
   gather_facts: false
-  serial: "{{ hostvars[groups['celery_platform'] | first].celery_app_deploy_serial | default(1) }}"
+  serial: "{{ hostvars[groups['celery_platform'] | default([]) | first].celery_app_deploy_serial | default(1) }}"
   any_errors_fatal: true
   tasks:
     - name: Check that no earlier host became unreachable
@@ -122,6 +125,7 @@
 - name: Show the active release
   hosts: "{{ groups | celery_platform.stack._hosts('celery_worker:celery_beat') }}"
   vars_files: "{{ lookup('celery_platform') }}"
+  strategy: linear
   become: true
   gather_facts: false
   any_errors_fatal: true

@@ -12,6 +12,7 @@
 - name: Create new secrets in the vault
   hosts: ~^celery_platform$
   vars_files: "{{ lookup('celery_platform') }}"
+  strategy: linear
   gather_facts: false
   any_errors_fatal: true
   vars:
@@ -87,6 +88,7 @@
 - name: Remove the old secrets
   hosts: ~^celery_platform$
   vars_files: "{{ lookup('celery_platform') }}"
+  strategy: linear
   gather_facts: false
   any_errors_fatal: true
   tasks:
@@ -140,6 +142,7 @@
 - name: Remove the old secrets from the vault
   hosts: ~^celery_platform$
   vars_files: "{{ lookup('celery_platform') }}"
+  strategy: linear
   gather_facts: false
   any_errors_fatal: true
   vars:

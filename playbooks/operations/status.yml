@@ -10,6 +10,7 @@
 - name: Show the deployment status
   hosts: ~^celery_platform$
   vars_files: "{{ lookup('celery_platform') }}"
+  strategy: linear
   gather_facts: false
   vars: {__operation_name: status}
   tasks:

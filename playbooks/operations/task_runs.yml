@@ -7,6 +7,7 @@
   # Not celery_worker: Ansible skips a play without hosts, and reports success.
   hosts: ~^celery_platform$:localhost
   vars_files: "{{ lookup('celery_platform') }}"
+  strategy: linear
   gather_facts: false
   vars: {__operation_name: tasks}
   tasks:

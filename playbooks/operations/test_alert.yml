@@ -6,6 +6,7 @@
 - name: Check the delivery of alerts
   hosts: ~^celery_platform$:localhost
   vars_files: "{{ lookup('celery_platform') }}"
+  strategy: linear
   gather_facts: false
   vars: {__operation_name: test-alert}
   tasks:

@@ -7,6 +7,7 @@
 - name: Remove the deploy lock
   hosts: ~^celery_platform$
   vars_files: "{{ lookup('celery_platform') }}"
+  strategy: linear
   gather_facts: false
   tasks:
     - name: Check which hosts are reachable

@@ -9,6 +9,7 @@
 - name: Wait for the restarts of an interrupted upgrade
   hosts: "{{ groups | celery_platform.stack._hosts('celery_platform:!celery_alias') }}"
   vars_files: "{{ lookup('celery_platform') }}"
+  strategy: linear
   become: true
   gather_facts: false
   # The status check reports them.
@@ -30,6 +31,7 @@
 - name: Check for package upgrades
   hosts: "{{ groups | celery_platform.stack._hosts('celery_platform:!celery_alias') }}"
   vars_files: "{{ lookup('celery_platform') }}"
+  strategy: linear
   become: true
   gather_facts: false
   any_errors_fatal: true
@@ -82,6 +84,7 @@
 - name: Start the upgrade
   hosts: "{{ groups | celery_platform.stack._hosts('celery_platform:!celery_alias') }}"
   vars_files: "{{ lookup('celery_platform') }}"
+  strategy: linear
   become: true
   gather_facts: false
   any_errors_fatal: true
@@ -93,6 +96,7 @@
 - name: Upgrade Redis
   hosts: "{{ groups | celery_platform.stack._hosts('redis') }}"
   vars_files: "{{ lookup('celery_platform') }}"
+  strategy: linear
   become: true
   gather_facts: false
   tasks:
@@ -108,6 +112,7 @@
 - name: Upgrade all other packages, host by host
   hosts: "{{ groups | celery_platform.stack._hosts('celery_platform:!celery_alias') }}"
   vars_files: "{{ lookup('celery_platform') }}"
+  strategy: linear
   become: true
   gather_facts: false
   serial: 1
@@ -151,6 +156,7 @@
 - name: Restart Redis if it uses replaced libraries
   hosts: "{{ groups | celery_platform.stack._hosts('redis') }}"
   vars_files: "{{ lookup('celery_platform') }}"
+  strategy: linear
   become: true
   gather_facts: false
   tasks:
@@ -162,6 +168,7 @@
 - name: Restart Sentinel if it uses replaced libraries
   hosts: "{{ groups | celery_platform.stack._hosts('redis_sentinel') }}"
   vars_files: "{{ lookup('celery_platform') }}"
+  strategy: linear
   become: true
   gather_facts: false
   tasks:
@@ -173,6 +180,7 @@
 - name: Restart RabbitMQ if it uses replaced libraries
   hosts: "{{ groups | celery_platform.stack._hosts('rabbitmq') }}"
   vars_files: "{{ lookup('celery_platform') }}"
+  strategy: linear
   become: true
   gather_facts: false
   serial: 1
@@ -191,6 +199,7 @@
 - name: Configure RabbitMQ's queue leaders
   hosts: "{{ groups | celery_platform.stack._hosts('rabbitmq') }}"
   vars_files: "{{ lookup('celery_platform') }}"
+  strategy: linear
   become: true
   gather_facts: false
   tasks:
@@ -203,6 +212,7 @@
 - name: Show the results of the upgrade
   hosts: "{{ groups | celery_platform.stack._hosts('celery_platform:!celery_alias') }}"
   vars_files: "{{ lookup('celery_platform') }}"
+  strategy: linear
   become: true
   gather_facts: false
   tasks:

@@ -11,6 +11,7 @@
 - name: Copy missing packages to the controller
   hosts: "{{ groups | celery_platform.stack._hosts('celery_platform:!celery_alias') }}"
   vars_files: "{{ lookup('celery_platform') }}"
+  strategy: linear
   gather_facts: false
   any_errors_fatal: true
   tasks:

@@ -3,6 +3,7 @@
 - name: Show the address of the web pages
   hosts: "{{ groups | celery_platform.stack._hosts('celery_flower:monitoring') }}"
   vars_files: "{{ lookup('celery_platform') }}"
+  strategy: linear
   gather_facts: false
   tasks:
     - name: Show the address of the web pages
