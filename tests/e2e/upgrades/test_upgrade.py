@@ -58,6 +58,8 @@ CASES = {
     "4213a17-sentinel-rabbitmq": Case("4213a17", "celery-orders-worker@batch", "lab", THREE_HOSTS, "rabbitmq", redbeat=True),
     "065976a-redis": Case("065976a", "celery-orders-worker@batch"),
     "065976a-sentinel-rabbitmq": Case("065976a", "celery-orders-worker@batch", "lab", THREE_HOSTS, "rabbitmq", redbeat=True),
+    "a2d9c42-redis": Case("a2d9c42", "celery-orders-worker@batch"),
+    "a2d9c42-sentinel-rabbitmq": Case("a2d9c42", "celery-orders-worker@batch", "lab", THREE_HOSTS, "rabbitmq", redbeat=True),
 }
 
 
