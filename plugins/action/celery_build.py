@@ -7,19 +7,19 @@ from pathlib import Path
 from typing import Any
 
 from ansible.errors import AnsibleConnectionFailure, AnsibleError
-from ansible.plugins.action import normal
 from ansible_collections.celery_platform.stack.plugins.plugin_utils import controller_uv
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.direct.action import AgentAction
 
 
-class ActionModule(AgentAction, normal.ActionModule):
-    """Run `celery_build`."""
+class ActionModule(AgentAction):
+    """Run `celery_build`. It overrides only `run`, because Mitogen replaces the other methods of every action."""
 
-    _uv: Path | None = None
+    _supports_async = True
 
     def run(self, tmp: str | None = None, task_vars: dict[str, Any] | None = None) -> dict[str, Any]:
-        """Copy `src` to the task's private temporary directory, which Ansible removes afterwards."""
-        arguments = self._task.args
+        """Copy `src` to the task's private temporary directory, and build the release."""
+        result: dict[str, Any] = super().run(tmp, task_vars)
+        arguments, uv = dict(self._task.args), None
         if arguments.get("src") and not self._task.check_mode:
             directory = self._make_tmp_path()
             archive = self._transfer_file(arguments["src"], self._connection._shell.join_path(directory, "release.tar.gz"))
@@ -27,24 +27,25 @@ class ActionModule(AgentAction, normal.ActionModule):
             arguments["src"] = archive
             # An asynchronous module could not ask for the upload.
             if arguments.get("uv") == "auto" and not self._task.async_val and (found := controller_uv.find()):
-                self._uv, description = found
+                uv, description = found
                 arguments["controller_uv"] = description | arguments.get("controller_uv", {})
-        return dict(super().run(tmp, task_vars))
+        wrap_async = bool(self._task.async_val) and not self._connection.has_native_async
+        answer = self._execute_module(module_args=arguments, task_vars=task_vars, wrap_async=wrap_async)
+        if uv and answer.get("needs_uv"):
+            answer = self._build_after_upload(uv, arguments, task_vars, list(answer.get("warnings", [])))
+        if not wrap_async:
+            self._remove_tmp_path(self._connection._shell.tmpdir)
+        return result | dict(answer)
 
-    def _execute_module(self, *arguments: Any, **options: Any) -> dict[str, Any]:
-        """Run the module. If it asks for uv, upload that and run it again."""
-        first: dict[str, Any] = super()._execute_module(*arguments, **options)
-        if not (self._uv and first.get("needs_uv")):
-            return first
-        warnings = list(first.get("warnings", []))
+    def _build_after_upload(self, uv: Path, arguments: dict[str, Any], task_vars: Any, warnings: list[Any]) -> dict[str, Any]:
         try:
-            self._task.args["controller_uv"]["upload"] = self._upload(self._uv)
+            arguments["controller_uv"]["upload"] = self._upload(uv)
         except AnsibleConnectionFailure:
             raise
         except (AnsibleError, OSError) as error:
             warnings.append(f"Building with pip, because uv could not be uploaded: {error}")
-            del self._task.args["controller_uv"]
-        result: dict[str, Any] = super()._execute_module(*arguments, **options)
+            del arguments["controller_uv"]
+        result = dict(self._execute_module(module_args=arguments, task_vars=task_vars))
         return result | {"warnings": [*warnings, *result.get("warnings", [])]}
 
     def _upload(self, executable: Path) -> str:

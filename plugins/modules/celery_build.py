@@ -86,7 +86,7 @@ pip_reason:
   type: str
 needs_uv:
   description: Asks the action plugin to upload uv and to run the module again.
-  returned: only to the action plugin
+  returned: with a failure, which the action plugin handles
   type: bool
 """
 
@@ -198,7 +198,7 @@ def main() -> None:
         if link:
             changed |= choose(path, Path(link), module.check_mode, module.warn)
     except UploadNeeded:
-        module.exit_json(changed=False, needs_uv=True)
+        module.fail_json(msg="The release was not built, because the uv that controller_uv describes is not on the host.", needs_uv=True)
     except (BuildError, OSError, tarfile.TarError) as error:
         # Releases that a link selects have no history.
         if not link:

@@ -24,6 +24,7 @@ from ansible_collections.celery_platform.stack.plugins.plugin_utils import contr
 from support import REPOSITORY
 from support.build_site import BACKEND, UV, Site, borrow_pip, offline_site, project, write
 from support.private_server import PrivateServer, serve
+from support.strategies import strategy_settings
 from support.targets import only_in_test_all
 
 REQUIREMENTS = "queue==5.5\n"
@@ -72,7 +73,8 @@ def edit(site: Site) -> None:
     write(site.source, {"shop.py": (site.source / "shop.py").read_text() + "x += 1\n"})
 
 
-def test_action_uploads_uv_only_for_the_first_installation(site: Site, absent: ManagedUv) -> None:
+@pytest.mark.parametrize("strategy", ["linear", "mitogen_linear"])
+def test_action_uploads_uv_only_for_the_first_installation(site: Site, absent: ManagedUv, strategy: str) -> None:
     tasks = []
     for number, requirements in enumerate([REQUIREMENTS, "queue==5.7\n"]):
         lines = requirements_file.parse(requirements, "requirements.txt", site.source)
@@ -82,16 +84,23 @@ def test_action_uploads_uv_only_for_the_first_installation(site: Site, absent: M
         tasks.append({"celery_platform.stack.celery_build": arguments | {"controller_uv": {"directory": absent.directory}}})
     (site.folder / "releases").mkdir()
     is_absent = {"ansible.builtin.assert": {"that": f"'{absent.directory}' is not exists"}}
-    play = {"hosts": "all", "gather_facts": False, "tasks": [tasks[0] | {"check_mode": True}, is_absent, *tasks]}
+    # Without `src`, the action uploads nothing.
+    shutil.copy(site.folder / "0.tar", site.folder / "releases/unserved.tar")
+    arguments = {"path": f"{site.folder}/releases/unserved", "archive": f"{site.folder}/releases/unserved.tar", "uv": "auto"}
+    arguments["controller_uv"] = controller_uv.find()[1] | {"directory": absent.directory}
+    unserved = {"celery_platform.stack.celery_build": arguments, "register": "built", "failed_when": "'was not built' not in built.msg"}
+    play = {"hosts": "all", "gather_facts": False, "tasks": [tasks[0] | {"check_mode": True}, unserved, is_absent, *tasks]}
     (site.folder / "play.yml").write_text(json.dumps([play]))
     command = [Path(sys.executable).with_name("ansible-playbook"), "-i", "localhost,", "-c", "local", "-vvv", site.folder / "play.yml"]
     command += ["-e", f"ansible_python_interpreter={sys.executable}"]
     environment = os.environ | {"ANSIBLE_CONFIG": str(REPOSITORY / "ansible.cfg"), "ANSIBLE_REMOTE_TMP": str(site.folder / "remote")}
+    environment |= strategy_settings(strategy)
 
     run = subprocess.run(command, env=environment, capture_output=True, text=True, check=False)
 
     assert (run.returncode, "WARNING" in run.stderr) == (0, False), run.stdout + run.stderr
-    assert sum(" PUT " in line and line.endswith("uv.gz") for line in run.stdout.splitlines()) == 1
+    # Mitogen does not log its transfers.
+    assert sum(" PUT " in line and line.endswith("uv.gz") for line in run.stdout.splitlines()) == (strategy == "linear")
     assert absent.executable().read_bytes() == Path(UV).read_bytes()
     assert not list((site.folder / "remote").iterdir())
     assert [file.read_text().strip() for file in site.folder.glob("releases/*/venv/lib/*/site-packages/queue-*/INSTALLER")] == ["uv", "uv"]
