@@ -3,7 +3,7 @@ namespace: celery_platform
 name: stack
 version: 0.8.0
 readme: README.md
-authors: [Celery Platform]
+authors: [The Celery Platform authors]
 description: Run Celery in production on Debian hosts, with Redis or RabbitMQ, sandboxed workers, monitoring and rolling deploys.
 license_file: LICENSE
 tags: [application, infrastructure, linux, monitoring, celery, redis, rabbitmq]

@@ -1,5 +1,5 @@
 # Targets for developers of Celery Platform. The Makefile includes this file.
-.PHONY: lab-snapshot lab-restore check check-unit check-python test suites parts test-lab test-vm redises packages debian-packages lint _lint-yaml _lint-ansible unit test-features test-cluster test-release coverage molecule test-all drills bench bench-converge bench-scale docs docs-site collection
+.PHONY: lab-snapshot lab-restore check check-unit check-python test suites parts test-lab test-vm redises packages debian-packages lint _lint-yaml _lint-ansible unit test-features test-cluster test-release coverage molecule test-all drills bench bench-converge bench-scale docs docs-site collection dist tags
 
 ##@ Develop
 lab-snapshot: $(VENV)/controller ## Take a snapshot of the lab hosts
@@ -129,6 +129,12 @@ docs: $(VENV)/test ## Generate the tables of variables and settings, and the com
 
 collection: $(VENV)/controller ## Build the collection's tarball from the last commit
 	@$(BIN)/python scripts/build_collection.py $(ARGS)
+
+dist: $(VENV)/controller ## Build the wheels, the collection, the release notes and checksums from the last commit
+	@$(BIN)/python scripts/build_release.py $(ARGS)
+
+tags: ## Tag the commits of the released versions
+	@$(PYTHON) scripts/tag_releases.py
 
 docs-site: $(VENV)/test ## Build the manual as a searchable site in .lab/site
 	@$(BIN)/mkdocs build
