@@ -71,6 +71,7 @@ nav:
       - CHANGELOG.md
       - Moved topics: docs/reference/operation-details.md
   - Explanation:
+      - docs/explanation/alternatives.md
       - docs/explanation/delivery.md
       - docs/explanation/full-redis.md
       - docs/explanation/broker-outages.md

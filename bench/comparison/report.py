@@ -53,8 +53,8 @@ def headline(results: Results) -> str:
     ):
         if ratio := results.ratio(scenario, "platform", "celery", value):
             medians = (f"{median(results.value(scenario, name, value), 0)} {unit}" for name in ("platform", "celery"))
-            rows.append((title, *medians, f"{ratio.median:.2f}"))
-    return table(("A worker with 16 processes", "Celery Platform", "Plain Celery", "Ratio"), rows)
+            rows.append((title, *medians, _ratio(ratio)))
+    return table(("A worker with 16 processes", "Celery Platform", "Plain Celery", "Ratio in each round"), rows)
 
 
 def replace_blocks(page: str, blocks: Mapping[str, str]) -> str:

@@ -1,8 +1,9 @@
-"""The whole tutorial, from an empty directory, with the last commit installed from its Git URL."""
+"""The whole tutorial, from an empty directory, with the command installed from the checkout."""
 
 from __future__ import annotations
 
 import os
+import shlex
 import sys
 from pathlib import Path
 
@@ -15,7 +16,7 @@ def test_tutorial_from_an_empty_directory(tmp_path: Path) -> None:
     project.mkdir()
     programs.mkdir()
     (programs / "uv").symlink_to(Path(sys.executable).with_name("uv"))
-    tutorial = Tutorial(project, {"<URL of the repository>": REPOSITORY.as_uri()})
+    tutorial = Tutorial(project, {"uv tool install .": f"cd {shlex.quote(str(REPOSITORY))} && uv tool install ."})
     tutorial.environment = {name: value for name, value in os.environ.items() if not name.startswith(("ANSIBLE_", "PYTHON"))} | {
         "PATH": f"{programs}:{os.environ['PATH']}",
         "UV_TOOL_DIR": str(tmp_path / "tools"),
