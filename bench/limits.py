@@ -1,7 +1,17 @@
 """Measures rate limits, circuit breakers and concurrency limits under a backlog.
 
 Every result is a ratio against a control from the same run. Timed turns alternate with their control, because the machine's load
-changes. docs/explanation/performance.md describes each measurement.
+changes. docs/explanation/performance.md has the results of these workloads:
+
+- Commands, connections and memory: a gevent worker with 100 slots holds the backlog under a limit of 20/s, and then runs 200 more
+  tasks. The commands of that sample, including those in scripts, are extrapolated to the remaining tasks.
+- Throughput: an open breaker holds the large backlog while two processes run 400 tasks of another queue. Holding is much slower on
+  RabbitMQ, where the worker waits for confirmations.
+- Duration: four processes run 200 tasks of 10 ms and store their results.
+- Starts: the highest count of the prefork, threads, gevent and solo pools at 20/s. A token can be taken 50 ms early, which allows one
+  more start.
+- Urgent tasks: bursts of ten arrive at two processes that are busy with bulk tasks of one second.
+- Beside slow tasks: two processes have a backlog under a limit of 20/s, followed by unlimited tasks of two seconds.
 """
 
 from __future__ import annotations

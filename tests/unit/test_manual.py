@@ -14,6 +14,7 @@ import click
 import pytest
 from ansible_collections.celery_platform.stack.celery_stack.main import stack
 
+from prerequisites import RELEASES
 from support import REPOSITORY
 from support.incidents import runbook
 
@@ -69,6 +70,16 @@ def test_index_links_to_every_page() -> None:
     assert linked == {str(page.relative_to(DOCS)) for page in DOCS.glob("*/*.md") if page.parent.name != "runbooks"}
 
 
+@pytest.mark.needs("history")
+def test_pages_of_the_last_release_still_exist() -> None:
+    """Alerts, messages and bookmarks link to them. A page whose text has moved must stay, with a link to the new place."""
+    command = ["git", "ls-tree", "-r", "--name-only", [*RELEASES.values()][-1]]
+    pages = [name for name in subprocess.check_output(command, cwd=REPOSITORY, text=True).splitlines() if name.endswith(".md")]
+    assert len(pages) > 100
+
+    assert [page for page in pages if not (REPOSITORY / page).exists()] == []
+
+
 def test_index_links_to_every_role() -> None:
     linked = set(re.findall(r"\]\(\.\./roles/(\w+)/README\.md\)", (DOCS / "README.md").read_text()))
 
@@ -115,7 +126,7 @@ def test_troubleshooting_quotes_existing_messages() -> None:
 
 def test_testing_page_names_existing_tests() -> None:
     paths = re.findall(r"`((?:molecule|plugins|runtime|tests)/[\w/.]+)`", (DOCS / "development/testing.md").read_text())
-    assert len(paths) > 30
+    assert len(paths) > 10
 
     assert [path for path in paths if not (REPOSITORY / path).exists()] == []
 

@@ -3,6 +3,10 @@
 A limited task is checked twice. On arrival it may be held before Celery creates a request, so it causes no signal, event or state.
 Capacity is taken only when it can start. order.py chooses among the received tasks, the held tasks and those still in their queues.
 Everything except `on_task_end` runs in the event loop.
+
+The limits' Redis may not be the broker, so a worker takes the capacity first, fetches the task, and refunds the capacity if the task does
+not start. While a held task is ready, the Redis consumer does not fetch on its own. The dispatcher reads the front of each queue instead,
+so that later tasks stay available to other workers.
 """
 
 from __future__ import annotations
