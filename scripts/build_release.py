@@ -89,7 +89,7 @@ def build(output: Path, tag: str, repository: str) -> None:
 
         output.mkdir(parents=True, exist_ok=True)
         for file in sorted(built.iterdir()):
-            print(shutil.copy(file, output))
+            print(shutil.copyfile(file, output / file.name))
 
 
 def main() -> None:
