@@ -17,6 +17,7 @@ plugin_routing:
     _reach: *agent
     _redis_repair: *agent
     _redis_takeover_info: *agent
+    _resolve_names: *agent
     _test_alert: *agent
     _uninstall: *agent
     audit_history: *agent

@@ -26,6 +26,7 @@
   vars_files: "{{ lookup('celery_platform') }}"
   strategy: linear
   become: true
+  gather_facts: false
   tasks:
     - name: Configure the firewall
       ansible.builtin.import_role: {name: celery_platform.stack.firewall, rolespec_validate: false}

@@ -4,6 +4,7 @@
   vars_files: "{{ lookup('celery_platform') }}"
   strategy: linear
   become: true
+  gather_facts: false
   tasks:
     # The services need what it works out: the virtual environment, and what they are restarted for.
     - name: Configure the broker monitoring services

@@ -6,7 +6,7 @@
   vars_files: "{{ lookup('celery_platform') }}"
   strategy: linear
   gather_facts: false
-  tags: [always]
+  tags: ["{{ __site_preflight_tags | default('always') }}"]
   tasks:
     - name: Read the shared variables
       ansible.builtin.import_role:

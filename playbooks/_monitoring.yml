@@ -6,6 +6,7 @@
   vars_files: "{{ lookup('celery_platform') }}"
   strategy: linear
   become: true
+  gather_facts: false
   tasks:
     - name: Configure the host's own checks
       ansible.builtin.import_role: {name: celery_platform.stack.host_checks, rolespec_validate: false}
@@ -34,6 +35,7 @@
   vars_files: "{{ lookup('celery_platform') }}"
   strategy: linear
   become: true
+  gather_facts: false
   tasks:
     - name: Configure Alertmanager
       ansible.builtin.import_role: {name: celery_platform.stack.alertmanager, rolespec_validate: false}

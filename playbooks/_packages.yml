@@ -1,7 +1,7 @@
 ---
 # Once for all roles of a host. With --tags, each role installs its own.
 - name: Install system packages
-  hosts: ~^celery_platform$
+  hosts: "{{ groups | celery_platform.stack._hosts('celery_platform') }}"
   vars_files: "{{ lookup('celery_platform') }}"
   strategy: linear
   become: true

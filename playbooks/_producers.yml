@@ -5,6 +5,7 @@
   vars_files: "{{ lookup('celery_platform') }}"
   strategy: linear
   become: true
+  gather_facts: false
   tasks:
     - name: Configure producers
       ansible.builtin.import_role: {name: celery_platform.stack.celery_producer, rolespec_validate: false}

@@ -4,6 +4,7 @@
   vars_files: "{{ lookup('celery_platform') }}"
   strategy: linear
   become: true
+  gather_facts: false
   tasks:
     - name: Configure Redis
       ansible.builtin.import_role: {name: celery_platform.stack.redis, rolespec_validate: false}
@@ -13,6 +14,7 @@
   vars_files: "{{ lookup('celery_platform') }}"
   strategy: linear
   become: true
+  gather_facts: false
   tasks:
     - name: Configure Sentinel
       ansible.builtin.import_role: {name: celery_platform.stack.redis_sentinel, rolespec_validate: false}

@@ -6,8 +6,13 @@
   hosts: ~^celery_platform$
   vars_files: "{{ lookup('celery_platform') }}"
   strategy: linear
+  gather_facts: false
   any_errors_fatal: true
   tasks:
+    - name: Read the facts
+      celery_platform.stack._facts: {reuse: true}
+      register: __site_facts
+
     - name: Check the hosts and their role settings
       ansible.builtin.include_role:
         name: celery_platform.stack.common

@@ -11,7 +11,7 @@
   strategy: linear
   gather_facts: false
   any_errors_fatal: true
-  tags: [always]
+  tags: ["{{ __site_preflight_tags | default('always') }}"]
   tasks:
     # A lab's hosts have no address yet, but one that stands for it.
     - name: Check for placeholder values and missing secrets
@@ -35,11 +35,9 @@
   vars:
     ansible_become: false
   tasks:
-    # The play's own gathering would keep the facts of an earlier play or of a cache, and contact no host.
     - name: Read the facts
-      ansible.builtin.gather_facts:
-        gather_subset: ["!all", "!min", distribution, dns, env, hardware, network, platform, python, virtual]
-      when: not check_settings_without_hosts | default(false)
+      celery_platform.stack._facts:
+      register: __site_facts
 
     - name: Show unreachable hosts
       ansible.builtin.debug:
@@ -74,13 +72,13 @@
       when:
         - not check_settings_without_hosts | default(false)
         - inventory_hostname == groups['rabbitmq'] | default([]) | select('in', ansible_play_hosts) | first | default('')
-        - ansible_facts['settings_problems'] | length == 0
+        - __common_settings.problems | length == 0
 
     - name: Check that all settings are valid
       vars:
         __invalid: "{{ __found | reject('search', __needs_hosts) if check_settings_without_hosts | default(false) else __found }}"
         __found: "{{ ansible_play_hosts | map('extract', hostvars)
-          | map(attribute='ansible_facts.settings_problems', default=[]) | flatten | unique }}"
+          | map(attribute='__common_settings.problems', default=[]) | flatten | unique }}"
         # Without hosts, what needs a fact, a probe's result or an address cannot be judged yet.
         __needs_hosts: '^(ansible_\w+ is not set|\S+ cannot be (validated: |read\.))'
       ansible.builtin.fail:

@@ -5,6 +5,7 @@
   vars_files: "{{ lookup('celery_platform') }}"
   strategy: linear
   become: true
+  gather_facts: false
   # Where one host cannot run it, none changes what it runs.
   any_errors_fatal: true
   tasks:

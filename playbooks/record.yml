@@ -1,7 +1,7 @@
 ---
 # playbooks/operations/deployed.yml compares the inventory with this record. A run with tags deploys only some of the settings.
 - name: Create the record of the deployed settings
-  hosts: ~^celery_platform$
+  hosts: "{{ groups | celery_platform.stack._hosts('celery_platform') }}"
   vars_files: "{{ lookup('celery_platform') }}"
   strategy: linear
   become: true

@@ -19,9 +19,13 @@
 #     record.yml        Records the deployed settings
 - name: Check all settings
   import_playbook: preflight.yml
+  vars:
+    # In a user's playbook, --tags may select only the user's own plays. The deploy then does nothing.
+    __site_preflight_tags: "{{ ['always'] if __site_is_selected else [] }}"
 
 - name: Configure the hosts and the brokers
   import_playbook: _servers.yml
+  when: &is_selected "'celery_platform_selected' in groups"
   # The other playbooks can also run alone, or long after a preflight. Here they directly follow it, and can rely on its results.
   vars: &after_preflight
     __site_follows_preflight: true
@@ -30,4 +34,5 @@
 
 - name: Start the services
   import_playbook: _services.yml
+  when: *is_selected
   vars: *after_preflight

@@ -1,7 +1,7 @@
 ---
 # After the next revision was checked, and before any deploy command or switch. The preflight has compared the settings; this adds the code.
 - name: Check that the new revision reads all stored data
-  hosts: ~^celery_platform$
+  hosts: "{{ groups | celery_platform.stack._hosts('celery_platform') }}"
   vars_files: "{{ lookup('celery_platform') }}"
   strategy: linear
   gather_facts: false

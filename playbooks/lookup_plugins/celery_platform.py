@@ -36,9 +36,11 @@ def _start(loader: Any) -> None:
 
 @functools.cache
 def _variables_file(names: frozenset[str]) -> str:
+    from ansible_collections.celery_platform.stack.plugins.plugin_utils import scope
     from ansible_collections.celery_platform.stack.plugins.plugin_utils.variable_names import PREFIX, aliased
 
-    text = json.dumps({"__site_playbook": True} | {name: f"{{{{ {PREFIX}{name} }}}}" for name in aliased(names)})
+    of_run = {"__site_playbook": True, "__site_is_selected": scope.runs_own_playbooks() or scope.names_own_tag()}
+    text = json.dumps(of_run | {name: f"{{{{ {PREFIX}{name} }}}}" for name in aliased(names)})
     path = Path(constants.DEFAULT_LOCAL_TMP, f"celery-platform-{hashlib.sha256(text.encode()).hexdigest()}.yml")
     if not path.exists():
         path.write_text(text)

@@ -16,11 +16,8 @@
 
     - name: Configure facts for the containers
       ansible.builtin.set_fact:
-        cacheable: true
-        distribution: Debian
-        distribution_major_version: "13"
-        distribution_version: "13"
-        memtotal_mb: 1024
+        __site_facts:
+          facts: {distribution: Debian, distribution_major_version: "13", distribution_version: "13", memtotal_mb: 1024}
 
 - name: Check the settings
   import_playbook: ../preflight.yml

@@ -103,7 +103,7 @@
   strategy: linear
   become: true
   gather_facts: false
-  serial: "{{ hostvars[groups['celery_platform'] | default([]) | first].celery_app_deploy_serial | default(1) }}"
+  serial: "{{ hostvars[groups['celery_platform'] | first].celery_app_deploy_serial | default(1) if 'celery_platform' in groups else 1 }}"
   any_errors_fatal: true
   tasks:
     - name: Check that no earlier host became unreachable

@@ -2,11 +2,8 @@
 # Inspects the deployment that the migrate_ variables name, for the `__plain_stage` of plain_celery_info. Leaves the result in `__plain`.
 # Without their addresses, the inventory's Redis could not be recognised in a URL.
 - name: Read the addresses of the Redis hosts
-  ansible.builtin.setup:
-    gather_subset: ["!all", "!min", network]
-  when:
-    - "'redis' in group_names"
-    - ansible_facts['all_ipv4_addresses'] is not defined
+  celery_platform.stack._facts: {reuse: true}
+  register: __site_facts
 
 - name: Read the old broker and result backend
   celery_platform.stack.plain_celery_info:
@@ -35,7 +32,7 @@
       redis_port: "{{ redis_port }}"
       redis_tls: "{{ redis_tls }}"
   vars:
-    __redis_facts: "{{ groups['redis'] | default([]) | map('extract', hostvars) | map(attribute='ansible_facts', default={}) }}"
+    __redis_facts: "{{ groups['redis'] | default([]) | map('extract', hostvars) | map(attribute='__site_facts.facts', default={}) }}"
   become: true
   when:
     - migrate_broker_url is defined

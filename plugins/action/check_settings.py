@@ -357,7 +357,8 @@ class ActionModule(ActionBase):
             result["warnings"] = self._warnings
         if not self._vars.get("check_settings_collect", False):
             return result | ({"failed": True, "msg": "\n\n".join(problems)} if problems else {})
-        return result | {"ansible_facts": {"settings_problems": problems}}
+        # A fact would end up in the user's fact cache.
+        return result | ({"problems": problems} if "__site_playbook" in self._vars else {"ansible_facts": {"settings_problems": problems}})
 
     def _misfits(self, roles: Sequence[str]) -> Iterator[str]:
         """Yield which variables of the inventory are of the wrong type, of whichever role: others are made of them."""

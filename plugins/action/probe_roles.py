@@ -9,6 +9,7 @@ from typing import Any
 from ansible.errors import AnsibleError
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.direct.action import AgentAction
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.host_python import unsupported_python
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.model.probe import VARIABLE
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.paths import COLLECTION, ROLES
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.role_variables import with_role_variables
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.run import run_state
@@ -30,7 +31,14 @@ class ActionModule(AgentAction):
         result: dict[str, Any] = super().run(tmp, task_vars)
         wanted: dict[str, tuple[str, dict[str, Any]]] = {}
         unmade: dict[str, str] = {}
-        templar = self._templar.copy_with_new_env(available_variables=with_role_variables(task_vars or {}, self._task.args["roles"]))
+        variables = with_role_variables(task_vars or {}, self._task.args["roles"])
+        # Some probes check a configuration that contains the addresses of these names.
+        if names := self._names(variables):
+            resolved = self._execute_module(f"{COLLECTION}._resolve_names", {"names": names}, task_vars=task_vars)
+            # The other probes fail in the same way, and explain it.
+            result["names"] = {key: resolved[key] for key in ("addresses", "own") if key in resolved}
+            variables = {**variables, VARIABLE: {**variables.get(VARIABLE, {}), "names": result["names"]}}
+        templar = self._templar.copy_with_new_env(available_variables=variables)
         for role in ("site", *self._task.args["roles"]):
             rules = self._loader.load_from_file(str(ROLES / role / "meta" / "rules.yml"), trusted_as_template=True)
             for probe in rules.get("probes", []):
@@ -57,8 +65,15 @@ class ActionModule(AgentAction):
         verified = result.get("ownership", {}).pop("verified_files", ())
         run_state.write(run_state.verified_files((task_vars or {})["inventory_hostname"]), " ".join(verified))
         if "firewall" in self._task.args["roles"]:
-            result["ansible_facts"] = {"__firewall_session": self._ssh_connection()}
+            result["session"] = self._ssh_connection()
         return result | {"changed": False, "unmade": unmade, "roles": list(self._task.args["roles"])}
+
+    def _names(self, variables: dict[str, Any]) -> list[str]:
+        """Return the DNS names that the host must resolve; none if invalid settings, which `check_settings` reports, prevent that."""
+        try:
+            return list(self._templar.copy_with_new_env(available_variables=variables).resolve_variable_expression("__dns.names"))
+        except AnsibleError:
+            return []
 
     def _ssh_connection(self) -> dict[str, Any]:
         """Return the fields of SSH_CONNECTION. Gathered facts may be cached, or lack it because sudo resets the environment."""

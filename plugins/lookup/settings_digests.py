@@ -28,6 +28,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from ansible.plugins.lookup import LookupBase
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.inventories.hostvars import facts_of
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.settings_record import SALT, digests
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.variable_names import settings_among
 
@@ -47,6 +48,6 @@ class LookupModule(LookupBase):
         known = variables or {}
         host = known["inventory_hostname"]
         # A random salt would change the record in every deploy.
-        salt = terms[0].get(SALT) if terms else f"{host} {known.get('ansible_facts', {}).get('machine_id', '')}"
+        salt = terms[0].get(SALT) if terms else f"{host} {facts_of(known).get('machine_id', '')}"
         names = {name for name in settings_among(known["hostvars"].raw_get(host)) if not NOT_DEPLOYED.fullmatch(name)}
         return [dict(sorted(digests(names, self._templar, known, salt).items()))]

@@ -17,7 +17,7 @@ from ansible.vars.hostvars import HostVars
 
 from . import model_store
 from .model.deployment import SECTIONS, Deployment
-from .model.inputs import UndefinedError
+from .model.inputs import FACTS, UndefinedError
 from .model.section import attributes
 from .scope import play_id, runs_own_playbooks
 from .variable_names import PREFIX, has_alias
@@ -39,7 +39,7 @@ LOGIN = re.compile(r"://[^/;:]*:(?:(?!;[\w+]+://).)*@")
 #: Words by which a template reads something other than this host's variables.
 EXTERNAL = frozenset(("hostvars", "vars", "lookup", "query", "q", "now", "random"))
 #: Variables that hold no templates, and are large.
-PLAIN = frozenset(("groups", "ansible_facts"))
+PLAIN = frozenset(("groups", "ansible_facts", FACTS))
 #: The facts of another host, which may not have been gathered yet.
 FACT = re.compile(r"\bansible_(?!(host|port)\b)|\bhostvars\b")
 #: Stands for the variables of other hosts among the paths that a value depends on.
@@ -189,7 +189,7 @@ class TaskInputs:
             if (path := waiting.pop()) in trace.paths:
                 continue
             trace.paths.add(path)
-            trace.storable &= not UNSTORED.search(path[0])
+            trace.storable &= path[0] in PLAIN or not UNSTORED.search(path[0])
             for leaf in () if path[0] in PLAIN else _leaves(self._raw(path)):
                 # Among the other types is text that ansible-vault has encrypted.
                 trace.storable &= leaf is None or leaf is ABSENT or isinstance(leaf, str | int | float)

@@ -67,6 +67,12 @@ def runs_own_playbooks() -> bool:
     return bool(playbooks) and all(map(is_own_file, playbooks))
 
 
+def names_own_tag() -> bool:
+    """Return whether --tags names a role of the collection, a part of one, or `always`."""
+    own = re.compile(rf"(always|tagged|{'|'.join(role.name for role in ROLES.iterdir() if role.name not in ('common', 'site'))})(_|$)")
+    return any(map(own.match, context.CLIARGS.get("tags") or ()))
+
+
 def runs_own_task() -> bool:
     """Return whether this process is the worker that Ansible forked for a task of the collection."""
     task = getattr(multiprocessing.current_process(), "_task", None)

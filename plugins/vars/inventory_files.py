@@ -19,6 +19,7 @@ from ansible.utils.display import Display
 from ansible_collections.celery_platform.stack.plugins.action.check_inventory import texts_in, used_variables
 from ansible_collections.celery_platform.stack.plugins.plugin_utils import paths, scope
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.inventories import text_files
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.run.run_state import START_AT_TASK
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.variable_names import settings_among
 
 DOCUMENTATION = r"""
@@ -71,10 +72,7 @@ class VarsModule(host_group_vars.VarsModule):
         self._active = scope.runs_own_playbooks()
         # No task of ours could tell: the first ones are those that are left out.
         if context.CLIARGS.get("start_at_task") and self._active:
-            raise AnsibleError(
-                "--start-at-task is not supported, because later tasks depend on earlier ones. Select a role with a tag instead, such as "
-                "--tags redis."
-            )
+            raise AnsibleError(START_AT_TASK)
         if self._active:
             check_hosts_files()
         self._read: set[tuple[str, Any]] = set()

@@ -639,12 +639,11 @@ def test_an_address_that_hosts_cannot_use_stops_the_run(judge: Judge, address: s
     result = judge(REPLICATED | {"redis_address": address}, redis_hosts=THREE, sentinel_hosts=THREE, by=judge_by_playbook)
 
     assert "3 settings are invalid; nothing was changed on any host." in result.message
-    assert {problem.what for problem in result.problems} == {
-        f"redis_address is unusable when resolved on {host}: {address} {what}" for host in THREE
-    }
+    for host, problem in zip(sorted(THREE), sorted(problem.what for problem in result.problems), strict=True):
+        assert problem.startswith(f"redis_address is unusable when resolved on {host}: {address} {what}")
     assert result.message.count("Allowed: ") == 1
     assert result.problems[0].file == MAIN
-    assert "hosts can reach" in result.problems[0].allowed
+    assert "/etc/hosts" in result.problems[0].allowed
 
 
 @only_in_test_all

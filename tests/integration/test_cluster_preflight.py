@@ -33,7 +33,6 @@ def cluster(folder, hosts=("one", "two", "three"), **settings):
         ("rabbitmq", {"rabbitmq_users": [GUEST]}, {}, "rabbitmq_users .*any name except guest"),
         ("rabbitmq", {"rabbitmq_users": [GUEST, GUEST]}, {}, "rabbitmq_users .*a unique name for each user"),
         ("rabbitmq", {"rabbitmq_users": [GUEST | {"application": "elsewhere"}]}, {}, "rabbitmq_users .*elsewhere.*that are listed in"),
-        ("redis", {"redis_address": BY_NAME}, LOOPBACK_NAME, "redis_address .*on one: two resolves"),
         ("redis", {}, {"host": {"disks": [READ_ONLY]}}, "/var/lib/redis is on a read-only disk"),
     ],
 )

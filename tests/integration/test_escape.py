@@ -616,7 +616,8 @@ PLAIN = {
         "stop_time",
         "variable",
     ),
-    *("…[]", "acl", "ansible_facts[]", "interface", "options", "passwords", "port", "prefix", "protocol", "service", "tls", "type"),
+    *("…[]", "acl", "interface", "options", "passwords", "port", "prefix", "protocol", "service", "tls", "type"),
+    *("__site.facts.distribution_major_version", "__site.facts.memtotal_mb"),
     # Lines of the program's own language, which people write: redis_settings, redis_users[].commands, firewall_extra_rules.
     *("value", "grant.rule", "rule"),
     # Parts of PromQL queries that the rule templates spell out themselves, and a directory that is named after its unit.

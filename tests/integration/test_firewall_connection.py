@@ -14,7 +14,7 @@ def test_connection_is_known_after_facts_were_gathered_with_sudo(tmp_path):
     project = Project(tmp_path)
     tasks = [
         {"import_role": {"name": "celery_platform.stack.site"}},
-        {"celery_platform.stack.probe_roles": {"roles": ["firewall"]}},
+        {"celery_platform.stack.probe_roles": {"roles": ["firewall"]}, "register": "__common_probe"},
         {"debug": {"msg": "port {{ __firewall.ssh[0].port }} from {{ __firewall.connection[0] }}"}},
     ]
     variables = {"ansible_become_exe": str(project.folder / "sudo"), "ansible_python_interpreter": sys.executable, "common_roles": []}
@@ -33,7 +33,7 @@ def test_connection_is_known_after_facts_were_gathered_with_sudo(tmp_path):
     [({}, True), ({"ansible_port": 22, "firewall_ssh_sources": ["192.0.2.0/24"]}, True), ({"ansible_port": 22}, False)],
 )
 def test_unknown_connection_passes_only_if_nothing_depends_on_it(tmp_path, monkeypatch, settings, is_refused):
-    monkeypatch.setitem(preflight.FACTS, "__firewall_session", {"fields": [], "unknown": True})
+    monkeypatch.setitem(preflight.PROBE, "session", {"fields": [], "unknown": True})
 
     problems = preflight.site(tmp_path, firewall_state="present", **settings).judge("firewall")
 

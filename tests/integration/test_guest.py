@@ -113,6 +113,7 @@ def test_every_play_prepares_ansible_before_it_names_a_module():
 
         assert {play.get("vars_files") for play in entries if "hosts" in play} <= {"{{ lookup('celery_platform') }}"}, file
         assert {play.get("strategy") for play in entries if "hosts" in play} <= {"linear"}, file
+        assert {play.get("gather_facts") for play in entries if "hosts" in play} <= {False}, file
         # Ansible evaluates vars_files when it resolves the play's first role. _former_hosts.yml always follows the identity check.
         for task in entries[0].get("tasks", []) if file.name != "_former_hosts.yml" else ():
             if "ansible.builtin.import_role" in task:

@@ -6,7 +6,7 @@ import re
 from pathlib import Path
 
 import pytest
-from ansible_collections.celery_platform.stack.plugins.module_utils.probes.host import is_foreign
+from ansible_collections.celery_platform.stack.plugins.module_utils.host.addresses import is_own
 
 from support.preflight import MAIN, PROBE, SECRET, VAULT, Site, site
 
@@ -69,7 +69,7 @@ def test_hosts_of_several_inventories_have_one_ca(tmp_path: Path) -> None:
 def test_an_address_that_a_host_does_not_have_is_told(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, role: str) -> None:
     """As behind NAT, where Ansible connects to a router's."""
     outside = "198.51.100.7"
-    assert [is_foreign(address) for address in (outside, "127.0.0.1", "localhost", "0.0.0.0")] == [True, False, False, False]
+    assert [is_own(address) for address in (outside, "127.0.0.1", "localhost", "0.0.0.0")] == [False, True, True, True]
 
     monkeypatch.setitem(PROBE["host"], "foreign_binds", [outside])
     main = {"ansible_host": outside, f"{role}_tls": True}

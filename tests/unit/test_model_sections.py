@@ -46,6 +46,7 @@ CASES = [
     ("site.reads_source", {"ansible_run_tags": ["redis", "team"], "site_keep_release": False}, True),
     ("packages.vendor", {"ansible_facts": DEBIAN}, "vendor/debian13-x86_64"),
     ("packages.brokers", {}, []),
+    ("dns.resolved", {"__common_probe": {"names": {"addresses": {"a": ["192.0.2.1"], "b": ["127.0.1.1"]}}}}, {"a": ["192.0.2.1"]}),
     (
         "pki.subject_alt_name",
         {"ansible_host": "fd00:0::2", "pki_names": ["APP", "shop.example"], "pki_addresses": [], "site_certificate_names": [""]},

@@ -8,13 +8,13 @@ import ipaddress
 import os
 import re
 import shlex
-import socket
 from pathlib import Path
 from typing import Any
 
 from ansible.module_utils.basic import AnsibleModule
 
 from ..host import safe_paths, systemctl
+from ..host.addresses import is_own, resolve
 from ..host.listeners import LISTEN, sockets_in
 from ..host.ownership import is_managed
 
@@ -37,31 +37,15 @@ def wrong_name(name: str) -> str:
         return ""
     except ValueError:
         pass
-    try:
-        found = {str(entry[4][0]) for entry in socket.getaddrinfo(name, None)}
-    except socket.gaierror:
+    if not (found := resolve(name)):
         return f"{name} cannot be resolved"
-    loopback = sorted(address for address in found if ipaddress.ip_address(address.split("%")[0]).is_loopback)
+    loopback = [address for address in found if ipaddress.ip_address(address).is_loopback]
     return f"{name} resolves to {', '.join(loopback)}" if loopback else ""
 
 
 def has_ipv4(name: str) -> bool:
     """Return whether a name stands for an IPv4 address."""
-    try:
-        return bool(socket.getaddrinfo(name, None, socket.AF_INET))
-    except socket.gaierror:
-        return False
-
-
-def is_foreign(address: str) -> bool:
-    """Return whether nothing can listen on an address, or what a name stands for, since this host does not have it."""
-    try:
-        family, kind, _, _, place = socket.getaddrinfo(address, 0, type=socket.SOCK_STREAM)[0]
-        with socket.socket(family, kind) as listener:
-            listener.bind(place)
-    except OSError:
-        return True
-    return False
+    return any(":" not in address for address in resolve(name))
 
 
 def disk(path: str, needed_mb: int, preallocated: str | None = None, service: str | None = None) -> dict[str, Any]:
@@ -217,7 +201,7 @@ def probe(module: AnsibleModule) -> dict[str, Any]:
     there = installed(STATUS.read_text(errors="replace")) if STATUS.exists() else set()
     return {
         "disks": [disk(**entry) for entry in asked["disks"]],
-        "foreign_binds": [address for address in dict.fromkeys(asked["binds"]) if is_foreign(address)],
+        "foreign_binds": [address for address in dict.fromkeys(asked["binds"]) if not is_own(address)],
         "listening": open_ports(module.run_command([wg, "show", "all", "listen-port"])[1] if wg else ""),
         "wrong_names": wrong,
         "without_ipv4": [name for name in dict.fromkeys(asked["names"]) if name not in wrong and not has_ipv4(name)],

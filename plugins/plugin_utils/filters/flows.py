@@ -54,7 +54,14 @@ def network(text: str) -> Network | None:
 class Inventory:
     """The hosts of an inventory as seen from one of them."""
 
-    def __init__(self, host: str, hostvars: Mapping[str, Mapping[str, Any]], groups: Mapping[str, Sequence[str]]) -> None:
+    def __init__(
+        self,
+        host: str,
+        hostvars: Mapping[str, Mapping[str, Any]],
+        groups: Mapping[str, Sequence[str]],
+        resolved: Mapping[str, Sequence[str]] | None = None,
+    ) -> None:
+        self.resolved = resolved or {}
         self.host = host
         self.hostvars = hostvars
         self.groups = groups
@@ -76,10 +83,13 @@ class Inventory:
         """
         inventory = inventory_of(self.groups, self.hostvars)
         for name in inventory.setting(host, "firewall_addresses") or [inventory.internal_address(host)]:
-            if literal := network(name):
-                yield literal
-            else:
-                yield from addresses(name)
+            yield from self.addresses(name)
+
+    def addresses(self, name: str) -> Sequence[Network]:
+        """Return the networks of an address, or of a name. The host's own answer for a name comes before the controller's."""
+        if literal := network(name):
+            return [literal]
+        return [ipaddress.ip_network(address) for address in self.resolved.get(name, ())] or addresses(name)
 
     def sources(self, names: Sequence[str], known: Sequence[str]) -> Iterator[Network]:
         """Yield where a flow may come from; its own host needs no rule and is left out."""
@@ -126,6 +136,7 @@ def resolved_flows(
     hostvars: Mapping[str, Mapping[str, Any]],
     groups: Mapping[str, Sequence[str]],
     known: Sequence[str] = (),
+    resolved: Mapping[str, Sequence[str]] | None = None,
 ) -> dict[str, list[Any]]:
     """Return the flows to a host, with addresses, and what is wrong with any flow.
 
@@ -135,12 +146,13 @@ def resolved_flows(
         hostvars: Variables of all hosts: `firewall_addresses`, `site_internal_address` and `ansible_host` are read.
         groups: Hosts of all groups.
         known: Groups that flows may name although the inventory lacks them.
+        resolved: The addresses of the names that the host has resolved.
 
     Returns:
         `flows`: dicts with name, protocol, port, everywhere, ipv4 and ipv6 (networks as nft writes them);
         `problems`: dicts with variable and text.
     """
-    inventory = Inventory(host, hostvars, groups)
+    inventory = Inventory(host, hostvars, groups, resolved)
     flows: list[Any] = []
     problems: list[Any] = []
     for variable, entries in declared.items():
@@ -192,6 +204,7 @@ def resolved_egress(
     hostvars: Mapping[str, Mapping[str, Any]],
     groups: Mapping[str, Sequence[str]],
     known: Sequence[str] = (),
+    resolved: Mapping[str, Sequence[str]] | None = None,
 ) -> dict[str, list[str]]:
     """Return where a service may connect to, as addresses, or what is wrong with what names it.
 
@@ -201,16 +214,17 @@ def resolved_egress(
         hostvars: Variables of all hosts: `firewall_addresses`, `site_internal_address` and `ansible_host` are read.
         groups: Hosts of all groups.
         known: Groups that may be named although the inventory lacks them.
+        resolved: The addresses of the names that the host has resolved.
 
     Returns:
         `networks`: as systemd's IPAddressAllow= takes them, empty without a bound; `problems`: the first one, if there is any.
     """
     if EVERYWHERE in names:
         return {"networks": [], "problems": []}
-    inventory = Inventory("", hostvars, groups)
+    inventory = Inventory("", hostvars, groups, resolved)
     brokers = filter(None, map(host_in, re.split("[;,]", ";".join(endpoints))))
     try:
-        found = [item for name in brokers for item in ([network(name)] if network(name) else addresses(name))]
+        found = [item for name in brokers for item in inventory.addresses(name)]
         found += [network(name) for name in names if network(name)]
         hosts = [host for name in names if not network(name) for host in inventory.hosts(name, known)]
         found += [item for host in hosts for item in inventory.networks(host)]

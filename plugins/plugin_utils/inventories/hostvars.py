@@ -9,6 +9,7 @@ from typing import Any
 from ansible.errors import AnsibleError
 
 from ..model import topology
+from ..model.inputs import FACTS
 from ..variable_names import PREFIX, has_alias
 
 Hostvars = Mapping[str, Mapping[str, Any]]
@@ -38,6 +39,11 @@ def variable_of(host: str, name: str, hostvars: Hostvars) -> Any:
         return variables.get(PREFIX + name if PREFIX + name in variables and has_alias(name) else name)
     except AnsibleError:
         return None
+
+
+def facts_of(variables: Mapping[str, Any]) -> Mapping[str, Any]:
+    """Return the facts among a host's variables, as `Settings.fact` reads them."""
+    return variables.get(FACTS, {}).get("facts") or variables.get("ansible_facts") or {}
 
 
 def first_set(hosts: Iterable[str], name: str, hostvars: Hostvars) -> Any:

@@ -6,6 +6,7 @@ from dataclasses import dataclass
 
 from .application import CeleryApp
 from .containers import Compose, Image
+from .dns import Dns
 from .host_checks import HostChecks
 from .hosts import Packages, Pki
 from .inputs import Inputs
@@ -30,6 +31,7 @@ class Deployment:
     probe = part(Probe)
     fresh_probe = part(FreshProbe)
     site = part(Site)
+    dns = part(Dns)
     packages = part(Packages)
     pki = part(Pki)
     firewall = part(Firewall)

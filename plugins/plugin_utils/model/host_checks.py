@@ -213,7 +213,7 @@ class HostChecks(Section):
         return {
             "expected": as_data(self.expected),
             "site": self.model.monitoring_proxy.site,
-            "release": settings.text("ansible_facts", "distribution_release"),
+            "release": settings.fact("distribution_release"),
             "interval": settings.number("host_checks_interval"),
             "webhook": settings.text("host_checks_webhook"),
             "watchdog": self.watchdog,

@@ -146,9 +146,7 @@ class Packages(Section):
     @derived
     def vendor(self) -> str:
         """The directory for this host's system. Only letters and digits of its facts become part of the path."""
-        name, version, machine = (
-            self.settings.text("ansible_facts", fact) for fact in ("distribution", "distribution_major_version", "architecture")
-        )
+        name, version, machine = (self.settings.fact(fact) for fact in ("distribution", "distribution_major_version", "architecture"))
         return "vendor/" + re.sub(r"[^\w-]", "", f"{name.lower()}{version}-{machine}")
 
     @derived

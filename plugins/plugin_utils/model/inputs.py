@@ -9,6 +9,8 @@ from typing import Any, Protocol, TypeVar
 T = TypeVar("T")
 #: A port keeps the form that the inventory gives it.
 Port = int | str
+#: The variable in which the preflight registers the result of `_facts`.
+FACTS = "__site_facts"
 _REQUIRED: Any = object()
 
 
@@ -97,6 +99,13 @@ class Settings:
 
     def mapping(self, *path: str, default: dict[str, Any] = _REQUIRED, host: str | None = None) -> dict[str, Any]:
         return dict(self.value(*path, default=default, host=host))
+
+    def fact(self, *path: str, default: Any = _REQUIRED, host: str | None = None) -> Any:
+        """Return a fact that the preflight has read, or else one that the user's play has gathered."""
+        try:
+            return self.inputs.read((FACTS, "facts", *path), host)
+        except UndefinedError:
+            return self.value("ansible_facts", *path, default=default, host=host)
 
     def is_defined(self, *path: str) -> bool:
         absent = object()

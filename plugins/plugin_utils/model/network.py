@@ -48,7 +48,7 @@ class Firewall(Section):
     @derived
     def connection(self) -> list[str]:
         """The client's address and port, and the host's address and port. Empty unless Ansible connects by SSH."""
-        return self.settings.items("ansible_facts", "__firewall_session", "fields", default=[])
+        return self.model.probe.optional.session_fields
 
     @derived
     def ssh(self) -> list[Flow]:

@@ -46,6 +46,14 @@ class Probe(Section):
     roles = found(list[str], "roles")
     unmade = found(dict[str, str], "unmade")
 
+    # The action itself
+    session_fields = found(list[str], "session.fields")
+    session_unknown = found(bool, "session.unknown")
+
+    # _resolve_names
+    name_addresses = found(dict[str, list[str]], "names.addresses")
+    own_addresses = found(list[str], "names.own")
+
     # probe_host
     disks = found(list[dict[str, Any]], "host.disks")
     foreign_binds = found(list[str], "host.foreign_binds")

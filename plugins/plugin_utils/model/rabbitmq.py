@@ -9,6 +9,7 @@ from typing import Any
 
 from ..values.addresses import endpoints, local_address
 from .accounts import Account, Login, Secret, merged
+from .dns import is_name
 from .inputs import Port, as_number, unique
 from .network import Flow
 from .probe import Probe
@@ -76,9 +77,29 @@ class Rabbitmq(Section):
         return endpoints(self.group_addresses, self.settings.port("rabbitmq_port"))
 
     @derived
+    def node_address(self) -> str:
+        """The address at which the other nodes reach this node. A name stays if it stands for no usable address of this host."""
+        dns, address = self.model.dns, self.settings.text("rabbitmq_address")
+        return own[0] if (own := dns.own_addresses(address)) and address in dns.resolved else address
+
+    @derived
+    def node_addresses(self) -> list[str]:
+        """The same for all nodes."""
+        return [
+            (self.node_address if host == self.settings.host else self.model.dns.resolved.get(address, [address])[0])
+            if is_name(address)
+            else address
+            for host, address in zip(self.settings.group("rabbitmq"), self.group_addresses, strict=True)
+        ]
+
+    @derived
+    def unresolved_addresses(self) -> list[str]:
+        return list(filter(is_name, self.node_addresses))
+
+    @derived
     def ipv6(self) -> bool:
-        """Nodes use IPv6 if the inventory has an IPv6 address for each. With names or mixed addresses, they use IPv4."""
-        return all(":" in address for address in self.group_addresses)
+        """Nodes use IPv6 if each has an IPv6 address. Otherwise they use IPv4."""
+        return all(":" in address for address in self.node_addresses)
 
     @derived
     def is_address(self) -> str:
@@ -88,9 +109,7 @@ class Rabbitmq(Section):
     @derived
     def resolved_names(self) -> list[str]:
         """The names that the system must resolve."""
-        return [
-            name for address, name in zip(self.group_addresses, self.group_names, strict=True) if not re.match(self.is_address, address)
-        ]
+        return [name for address, name in zip(self.node_addresses, self.group_names, strict=True) if not re.match(self.is_address, address)]
 
     @derived
     def node(self) -> str:
@@ -103,6 +122,16 @@ class Rabbitmq(Section):
     @derived
     def local_address(self) -> str:
         return local_address(self.settings.items("rabbitmq_bind"))
+
+    @derived
+    def listen_addresses(self) -> list[str]:
+        """RabbitMQ accepts no names. An unusable name is left out, so that the preflight reports it only once."""
+        return [address for address in self.model.dns.listen_addresses(self.settings.items("rabbitmq_bind")) if not is_name(address)]
+
+    @derived
+    def metrics_address(self) -> str:
+        """The listen address of the metrics with TLS. Behind NAT, the node's name is no address of the host."""
+        return (self.listen_addresses or ["127.0.0.1"])[-1] if is_name(self.node_address) else self.node_address
 
     # Ports
 
@@ -226,7 +255,9 @@ class Rabbitmq(Section):
     def wrong_names(self) -> list[str]:
         without_ipv4 = self.model.probe.without_ipv4 if self.resolved_names else []
         unusable = [f"{name} has no IPv4 address" for name in self.resolved_names if name in without_ipv4]
-        return self.model.site.wrong_names(self.resolved_names) + unusable
+        unusable = self.model.site.wrong_names(self.resolved_names) + unusable
+        # A node's short name matters only because its address is unusable, so that is reported first.
+        return unique([*self.model.site.wrong_names(self.unresolved_addresses), *unusable]) if unusable else []
 
     @derived
     def takes_turn(self) -> bool:

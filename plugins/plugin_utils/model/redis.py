@@ -125,8 +125,8 @@ class Redis(Section):
 
     @derived
     def in_container(self) -> bool:
-        is_guest = self.settings.text("ansible_facts", "virtualization_role") == "guest"
-        return is_guest and self.settings.text("ansible_facts", "virtualization_type") in CONTAINERS
+        is_guest = self.settings.fact("virtualization_role") == "guest"
+        return is_guest and self.settings.fact("virtualization_type") in CONTAINERS
 
     @derived
     def fault(self) -> str:
@@ -158,8 +158,8 @@ class Redis(Section):
         return unique(self.settings.value("redis_implementation", host=host, default=None) or "redis" for host in hosts)
 
     @derived
-    def wrong_names(self) -> list[str]:
-        return self.model.site.wrong_names(self.group_addresses)
+    def binds(self) -> list[str]:
+        return self.model.dns.redis_binds(self.settings.items("redis_bind"))
 
     @derived
     def first(self) -> str:
@@ -440,9 +440,13 @@ class RedisSentinel(Section):
         return endpoints(self.model.site.inventory.addresses("redis_sentinel", "redis_address"), self.ports)
 
     @derived
+    def binds(self) -> list[str]:
+        return self.model.dns.redis_binds(self.settings.items("redis_sentinel_bind"))
+
+    @derived
     def fingerprint(self) -> str:
         """A digest of the settings that need a restart."""
-        values = [self.settings.value("redis_sentinel_bind"), self.settings.number("redis_sentinel_port"), self.model.redis.tls_files]
+        values = [self.binds, self.settings.number("redis_sentinel_port"), self.model.redis.tls_files]
         return hashlib.sha1(json.dumps(values).encode(), usedforsecurity=False).hexdigest()
 
     @derived

@@ -79,7 +79,7 @@ class CeleryWorker(Section):
     @derived
     def invalid_memory_limits(self) -> list[str]:
         limits = [worker["memory_max"] for worker in self._workers() if "memory_max" in worker]
-        return workers.invalid_memory_limits(limits, self.settings.value("ansible_facts", "memtotal_mb", default=None))
+        return workers.invalid_memory_limits(limits, self.settings.fact("memtotal_mb", default=None))
 
     @derived
     def limits(self) -> list[Any]:

@@ -116,7 +116,7 @@ class Site(Section):
     @derived
     def address_advice(self) -> str:
         """A sentence that proposes this host's private addresses."""
-        own = map(ipaddress.ip_address, self.settings.items("ansible_facts", "all_ipv4_addresses", default=[]))
+        own = map(ipaddress.ip_address, self.settings.fact("all_ipv4_addresses", default=[]))
         guesses = " or ".join([str(address) for address in own if not address.is_global and not address.is_link_local][:4])
         advice = "On each host, set site_internal_address to the address at which the other hosts reach it"
         return advice + (guesses and f", probably {guesses} on {self.settings.host}")
@@ -205,9 +205,14 @@ class Site(Section):
     # This host's system
 
     @derived
+    def facts(self) -> dict[str, Any]:
+        """The facts for templates. Without a host, there may be none."""
+        return dict(self.settings.fact() or self.settings.value("ansible_facts"))
+
+    @derived
     def release_name(self) -> str:
-        name = self.settings.text("ansible_facts", "distribution")
-        return f"{name} {self.settings.text('ansible_facts', 'distribution_version' if name == 'Ubuntu' else 'distribution_major_version')}"
+        name = self.settings.fact("distribution")
+        return f"{name} {self.settings.fact('distribution_version' if name == 'Ubuntu' else 'distribution_major_version')}"
 
     @derived
     def release(self) -> dict[str, Any]:
@@ -232,14 +237,14 @@ class Site(Section):
     @derived
     def python_suffix(self) -> str:
         """The host's Python as it appears in the names of releases, such as `py3.13`."""
-        version = self.settings.mapping("ansible_facts", "python", "version")
+        version = self.settings.fact("python", "version")
         return f"py{version['major']}.{version['minor']}"
 
     @derived
     def python_targets(self) -> list[str]:
         """The Pythons of the play's hosts, for which wheels are downloaded."""
         facts = [
-            {fact: self.settings.value("ansible_facts", fact, host=host, default={}) for fact in ("python", "architecture")}
+            {fact: self.settings.fact(fact, host=host, default={}) for fact in ("python", "architecture")}
             for host in self.settings.play_hosts
         ]
         return python_targets({"ansible_facts": found} for found in facts)

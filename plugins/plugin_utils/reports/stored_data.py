@@ -10,7 +10,7 @@ from ...module_utils.releases import deployed_revision
 from ...module_utils.storage import storage_rules
 from ...module_utils.storage.stored_items import SET_ASIDE
 from ..commands import command
-from ..inventories.hostvars import variable_of
+from ..inventories.hostvars import facts_of, variable_of
 
 Facts = Mapping[str, Any]
 #: The inventory's groups for each broker, and the variable with a member's address.
@@ -35,7 +35,7 @@ def _own_addresses(hostvars: Facts, groups: Facts, host: str) -> dict[str, set[s
     for broker, (names, variable) in GROUPS.items():
         own[broker] = set()
         for member in {member for name in names for member in groups.get(name, [])}:
-            known, facts = hostvars[member], hostvars[member].get("ansible_facts", {})
+            known, facts = hostvars[member], facts_of(hostvars[member])
             own[broker] |= {member, str(known.get("ansible_host", member))}
             own[broker] |= {*facts.get("all_ipv4_addresses", []), *facts.get("all_ipv6_addresses", [])}
             own[broker] |= {str(variable_of(member, name, hostvars) or member) for name in (variable, "site_internal_address")}

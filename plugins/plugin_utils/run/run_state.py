@@ -12,6 +12,7 @@ import os
 import time
 from collections.abc import Callable
 from pathlib import Path
+from typing import TypeVar
 
 from ansible import constants
 from ansible.utils.display import Display
@@ -19,6 +20,8 @@ from ansible.utils.display import Display
 from ...module_utils.host.audit_log import Record
 from ..commands import command
 from ..paths import PLAYBOOKS
+
+T = TypeVar("T")
 
 #: Playbooks that change no host. A run that ends in one of them leaves no record.
 CHECKS = {
@@ -41,6 +44,11 @@ REFUSED = "refused"
 LOST = "lost"
 #: The main process is about to exit.
 ENDING = "ending"
+#: The refusal of --start-at-task.
+START_AT_TASK = (
+    "--start-at-task is not supported, because later tasks of Celery Platform depend on earlier ones. Select a role with a tag instead, "
+    "such as --tags redis."
+)
 #: Seconds that the main process waits for the keepers when it exits.
 RELEASE_SECONDS = 30
 
@@ -82,13 +90,18 @@ def lose(reason: str) -> None:
 
 def shared_record(create: Callable[[], Record]) -> Record:
     """Return the run's record. Only the first worker calls `create`."""
+    return shared("record", create)
+
+
+def shared(name: str, create: Callable[[], T]) -> T:
+    """Return a value that JSON can represent, and that is the same for the whole run. Only the first worker calls `create`."""
     directory().mkdir(exist_ok=True)
-    with (directory() / "record.mutex").open("w") as mutex:
+    with (directory() / f"{name}.mutex").open("w") as mutex:
         fcntl.flock(mutex, fcntl.LOCK_EX)
-        if not is_set("record"):
-            write("record", json.dumps(create()))
-    record: Record = json.loads(read("record"))
-    return record
+        if not is_set(name):
+            write(name, json.dumps(create()))
+    value: T = json.loads(read(name))
+    return value
 
 
 def keepers(kind: str = "*") -> list[Path]:

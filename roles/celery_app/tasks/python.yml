@@ -2,7 +2,7 @@
 - name: Create the Python archive
   celery_platform.stack._python_archive:
     version: "{{ __celery_app.python_version }}"
-    architecture: "{{ ansible_facts['architecture'] }}"
+    architecture: "{{ __site.facts.architecture }}"
     prefix: "{{ __celery_app.python_directory }}"
     dest: "{{ celery_app_build_directory }}"
     mirror: "{{ celery_app_python_download.mirror | default(omit) }}"

@@ -1,6 +1,6 @@
 ---
 __celery_app_egress: "{{ (celery_app_egress + [inventory_hostname])
-  | celery_platform.stack.resolved_egress(__celery_app.reachable, hostvars, groups, site_groups) }}"
+  | celery_platform.stack.resolved_egress(__celery_app.reachable, hostvars, groups, site_groups, __dns.resolved) }}"
 # Folders of this bundle beside the application's, and users of the brokers.
 __celery_app_taken_names:
   [credentials, current, monitor, next, revisions,

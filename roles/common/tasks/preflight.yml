@@ -29,6 +29,7 @@
 - name: Check the settings
   celery_platform.stack.check_settings:
     roles: "{{ common_roles }}"
+  register: __common_settings
 
 - name: Create the deploy lock
   celery_platform.stack.deploy_lock:

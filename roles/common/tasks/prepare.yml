@@ -4,6 +4,10 @@
   ansible.builtin.import_tasks: join.yml
   when: not site_in_own_playbook
 
+- name: Read the facts
+  celery_platform.stack._facts: {reuse: true}
+  register: __site_facts
+
 - name: Check the settings
   ansible.builtin.import_tasks: preflight.yml
 

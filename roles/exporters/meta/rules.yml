@@ -12,7 +12,7 @@ rules:
     file: hosts.yml
     allowed: true only for hosts in the group pki. Add the host to that group; TLS is required to monitor more than one host
   - variable: exporters_bind
-    that: exporters_bind not in __probe.foreign_binds
+    that: exporters_bind not in __dns.foreign_addresses
     allowed: >-
       an address of one of the interfaces of {{ inventory_hostname }}. {{ __site.address_advice }}
   - variable: redis_exporter_password

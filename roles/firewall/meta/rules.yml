@@ -25,7 +25,9 @@ rules:
     that: firewall_state == 'absent' or __firewall_unknown_hosts | length == 0
     found: __firewall_unknown_hosts | map(attribute='text')
     file: hosts.yml
-    allowed: an IP address for each host, or a name that resolves on the controller and on all hosts
+    allowed: >-
+      an IP address for each host, or a name that all hosts resolve. The controller resolves the names of hosts outside the
+      deployment's groups
   - variable: "{{ __firewall_wrong_flows | map(attribute='variable') | first | default('firewall_flows') }}"
     that: firewall_state == 'absent' or __firewall_wrong_flows | length == 0
     found: __firewall_wrong_flows | map(attribute='text')
@@ -51,7 +53,7 @@ rules:
       from which Ansible connects to {{ inventory_hostname }}
   - variable: firewall_ssh_sources
     that: >-
-      firewall_state == 'absent' or not ansible_facts['__firewall_session'].unknown | default(false)
+      firewall_state == 'absent' or not __probe.session_unknown | default(false)
       or ('everywhere' in firewall_ssh_sources and hostvars[inventory_hostname].ansible_port is defined)
     problem: cannot be checked, because the SSH session on {{ inventory_hostname }} has no SSH_CONNECTION variable
     allowed: a login that keeps SSH_CONNECTION. Otherwise use [everywhere], and set ansible_port to the port on which sshd listens

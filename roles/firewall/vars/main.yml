@@ -1,6 +1,7 @@
 ---
 __firewall_file: /etc/nftables.d/celery_platform.nft
-__firewall_resolved: "{{ __firewall.declared | celery_platform.stack.resolved_flows(inventory_hostname, hostvars, groups, site_groups) }}"
+__firewall_resolved: "{{ __firewall.declared
+  | celery_platform.stack.resolved_flows(inventory_hostname, hostvars, groups, site_groups, __dns.resolved) }}"
 __firewall_unknown_hosts: "{{ __firewall_resolved.problems | selectattr('variable', 'eq', 'ansible_host') }}"
 __firewall_wrong_flows: "{{ __firewall_resolved.problems | rejectattr('variable', 'eq', 'ansible_host') }}"
 # What other hosts reach now, and would no longer.

@@ -10,7 +10,7 @@
 monitoring_proxy_tls: "{{ 'pki' in group_names }}"
 # Addresses that the proxy listens on. With TLS, the default is all IPv4 addresses (`*`) and, if the host has IPv6, all IPv6 addresses
 # (`[::]`). Without TLS, the default is 127.0.0.1. nginx rejects `[::]` on a host without IPv6.
-monitoring_proxy_bind: "{{ (['*', '[::]'] if ansible_facts['all_ipv6_addresses'] | default([]) else ['*']) if monitoring_proxy_tls
+monitoring_proxy_bind: "{{ (['*', '[::]'] if __site.facts.all_ipv6_addresses | default([]) else ['*']) if monitoring_proxy_tls
   else ['127.0.0.1'] }}"
 # TCP port of the proxy, 1 to 65535. Defaults to 443 with TLS, and to 8080 without TLS.
 monitoring_proxy_port: "{{ 443 if monitoring_proxy_tls else 8080 }}"

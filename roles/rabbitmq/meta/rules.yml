@@ -5,7 +5,7 @@ probes:
     arguments:
       binds: "{{ rabbitmq_bind }}"
       disks: [{path: "{{ __rabbitmq.data }}", needed_mb: "{{ __rabbitmq_disk_needed_mb }}", service: "{{ __rabbitmq.service }}"}]
-      names: "{{ __rabbitmq.resolved_names }}"
+      names: "{{ __rabbitmq.resolved_names + __rabbitmq.unresolved_addresses }}"
       packages: ["{{ __rabbitmq.package }}"]
       groups: "{{ [pki_group] if rabbitmq_tls else [] }}"
   - name: rabbitmq
@@ -104,7 +104,7 @@ rules:
     found: rabbitmq_bind | select('search', '[][ ]')
     allowed: addresses of the host. Write IPv6 addresses without brackets
   - variable: rabbitmq_bind
-    found: rabbitmq_bind | select('in', __probe.foreign_binds)
+    found: rabbitmq_bind | select('in', __dns.foreign_addresses)
     allowed: >-
       addresses of the interfaces of {{ inventory_hostname }}. {{ __site.address_advice }}
   - variable: rabbitmq_tls

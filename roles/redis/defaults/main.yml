@@ -47,7 +47,7 @@ redis_users: []
 # Name of the user that replicas log in as. Defaults to the first user, by name, with the purpose `replication`.
 redis_replication_user: ""
 # Memory limit for data, as a size such as 4gb or 512Mi. Defaults to half of the host's memory.
-redis_maxmemory: "{{ ansible_facts['memtotal_mb'] // 2 }}mb"
+redis_maxmemory: "{{ __site.facts.memtotal_mb // 2 }}mb"
 # Memory limit of an optional second Redis instance, a cache that evicts the least recently used keys. Set this only for the host that
 # should run the cache, because caches on several hosts do not share their data. An empty value disables the cache.
 redis_cache_maxmemory: ""

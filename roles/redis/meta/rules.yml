@@ -10,7 +10,6 @@ probes:
           needed_mb: "{{ [256, 3 * redis_disk_reserve_mb | int] | max }}"
           service: "{{ __redis.service }}"
           preallocated: "{{ __redis.data }}/appendonlydir/*.incr.aof"
-      names: "{{ __redis.group_addresses | unique if redis_tls else [] }}"
       # For `celery-stack backup`, which hosts without a network could not install then.
       packages: "{{ [__redis.package] + (['age'] if redis_backup_recipients else []) }}"
       paths: ["{{ __redis.state }}", "{{ __redis.state_of_other }}", "{{ __redis_backup_record }}"]
@@ -103,7 +102,7 @@ rules:
     found: redis_bind | select('search', '[][ ]')
     allowed: addresses of the host. Write IPv6 addresses without brackets
   - variable: redis_bind
-    found: redis_bind | select('in', __probe.foreign_binds)
+    found: redis_bind | select('in', __dns.foreign_addresses)
     allowed: >-
       addresses of the interfaces of {{ inventory_hostname }}. {{ __site.address_advice }}
   - variable: redis_users
@@ -189,8 +188,3 @@ rules:
     allowed: >-
       the current master, but {{ inventory_hostname }} is a {{ __probe.redis_status | regex_search('replica of [^,]+') }}. List the
       master instead, or promote this host first by running SENTINEL FAILOVER {{ redis_sentinel_master }} on a Sentinel
-  - variable: redis_address
-    that: __redis.wrong_names | length == 0
-    problem: >-
-      is unusable when resolved on {{ inventory_hostname }}: {{ __redis.wrong_names | join(', ') }}
-    allowed: an IP address, or a name that resolves to an address that all hosts can reach (check /etc/hosts)

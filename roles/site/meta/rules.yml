@@ -24,10 +24,17 @@ rules:
     allowed: >-
       a newer operating system release: {{ __site.too_old | map(attribute='value') | unique | join('; ') }}
   - variable: "{{ inventory_hostname }}"
-    that: ansible_facts['python_version'] is version(__site.oldest_python, '>=')
-    problem: runs Ansible's modules with Python {{ ansible_facts['python_version'] }}
+    that: __site.facts.python_version is version(__site.oldest_python, '>=')
+    problem: runs Ansible's modules with Python {{ __site.facts.python_version }}
     file: host_vars/{{ inventory_hostname }}.yml
     allowed: Python {{ __site.oldest_python }} or later. Set ansible_python_interpreter to the path of such an interpreter
+  - variable: "{{ __dns.problems | map(attribute='variable') | first | default('site_internal_address') }}"
+    that: __dns.problems | length == 0
+    problem: >-
+      is unusable when resolved on {{ inventory_hostname }}: {{ __dns.problems | map(attribute='text') | join('; ') }}
+    allowed: >-
+      an IP address, or a name that every host resolves to an address of that name's host. Correct the name in /etc/hosts, where a
+      host's own name is often 127.0.1.1, or in DNS. Otherwise set site_internal_address on each host to its address
   - variable: group celery_alias
     that: __site.machine_names | reject('in', groups['celery_alias'] | default([])) | length == 1
     problem: >-

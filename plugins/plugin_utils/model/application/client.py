@@ -186,7 +186,7 @@ class Connections(Base):
     def reachable(self) -> list[str]:
         """What the services may always connect to. It includes the other broker, which a move empties, and each possible master."""
         servers = [found for name in ("redis", "redis_sentinel", "rabbitmq") for found in self.settings.items(f"{name}_endpoints")]
-        resolvers = [name.partition("%")[0] for name in self.settings.items("ansible_facts", "dns", "nameservers", default=[])]
+        resolvers = [name.partition("%")[0] for name in self.settings.fact("dns", "nameservers", default=[])]
         return [self.broker_url, self.result_backend or "", *servers, *resolvers]
 
     def _rabbitmq_administrator(self) -> Login:

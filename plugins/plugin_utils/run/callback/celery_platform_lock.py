@@ -6,8 +6,10 @@ import time
 from pathlib import Path
 from typing import Any
 
+from ansible import context
 from ansible.plugins.callback import CallbackBase
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.run import run_state
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.scope import is_own_file
 
 #: ansible-playbook's exit status for failed hosts.
 FAILED = 2
@@ -22,6 +24,8 @@ class CallbackModule(CallbackBase):
     CALLBACK_NEEDS_ENABLED = False
 
     _only_checks = False
+    _is_own_play = False
+    _is_first_task = True
     _failure_note = ""
 
     def v2_playbook_on_start(self, playbook: Any) -> None:
@@ -32,10 +36,15 @@ class CallbackModule(CallbackBase):
 
     def v2_playbook_on_play_start(self, play: Any) -> None:
         """Note whether the play can change a host."""
-        self._only_checks = Path(play.get_path().rpartition(":")[0]).resolve() in run_state.CHECKS
+        file = Path(play.get_path().rpartition(":")[0]).resolve()
+        self._only_checks, self._is_own_play = file in run_state.CHECKS, is_own_file(file)
 
     def v2_playbook_on_task_start(self, task: Any, is_conditional: bool) -> None:
-        """Exit if the run was refused on any host, or has lost the lock."""
+        """Exit if the run was refused on any host, has lost the lock, or starts in the middle of the collection's plays."""
+        if self._is_first_task and self._is_own_play and context.CLIARGS.get("start_at_task"):
+            self._display.error(run_state.START_AT_TASK)
+            raise SystemExit(1)
+        self._is_first_task = False
         keepers = run_state.keepers("lock")
         for keeper in keepers:
             _await_renewal(keeper)
@@ -43,7 +52,7 @@ class CallbackModule(CallbackBase):
         if run_state.is_set(run_state.REFUSED) or run_state.is_set(run_state.LOST):
             # Ansible turns any other exception of a plugin into a warning.
             raise SystemExit(FAILED)
-        if keepers and not self._only_checks and not run_state.is_set(run_state.BEGUN):
+        if keepers and not self._only_checks and _is_selected(task) and not run_state.is_set(run_state.BEGUN):
             run_state.write(run_state.BEGUN)
 
     def v2_playbook_on_handler_task_start(self, task: Any) -> None:
@@ -69,6 +78,12 @@ class CallbackModule(CallbackBase):
         run_state.write(run_state.OUTCOME, "failed" if failed else "incomplete" if unreachable else "succeeded")
         if self._failure_note and (failed or unreachable):
             self._display.error(self._failure_note)
+
+
+def _is_selected(task: Any) -> bool:
+    """Return whether --tags selects a task by another tag than `always`."""
+    tags = set(context.CLIARGS.get("tags") or ["all"]) - {"always"}
+    return bool(tags & {"all", "tagged", "untagged", *task.tags})
 
 
 def _await_renewal(keeper: Path) -> None:
