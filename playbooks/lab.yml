@@ -28,6 +28,9 @@
   vars_files: "{{ lookup('celery_platform') }}"
   strategy: linear
   gather_facts: false
+  vars:
+    # Ansible evaluates it for every task, and it may be among the secrets that this play reads.
+    ansible_become_password: ""
   tasks:
     - name: Read the generated secrets
       ansible.builtin.include_vars: "{{ __vault }}"

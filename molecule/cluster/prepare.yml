@@ -15,7 +15,10 @@
       ansible.builtin.systemd_service: {name: systemd-resolved, state: started}
 
     - name: Create the account
-      ansible.builtin.user: {name: admin, shell: /bin/bash}
+      ansible.builtin.user:
+        name: admin
+        shell: /bin/bash
+        password: "{{ vault_sudo_password | password_hash('sha512') }}"
 
     - name: Install its key
       ansible.posix.authorized_key:
@@ -23,4 +26,12 @@
         key: "{{ lookup('ansible.builtin.file', ansible_ssh_private_key_file ~ '.pub') }}"
 
     - name: Configure sudo
-      community.general.sudoers: {name: admin, user: admin, runas: ALL, commands: [ALL]}
+      community.general.sudoers: {name: admin, user: admin, runas: ALL, commands: [ALL], nopassword: false}
+
+    - name: Configure the host's own name as Debian's installer does
+      ansible.builtin.copy:
+        dest: /etc/hosts
+        content: "127.0.0.1 localhost\n::1 localhost\n127.0.1.1 {{ inventory_hostname }}\n"
+        mode: "0644"
+        # Podman mounts the file.
+        unsafe_writes: true

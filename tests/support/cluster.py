@@ -145,7 +145,7 @@ class Cluster:
 
     def master(self) -> str:
         """Return the host that all Sentinels that answer call the master, once they agree and it says so itself."""
-        names = {node.address: name for name, node in self.nodes.items()}
+        names = {node.name: name for name, node in self.nodes.items()}
 
         def agreed() -> str:
             said = set()

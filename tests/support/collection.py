@@ -25,7 +25,7 @@ class Project:
 
     def __init__(self, folder: Path, ansible: Path = BIN) -> None:
         self.folder = folder / "project"
-        self.folder.mkdir(parents=True)
+        self.folder.mkdir(parents=True, exist_ok=True)
         self.home = folder / "home"
         self.collection = self.home / "collections/ansible_collections/celery_platform/stack"
         self.environment = {name: value for name, value in os.environ.items() if not name.startswith(("ANSIBLE_", "PYTHONPATH"))}

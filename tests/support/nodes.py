@@ -36,7 +36,10 @@ class Node:
         self.host = host
         self.inventory = inventory
         self.variables: dict[str, Any] = host.ansible.get_variables()
-        self.address: str = self.variables.get("site_internal_address") or self.variables["ansible_host"]
+        #: The internal address as the inventory has it. With `lab_domain`, it is a DNS name that this machine cannot resolve.
+        self.name: str = self.variables.get("site_internal_address") or self.variables["ansible_host"]
+        addresses: list[str] = self.variables.get("__lab_addresses") or [self.name, self.variables["ansible_host"]]
+        self.address, self.public_address = addresses[0], addresses[-1]
         self.secrets: dict[str, Any] = yaml.safe_load((inventory / "group_vars/all/vault.yml").read_text())
 
     def python(self, script: str, *arguments: str) -> str:

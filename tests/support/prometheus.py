@@ -16,7 +16,7 @@ class Prometheus:
     """The Prometheus on a monitoring host."""
 
     def __init__(self, node: Node) -> None:
-        self.address = f"https://{node.variables['ansible_host']}/prometheus/"
+        self.address = f"https://{node.public_address}/prometheus/"
         password = node.secrets["vault_monitoring_proxy_password"]
         self.login = "Basic " + base64.b64encode(f"operator:{password}".encode()).decode()
         self.context = ssl.create_default_context(cafile=node.inventory / "pki/ca.crt")

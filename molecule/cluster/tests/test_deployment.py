@@ -85,7 +85,7 @@ def test_only_declared_ports_are_reachable_from_outside(node):
 def test_brokers_listen_only_on_the_internal_network(node):
     listeners = node.host.check_output("ss -Hltn")
 
-    assert (f"{node.address}:{AMQPS}" in listeners, f"{node.variables['ansible_host']}:" in listeners) == (True, False), listeners
+    assert (f"{node.address}:{AMQPS}" in listeners, f"{node.public_address}:" in listeners) == (True, False), listeners
 
 
 def test_firewall_that_blocks_a_worker_is_not_kept(node):
@@ -97,4 +97,4 @@ def test_firewall_that_blocks_a_worker_is_not_kept(node):
 
     wait_for("the rollback", lambda: node.host.check_output(rules) == before, seconds=60, every=2)
     assert run.returncode == 2
-    assert f"data1 cannot reach port {AMQPS} of ops1 ({node.address}) from " in run.stdout, run.stdout[-3000:]
+    assert f"data1 cannot reach port {AMQPS} of ops1 ({node.name}) from " in run.stdout, run.stdout[-3000:]

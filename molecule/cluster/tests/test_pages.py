@@ -39,9 +39,7 @@ DASHBOARDS = [f"/prometheus/user/dashboards/#{name}" for name in ("overview", "w
 def running(node: Node, request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Browser]:
     """Return a browser that has given the operator's password once."""
     authority = Path(request.config.getoption("ansible_inventory")) / "pki/ca.crt"
-    browser = Browser(
-        tmp_path_factory.mktemp("browser"), node.variables["ansible_host"], authority, node.secrets["vault_monitoring_proxy_password"]
-    )
+    browser = Browser(tmp_path_factory.mktemp("browser"), node.public_address, authority, node.secrets["vault_monitoring_proxy_password"])
     yield browser
     browser.close()
 

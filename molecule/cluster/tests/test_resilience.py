@@ -5,6 +5,7 @@ import time
 
 import pytest
 
+from support import team_repository
 from support.cluster import REDIS, SENTINEL
 from support.drills import KINDS, QUEUE, WORKER, Stream, frozen, killed, record
 from support.nodes import wait_for
@@ -108,7 +109,7 @@ def test_all_kinds_of_tasks_run_while_the_redis_master_is_frozen(cluster):
 def test_deploy_after_the_failovers_changes_nothing(cluster):
     master = cluster.master()
 
-    assert cluster.application.converge()["changed"] == []
+    assert team_repository.deploy() == []
     assert cluster.master() == master
 
 

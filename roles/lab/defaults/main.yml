@@ -11,6 +11,9 @@ lab_release: "{{ lookup('ansible.builtin.env', 'LAB_RELEASE') | default('trixie'
 lab_mixed: false
 # Whether the hosts have separate networks for SSH and for `site_internal_address`. Set it before the lab is created.
 lab_two_networks: false
+# If set, the inventory knows the hosts by the DNS names `<host>.<domain>` instead of their addresses. Only the lab's hosts can resolve
+# them. Set it before the lab is created.
+lab_domain: ""
 # If set, the lab's first host runs a disposable PostgreSQL on 127.0.0.1, with the database `lab` and the superuser `lab`, who has this
 # password.
 lab_postgresql_password: ""

@@ -25,6 +25,12 @@ argument_specs:
         description: Whether the hosts have separate networks for SSH and for C(site_internal_address). Set it before the lab is created.
         type: bool
         default: false
+      lab_domain:
+        description: >-
+          If set, the inventory knows the hosts by the DNS names C(<host>.<domain>) instead of their addresses. Only the lab's hosts can
+          resolve them. Set it before the lab is created.
+        type: str
+        default: ""
       lab_mixed:
         description: Whether the lab can contain hosts of different Debian releases, for example to rehearse a Debian upgrade.
         type: bool

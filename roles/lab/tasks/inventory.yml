@@ -21,14 +21,21 @@
             ansible_python_interpreter: /usr/bin/python3
             ansible_ssh_private_key_file: {{ (__lab_files ~ '/id_ed25519') | celery_platform.stack.yaml_quote }}
             ansible_ssh_common_args: >-
-              -o {{ ('UserKnownHostsFile=' ~ (__lab_files ~ '/known_hosts') | celery_platform.stack.ssh_config_quote) | quote }}
-              -o StrictHostKeyChecking=accept-new
+              {{ __lab_ssh_options }}
           hosts:
         {% for host in groups['lab'] %}
             {{ host }}:
-              ansible_host: {{ __lab_prefixes[-1] }}.{{ hostvars[host].lab_host_number }}
-        {% if __lab_prefixes | length > 1 %}
-              site_internal_address: {{ __lab_prefixes[0] }}.{{ hostvars[host].lab_host_number }}
+        {% set addresses = __lab_prefixes | map('regex_replace', '$', '.' ~ hostvars[host].lab_host_number) %}
+        {% if lab_domain %}
+              ansible_host: {{ host }}.{{ 'public.' if addresses | length > 1 }}{{ lab_domain }}
+              ansible_ssh_common_args: >-
+                {{ __lab_ssh_options }} -o HostName={{ addresses[-1] }}
+              __lab_addresses: {{ addresses | to_json }}
+        {% else %}
+              ansible_host: {{ addresses[-1] }}
+        {% endif %}
+        {% if addresses | length > 1 %}
+              site_internal_address: {{ host ~ '.' ~ lab_domain if lab_domain else addresses[0] }}
         {% endif %}
         {% endfor %}
     - dest: "{{ __lab_files }}/ssh_config"
@@ -42,5 +49,9 @@
           IdentityFile {{ (__lab_files ~ '/id_ed25519') | celery_platform.stack.ssh_config_quote }}
           UserKnownHostsFile {{ (__lab_files ~ '/known_hosts') | celery_platform.stack.ssh_config_quote }}
           StrictHostKeyChecking accept-new
+  vars:
+    __lab_ssh_options: >-
+      -o {{ ('UserKnownHostsFile=' ~ (__lab_files ~ '/known_hosts') | celery_platform.stack.ssh_config_quote) | quote }}
+      -o StrictHostKeyChecking=accept-new
   loop_control:
     label: "{{ item.dest }}"

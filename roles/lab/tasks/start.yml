@@ -76,6 +76,7 @@
     cmd_args: "{{ __lab_runtime_args }}"
     hostname: "{{ item }}"
     network: "{{ __lab_name }}"
+    network_aliases: "{{ [item ~ '.' ~ lab_domain] if lab_domain else omit }}"
     ip: "{{ __lab_prefixes[0] }}.{{ hostvars[item].lab_host_number }}"
     # The others remember it, and would not reach a host that is created anew with another one.
     mac_address: "02:00:00:00:00:{{ '%02x' | format(hostvars[item].lab_host_number | int) }}"

@@ -92,9 +92,9 @@ def test_each_alert_names_a_runbook_that_is_there(prometheus: Prometheus) -> Non
     rules = [rule for group in prometheus.ask("rules")["groups"] for rule in group["rules"] if rule["type"] == "alerting"]
     assert len(rules) > 20
     for rule in rules:
-        address = rule["annotations"]["runbook_url"]
-        assert address.startswith(prometheus.address), address
-        assert rule["name"].encode() in prometheus.get(address.removeprefix(prometheus.address)), address
+        address, base = rule["annotations"]["runbook_url"], "https://ops1.public.shop.internal/prometheus/"
+        assert address.startswith(base), address
+        assert rule["name"].encode() in prometheus.get(address.removeprefix(base)), address
 
 
 def answer(host: Node, address: str, certificate: bool = False) -> str:

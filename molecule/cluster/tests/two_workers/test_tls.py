@@ -281,7 +281,7 @@ def state(node: Node) -> str:
 def test_own_certificates_are_checked_and_not_changed(node):
     """tests/integration/test_certificate_check.py covers the other defects of a certificate."""
     before, names = state(node), [name_of(node), "rabbitmq.internal"]
-    assert of_site(node, AUTHORITY.issue([*names, node.address])) == []
+    assert of_site(node, AUTHORITY.issue([*names, node.name, node.address, node.public_address])) == []
 
     client = AUTHORITY.issue(names, usages=[ExtendedKeyUsageOID.SERVER_AUTH])
     put(node, {f"{SITE}/client.crt": client.certificate, f"{SITE}/client.key": client.key})
@@ -289,6 +289,6 @@ def test_own_certificates_are_checked_and_not_changed(node):
     with pytest.raises(AssertionError, match="nothing was changed on any host") as refusal:
         of_site(node, AUTHORITY.issue(names), "-e", settings)
 
-    assert refusal.match(f"pki_certificate_file .*host.crt is not valid for {node.address}")
+    assert refusal.match(f"pki_certificate_file .*host.crt is not valid for .*{node.name}")
     assert refusal.match("pki_client_certificate_file .* failed verification: ")
     assert state(node) == before
