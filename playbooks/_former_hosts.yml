@@ -9,7 +9,9 @@
   tags: [always]
   vars:
     ansible_become: false
-    __is_candidate: "{{ __site_only_recorded_hosts is not defined or inventory_hostname in __site_deployment.record.departed }}"
+    __is_in_reach: "{{ not __site_lab.hosts | default([]) or 'lab' in group_names }}"
+    __is_candidate: "{{ __is_in_reach
+      and (__site_only_recorded_hosts is not defined or inventory_hostname in __site_deployment.record.departed) }}"
   tasks:
     # A host that has left its groups may still run services and hold tasks.
     - name: Check other hosts for the deployment ID

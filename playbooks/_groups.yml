@@ -12,6 +12,13 @@
       ansible.builtin.import_role:
         name: celery_platform.stack.site
 
+    - name: Check that a lab reaches no real host
+      celery_platform.stack._check_lab:
+      vars: {ansible_connection: local, ansible_become: false}
+      run_once: true
+      register: __site_lab
+      when: groups.lab | default([]) | length > 0 and not check_settings_without_hosts | default(false)
+
     # Unlike group_by, this includes the hosts that --limit excludes.
     - name: Create the group celery_platform
       ansible.builtin.add_host:

@@ -8,6 +8,11 @@
   vars:
     ansible_become: false
   tasks:
+    - name: Check that the lab has no real host
+      celery_platform.stack._check_lab:
+        starting: true
+      when: lab_state | default('started') != 'absent'
+
     - name: Check that this machine can run a lab
       ansible.builtin.fail:
         msg: >-

@@ -27,6 +27,7 @@ from ..values.addresses import EXAMPLE
 from .batch import Batch
 from .connection import Connection, Listener, Running
 from .inventory import Inventory
+from .lab import lab_of
 from .login import MAX_LOGINS, Login
 from .route import Route, UnsupportedError, plugin_for, route_of
 
@@ -55,6 +56,7 @@ class Session:
         self._hosts = [host for host in inventory.members if host in inventory.selected]
         if not self._hosts:
             raise UnsupportedError("no host of the deployment's groups is selected")
+        lab_of(inventory.groups, context.CLIARGS["inventory"], inventory.variables_of, inventory.loader).check()
         self._route = functools.cache(self._find_route)
         for host in inventory.members:
             self._route(host)

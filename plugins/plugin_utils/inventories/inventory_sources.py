@@ -36,6 +36,12 @@ def is_dynamic(file: Path) -> bool:
     return _kind(file) in ("script", "plugin")
 
 
+def is_lab_addresses(file: Path) -> bool:
+    """Return whether the lab role wrote a file. Tools that rewrite YAML drop its header, but keep the SSH options."""
+    text = text_of(file) if file.name == "lab.yml" or file.name.endswith(".lab.yml") else ""
+    return "# Written by `make deploy` " in text or ("/id_ed25519" in text and "StrictHostKeyChecking=accept-new" in text)
+
+
 def is_environment(file: Path, like: Path) -> bool:
     """Return whether a file appears to be the inventory of a deployment. `like` is a file that is known to be an inventory."""
     kind = _kind(file)

@@ -8,6 +8,12 @@ if logs_in 2>/dev/null; then exit; fi
 apt-get update --quiet
 apt-get install --quiet --yes --no-install-recommends postgresql
 systemctl start postgresql
+# With the argument `shared`, the lab's other hosts can connect too.
+if [ "${1:-}" = shared ]; then
+  pg_conftool set listen_addresses '*'
+  for file in /etc/postgresql/*/main/pg_hba.conf; do echo 'host lab lab samenet scram-sha-256' >> "$file"; done
+  systemctl restart postgresql
+fi
 # Migrations often create extensions, which requires a superuser.
 runuser --user=postgres -- psql --set=ON_ERROR_STOP=1 --set=VERBOSITY=terse <<'SQL'
 \getenv password PGPASSWORD

@@ -50,8 +50,9 @@
           UserKnownHostsFile {{ (__lab_files ~ '/known_hosts') | celery_platform.stack.ssh_config_quote }}
           StrictHostKeyChecking accept-new
   vars:
+    # Behind a jump host from ~/.ssh/config, a lab's address could be that of a real host.
     __lab_ssh_options: >-
       -o {{ ('UserKnownHostsFile=' ~ (__lab_files ~ '/known_hosts') | celery_platform.stack.ssh_config_quote) | quote }}
-      -o StrictHostKeyChecking=accept-new
+      -o StrictHostKeyChecking=accept-new -o ProxyCommand=none
   loop_control:
     label: "{{ item.dest }}"

@@ -15,6 +15,14 @@
     - lab_state != 'absent'
     - __lab_hosts | length > 0
 
+# playbooks/lab.yml has checked it already.
+- name: Check that the lab has no real host
+  celery_platform.stack._check_lab:
+    starting: true
+  when:
+    - lab_state != 'absent'
+    - __site_playbook is not defined
+
 - name: Stop the lab
   ansible.builtin.include_tasks: stop.yml
   when: lab_state == 'absent'
@@ -49,10 +57,12 @@
     - name: Start the disposable PostgreSQL
       ansible.builtin.command:
         argv: [podman, exec, -i, "{{ __lab_name }}-{{ __lab_hosts | first }}", sh, -c,
-               "{{ lookup('ansible.builtin.file', 'postgresql.sh') }}"]
+               "{{ lookup('ansible.builtin.file', 'postgresql.sh') }}", sh, "{{ 'shared' if __lab_shares_database else '' }}"]
         # In a fresh clone, only the lab's hosts have read the new vault.
         stdin: "{{ hostvars[__lab_hosts | first].lab_postgresql_password }}"
         expand_argument_vars: false
+      vars:
+        __lab_shares_database: "{{ hostvars[__lab_hosts | first].__lab_postgresql_shared | default(false) }}"
       register: __lab_postgresql
       changed_when: __lab_postgresql.stdout != ''
       failed_when: false
