@@ -37,6 +37,7 @@ nav:
       - docs/how-to/maintenance.md
       - docs/how-to/environments.md
       - docs/how-to/ci.md
+      - docs/how-to/molecule.md
       - docs/how-to/alerts.md
       - docs/how-to/status.md
       - docs/how-to/on-call.md

@@ -104,6 +104,10 @@ def _secrets(request: Request) -> int:
     return _on_localhost(replace(request, values=places))
 
 
+def _scenario(request: Request) -> int:
+    return _on_localhost(replace(request, values={**request.values, "scenario_inventory": os.path.abspath(request.site.inventory)}))
+
+
 def _destroy(request: Request) -> int:
     site = request.site
     return _on_localhost(replace(request, values={"lab_inventory": os.path.abspath(os.path.join(site.folder, site.own_file))}))
@@ -296,6 +300,7 @@ _WORKFLOWS: dict[str, Callable[[Request], int]] = {
     "maintain": _maintain,
     "logs": _logs,
     "exec": _exec,
+    "scenario": _scenario,
     "lab-hosts": _lab,
     "lab-snapshot": _lab,
     "lab-restore": _lab,

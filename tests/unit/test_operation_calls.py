@@ -56,8 +56,8 @@ def test_every_optional_variable_of_an_operation_is_declared():
     read = {name for text in TEXTS.values() for name in optional.findall(text) if name.partition("_")[0] in prefixes}
     assert "rotate_names" in read
 
-    # It selects the environment, which celery-stack takes as -e for every operation.
-    assert read - declared - all_options().keys() == {"secrets_inventory"}
+    # They select the environment, which celery-stack takes as -e for every operation.
+    assert read - declared - all_options().keys() == {"scenario_inventory", "secrets_inventory"}
 
 
 @pytest.mark.parametrize("operation", OPERATIONS.values(), ids=OPERATIONS)

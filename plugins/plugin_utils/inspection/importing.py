@@ -12,6 +12,8 @@ SERVER_URL = re.compile(
     r"(?i)(postg|psql|pgsql|mysql|maria|mssql|oracle|mongo|cockroach|clickhouse|redis|valkey|amqp)[\w+]*://|.*\bdbname="
 )
 SERVER_HOST = re.compile(r"(\w+_)?(DB|DATABASE|POSTGRES|MYSQL|MONGO(DB)?|REDIS|RABBITMQ)_(\w+_)?(HOST|HOSTNAME|SERVER)(_\w+)?")
+#: A lab uses this name in place of a real server's. It never resolves (RFC 6761).
+PLACEHOLDER = "placeholder.invalid"
 #: A Redis on the developer's machine or in a Compose project, which the hosts do not have.
 LOCAL_REDIS = re.compile(r"redis://([^/]*@)?(localhost|127\.0\.0\.1|redis)(:6379)?(/|$)")
 

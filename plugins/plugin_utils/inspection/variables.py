@@ -143,8 +143,8 @@ def _others(proposal: Proposal, installation: Installation, loaded: Loaded, sett
             value = loaded.variables[name]
             # A sample file may name a real server.
             if importing.SERVER_URL.match(value):
-                value = re.sub(r"(?<=://)[^/]*", "placeholder.invalid", value, count=1)
-            proposal.put(PLAIN, name, "placeholder.invalid" if importing.SERVER_HOST.fullmatch(name) else escaped(value))
+                value = re.sub(r"(?<=://)[^/]*", importing.PLACEHOLDER, value, count=1)
+            proposal.put(PLAIN, name, importing.PLACEHOLDER if importing.SERVER_HOST.fullmatch(name) else escaped(value))
         proposal.unchecked += [f"Environment: the lab uses sample values or placeholders for {listed(missing)}."] if is_accepted else []
     elif missing:
         problem = f"The application does not start without {listed(missing)}. Set them, or repeat init with --env-file."

@@ -462,6 +462,17 @@ MAINTAIN = (
     ),
 )
 LAB = (
+    Operation(
+        "scenario",
+        "operations.create_scenario",
+        "Write a Molecule scenario that deploys the environment's settings to lab hosts.",
+        (
+            Option("playbook", "scenario_playbook", "The playbook to converge, instead of the project's site.yml.", Kind.PATH),
+            Option("source", "scenario_source", "A local copy of the application, if the environment deploys it from Git.", Kind.PATH),
+            Option("name", "scenario_name", "The scenario's directory in molecule/.", default="default"),
+        ),
+        **_LOCAL,
+    ),
     Operation("lab-hosts", "lab", "Start the lab hosts without deploying.", (_KEEP_RELEASE,), long=True, **_LOCAL),
     Operation("lab-snapshot", "lab", "Take a snapshot of the lab hosts.", fixed=(("lab_state", "saved"),), long=True, **_LOCAL),
     Operation("lab-restore", "lab", "Reset the lab hosts to their snapshot.", fixed=(("lab_state", "restored"),), long=True, **_LOCAL),

@@ -1,0 +1,213 @@
+"""Turns the variables of an environment's host into those of a lab host."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Iterator, Mapping
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any
+
+from .. import paths
+from ..inspection import database
+from ..inspection.importing import PLACEHOLDER
+from ..inventories.application_environment import PLAIN, SECRET, URL_LISTS
+from ..inventories.inventory_sources import text_of
+from ..inventories.yaml_values import Encrypted, Verbatim
+from ..values.sources import application_source
+from ..variable_names import PREFIX, all_options, has_alias
+from .stand_ins import LOOKUP, StandIns
+
+BROKER, CACHE = URL_LISTS
+SOURCE = "celery_app_source"
+#: The settings that describe an environment's own hosts, servers, receivers, certificates or data. A lab uses their defaults.
+OWN = re.compile(
+    r"site_(?!allow_untested_releases|takeover)\w+|(migrate|compose|log_forwarder|redis_backup)_\w+|pki_(?!\w*(days|group))\w+"
+    r"|lab_(host_number|domain|directory|inventory|two_networks|postgresql_password)|packages_(vendor|proxy)"
+    r"|\w+_(webhook|url|bind|address|addresses|targets|endpoints|sources|certificate_names|broker_password|result_backend_password)"
+    r"|celery_app_(sentinel_\w+|tls_ca_file|vendor|image|python_download|egress)|(?!firewall)\w+_flows"
+    r"|rabbitmq_(host|managed_consumer_timeout)|redis_previous_requirepass|alertmanager_(receivers|global|proxy)"
+)
+PASSWORD = re.compile(r"(\w+_)?(password|requirepass|cookie|passphrase|encryption_keys)")
+#: The secrets that a deployment needs if it has a host in each of these groups.
+REQUIRED = {
+    "redis_requirepass": ("redis",),
+    "celery_app_redis_password": ("redis",),
+    "redis_replication_password": ("redis_sentinel",),
+    "redis_sentinel_password": ("redis_sentinel",),
+    "redis_exporter_password": ("redis", "monitoring"),
+    "rabbitmq_cookie": ("rabbitmq",),
+    "rabbitmq_administrator_password": ("rabbitmq",),
+    "celery_app_rabbitmq_password": ("rabbitmq",),
+    "celery_producer_redis_password": ("redis", "celery_producer"),
+    "celery_producer_rabbitmq_password": ("rabbitmq", "celery_producer"),
+    "celery_monitor_redis_password": ("redis", "monitors"),
+    "celery_monitor_rabbitmq_password": ("rabbitmq", "monitors"),
+    "pki_ca_passphrase": ("pki",),
+}
+ENVIRONMENTS = (PLAIN, SECRET, "celery_producer_secret_environment")
+
+
+def setting_name(name: str) -> str:
+    """Return the collection's setting that a variable sets, or '' for any other variable."""
+    bare = name.removeprefix(PREFIX)
+    return bare if has_alias(bare) else name if name in all_options() else ""
+
+
+def needs_source(variables: Mapping[str, Any]) -> bool:
+    """Return whether the application's source is a repository or a secret, which a lab does not read."""
+    source = variables.get(SOURCE) or ""
+    return isinstance(source, Encrypted) or bool(application_source(source)["is_url"] or LOOKUP.search(source) or "vault_" in source)
+
+
+def _entries(variables: Mapping[str, Any]) -> Iterator[tuple[str, str, Any]]:
+    for setting in ENVIRONMENTS:
+        if isinstance(entries := variables.get(setting), dict):
+            yield from ((setting, name, value) for name, value in entries.items())
+
+
+def _packages(variables: Mapping[str, Any], directory: Path) -> set[str]:
+    """Return the words in the application's pins, among which are the names of its packages."""
+    source, pins = (
+        re.sub(r"\{\{ *inventory_dir *\}\}", lambda _: str(directory), str(variables.get(name) or ""))
+        for name in (SOURCE, "celery_app_requirements")
+    )
+    top = paths.find(source)
+    files = [top / pins] if (top / pins).is_file() else [*top.glob("requirements*.txt"), *top.glob("*.lock")]
+    return {word for file in files for word in re.findall(r"[a-z][\w-]+", re.sub("#.*", "", text_of(file)).lower())}
+
+
+@dataclass
+class Conversion:
+    """The conversion of an environment's hosts. It collects what the operator should know."""
+
+    stand_ins: StandIns
+    #: The directory of the environment's inventory.
+    directory: Path
+    #: The groups that have a lab host. `monitors` stands for monitoring and celery_flower.
+    groups: Collection[str]
+    #: The address of the lab's database.
+    database_host: str
+    dropped: set[str] = field(default_factory=set)
+    replaced: set[str] = field(default_factory=set)
+    #: The variables that name a database, by its kind as in `Database.kind`.
+    databases: dict[str, set[str]] = field(default_factory=dict)
+
+    def converted(self, variables: Mapping[str, Any], overrides: Mapping[str, Any]) -> dict[str, Any]:
+        """Return a lab host's variables. The scenario's `overrides` are kept as they are, and add to the application's environment."""
+        kept = {name: value for name, value in variables.items() if not self._is_dropped(name, value)}
+        found = {name: self._value(name, self._relocated(value)) for name, value in kept.items()}
+        self._connect(found, kept, _packages({**kept, **overrides}, self.directory))
+        # An encrypted file may set them directly.
+        present = {setting_name(name) for name, value in found.items() if value}
+        needed = (name for name, groups in REQUIRED.items() if name not in present and {*groups} <= {*self.groups})
+        found |= {name: self.stand_ins.secret(name) for name in needed}
+        if "monitors" in self.groups and "monitoring_proxy_users" not in present:
+            found["monitoring_proxy_users"] = [{"name": "operator", "password": self.stand_ins.secret("monitoring_proxy_users")}]
+        for name, value in overrides.items():
+            found.pop(PREFIX + name, None)
+            if name in ENVIRONMENTS and isinstance(value, dict) and isinstance(found.setdefault(name, {}), dict):
+                for key in value:
+                    self._unset(found, key, (PLAIN, SECRET, *URL_LISTS) if name in (PLAIN, SECRET) else (name,))
+                found[name] |= {key: item for key, item in value.items() if item is not None}
+            else:
+                found[name] = value
+        return found
+
+    @staticmethod
+    def _unset(found: dict[str, Any], name: str, settings: Collection[str]) -> None:
+        for setting in settings:
+            if isinstance(found.get(setting), dict):
+                found[setting].pop(name, None)
+            elif isinstance(found.get(setting), list):
+                found[setting] = [other for other in found[setting] if other != name]
+
+    def _is_dropped(self, name: str, value: Any) -> bool:
+        setting = setting_name(name)
+        if name.startswith("ansible_"):
+            return name != "ansible_become"
+        is_server = setting.endswith("_result_backend") and (isinstance(value, Encrypted) or re.search(r"\{\{|://[^/]", str(value)))
+        if is_dropped := bool(is_server or OWN.fullmatch(setting)):
+            self.dropped.add(setting)
+        return is_dropped
+
+    def _relocated(self, value: Any) -> Any:
+        """Return a value in which `inventory_dir` still means the environment's directory."""
+        if isinstance(value, dict):
+            return {key: self._relocated(item) for key, item in value.items()}
+        if isinstance(value, list):
+            return [*map(self._relocated, value)]
+        if isinstance(value, str) and not isinstance(value, Encrypted | Verbatim) and "{{" in value:
+            return re.sub(r"(?<![\w.])inventory_dir\b", "__scenario_inventory_dir", value)
+        return value
+
+    def _value(self, name: str, value: Any) -> Any:
+        if name.startswith("vault_"):
+            return self._secrets(name, value)
+        if name == SOURCE:
+            return "" if needs_source({SOURCE: value}) else value
+        new = self.stand_ins.replaced(name, value)
+        if isinstance(new, dict) and isinstance(value, dict):
+            self.replaced |= {key if name in ENVIRONMENTS else f"{name}.{key}" for key in new if new[key] != value[key]}
+        elif new != value and not PASSWORD.fullmatch(name):
+            self.replaced.add(name)
+        # The lab's hosts have this machine's package indexes and proxy.
+        if name == "celery_app_build_environment" and isinstance(new, dict):
+            return {key: item for key, item in new.items() if not re.search(rf"{PLACEHOLDER}|\bvault_", str(item))}
+        if name in (SECRET, "celery_app_credentials", "celery_producer_secret_environment") and isinstance(new, dict):
+            return {key: self._credential(key, item, value[key]) for key, item in new.items()}
+        return self._passwords(setting_name(name), new) if setting_name(name) else new
+
+    def _secrets(self, name: str, value: Any) -> Any:
+        """Return a stand-in with the structure of a secret from a vault that is not encrypted as a whole."""
+        if isinstance(value, dict):
+            return {key: self._secrets(f"{name}_{key}", item) for key, item in value.items()}
+        return self.stand_ins.unknown(name) if isinstance(value, str | list) else value
+
+    def _credential(self, name: str, new: Any, old: Any) -> Any:
+        is_kept = new != old or not isinstance(old, str) or re.fullmatch(r"|\{\{ *(vault_|celery_app_).*|\w+://.*", old, re.DOTALL)
+        return new if is_kept else self.stand_ins.unknown(name, old)
+
+    def _passwords(self, name: str, value: Any) -> Any:
+        """Return a setting in which each password is generated. Settings that share a password still do."""
+        if isinstance(value, dict):
+            return {key: self._passwords(key, item) if key == "password" else item for key, item in value.items()}
+        if PASSWORD.fullmatch(name) and value and not re.match(r"\{\{ *vault_", str(value)):
+            return self.stand_ins.unknown(name, str(value))
+        return [self._passwords(name, item) for item in value] if isinstance(value, list) else value
+
+    def _connect(self, found: dict[str, Any], original: Mapping[str, Any], packages: set[str]) -> None:
+        """Point the application's variables for its database, cache and broker to the lab's servers."""
+        texts = {name: "" if isinstance(value, Encrypted) else str(value) for _, name, value in _entries(original)}
+        roles = {name: database.role(name) or "url" * text.startswith("postgres") * ("://" in text) for name, text in texts.items()}
+        has_server = any(role in ("url", "host") and not texts[name].startswith("sqlite") for name, role in roles.items())
+        # Without readable pins, the most likely database is assumed.
+        lab = database.Database(packages, (), texts)
+        lab = database.Database({*packages, "psycopg2"}, (), texts) if lab.kind == "sqlite" else lab
+        password = self.stand_ins.secret("lab_postgresql_password")
+        for setting, name, _ in [*_entries(original)]:
+            text = texts[name]
+            is_hidden = "://" not in text and ("{{" in text or isinstance(original[setting][name], Encrypted))
+            if roles[name] and has_server:
+                self.databases.setdefault(lab.kind, set()).add(name)
+                if lab.kind == "postgresql":
+                    # A URL under any other name gets the value of this one.
+                    value = lab.value(name if database.role(name) else "DATABASE_URL", password, "")
+                    self._unset(found, name, [setting])
+                    is_secret = password in value and setting == PLAIN
+                    found.setdefault(SECRET if is_secret else setting, {})[name] = value.replace("127.0.0.1", self.database_host)
+                    found["lab_postgresql_password"] = password
+                    self.replaced.discard(name)
+                else:
+                    found["celery_app_check_database"] = False
+            elif setting in (PLAIN, SECRET) and "celery_app_" not in text and (target := _url_list(name, text, is_hidden=is_hidden)):
+                self._unset(found, name, [setting])
+                found[target] = [*(found.get(target) or ()), name]
+
+
+def _url_list(name: str, text: str, *, is_hidden: bool) -> str:
+    """Return the setting that gives a variable the URL of the lab's broker or cache; '' if it names neither."""
+    is_url = is_hidden and re.search(r"_(URL|URI|DSN|LOCATION)$", name)
+    if text.startswith("amqp") or ("BROKER" in name and (is_url or text.startswith("redis"))) or (is_url and "AMQP" in name):
+        return BROKER
+    return CACHE if re.match("rediss?://", text) or (is_url and re.search("REDIS|VALKEY|CACHE", name)) else ""

@@ -1,0 +1,105 @@
+"""Replaces the secrets and the addresses in a variable's value. Addresses are recognised by their form and by the variable's name."""
+
+from __future__ import annotations
+
+import base64
+import hmac
+import re
+from collections.abc import Collection, Mapping
+from dataclasses import dataclass
+from typing import Any
+
+from ..inspection.importing import PLACEHOLDER, SERVER_HOST
+from ..inventories.yaml_values import Encrypted, Verbatim
+
+URL_NAME = re.compile(r"(?i)(.*_)?(url|uri|dsn|webhook|endpoint|proxy)s?")
+HOST_NAME = re.compile(rf"(?i)(.*_|pg)?(host|hostname)s?|{SERVER_HOST.pattern}")
+ADDRESS_NAME = re.compile(rf"{HOST_NAME.pattern}|(.*_)?(server|addr|address|addresse|fqdn|relay|relayhost|broker|node|peer)s?")
+#: Lookups other than these may ask a secret store, or read the environment of a CI job.
+LOOKUP = re.compile(r"""\b(lookup|query|q)\(\s*(?!["'](ansible\.builtin\.)?(file|fileglob|template|vars|dict|items|first_found)["'])""")
+#: Templates that take an address from the inventory or from facts, which describe the lab.
+FROM_INVENTORY = re.compile(r"\{\{.*\b(groups|hostvars|inventory_hostname|ansible_\w+|site_internal_address)\b")
+LOCAL = re.compile(r"(.*@)?(localhost|127(\.\d+){3}|0\.0\.0\.0|\[?::1?\]?|\*)(:[^:@]+)?")
+_DOMAIN = r"(?:[A-Za-z0-9-]+\.)+[A-Za-z][A-Za-z0-9-]+"
+#: In each pattern, the group `at` is an address.
+ADDRESSES = tuple(
+    map(
+        re.compile,
+        (
+            r"(?<!unix)(?<!file)://(?P<at>(?:\{\{.*?\}\}|[^\s/'\"?#])+)",
+            rf"\bgit@(?P<at>{_DOMAIN}):",
+            rf"(?<![\w./@-])(?P<at>{_DOMAIN}):\d{{2,5}}(?![\w.])",
+            rf"(?i)(?:host|hostname|server)[\"']?\s*[=: ]\s*[\"']?(?P<at>{_DOMAIN})(?![\w(])",
+        ),
+    )
+)
+#: It does not match networks, which only admit connections.
+IPV4 = re.compile(r"(?<![\w.])(?<!==)(?P<at>(?:\d{1,3}\.){3}\d{1,3})(?![\w.]|/\d)")
+KEEPS_IPV4 = re.compile(r"(?i)from|firewall_extra_rules|(.*_)?version")
+
+
+@dataclass(frozen=True)
+class StandIns:
+    """The values that a lab uses in place of an environment's."""
+
+    #: The random key from which all secrets are derived, so that a second run changes none.
+    seed: bytes
+    #: The lab's name for each host that it has.
+    hosts: Mapping[str, str]
+    groups: Collection[str]
+    #: The environment's hosts that the lab lacks.
+    absent: Collection[str]
+
+    def secret(self, label: str) -> str:
+        """Return a password of 40 characters, which is the same for the same label."""
+        return hmac.new(self.seed, label.encode(), "sha256").hexdigest()[:40]
+
+    def unknown(self, name: str, label: str = "") -> Any:
+        """Return a value for a variable whose own value is secret, in the form that its name suggests."""
+        key = base64.urlsafe_b64encode(hmac.digest(self.seed, f"key {label or name}".encode(), "sha256")).decode()
+        forms = {
+            r"(?i).*_encryption_keys": [key],
+            r"(?i).*fernet.*": key,
+            r"(?i)(.*_)?dsn": f"https://lab@{PLACEHOLDER}/1",
+            r"(?i)(.*_)?(port|timeout)": "1",
+            URL_NAME.pattern: f"https://{PLACEHOLDER}",
+            ADDRESS_NAME.pattern: PLACEHOLDER,
+        }
+        return next((value for pattern, value in forms.items() if re.fullmatch(pattern, name)), self.secret(label or name))
+
+    def replaced(self, name: str, value: Any) -> Any:
+        """Return a value without encrypted parts, lookups and addresses outside the lab. `name` is its variable or its key."""
+        if isinstance(value, dict):
+            return {key: self.replaced(str(key), item) for key, item in value.items()}
+        if isinstance(value, list):
+            return [self.replaced(name, item) for item in value]
+        if not isinstance(value, str):
+            return value
+        if isinstance(value, Encrypted) or (not isinstance(value, Verbatim) and re.search("{[{%]", value) and LOOKUP.search(value)):
+            return self.unknown(name, f"{name} {value}")
+        return type(value)(self._text(name, value))
+
+    def _is_in_lab(self, address: str) -> bool:
+        is_host = address.rpartition("@")[2].partition(":")[0] in self.hosts.values()
+        return is_host or bool(LOCAL.fullmatch(address) or FROM_INVENTORY.search(address))
+
+    def _text(self, name: str, text: str) -> str:
+        for old, new in self.hosts.items():
+            if old != new and not LOCAL.fullmatch(old):
+                text = re.sub(rf"(?<![\w.-]){re.escape(old)}(?![\w.-])", new, text)
+        # The ends of a firewall's flow, and the hosts of a companion.
+        if name in ("from", "to", "hosts") and (text in self.groups or text in self.absent):
+            return text if text in self.groups else "lab"
+        if text and "://" not in text and text[0] != "/" and not self._is_in_lab(text):
+            is_address = re.search(r"\{\{|\w\.\w|[0-9a-f]:[0-9a-f:]+:", text) and not re.search(r"\d/\d+$", text)
+            if HOST_NAME.fullmatch(name) or (is_address and (ADDRESS_NAME.fullmatch(name) or URL_NAME.fullmatch(name))):
+                return str(self.unknown(name))
+        for pattern in ADDRESSES if KEEPS_IPV4.fullmatch(name) else (*ADDRESSES, IPV4):
+            text = pattern.sub(self._address, text)
+        return text
+
+    def _address(self, found: re.Match[str]) -> str:
+        if self._is_in_lab(found["at"]):
+            return found[0]
+        # Clients such as Sentry's reject a URL without a login.
+        return found[0].replace(found["at"], "lab@" * ("@" in found["at"]) + PLACEHOLDER, 1)

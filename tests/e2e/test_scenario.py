@@ -1,0 +1,22 @@
+"""A team tests its own site.yml with `molecule test`, as docs/how-to/molecule.md describes."""
+
+import re
+
+import pytest
+
+from support import REPOSITORY, staging_repository
+
+pytestmark = pytest.mark.slow
+
+
+def test_molecule_tests_the_teams_deployment_without_its_vault(tmp_path):
+    project = staging_repository.with_scenario(tmp_path)
+    (example,) = re.findall(r"(?s)```python\n(.*?)```", (REPOSITORY / "docs/how-to/molecule.md").read_text())
+    project.write({"molecule/default/tests/test_shop.py": example})
+
+    output = project.run("molecule", "test")
+
+    # Three checks and the manual's example, on two hosts.
+    assert "8 passed" in output
+    assert "real.invalid" not in output
+    assert [*project.folder.glob(".facts/*")] == []
