@@ -26,12 +26,13 @@ MAX_HOSTS = 12
 FIRST_NUMBER = 11
 #: The name under which the scenario's tests import checks.py.
 CHECKS = "celery_stack_checks.py"
+SSH_ARGS = "-F /dev/null -o ControlMaster=auto -o ControlPersist=60s"
 #: The variables of every host, including those that a play only delegates to.
 ISOLATION = {
     # The lab's own SSH options replace this, so ssh reaches no other host.
     "ansible_ssh_common_args": "-o ProxyCommand=false",
     # These replace the jump hosts and ports in ansible.cfg and ~/.ssh/config.
-    "ansible_ssh_args": "-F /dev/null -o ControlMaster=auto -o ControlPersist=60s",
+    "ansible_ssh_args": SSH_ARGS,
     "ansible_ssh_extra_args": "",
     "ansible_port": 22,
     # This also stops connections to addresses in the application's own code.
@@ -210,11 +211,12 @@ class Scenario:
                 yield f"{title}: {listed}."
 
     def write(self) -> bool:
-        """Write the lab's inventory and the checks, and return whether a file has changed. Only their owner can read them."""
+        """Write the lab's inventory and the tests' files, and return whether a file has changed. Only their owner can read them."""
         header = f"---\n# Generated from {paths.shown(self.source)} by each `molecule create` and `molecule converge`.\n"
         files = {
             ".gitignore": b"*\n",
             "seed": self._seed,
+            "ansible.cfg": f"[ssh_connection]\nssh_args = {SSH_ARGS}\n".encode(),
             CHECKS: Path(__file__).with_name("checks.py").read_bytes(),
             "inventory/hosts.yml": (header + dump("all", self.inventory)).encode(),
         }
