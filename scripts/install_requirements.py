@@ -37,7 +37,9 @@ PIP_INSTALL = [sys.executable, "-m", "pip", "install", "--quiet", "--disable-pip
 
 def pip_options() -> dict[str, str]:
     """Return the options that `pip install` takes from its files and from the environment. Raises CalledProcessError."""
-    lines = subprocess.check_output([sys.executable, "-m", "pip", "config", "list"], text=True).splitlines()
+    # A quiet pip lists nothing, and a verbose pip adds other lines.
+    environment = os.environ | {"PIP_QUIET": "0", "PIP_VERBOSE": "0"}
+    lines = subprocess.check_output([sys.executable, "-m", "pip", "config", "list"], env=environment, text=True).splitlines()
     found = {name: ast.literal_eval(value) for name, _, value in (line.partition("=") for line in lines)}
     sections = ("global.", "install.", ":env:.")
     return {name.removeprefix(one): value for one in sections for name, value in found.items() if name.startswith(one) and value}

@@ -82,7 +82,7 @@ path:
   type: str
 pip_reason:
   description: Why pip installed the dependencies although I(uv=auto).
-  returned: if uv was not tried
+  returned: if uv is unavailable, or could give another result than pip
   type: str
 needs_uv:
   description: Asks the action plugin to upload uv and to run the module again.

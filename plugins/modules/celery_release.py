@@ -119,6 +119,11 @@ options:
     description: Any text. Changing it creates a new release, whose dependencies are installed again instead of being reused.
     type: str
     default: ""
+  build_packages:
+    description: The Debian packages that the host installs for the build. Changing them creates a new release.
+    type: list
+    elements: str
+    default: []
   vendor:
     description:
       - The Python versions and architectures of hosts without access to a package index (C(3.11.2-x86_64)). All required wheels are
@@ -508,6 +513,7 @@ def contents(
     locked: bool = False,
     without_extras: Sequence[str] = (),
     build_commands: Sequence[str] = (),
+    build_packages: Sequence[str] = (),
 ) -> Iterator[tuple[str, Content]]:
     """Yield the name and content of everything in a release."""
     if source.is_dir():
@@ -537,6 +543,7 @@ def contents(
     project = source.is_dir() and builders(source) is not None
     manifest = {"python_path": list(python_path), "install": install and not required and project, "group": group}
     optional = {"build_id": build_id, "locked": locked, "without_extras": without_extras, "build_commands": build_commands}
+    optional |= {"build_packages": sorted(build_packages)}
     yield "release.json", json.dumps(manifest | {name: value for name, value in optional.items() if value}).encode()
 
 
@@ -564,7 +571,7 @@ def pack(entries: Iterable[tuple[str, Content]]) -> bytes:
 
 def main() -> None:
     """Run the module."""
-    lists = {name: {"type": "list", "elements": "str", "default": []} for name in (*LISTS, "build_commands")}
+    lists = {name: {"type": "list", "elements": "str", "default": []} for name in (*LISTS, "build_commands", "build_packages")}
     lists |= {"private": {"type": "list", "elements": "path", "default": []}}
     paths = {name: {"type": "path", "required": True} for name in ("source", "requirements", "runtime", "dest")}
     more = {"install": {"type": "bool", "default": True}} | {name: {"type": "str", "default": ""} for name in ("state", "group")}
@@ -624,12 +631,13 @@ def work(module: AnsibleModule, dest: Path) -> None:
         vendor: list[tuple[str, Path]] = []
         if targets:
             built_by = [*(builders(runtime) or []), *((builders(source) or []) if source.is_dir() and module.params["install"] else [])]
-            folder = wheels.gather(lines, [*needs, *built_by], constraints_for(lines, runtime), targets, dest, environment, locked)
+            tested = constraints_for(lines, runtime)
+            folder = wheels.gather(lines, [*needs, *built_by], tested, targets, dest, environment, locked, module.params["build_id"])
             vendor = [(f"vendor/{path.name}", path) for path in sorted(folder.iterdir())]
             # Where packages are is no question any more.
             lines = [line for line in lines if not set(line.options) & set(INDEX_OPTIONS)]
         options: dict[str, Any] = {"python_path": python_path, "state_paths": state_paths, "without_extras": without_extras}
-        options |= {name: module.params[name] for name in ("install", "state", "group", "build_id", "build_commands")}
+        options |= {name: module.params[name] for name in ("install", "state", "group", "build_id", "build_commands", "build_packages")}
         # A login is no part of the name: that of a job in CI is another one each time.
         plain = [replace(line, text=without_logins(line.text)) for line in lines]
         release = hashlib.sha256(pack(contents(source, plain, runtime, files, **options))).hexdigest()[:12]

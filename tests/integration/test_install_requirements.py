@@ -13,7 +13,7 @@ import pytest
 from support import REPOSITORY
 
 
-@pytest.mark.parametrize(("option", "installer"), [("", "uv"), ("prefer-binary = yes", "pip")])
+@pytest.mark.parametrize(("option", "installer"), [("", "uv"), ("quiet = 1", "uv"), ("verbose = 1", "uv"), ("prefer-binary = yes", "pip")])
 def test_package_comes_from_the_index_in_pips_configuration(tmp_path, option, installer):
     project = tmp_path / "index/sample"
     project.mkdir(parents=True)
@@ -28,7 +28,7 @@ def test_package_comes_from_the_index_in_pips_configuration(tmp_path, option, in
     (venv / "bin/uv").symlink_to(shutil.which("uv"))
     (tmp_path / "path").mkdir()
     (tmp_path / "path/pip").symlink_to(Path(importlib.util.find_spec("pip").origin).parent)
-    (venv / "pip.conf").write_text(f"[global]\nindex-url = file:///nonexistent\n[install]\nindex-url = {project.parent.as_uri()}\n{option}")
+    (venv / "pip.conf").write_text(f"[install]\nindex-url = {project.parent.as_uri()}\n[global]\nindex-url = file:///nonexistent\n{option}")
     (tmp_path / "requirements.txt").write_text("sample")
     environment = {"PATH": os.environ["PATH"], "HOME": str(tmp_path), "PYTHONPATH": str(tmp_path / "path")}
     # As in many CI images. uv's own settings must not apply.

@@ -262,3 +262,61 @@ def test_pipfile_without_sources_uses_the_index_of_the_hosts(shop):
 
     shop.run("lock")
     assert read(shop) == []
+
+
+def set_own_settings(shop, monkeypatch, settings):
+    """Give the operator variables and a uv.toml. MIRROR stands for another URL of the public index."""
+    mirror = shop.public.url("/simple").replace("127.0.0.1", "localhost")
+    for name, value in settings.items():
+        if name.startswith("UV_"):
+            monkeypatch.setenv(name, value.replace("MIRROR", mirror))
+        else:
+            write(shop.site.folder, {f"{name}/uv/uv.toml": value.replace("MIRROR", mirror)})
+
+
+@pytest.mark.parametrize(
+    "settings",
+    [
+        {"UV_DEFAULT_INDEX": "MIRROR"},
+        {"UV_EXCLUDE_NEWER": "2020-01-01", "UV_RESOLUTION": "lowest", "UV_NO_SOURCES": "1"},
+        {"config": 'exclude-newer = "7 days"', "xdg": 'prerelease = "allow"'},
+    ],
+)
+def test_settings_of_the_operator_do_not_make_a_lock_file_stale(shop, monkeypatch, settings):
+    shop.run("lock")
+    expected, locked = read(shop), shop.lock.read_text()
+    set_own_settings(shop, monkeypatch, settings)
+
+    assert (read(shop), shop.lock.read_text()) == (expected, locked)
+    edit(shop.manifest, "==5.5", "==5.7")
+    with pytest.raises(BadRequirements, match=f"Run `uv lock`.* Run it without .*{next(iter(settings))}"):
+        read(shop)
+
+
+@pytest.mark.parametrize(
+    "options",
+    [
+        ["--exclude-newer=2020-01-01", "--resolution=lowest-direct", "--prerelease=allow", "--fork-strategy=fewest"],
+        ["--exclude-newer=7 days", "--exclude-newer-package=other=3 days", "--exclude-newer-package=more=2020-01-01"],
+    ],
+)
+def test_options_of_the_author_do_not_make_a_lock_file_stale(shop, options):
+    # The index publishes no upload times.
+    shop.run("lock", *options, "--exclude-newer-package=queue=false", "--exclude-newer-package=billing=false")
+    assert read(shop)
+
+    edit(shop.manifest, "[tool.uv.sources]", '[tool.uv]\nresolution = "lowest"\n[tool.uv.sources]')
+    with pytest.raises(BadRequirements, match="Run `uv lock`"):
+        read(shop)
+
+
+def test_mirror_of_the_author_is_accepted_until_the_project_names_another_index(shop):
+    public = shop.public.url("/simple")
+    edit(shop.manifest, f'[[tool.uv.index]]\nurl = "{public}"\ndefault = true\n', "")
+    shop.run("lock", f"--default-index={public}")
+    assert f"-url {public}" in "".join(line.text for line in read(shop))
+
+    with shop.manifest.open("a") as file:
+        file.write(f'[[tool.uv.index]]\nurl = "{public.replace("127.0.0.1", "localhost")}"\ndefault = true\n')
+    with pytest.raises(BadRequirements, match="does not match its"):
+        read(shop)

@@ -85,11 +85,12 @@ class Site:
             required = "".join(f"Requires-Dist: {one}\n" for one in needs) + (f"Requires-Python: {python}\n" if python else "")
             wheel.writestr(f"{info}/METADATA", f"Metadata-Version: 2.1\nName: {name}\nVersion: {version}\n{required}")
             wheel.writestr(f"{info}/WHEEL", f"Wheel-Version: 1.0\nGenerator: x\nRoot-Is-Purelib: true\nTag: {tag}\n")
-            digest = base64.urlsafe_b64encode(hashlib.sha256(b"").digest()).rstrip(b"=").decode()
-            wheel.writestr(f"{name}.py", "")
-            for file, text in (files or {}).items():
+            record = ""
+            for file, text in {f"{name}.py": "", **(files or {})}.items():
                 wheel.writestr(file, text)
-            wheel.writestr(f"{info}/RECORD", f"{name}.py,sha256={digest},0\n" + "".join(f"{file},,\n" for file in files or {}))
+                digest = base64.urlsafe_b64encode(hashlib.sha256(text.encode()).digest()).rstrip(b"=").decode()
+                record += f"{file},sha256={digest},{len(text.encode())}\n"
+            wheel.writestr(f"{info}/RECORD", record)
         return hashlib.sha256(path.read_bytes()).hexdigest()
 
     def build(

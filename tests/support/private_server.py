@@ -31,6 +31,8 @@ class PrivateServer(ThreadingHTTPServer):
         #: What was given to whom knew the login.
         self.given: list[str] = []
         self.publishes_hashes = False
+        #: Seconds for which clients may cache an answer.
+        self.lifetime = 0
 
     def url(self, path: str) -> str:
         """Return the address of a path, with its login."""
@@ -73,7 +75,10 @@ class Handler(BaseHTTPRequestHandler):
             links = "".join(f'<a href="/index/{file.name}{fragment}">{file.name}</a>' for file, fragment in hashes.items())
             self.answer(200, links.encode(), {"Content-Type": "text/html"})
         else:
-            self.answer(200, (self.server.folder / path[1:]).read_bytes(), {"Content-Type": "application/octet-stream"})
+            content = (self.server.folder / path[1:]).read_bytes()
+            headers = {"Content-Type": "application/octet-stream", "ETag": f'"{hashlib.sha256(content).hexdigest()}"'}
+            is_cached = self.headers["If-None-Match"] == headers["ETag"]
+            self.answer(304 if is_cached else 200, b"" if is_cached else content, headers)
 
     do_HEAD = do_POST = do_GET
 
@@ -101,6 +106,8 @@ class Handler(BaseHTTPRequestHandler):
         self.send_response(status)
         for name, value in {**headers, "Content-Length": str(len(body))}.items():
             self.send_header(name, value)
+        if self.server.lifetime:
+            self.send_header("Cache-Control", f"max-age={self.server.lifetime}")
         self.end_headers()
         if self.command != "HEAD":
             self.wfile.write(body)

@@ -88,6 +88,7 @@ class Sandbox:
     def __init__(self, release: Path, folders: list[Path], group: str) -> None:
         self.folders = folders
         self.group = group
+        self.cache = Path("/var/cache", USER, group)
         self.properties = dict(SANDBOX)
         # No dash: systemd applies the drop-ins of every prefix that ends in one, such as celery-.service.d (systemd.unit(5)).
         self.unit = f"celery_build_{hashlib.sha256(bytes(release)).hexdigest()[:12]}.service"
@@ -136,7 +137,7 @@ class Sandbox:
 
         Its environment comes from a file: that of a unit can be read by all users.
         """
-        caches = {name: f"/var/cache/{USER}/{self.group}/{tool}" for name, tool in (("PIP_CACHE_DIR", "pip"), ("UV_CACHE_DIR", "uv"))}
+        caches = {name: str(self.cache / tool) for name, tool in (("PIP_CACHE_DIR", "pip"), ("UV_CACHE_DIR", "uv"))}
         variables = caches | dict(environment) | {"HOME": str(self.folders[0]), "USER": USER, "LOGNAME": USER}
         for file in (self.variables, self.script):
             file.unlink(missing_ok=True)

@@ -65,6 +65,7 @@ class Inputs:
     def __init__(self, release: Path) -> None:
         self._release = release
         self._manifest = json.loads((release / "release.json").read_text())
+        self.build_id: str = self._manifest.get("build_id", "")
         self._lines = {name: self._read(name) for name in ("requirements.txt", "constraints.txt")}
         self._files = [*release.glob("runtime/**/*"), *release.glob("vendor/*"), release / "runtime-constraints.txt"]
         #: The requirement lines for the application's wheel and for directories in its source.

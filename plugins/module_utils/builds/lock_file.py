@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import re
+import tempfile
 import tomllib
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
@@ -13,7 +14,7 @@ from typing import Any
 
 from packaging.utils import canonicalize_version
 
-from . import lock_sources, lock_tools, pipfile_lock, uv_lock
+from . import lock_sources, lock_tools, pipfile_lock, uv_lock, uv_settings
 from .host_configuration import UV_INDEX_VARIABLES
 from .lock_sources import Index
 from .required_python import read_toml
@@ -40,7 +41,7 @@ TOOLS = {
     "uv.lock": Tool(
         program="uv",
         check=uv_lock.CHECK,
-        export=("export", "--frozen", "--no-default-groups", "--no-emit-project", "--no-header", "--no-annotate"),
+        export=("export", "--frozen", "--no-default-groups", "--no-emit-project", "--no-header"),
         extra="--extra",
         group="--group",
         without_hashes="--no-hashes",
@@ -98,18 +99,19 @@ def requirements(
         lines = parse(_export(path, top, extras, groups, member, warn), path.name, top)
         return _with_indexes(lines, path, top, any(map((environment or {}).get, INDEX_VARIABLES)), warn)
     except tomllib.TOMLDecodeError as error:
-        raise BadRequirements(f"{path.name} or its pyproject.toml is not valid TOML: {error}") from error
+        raise BadRequirements(f"{path.name}, its pyproject.toml or a uv.toml is not valid TOML: {error}") from error
 
 
 def _export(path: Path, top: Path, extras: Sequence[str], groups: Sequence[str], member: str, warn: Callable[[str], None]) -> str:
     tool = TOOLS[path.name]
-    if tool.program == "uv":
-        program = lock_tools.uv(path)
-        uv_lock.check_current(program, path, warn)
-    else:
-        program = lock_tools.poetry(path)
     selection = [*(f"{tool.extra}={name}" for name in extras), *(f"{tool.group}={name}" for name in groups)]
-    exported = lock_tools.run([*program, *tool.export, *selection, *([f"--package={member}"] if member else [])], path)
+    with tempfile.TemporaryDirectory() as directory:
+        if tool.program == "uv":
+            program = lock_tools.uv(path, uv_settings.isolation(path, Path(directory)))
+            uv_lock.check_current(program, path, warn)
+        else:
+            program = lock_tools.poetry(path)
+        exported = lock_tools.run([*program, *tool.export, *selection, *([f"--package={member}"] if member else [])], path)
     # The plugin for Poetry 1 only warns.
     if re.search("pyproject.toml changed significantly|poetry.lock is not consistent", exported.stderr):
         raise BadRequirements(
@@ -118,8 +120,10 @@ def _export(path: Path, top: Path, extras: Sequence[str], groups: Sequence[str],
         )
     if exported.returncode:
         raise BadRequirements(f"{path.name}: cannot be exported: {lock_tools.error_of(exported)}")
+    # Line numbers are part of a release's ID. Older versions of uv write no annotations, and have no option against them.
+    text = re.sub(r"(?m)^ +#.*\n", "", exported.stdout)
     # uv's paths start at the lock file's directory, and those of a requirements file at the source.
-    return re.sub(r"(?m)^(?:-e )?(?=\.)", lambda _: f"./{os.path.relpath(path.parent, top)}/", exported.stdout)
+    return re.sub(r"(?m)^(?:-e (?!/|[\w+]+:)|(?=\.))", lambda _: f"./{os.path.relpath(path.parent, top)}/", text)
 
 
 def _with_indexes(exported: list[Line], path: Path, top: Path, is_overridden: bool, warn: Callable[[str], None]) -> list[Line]:

@@ -47,12 +47,18 @@ def error_of(completed: subprocess.CompletedProcess[str]) -> str:
     ).rstrip(".")
 
 
-def uv(path: Path) -> list[str]:
-    """Return the command of the bundled uv, or of the version that the project requires. Raises BadRequirements if it is unavailable."""
-    bundled = _bundled_uv(path)
-    if required := re.search(r"Required uv version `([^`]+)`", run([bundled, "cache", "dir"], path).stderr):
-        return [*_with_packages([f"uv{required[1]}"], path), "-m", "uv"]
-    return [bundled]
+def uv(path: Path, prefix: Sequence[str]) -> list[str]:
+    """Return the command of the bundled uv, or of the version that the project requires.
+
+    `prefix` is a command that starts it. It does not apply to the installation of another version, which needs the operator's settings.
+
+    Raises:
+        BadRequirements: if that version is unavailable.
+    """
+    bundled = [*prefix, _bundled_uv(path)]
+    if required := re.search(r"Required uv version `([^`]+)`", run([*bundled, "cache", "dir"], path).stderr):
+        return [*_with_packages([f"uv{required[1]}"], path), *prefix, "python", "-I", "-m", "uv"]
+    return bundled
 
 
 def poetry(path: Path) -> list[str]:
@@ -66,7 +72,7 @@ def poetry(path: Path) -> list[str]:
     # Poetry 1 ignores [project]. Poetry 2 reads it, and would call a current lock file stale.
     has_both = "project" in tables and "dependencies" in tables.get("tool", {}).get("poetry", {})
     is_old = has_both and b"by Poetry 1." in path.read_bytes().partition(b"\n")[0]
-    return [*_with_packages(POETRY_1 if is_old else POETRY, path), "-c", START_POETRY]
+    return [*_with_packages(POETRY_1 if is_old else POETRY, path), "python", "-I", "-c", START_POETRY]
 
 
 def _bundled_uv(path: Path) -> str:
@@ -82,13 +88,13 @@ def _bundled_uv(path: Path) -> str:
 
 
 def _with_packages(packages: Sequence[str], path: Path) -> list[str]:
-    """Return the command of a Python that has these packages. uv keeps them in its cache, so only the first run needs an index."""
+    """Return a command prefix under which `python` has these packages. uv caches them, so only the first run needs an index."""
     for network in (["--offline"], []):
         command = [_bundled_uv(path), "tool", "run", "--quiet", "--isolated", *network, f"--python={sys.executable}"]
-        command += [f"--from={packages[0]}", *(f"--with={package}" for package in packages[1:]), "python", "-I"]
-        if not (installed := run([*command, "--version"], path)).returncode:
+        command += [f"--from={packages[0]}", *(f"--with={package}" for package in packages[1:])]
+        if not (installed := run([*command, "python", "--version"], path)).returncode:
             return command
     raise BadRequirements(
         f"{path.name}: reading this file requires {' and '.join(packages)}, which uv cannot install: {error_of(installed)}. If the "
-        "controller cannot reach PyPI, set UV_DEFAULT_INDEX to a mirror"
+        "controller cannot reach PyPI, set UV_DEFAULT_INDEX to a mirror for this command only"
     )

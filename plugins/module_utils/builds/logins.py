@@ -12,9 +12,9 @@ from pathlib import Path
 from urllib.parse import unquote
 
 #: Scheme, login, host and path of a repository; what follows is its version (@v1) or its name (#egg=kit).
-REPOSITORY = re.compile(r"(?<=git\+)(https?://)([^/@\s]*)@([^/\s]+)([^\s@#]*)")
+REPOSITORY = re.compile(r"(?<=git\+)(https?://)([^/\s]*)@([^/\s]+)([^\s@#]*)")
 #: Scheme, login and host of a package index. (The file that pip reads can name no address of IPv6.)
-INDEX = re.compile(r"(?<!\+)\b(https?://)([^/@\s]*)@([^/\s:\[]+)")
+INDEX = re.compile(r"(?<!\+)\b(https?://)([^/\s]*)@(?![^/\s]*@)([^/\s:\[]+)")
 
 
 def variables_of_git(text: str, environment: Mapping[str, str]) -> dict[str, str]:

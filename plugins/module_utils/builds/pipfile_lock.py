@@ -14,9 +14,11 @@ from typing import Any
 from packaging.markers import Marker, default_environment
 
 from . import lock_sources
+from .local_paths import local_path
 from .lock_sources import Index
 from .required_python import read_toml
 from .requirements_file import BadRequirements, Line, parse, project_name
+from .url_logins import expand_for_pipenv
 
 RELOCK = "Run `pipenv lock` in its directory, and commit the result"
 #: The lock file's names for the Pipfile's standard categories.
@@ -37,7 +39,7 @@ def requirements(path: Path, top: Path, categories: Sequence[str] = (), warn: Ca
         lock = json.loads(path.read_bytes())
         _check_current(path, lock, warn)
         sources = lock["_meta"].get("sources") or [{"name": "pypi", "url": ""}]
-        indexes = [Index(_with_braces(source["url"]), verify_ssl=source.get("verify_ssl", True)) for source in sources]
+        indexes = [Index(_expanded(source["url"], path), verify_ssl=source.get("verify_ssl", True)) for source in sources]
         named = {source.get("name"): index for source, index in zip(sources, indexes, strict=True)}
         lines, unhashed = lock_sources.options(indexes[0], indexes[1:]), []
         for name, package in _packages(path, lock, categories).items():
@@ -47,7 +49,7 @@ def requirements(path: Path, top: Path, categories: Sequence[str] = (), warn: Ca
                 continue
             if "index" in package and package["index"] not in named:
                 raise BadRequirements(f"{path.name}: the index of {name} is not a [[source]] of the Pipfile. Add it. {RELOCK}")
-            lines.append(_line(name, package, marker, path, top))
+            lines.append(_line(name, package, marker, path))
             if not package.get("hashes") and not package.keys() & {*VERSION_CONTROL, "path", "file"}:
                 unhashed.append((name, named[package["index"]] if "index" in package else indexes[0]))
     except (ValueError, KeyError, TypeError, AttributeError):
@@ -101,26 +103,28 @@ def _marker(package: Mapping[str, Any]) -> str:
     return " and ".join(f"{key} {package[key]}" for key in sorted(default_environment()) if key in package)
 
 
-def _with_braces(url: str) -> str:
-    """Write $NAME as ${NAME}. Pipenv expands both forms, but requirements files have only the second."""
-    return re.sub(r"\$([A-Z_][A-Z0-9_]*)", r"${\1}", url)
+def _expanded(url: str, path: Path) -> str:
+    try:
+        return expand_for_pipenv(url)
+    except ValueError as error:
+        raise BadRequirements(f"{path.name}: {error}") from error
 
 
-def _line(name: str, package: Mapping[str, Any], marker: str, path: Path, top: Path) -> str:
+def _line(name: str, package: Mapping[str, Any], marker: str, path: Path) -> str:
     extras = f"[{','.join(package['extras'])}]" if package.get("extras") else ""
     condition = f" ; {marker}" if marker else ""
     hashes = "".join(f" --hash={digest}" for digest in package.get("hashes", ()))
     subdirectory = f"#subdirectory={package['subdirectory']}" if package.get("subdirectory") else ""
     if system := next((system for system in VERSION_CONTROL if system in package), ""):
-        url = re.sub(r"^([\w.-]+@[\w.-]+):", r"ssh://\1/", _with_braces(package[system]).removeprefix(f"{system}+"))
+        url = re.sub(r"^([\w.-]+@[\w.-]+):", r"ssh://\1/", _expanded(package[system], path).removeprefix(f"{system}+"))
         # The URL may repeat the branch or tag that `ref` resolves.
         url = re.sub(r"(://[^/]*/[^@#]*).*", r"\1", url)
         return f"{name}{extras} @ {system}+{url}@{package['ref']}{subdirectory}{condition}"
     if place := package.get("path") or package.get("file"):
         if "://" in place and not place.startswith("file:"):
-            return f"{name}{extras} @ {_with_braces(place)}{subdirectory * ('#' not in place)}{condition}{hashes}"
-        local = path.parent / re.sub(r"^file:(//)?", "", place)
-        return f"./{os.path.relpath(local, top)}{extras}{condition}{hashes * local.is_file()}"
+            return f"{name}{extras} @ {_expanded(place, path)}{subdirectory * ('#' not in place)}{condition}{hashes}"
+        local = local_path(place, path.parent) / package.get("subdirectory", "")
+        return f"{Path(os.path.abspath(local)).as_uri()}{extras}{condition}{hashes * local.is_file()}"
     if not re.fullmatch(r"===?[^*,]+", package.get("version", "")):
         raise BadRequirements(
             f"{path.name}: does not pin {name}, because it was locked on a system where its marker is false. Run `pipenv lock` on a "

@@ -26,6 +26,7 @@ from .build_packages import installed_packages
 from .lock_sources import split_by_hashes
 from .logins import Netrc, variables_of_git, without_repository_logins
 from .requirements_file import RUNTIME_EXTRAS, SOURCE, give_way, needs_of, project_name, without_logins
+from .url_logins import encode_index_logins
 
 #: The source of the program that a release's own Python runs.
 PROBE = inspect.getsource(python_probe)
@@ -103,9 +104,13 @@ class Release:
             configured.pop("PIP_CACHE_DIR", None)
         self.environment = given | configured | {"LC_ALL": "C.UTF-8", "PIP_DISABLE_PIP_VERSION_CHECK": "1", "PIP_NO_INPUT": "1"}
         self.environment["PIP_CONFIG_FILE"] = os.devnull
+        self.environment = encode_index_logins(self.environment)
         self.tokens = host_configuration.url_tokens(" ".join(self.environment.values()))
         # Set by whoever started this: it would name another one.
         for name in ("PYTHONHOME", "PYTHONPATH", "VIRTUAL_ENV", "PIP_USER", "PIP_TARGET", "PIP_PREFIX"):
+            self.environment.pop(name, None)
+        # pip's output is parsed, for example to find an index that it skipped.
+        for name in ("PIP_QUIET", "PIP_VERBOSE"):
             self.environment.pop(name, None)
         self.warnings: list[str] = []
         self.vendor = path / "vendor"

@@ -13,7 +13,7 @@ from typing import Any
 
 from packaging.specifiers import InvalidSpecifier, SpecifierSet
 
-from . import build_sandbox, release_builder, shared_environment, uv_compatibility
+from . import build_cache, build_sandbox, host_configuration, release_builder, shared_environment, uv_compatibility
 from .build_errors import BuildError, HostError
 from .environment_inputs import Inputs, installer_settings
 from .managed_uv import ManagedUv, UvUnavailable
@@ -32,6 +32,10 @@ class NeedsBuildTools(Exception):
     """The application's packages need the package index or the Debian build packages. The message, if any, is the error without them."""
 
 
+class Overlap(BuildError):
+    """Two packages contain the same file. pip installs them in a fixed order, but uv in parallel, so that each host gets other code."""
+
+
 class RecordedRelease(release_builder.Release):
     """A release that installs its dependencies, and records them for later releases.
 
@@ -43,14 +47,17 @@ class RecordedRelease(release_builder.Release):
 
     def __init__(self, path: Path, python: str, environment: Mapping[str, str], *arguments: Any, settings: Mapping[str, object]) -> None:
         super().__init__(path, python, environment, *arguments)
-        self.settings = {**settings, "installer": installer_settings(self.environment, environment)}
+        self.settings: dict[str, Any] = {**settings, "installer": installer_settings(self.environment, environment)}
+        self.cache = self.sandbox.cache if self.sandbox else None
 
     def unpack(self, archive: Path) -> None:
-        """Unpack the archive, and compute the key."""
+        """Unpack the archive, compute the key, and select the cache."""
         super().unpack(archive)
         self.inputs = Inputs(self.path)
         interpreter = self.query_interpreter(release_builder.PROBE, "interpreter")
         self.key = self.inputs.key({**self.settings, "interpreter": interpreter})
+        packages, installer = self.settings["packages"], self.settings["installer"]
+        self.environment |= build_cache.select(self.cache, self.inputs.build_id, packages, installer, interpreter)
 
     def install_packages(self, install_source: bool) -> None:
         """Install the dependencies and the application."""
@@ -59,9 +66,27 @@ class RecordedRelease(release_builder.Release):
         packages = shared_environment.application_packages(self.path)
         shared_environment.survey(self.path, self.key, self.installs_with_uv(), packages).save(self.path)
 
+    def install(self) -> None:
+        """Install the requirements and the runtime package. Raises BuildError on failure."""
+        super().install()
+        self.check_overlap()
+
+    def check_overlap(self) -> None:
+        """Raise Overlap if uv's result depends on chance. Only warn if pip cannot take over, because it lacks uv's index."""
+        if not self.installs_with_uv() or not (overlap := shared_environment.overlap(self.path)):
+            return
+        problem = f"{overlap}, and uv installs packages in no fixed order"
+        if not (self.uv and host_configuration.indexes_only_of_uv(self.environment, (self.path / "requirements.txt").read_text())):
+            raise Overlap(problem)
+        self.warnings.append(f"The hosts may get different code: {problem}. Set PIP_INDEX_URL in celery_app_build_environment")
+
     def installs_with_uv(self) -> bool:
         """Return whether uv installs the dependencies."""
         return bool(self.uv)
+
+    def pip(self, *arguments: str) -> None:
+        """Run a command of pip or uv. Raises BuildError on failure."""
+        super().pip(*arguments, *(uv_compatibility.refresh(self.environment) if self.uv and arguments[0] == "install" else []))
 
     def keep_build_wheels(self) -> None:
         """Store the application's build requirements, so that the next release needs no index. uv has them in its cache."""
@@ -237,6 +262,7 @@ class LinkedRelease(RecordedRelease):
         """Install the application's packages without their dependencies. Raises BuildError on failure."""
         if self.inputs.local_requirements:
             self.pip("install", "--no-deps", "-r", "indexes.txt", "-r", self.requirements_file(self.inputs.local_requirements))
+            self.check_overlap()
         if install_source:
             self.install_source()
 
@@ -277,7 +303,7 @@ def build(
         packages: The Debian build packages.
         warn: Receives warnings, also if the build fails.
         managed_uv: The uv that installs the dependencies if it would behave as pip does. Do not combine it with the option `uv`.
-        explain_pip: Receives the reason if `managed_uv` is not tried.
+        explain_pip: Receives the reason if `managed_uv` could give another result than pip, or is unavailable.
         options: The module's other options.
 
     Raises:
@@ -313,6 +339,8 @@ def build(
                 try:
                     kind = partial(ManagedUvRelease, settings=settings, executable=executable)
                     return release_builder.build_once(path, archive, kind=kind, **options)
+                except Overlap as reason:
+                    explain_pip(str(reason))
                 except (BuildError, OSError) as error:
                     # If pip fails too, only its error is reported, because that is the one with an explanation.
                     failure = [f"The release was built with pip, because uv failed: {error}"]

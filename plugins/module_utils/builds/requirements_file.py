@@ -17,13 +17,15 @@ from typing import NoReturn
 from packaging.requirements import InvalidRequirement, Requirement
 
 from ..host.private_environment import LOGIN
+from . import url_logins
+from .local_paths import local_path
 
 #: Extras of the runtime package (runtime/pyproject.toml) that a release has unless they conflict with the application's pins. Settings
 #: that need one can then change without a build.
 RUNTIME_EXTRAS = ("beat", "encryption")
 #: pip's own (pip/_internal/req/req_file.py): what a comment is, and which names in braces are variables of the environment.
 COMMENT = re.compile(r"(^|\s+)#.*$")
-VARIABLE = re.compile(r"\$\{([A-Z0-9_]+)\}")
+VARIABLE = url_logins.PIP_VARIABLE
 #: What a file may begin with, and what it is encoded in then (pip/_internal/utils/encoding.py).
 MARKS = (
     (codecs.BOM_UTF8, "utf-8"),
@@ -118,7 +120,7 @@ def project_name(name: str) -> str:
 
 def without_logins(text: str) -> str:
     """Return a text without the users and passwords of the URLs in it. `git@`, which is no secret, stays."""
-    return LOGIN.sub(lambda match: match[0] if match[0] == "://git@" else "://", text)
+    return LOGIN.sub(lambda match: match[0] if match[0] == "://git@" else "://", url_logins.encode_logins(text))
 
 
 def decoded(content: bytes) -> str:
@@ -225,10 +227,9 @@ def _repository(top: Path) -> Path:
 
 def _line(line: str, origin: str, top: Path, is_constraint: bool) -> tuple[Line | None, tuple[str, bool] | None]:
     """Return what a line says, or the file that it includes and whether that holds constraints."""
-    for name in VARIABLE.findall(line):
-        if not os.environ.get(name):
-            raise ValueError(f"the environment variable {name} is not set on the controller")
-    line = VARIABLE.sub(lambda match: os.environ[match[1]], line)
+    line = url_logins.expand_for_pip(line)
+    # Poetry and uv export a marker after -e, where it would be read as further arguments.
+    line = re.sub(r"^-e +(?=(?:[./]|file:)\S* +;)", "", line)
     words = line.split(" ")
     cut = next((index for index, word in enumerate(words) if word.startswith("-")), len(words))
     wanted, rest = " ".join(words[:cut]).strip(), " ".join(words[cut:])
@@ -294,7 +295,7 @@ def _required(wanted: str, rest: str, origin: str, top: Path, is_constraint: boo
 
 def _in_release(place: str, top: Path) -> str:
     """Return where a release has a folder or file of the application's source."""
-    path = Path(os.path.normpath(top / re.sub(r"^file:(//(localhost)?(?=/))?", "", place)))
+    path = local_path(place, top)
     if not top.is_dir() or not path.is_relative_to(top):
         raise ValueError(f"{place} is outside the application's source, so it would not be deployed")
     if not path.exists():

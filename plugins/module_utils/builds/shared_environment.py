@@ -146,6 +146,18 @@ def required_pythons(release: Path) -> dict[str, str]:
     return {package["Name"]: package["Requires-Python"] for package in packages if "Requires-Python" in package}
 
 
+def overlap(release: Path) -> str:
+    """Describe a file that two installed packages contain with different or unknown content; return '' if there is none."""
+    owners: dict[str, tuple[str, str]] = {}
+    for metadata in _installed(release):
+        name = metadata.stem.partition("-")[0]
+        for path, digest, *_ in (row for row in _record(metadata) if len(row) > 1):
+            owner, known = owners.setdefault(os.path.normpath(path), (name, digest))
+            if owner != name and not (digest and digest == known):
+                return f"{owner!a} and {name!a} both contain {path!a}"
+    return ""
+
+
 def survey(release: Path, key: str, by_uv: bool, packages: list[Path]) -> Dependencies:
     """Describe a newly built environment. `packages` is the result of `application_packages`. Raises OSError if it cannot be read."""
     top = release / "venv"
@@ -194,9 +206,14 @@ def _installed(release: Path) -> list[Path]:
     return found
 
 
+def _record(metadata: Path) -> list[list[str]]:
+    """Return the path, the hash and the size of each file in an installed package's RECORD."""
+    return [row for row in csv.reader((PathDistribution(metadata).read_text("RECORD") or "").splitlines()) if row]
+
+
 def _files_of(metadata: Path, top: Path) -> set[str]:
     """Return the paths of an installed package's files, relative to `top`."""
     package = PathDistribution(metadata)
-    paths = [metadata.parent / row[0] for row in csv.reader((package.read_text("RECORD") or "").splitlines()) if row]
+    paths = [metadata.parent / row[0] for row in _record(metadata)]
     paths += [metadata / line for line in (package.read_text("installed-files.txt") or "").splitlines()]
     return {os.path.relpath(path, top) for path in (*paths, *metadata.rglob("*"))}

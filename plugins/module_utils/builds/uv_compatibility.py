@@ -140,4 +140,11 @@ def variables(environment: Mapping[str, str], option_lines: str) -> dict[str, st
 def arguments(environment: Mapping[str, str]) -> list[str]:
     """Return the options of `uv pip install` for pip's settings that uv has no variable for."""
     bundle = next(filter(None, map(environment.get, CA_VARIABLES)), "")
-    return [*host_configuration.uv_arguments(environment), *([f"--cert={bundle}"] if bundle else [])]
+    return [*host_configuration.uv_arguments(environment), *refresh(environment), *([f"--cert={bundle}"] if bundle else [])]
+
+
+def refresh(environment: Mapping[str, str]) -> list[str]:
+    """Return the option with which uv asks the index whether a cached file has changed. uv refuses it when it is offline."""
+    files = () if environment.get("UV_NO_CONFIG") else host_configuration.uv_files(environment).values()
+    is_offline = any(re.search(r"(?m)^\s*offline\s*=\s*true", file.read_text(errors="replace")) for file in files)
+    return [] if is_offline or host_configuration.is_enabled(environment.get("UV_OFFLINE", "")) else ["--refresh"]

@@ -14,7 +14,7 @@ from typing import Any
 from packaging.requirements import InvalidRequirement, Requirement
 from packaging.specifiers import SpecifierSet
 
-from . import lock_tools
+from . import lock_tools, uv_settings
 from .lock_sources import Index, same_location
 from .required_python import read_toml
 from .requirements_file import BadRequirements, Line, parse, project_name
@@ -39,15 +39,18 @@ def check_current(uv: Sequence[str], path: Path, warn: Callable[[str], None]) ->
     if not checked.returncode:
         return
     error, projects = lock_tools.error_of(checked), list(_projects(path, lock))
+    relock = RELOCK
+    if own := uv_settings.recorded_by_relocking():
+        relock += f". Run it without {' and '.join(own)}, unless the lock file should record those indexes and options"
     if checked.returncode == MISMATCH:
-        raise BadRequirements(f"{path.name}: does not match its pyproject.toml: {error}. {RELOCK}")
+        raise BadRequirements(f"{path.name}: does not match its pyproject.toml: {error}. {relock}")
     if changed := next(filter(None, (_changed_dependency(package, tables) for package, tables in projects)), ""):
-        raise BadRequirements(f"{path.name}: does not match its pyproject.toml: the requirement for {changed} differs. {RELOCK}")
+        raise BadRequirements(f"{path.name}: does not match its pyproject.toml: the requirement for {changed} differs. {relock}")
     # To confirm a current lock file, uv needs a Python for the project, and the network only for metadata that it must build or fetch.
     is_dynamic = any("project" not in tables or tables["project"].get("dynamic") for _, tables in projects)
     has_urls = any("url" in package["source"] for package in lock.get("package", ()))
     if not (is_dynamic or has_urls or lock_tools.run([*uv, "python", "find", "--no-project", python], path).returncode):
-        raise BadRequirements(f"{path.name}: uv does not accept it as current: {error}. {RELOCK}")
+        raise BadRequirements(f"{path.name}: uv does not accept it as current: {error}. {relock}")
     warn(f"{path.name} could not be compared with its pyproject.toml, apart from the declared names and versions: {error}")
 
 
@@ -101,10 +104,7 @@ def locate(line: Line, package: Mapping[str, Any], path: Path, top: Path) -> tup
 
 def _configured(url: str, path: Path) -> Index:
     """Return an index as the project configures it. The lock file has neither its login nor its format."""
-    settings = read_toml(path.with_name("uv.toml")) or read_toml(path.with_name("pyproject.toml")).get("tool", {}).get("uv", {})
-    indexes = [Index(index["url"], is_flat=index.get("format") == "flat") for index in settings.get("index", ())]
-    indexes += [Index(link, is_flat=True) for link in settings.get("find-links", ())]
-    indexes += [Index(other) for other in (settings.get("index-url", ""), *settings.get("extra-index-url", ()))]
+    indexes = uv_settings.declared_indexes(uv_settings.of_project(path))
     return next((index for index in indexes if same_location(index.url, url)), Index(url))
 
 

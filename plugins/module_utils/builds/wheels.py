@@ -15,6 +15,7 @@ from pathlib import Path
 from . import host_configuration
 from .build_errors import HostError
 from .requirements_file import INDEX_OPTIONS, SOURCE, BadRequirements, Line, give_way, without_logins
+from .url_logins import encode_index_logins
 
 #: The newest glibc that wheels may want (2.28, as uv takes it for Linux); Debian 12 has 2.36.
 NEWEST_GLIBC, OLDEST_GLIBC = 28, 5
@@ -32,6 +33,7 @@ def gather(
     dest: Path,
     environment: Mapping[str, str],
     locked: bool = False,
+    build_id: str = "",
 ) -> Path:
     """Return a folder with the wheels of requirements and of all that these need in turn.
 
@@ -45,6 +47,7 @@ def gather(
         dest: Folder for such folders.
         environment: Environment variables of pip. Those that say where the index is are told to uv as well.
         locked: Whether `lines` are a lock, whose versions hold whatever the packages declare.
+        build_id: With a new value, the wheels are downloaded again, without the caches of pip and uv.
 
     Raises:
         BadRequirements: if one is no package of an index, has no wheel, or they do not go together.
@@ -58,11 +61,13 @@ def gather(
         "own.txt": "".join(f"{line.text}\n" for line in lines if line.is_constraint),
         "ours.txt": constraints,
     }
-    key = hashlib.sha256(without_logins(repr((sorted(texts.items()), sorted(targets)))).encode()).hexdigest()[:12]
+    key = hashlib.sha256(without_logins(repr((sorted(texts.items()), sorted(targets)))).encode() + build_id.encode()).hexdigest()[:12]
     texts["indexes.txt"] = "".join(f"{line.text}\n" for line in lines if line.options and set(line.options) <= set(INDEX_OPTIONS))
     texts["locked.txt"] = "".join(f"{line.text}\n" for line in lines if locked and line.requirement)
     folder = dest / f"wheels-{key}"
     if not folder.exists():
+        if build_id:
+            environment = {**environment, "PIP_NO_CACHE_DIR": "1", "UV_NO_CACHE": "1"}
         dest.mkdir(parents=True, exist_ok=True)
         with tempfile.TemporaryDirectory(dir=dest) as name:
             work = Path(name)
@@ -98,6 +103,7 @@ def uv_like_pip(environment: Mapping[str, str], indexes: str, subject: str) -> t
         }
     except HostError as error:
         raise BadRequirements(f"{subject}: {error}") from error
+    environment = encode_index_logins(environment)
     if sources := host_configuration.indexes_only_of_uv(environment, indexes):
         raise BadRequirements(
             f"{subject}: pip ignores the package index configured in {', '.join(sources)}, and would "

@@ -85,7 +85,7 @@ argument_specs:
       celery_app_build_packages:
         description: >-
           Debian packages to install while a release is built, such as C([gcc, libpq-dev, python3-dev]). They are removed afterwards
-          unless they were already installed. List runtime dependencies in C(celery_app_packages).
+          unless they were already installed. A change creates a new release. List runtime dependencies in C(celery_app_packages).
         type: list
         elements: str
         default: []

@@ -22,6 +22,7 @@
     state: "{{ __celery_app.state }}/app"
     group: "{{ celery_app_user }}"
     build_id: "{{ celery_app_build_id }}"
+    build_packages: "{{ celery_app_build_packages }}"
     vendor: "{{ __celery_app.python_targets if celery_app_vendor else [] }}"
     environment: "{{ celery_app_build_environment }}"
   delegate_to: localhost

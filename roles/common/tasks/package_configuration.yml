@@ -7,6 +7,8 @@
     - apt-config dump --format %F=%v%n Acquire::http::Proxy Acquire::https::Proxy
   loop_control:
     label: "{{ item.split()[0] | basename }}"
+  # A quiet pip lists nothing.
+  environment: {PIP_QUIET: "0", PIP_VERBOSE: "0"}
   register: __common_package_configuration
   changed_when: false
   check_mode: false
