@@ -56,7 +56,7 @@ celery_app_build_commands: []
 # elsewhere. An empty string selects pip. A path, such as `/usr/local/bin/uv`, selects a uv that is installed on the hosts.
 celery_app_uv: auto
 # Debian packages to install while a release is built, such as `[gcc, libpq-dev, python3-dev]`. They are removed afterwards unless they were
-# already installed. List runtime dependencies in `celery_app_packages`.
+# already installed. A change creates a new release. List runtime dependencies in `celery_app_packages`.
 celery_app_build_packages: []
 # Environment variables for pip and its subprocesses while a release is built or vendored. Use them for a private index (`PIP_INDEX_URL`,
 # `PIP_EXTRA_INDEX_URL`), a proxy (`HTTPS_PROXY`) or compiler options. Values can contain secrets.
