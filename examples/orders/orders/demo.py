@@ -5,6 +5,7 @@ from __future__ import annotations
 import sys
 import time
 
+from celery.backends.base import DisabledBackend
 from celery.result import AsyncResult
 from rich.console import Console
 from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn, TimeElapsedColumn
@@ -18,7 +19,7 @@ SECONDS_TO_WAIT = 60
 
 
 def main() -> int:
-    """Return 0 if every task gave the result it should."""
+    """Return 0 if every task has succeeded, or if no result backend can tell."""
     console = Console()
     workers = app.control.inspect(timeout=2).stats() or {}
     paused = {queue for stats in workers.values() for queue, _ in stats.get("paused_queues", ())}
@@ -35,6 +36,11 @@ def main() -> int:
             sent["default"] += [tasks.update_stock.delay(f"article {number}", change) for change in (-1, 5)]
         if "batch" in sent:
             sent["batch"] += [tasks.batch_report.delay("2026-11-20", rows=number), tasks.batch_import.delay(0.2)]
+
+    if isinstance(app.backend, DisabledBackend):
+        console.print(f"Sent {sum(map(len, sent.values()))} tasks. There is no result backend, so their results cannot be checked.")
+        console.print("To see their runs: celery-stack tasks")
+        return 0
 
     first_result = None
     columns = (TextColumn("{task.description:<10}"), BarColumn(), MofNCompleteColumn(), TimeElapsedColumn())
