@@ -51,6 +51,12 @@ class Site:
         with (directory / name).open("ab") as file:
             file.writelines(period.to_line() for period in periods)
 
+    def deployed(self, host, **started):
+        """Write a release history, with the minute in which each release started."""
+        records = {name: {"ran": True, "started": f"2026-01-01 12:{at}:20", "commit": f"{name}-commit"} for name, at in started.items()}
+        (directory := self.folder / host / "releases").mkdir(parents=True)
+        (directory / ".history.json").write_text(json.dumps({"releases": records}))
+
     def members(self, _):
         return [*self.applications]
 
@@ -59,7 +65,8 @@ class Site:
 
     def host(self, name):
         model = SimpleNamespace(celery_app=SimpleNamespace(logs=self.folder / name))
-        return SimpleNamespace(application=self.applications[name], model=model)
+        settings = SimpleNamespace(text={"celery_app_home": str(self.folder / name)}.get)
+        return SimpleNamespace(application=self.applications[name], model=model, settings=settings)
 
     def call(self, hosts, request):
         calls = {host: request(self.host(host)) for host in hosts}
@@ -191,9 +198,27 @@ def test_release_is_marked_once_for_all_hosts(site, old, new, marks):
         site.record(host, [minute + delay for minute in old], "old")
         site.record(host, [minute + delay for minute in new], "new")
 
-    expected = [{"time": f"2026-01-01T12:{minute}:00+00:00", "release": release, "hosts": ["a", "b"]} for minute, release in marks]
-    assert site.figures()["releases"] == expected
+    expected = [{"time": f"2026-01-01T12:{minute}:00+00:00", "release": release} for minute, release in marks]
+    assert site.figures()["releases"] == [mark | {"commit": None, "hosts": ["a", "b"]} for mark in expected]
     assert re.findall(r">\d\. (\w+)</text>", site.page()) == [release for _, release in marks]
+
+
+def test_mark_shows_the_commit(site):
+    site.record("a", range(20), "old")
+    site.record("a", range(20, 60), "new")
+    site.deployed("a", new=20)
+
+    assert re.findall(r">\d\. ([\w-]+)</text>", site.page()) == [site.figures()["releases"][0]["commit"]] == ["new-commit"]
+
+
+@pytest.mark.parametrize(("deployed", "gaps"), [(20, []), (10, ["a"])])
+def test_time_before_the_first_deploy_is_no_gap(site, deployed, gaps):
+    for host, minute, first_record in (("a", deployed, 20), ("b", 40, 40)):
+        site.record(host, range(first_record, 60))
+        site.deployed(host, old=minute)
+
+    assert coverage(site.figures())[20:] == [("complete", 0)] * 40
+    assert ([*site.figures()["gaps"]], "figures are incomplete" in site.page()) == (gaps, bool(gaps))
 
 
 def test_release_in_the_first_minute_is_marked(site):

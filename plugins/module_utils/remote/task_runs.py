@@ -2,15 +2,17 @@
 
 from __future__ import annotations
 
+import json
 import time
 from collections import defaultdict
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
+from datetime import datetime
 from pathlib import Path
 from typing import Any
 
 from ..formats import run_records
-from ..formats.run_records import DAY, HOUR, MINUTE, WEEK, Period, Tallies
+from ..formats.run_records import DAY, HOUR, MALFORMED, MINUTE, WEEK, Period, Tallies
 from ..host import safe_paths
 
 #: The seconds of each period, and of one interval of its series. Only the last hour is recorded by the minute.
@@ -25,11 +27,12 @@ def window(period: str, now: float) -> range:
     return range(end - length, end, step)
 
 
-def summarize(directory: str, period: str, task: str | None = None) -> dict[str, Any]:
+def summarize(directory: str, period: str, task: str | None = None, history: str = "") -> dict[str, Any]:
     """Return the runs of all tasks or of one task. All times are Unix times. Raises OSError if the directory cannot be listed.
 
     The result has the host's clock `now`, the tallies of the `tasks`, the `series` of (start, runs, failed, retried), the `recorded`
-    minutes, and the `switches` to another release as (time, release).
+    minutes, and the `switches` to another release as (time, release). The file of the release `history` adds the `commits` by
+    release, and the time `since` which the host has run the application.
     """
     now = time.time()
     starts, tasks = window(period, now), Tallies()
@@ -45,13 +48,25 @@ def summarize(directory: str, period: str, task: str | None = None) -> dict[str,
                 if not task or name == task:
                     tasks.of(name).add(tally)
                     row[1:] = row[1] + tally.runs, row[2] + tally.failed, row[3] + tally.retried
+    commits, first_deploy = _read_history(history)
     return {
         "now": now,
+        "since": min(first_deploy, *releases, now),
+        "commits": commits,
         "tasks": tasks.to_json(),
         "series": [*series.values()],
         "recorded": [minute for minute in releases if minute >= starts.start],
         "switches": [switch for switch in _switches(releases) if switch[0] >= starts.start][-MAX_SWITCHES:],
     }
+
+
+def _read_history(file: str) -> tuple[dict[str, str], float]:
+    """Return the commit of each release, and the Unix time at which the earliest release started; 0 if that is unknown."""
+    with suppress(OSError, *MALFORMED):
+        records = json.loads(Path(file).read_bytes())["releases"]
+        first = min((record["started"] or record["built"] for record in records.values() if record["ran"]), default="1970-01-01 00:00")
+        return {name: record["commit"] for name, record in records.items()}, datetime.fromisoformat(f"{first}+00:00").timestamp()
+    return {}, 0
 
 
 def _read(directory: str, since: int, until: int) -> Iterator[Period]:

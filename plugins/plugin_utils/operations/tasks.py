@@ -7,6 +7,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from ...module_utils.formats.run_records import DIRECTORY, MALFORMED
+from ...module_utils.releases.release_history import HISTORY_FILE
 from . import tasks_figures, tasks_text
 from .fleet import Call, Fleet, Host, Report, error_of, skipped
 from .options import RefusedError
@@ -20,9 +21,8 @@ def run(fleet: Fleet, options: Mapping[str, Any]) -> Report:
         raise RefusedError("This run includes no worker host of the application. Check the inventory and --limit.")
 
     def request(host: Host) -> Call:
-        return Call(
-            "runs", {"directory": f"{host.model.celery_app.logs}/{DIRECTORY}", "period": options["period"], "task": options["task"]}
-        )
+        directory, history = f"{host.model.celery_app.logs}/{DIRECTORY}", f"{host.settings.text('celery_app_home')}/releases/{HISTORY_FILE}"
+        return Call("runs", {"directory": directory, "period": options["period"], "task": options["task"], "history": history})
 
     results = fleet.call(selected, request)
     replies = {}

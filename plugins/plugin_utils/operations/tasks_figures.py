@@ -23,6 +23,9 @@ class Reply:
     series: dict[int, Counter[str]]
     recorded: set[int]
     switches: list[tuple[int, str]]
+    #: The time of the host's first deploy, before which no records are missing.
+    since: int
+    commits: dict[str, str]
 
     @classmethod
     def from_json(cls, given: Mapping[str, Any]) -> Reply:
@@ -33,6 +36,8 @@ class Reply:
             {_time(start): Counter({name: int(number(n)) for name, n in zip(COUNTS, row, strict=True)}) for start, *row in given["series"]},
             set(map(_time, given["recorded"])),
             [(_time(time), text(release)) for time, release in given["switches"][-MAX_SWITCHES:]],
+            _time(given["since"]),
+            {text(release): text(commit) for release, commit in given["commits"].items()},
         )
 
 
@@ -43,7 +48,7 @@ def merged(period: str, replies: Mapping[str, Reply], missing: Mapping[str, str]
     starts = window(period, now)
     # A worker may not have written the current minute yet.
     due = set(range(starts.start, now // MINUTE * MINUTE, MINUTE))
-    absent = {host: due - reply.recorded for host, reply in replies.items()}
+    absent = {host: {minute for minute in due - reply.recorded if minute >= reply.since} for host, reply in replies.items()}
     recorded = {minute - minute % starts.step for reply in replies.values() for minute in reply.recorded}
     partial = {minute - minute % starts.step for minutes in absent.values() for minute in minutes}
 
@@ -93,7 +98,7 @@ def _releases(replies: Mapping[str, Reply], since: int) -> list[dict[str, Any]]:
         if found and found[-1]["release"] == release and host not in found[-1]["hosts"]:
             found[-1]["hosts"].append(host)
         elif time >= since:
-            found.append({"time": _iso(time), "release": release, "hosts": [host]})
+            found.append({"time": _iso(time), "release": release, "commit": replies[host].commits.get(release) or None, "hosts": [host]})
     return found
 
 
