@@ -12,6 +12,7 @@ from typing import Any
 from ansible.module_utils.basic import AnsibleModule
 
 from ..host.systemd_units import Systemd, replace_file
+from . import signatures
 from .application_script import ScriptError, query_release
 from .deployed_revision import Revision, current_revisions
 from .revisions import contents_of, identity
@@ -48,6 +49,8 @@ def compare(
 ) -> tuple[dict[str, Any], dict[str, Any]]:
     """Call `check` once, and return the profiles of the current and the next revision. Both revisions load at the same time.
 
+    Warns about tasks whose parameters have changed incompatibly.
+
     With `record`, a `descriptions_file`, the current revision is not imported again if it answered when it was checked.
 
     Raises:
@@ -70,6 +73,8 @@ def compare(
     # A broken release must stay replaceable. Without its description, every waiting task is checked against the next release.
     with suppress(ScriptError):
         before["code"] = current_code.result()
+    if warning := signatures.warning(name, before.get("code", {}), after["code"]):
+        module.warn(warning)
     if record:
         with suppress(OSError):
             replace_file(record, json.dumps({ids[0]: before.get("code"), ids[1]: after["code"]}), 0o600)

@@ -5,11 +5,12 @@ Later versions of the playbooks run it in this release, so subjects and keys may
 
 from __future__ import annotations
 
+import inspect
 import os
 import re
 
 import click
-from celery import Celery
+from celery import Celery, Task
 from kombu import compression, serialization
 
 from celery_platform._bootstrap.configuration import celery_config
@@ -37,6 +38,15 @@ def code() -> None:
     print_code(app)
 
 
+def _parameters(task: Task) -> list[tuple[str, str, bool]] | None:
+    """Return the name and the kind of each parameter, and whether it has a default. None if the task has no readable signature."""
+    try:
+        parameters = inspect.signature(task.run).parameters.values()
+    except (TypeError, ValueError):
+        return None
+    return [(parameter.name, parameter.kind.name, parameter.default is not parameter.empty) for parameter in parameters]
+
+
 def print_code(app: Celery) -> None:
     """Print the answer of `describe code` for an application whose tasks are loaded."""
     codecs = {app.conf.task_compression, *(getattr(task, "compression", None) for task in app.tasks.values())}
@@ -44,6 +54,7 @@ def print_code(app: Celery) -> None:
     print_answer(
         {
             "tasks": sorted(app.tasks),
+            "signatures": {name: found for name, task in sorted(app.tasks.items()) if (found := _parameters(task)) is not None},
             "codecs": sorted({compression._aliases.get(name, name) for name in codecs if name}),
             "content_types": sorted(serialization.prepare_accept_content(app.conf.accept_content)),
             "priorities": list(PRIORITIES),
