@@ -150,11 +150,13 @@ class Application:
             text = f"{latest['failed']} of {latest['failed'] + latest['succeeded']} tasks failed in the last five minutes"
             yield self._finding("CeleryMostTasksFail", "", text, f"dead-letters groups --since 1h{self._option}")
         broken = {one["task"]: one for one in work["regressions"]}
+        for name, one in broken.items():
+            text = f"{name} has failed in {one['errors']} of {one['runs']} runs since release {one['release']}, with {one['error']}"
+            if blocked := one.get("blocked"):
+                text = f"{name} blocks since release {one['release']}: {one['errors']} of {one['runs']} runs took over {blocked['after']} s"
+            yield replace(self._finding("CeleryTasksFailing", name, text, f"rollback{self._option}"), rating=PROBLEM.value)
         for name, runs in work["tasks"].items():
-            if one := broken.get(name):
-                text = f"{name} has failed in {one['errors']} of {one['runs']} runs since release {one['release']}, with {one['error']}"
-                yield replace(self._finding("CeleryTasksFailing", name, text, f"rollback{self._option}"), rating=PROBLEM.value)
-            elif _exceeds(runs, *TASK_FAILS):
+            if name not in broken and _exceeds(runs, *TASK_FAILS):
                 text = f"{name} failed in {runs['failed']} of {runs['failed'] + runs['succeeded']} runs in the last ten minutes"
                 next_command = f"dead-letters list --task {shlex.quote(printable(name))} --since 1h{self._option}"
                 yield self._finding("CeleryTasksFailing", name, f"{text}, with {runs['error']}", next_command)

@@ -16,7 +16,7 @@ from support.sites import cli, wait_for
 __all__ = ["shop"]
 
 APPLICATION = """
-import os, time
+import os, threading, time
 from celery import Celery
 
 app = Celery("shop")
@@ -30,6 +30,10 @@ def reset_password(secret, seconds=0):
         os._exit(1)
     if FAULT == "raises":
         raise NameError(secret)
+    if FAULT == "blocks":
+        threading.Event().wait(600)
+    if FAULT == "retries":
+        raise reset_password.retry(exc=OSError(), countdown=0, max_retries=5)
 """
 NODE = "celery@one"
 on_redis = pytest.mark.parametrize("shop", ["redis"], indirect=True)
@@ -60,6 +64,10 @@ def round_trip(shop, *options, status=0):
     return cli(shop, "round-trip", f"--worker={NODE}", *options, status=status)
 
 
+def recorded(shop):
+    return Tallies.merged(period.tasks for period in run_records.read(shop.folder / "runs", 0, 2**40))["reset_password"]
+
+
 def findings(shop):
     file = shop.folder / "work.json"
     file.write_text(cli(shop, "queues", "--json", "--without-application").stdout)
@@ -76,12 +84,13 @@ def test_broken_release_is_recorded_and_reported(shop, start):
         assert findings(shop) == []
     with start("new", "raises"):
         run(shop, 20)
-        answer = round_trip(shop, f"--compare={NODE}", status=65).stdout.splitlines()[-1]
+        answer = round_trip(shop, f"--compare={NODE}", "--answer", status=65).stdout.splitlines()[-1]
         shop.write("raise SystemExit('The checks must not import the application.')")
         found = findings(shop)
 
     error = "NameError at site/shop.py:15"
-    assert json.loads(answer)["celery-platform"] == [{"task": "reset_password", "release": "new", "errors": 20, "runs": 20, "error": error}]
+    broken = [{"task": "reset_password", "release": "new", "errors": 20, "runs": 20, "error": error}]
+    assert json.loads(answer)["celery-platform"] == {"silent": [], "broken": broken}
     assert found == [
         ("CeleryMostTasksFail", "problem", "20 of 20 tasks failed in the last five minutes"),
         ("CeleryTasksFailing", "problem", f"reset_password has failed in 20 of 20 runs since release new, with {error}"),
@@ -112,6 +121,59 @@ def test_comparison_waits_for_further_runs_after_a_first_error(shop, start):
 
 
 @on_redis
+def test_second_broken_release_is_reported_after_a_rollback(shop, start):
+    for release, fault, count in (("good", "", 30), ("broken", "raises", 40), ("good", "", 0)):
+        with start(release, fault):
+            run(shop, count)
+    with start("still broken", "raises"):
+        run(shop, 5)
+        assert '"release": "still broken"' in round_trip(shop, f"--compare={NODE}", status=65).stdout
+
+
+@on_redis
+@pytest.mark.promise("A release blocks a frequent task")
+def test_release_that_blocks_is_reported(shop, start):
+    with start("old"):
+        run(shop, 30)
+    with start("new", "blocks", "--pool=threads") as worker:
+        send(shop, 50)
+        answer = round_trip(shop, f"--compare={NODE}", "--timeout=4", status=65).stdout.splitlines()[-1]
+        (found,) = findings(shop)
+        worker.kill()
+    assert "blocked" in json.loads(answer)["celery-platform"][0]
+    assert found[:2] == ("CeleryTasksFailing", "problem")
+    assert found[2].startswith("reset_password blocks since release new: ")
+
+
+@on_redis
+@pytest.mark.parametrize("fault", ["retries", pytest.param("dies", marks=pytest.mark.slow)])
+def test_attempts_of_one_message_count_once(shop, start, fault):
+    with start("new", fault):
+        send(shop, 1)
+        wait_for("the dead letter", lambda: "stored as a dead letter" in shop.log(), why=shop.log)
+    tally = recorded(shop)
+    assert (tally.errors > 1, tally.failed_messages) == (True, 1)
+
+
+@on_redis
+def test_soft_limit_is_placed_in_the_task(shop, start):
+    with start("new", "blocks"):
+        result = shop.producer().send_task("reset_password", [""], soft_time_limit=0.5)
+        wait_for("the soft limit", result.ready, why=shop.log)
+    assert recorded(shop).error == "SoftTimeLimitExceeded at site/shop.py:17"
+
+
+@on_redis
+def test_terminated_gevent_run_is_counted(shop, start):
+    with start("new", "blocks", "--pool=gevent"):
+        (result,), control = send(shop, 1), shop.producer().control
+        wait_for("the start", lambda: (control.inspect([NODE]).active() or {}).get(NODE), why=shop.log)
+        cli(shop, "revoke", result.id, "--terminate")
+        wait_for("the termination", result.ready, why=shop.log)
+    assert recorded(shop).other == 1
+
+
+@on_redis
 def test_release_passes_during_an_outage_that_began_before_it(shop, start):
     with start("old"):
         run(shop, 30)
@@ -128,7 +190,9 @@ def test_release_passes_during_an_outage_that_began_before_it(shop, start):
 def test_busy_worker_fails_if_its_processes_die(shop, start):
     send(shop, 500)
     with start("new", "dies"):
-        assert "its process died in" in round_trip(shop, status=1).stdout
+        shown = round_trip(shop, "--answer", status=1).stdout
+    assert "its process died in" in shown
+    assert json.loads(shown.splitlines()[-1])["celery-platform"]["silent"] == [NODE]
 
 
 @on_redis

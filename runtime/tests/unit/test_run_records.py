@@ -1,5 +1,6 @@
-"""The files of recorded runs, and the rule that attributes errors to a release."""
+"""The files of recorded runs, and the rules that attribute errors and blocked runs to a release."""
 
+import json
 import random
 import time
 from collections import Counter
@@ -12,8 +13,9 @@ from celery_platform._core import run_records
 from celery_platform._core.outcomes import Outcome
 from celery_platform._core.run_records import DAY, HOUR, MAX_NAMES, OTHERS, WEEK, Tallies, bucket, percentile
 from celery_platform._observability import run_files, run_recorder, run_summary
+from celery_platform._observability.regressions import patience, regressions
 from celery_platform._observability.run_recorder import Recorder
-from celery_platform._observability.run_summary import Summary, regressions
+from celery_platform._observability.run_summary import Summary
 
 START = 1_800_000_000 // HOUR * HOUR
 
@@ -23,22 +25,49 @@ def no_pending_runs():
     run_recorder._ended.clear()
 
 
-def run(recorder, outcomes, now, name="mail"):
-    """Record runs, given as `s` for a success, `e` for an error and `k` for a killed process."""
-    for letter in outcomes:
-        reason, error = {"s": ("", ""), "e": ("failed", "NameError"), "k": ("worker-lost", "WorkerLostError")}[letter]
-        run_recorder._ended.append((name, Outcome.FAILURE if error else Outcome.SUCCESS, reason, error, now, 0.1, None))
+#: The reason, the error, and whether it is a message's first attempt.
+RUNS = {
+    "s": ("", "", False),
+    "e": ("failed", "NameError", True),
+    "k": ("worker-lost", "WorkerLostError", True),
+    "R": ("", "OSError", True),
+    "r": ("", "OSError", False),
+    "f": ("failed", "OSError", False),
+}
+
+
+def run(recorder, outcomes, now, seconds=0.1):
+    """Record runs: `s` for a success, `e` for an error, `k` for a killed process, and `Rrf` for a message that fails after two retries."""
+    for reason, error, is_first in map(RUNS.get, outcomes):
+        run_recorder._ended.append(("mail", Outcome.FAILURE if error else Outcome.SUCCESS, reason, error, now, seconds, None, is_first))
     recorder.flush(now)
     return recorder
 
 
-def worker(folder, release, outcomes, now):
-    return run(Recorder(folder, release, now), outcomes, now)
+def worker(folder, release, outcomes, now, name="one"):
+    return run(Recorder(folder, release, now, name), outcomes, now)
+
+
+def running(recorder, *ages):
+    recorder._ages = lambda: {"mail": list(ages)}
+    return recorder
+
+
+def replies(workers):
+    return {str(id(one)): Summary.from_json(json.loads(json.dumps(one.summary([], False).to_json()))) for one in workers}
 
 
 def blamed(*workers):
-    summaries = {str(id(one)): Summary.from_json(one.summary([], False).to_json()) for one in workers}
-    return [found["task"] for found in regressions(summaries, workers[0].release)]
+    return [found["task"] for found in regressions(replies(workers), workers[0].release)]
+
+
+def strip_to_old_format(folder, release):
+    """Remove the fields that version 0.7.0 did not write."""
+    for path in folder.iterdir():
+        if (period := json.loads(path.read_text()))["release"] == release:
+            fields = ("succeeded", "failed", "durations", "tail", "last")
+            tasks = {name: {key: tally[key] for key in fields if key in tally} for name, tally in period["tasks"].items()}
+            path.write_text(json.dumps({key: period[key] for key in ("start", "release", "minutes")} | {"tasks": tasks}))
 
 
 def totals(folder):
@@ -60,6 +89,9 @@ def totals(folder):
         pytest.param("s" * 50, "e" * 20 + "s" * 6, False, id="the outage has ended"),
         pytest.param("s" * 50, "se" * 20, False, id="half fail"),
         pytest.param("sse" * 20 + "s", "e" * 6, False, id="chance"),
+        pytest.param("s" * 50, "Rrrrrf", False, id="one message with five retries"),
+        pytest.param("s" * 50, "R" * 5, True, id="five messages that wait for a retry"),
+        pytest.param("s" * 50, "f" * 5, True, id="five messages that fail after polling"),
     ],
 )
 def test_errors_are_attributed_to_a_release(tmp_path, before, after, is_blamed):
@@ -75,7 +107,7 @@ def test_errors_that_the_old_release_shares_on_another_host_do_not_count(tmp_pat
 
 def test_runs_of_several_workers_add_up(tmp_path):
     worker(tmp_path, "old", "s" * 50, START)
-    first, second = (worker(tmp_path, "new", "eee", START + 10) for _ in range(2))
+    first, second = (worker(tmp_path, "new", "eee", START + 10, name) for name in "ab")
     assert (blamed(first), blamed(first, second)) == ([], ["mail"])
 
 
@@ -84,6 +116,113 @@ def test_release_that_has_worked_is_not_blamed_for_a_later_outage(tmp_path):
     new = run(worker(tmp_path, "new", "s" * 10, START + 10), "", START + 60)
     assert blamed(run(new, "e" * 50, START + 70)) == []
     assert blamed(worker(tmp_path, "new", "e" * 50, START + 80)) == []
+
+
+def test_successes_add_up_over_hosts_restarts_and_days(tmp_path):
+    hosts = [tmp_path / name for name in "abc"]
+    for host in hosts:
+        worker(host, "old", "s" * 50, START)
+        for hour in range(1, 5):
+            worker(host, "new", "s", START + hour * HOUR)
+        worker(host, "new", "e" * 20, START + 4 * HOUR + 60)
+        run_files.tidy(host, START + 2 * DAY)
+    workers = [worker(host, "new", "e", START + 2 * DAY) for host in hosts]
+    assert (blamed(*workers), blamed(*workers[:2])) == ([], ["mail"])
+
+
+def test_errors_of_a_rare_task_add_up_over_hours(tmp_path):
+    worker(tmp_path, "old", "s" * 50, START)
+    new = Recorder(tmp_path, "new", START + 10)
+    for minute in range(1, 301):
+        run(new, "e" * (minute % 60 == 1), START + 60 * minute)
+    assert blamed(new) == ["mail"]
+
+
+@pytest.mark.parametrize("is_old_format", [False, True])
+def test_release_that_was_rolled_back_is_no_baseline(tmp_path, is_old_format):
+    worker(tmp_path, "good", "s" * 50, START)
+    broken = worker(tmp_path, "broken", "e" * 80, START + 10)
+    worker(tmp_path, "good", "", START + 20)
+    # A worker of the broken release is still finishing its tasks.
+    run(run(broken, "", START + 60), "e", START + 62)
+    if is_old_format:
+        strip_to_old_format(tmp_path, "good")
+    assert blamed(worker(tmp_path, "still broken", "e" * 5, START + 70)) == ["mail"]
+
+
+def test_old_worker_that_finishes_its_tasks_is_no_rollback(tmp_path):
+    old, current = worker(tmp_path, "old", "s" * 50, START), worker(tmp_path, "current", "e" * 20, START + 10)
+    for recorder, now in ((current, 60), (old, 61), (current, 62), (old, 63)):
+        run(recorder, "", START + now)
+    strip_to_old_format(tmp_path, "old")
+    assert blamed(worker(tmp_path, "unrelated", "e" * 20, START + 70)) == []
+
+
+def test_release_that_is_deployed_again_starts_without_its_earlier_errors(tmp_path):
+    for second, (release, outcomes) in enumerate([("old", "s" * 50), ("new", "e" * 50), ("old", "s")]):
+        worker(tmp_path, release, outcomes, START + second)
+    assert blamed(worker(tmp_path, "new", "s", START + 10)) == []
+
+
+def test_another_hosts_history_does_not_disable_the_comparison(tmp_path):
+    for host in "ab":
+        worker(tmp_path / host, "good", "s" * 50, START)
+    kept = worker(tmp_path / "a", "broken", "e" * 20, START + 10)
+    first, second = (worker(tmp_path / host, "still broken", "e" * 20, START + 20) for host in "ab")
+    assert (blamed(first), blamed(first, second), blamed(second, kept)) == ([], ["mail"], ["mail"])
+
+
+def test_outage_that_begins_between_two_switches_is_not_blamed(tmp_path):
+    worker(tmp_path / "a", "old", "s" * 50, START)
+    worker(tmp_path / "b", "old", "s" * 50 + "eee", START + 15)
+    assert blamed(worker(tmp_path / "a", "new", "e" * 20, START + 10), worker(tmp_path / "b", "new", "e" * 20, START + 20)) == []
+
+
+@pytest.mark.parametrize("step", [-DAY, 3 * DAY])
+def test_step_of_the_clock_hides_no_baseline(tmp_path, step):
+    worker(tmp_path, "older", "e" * 50, START)
+    worker(tmp_path, "old", "s" * 50, START + step)
+    assert blamed(worker(tmp_path, "new", "e" * 5, START + 2 * step)) == ["mail"]
+
+
+@pytest.mark.parametrize(
+    ("runs", "longest", "after", "ages", "is_blamed", "wait"),
+    [
+        (50, 0.1, "", [21], True, 25),
+        (50, 8, "s", [41, 41], True, 45),
+        pytest.param(50, 0.1, "", [3], False, 25, id="undecided"),
+        pytest.param(50, 0.1, "s", [0.1], False, 0, id="ordinary run"),
+        pytest.param(50, 40, "", [45, 45], False, 0, id="slow after each start"),
+        pytest.param(50, 90, "", [900], False, 0, id="always long"),
+        pytest.param(5, 0.1, "", [900], False, 0, id="few earlier runs"),
+        pytest.param(50, 0.1, "sss", [900], False, 25, id="one slow message"),
+        pytest.param(50, 0.1, "s" * 10, [900] * 20, False, 0, id="the release has worked"),
+    ],
+)
+def test_blocked_runs_are_attributed_to_a_release(tmp_path, runs, longest, after, ages, is_blamed, wait):
+    run(worker(tmp_path, "old", "s" * runs, START), "s", START + 1, longest)
+    new = running(worker(tmp_path, "new", after, START + 10), *ages)
+    assert (blamed(new), patience(replies([new]), "new")) == (["mail"] * is_blamed, wait)
+
+
+def test_blocked_runs_count_although_they_succeed_in_the_end(tmp_path):
+    worker(tmp_path, "old", "s" * 50, START)
+    assert blamed(running(run(Recorder(tmp_path, "new", START + 10), "s" * 30, START + 11, 120), 1)) == ["mail"]
+
+
+@pytest.mark.parametrize("is_same_host", [True, False])
+def test_server_that_also_blocks_the_previous_release_is_not_blamed(tmp_path, is_same_host):
+    worker(tmp_path, "old", "s" * 50, START)
+    old = run(running(Recorder(tmp_path if is_same_host else None, "old", START + 1), 18), "", START + 2)
+    assert blamed(running(Recorder(tmp_path, "new", START + 10), 25), *([] if is_same_host else [old])) == []
+
+
+def test_slow_first_run_is_known_after_its_record_is_deleted(tmp_path):
+    old = run(run(Recorder(tmp_path, "old", START), "s", START, 40), "", START + 60)
+    for path in tmp_path.iterdir():
+        path.unlink()
+    run(old, "s" * 50, START + 62)
+    assert blamed(running(Recorder(tmp_path, "new", START + 70), 39)) == []
 
 
 def test_unreliable_task_rarely_stops_a_good_release(tmp_path):
@@ -117,8 +256,20 @@ def test_hours_are_merged_without_loss_and_deleted_after_a_week(tmp_path):
     assert (totals(tmp_path)["mail"].to_json(), expected["succeeded"], expected["failed"]) == (expected, 181, 90)
     periods = [(period.release, period.minutes.bit_count()) for period in run_records.read(tmp_path, 0, 2**40)]
     assert periods == [("one", 60), ("one", 30), ("two", 1)]
+    for hour in range(2, WEEK // HOUR + 2):
+        (tmp_path / f"{START + hour * HOUR}.jsonl").touch()
     run_files.tidy(tmp_path, START + WEEK + HOUR + 1)
-    assert [path.name for path in tmp_path.iterdir()] == [f"{START + HOUR}.jsonl"]
+    assert min(path.name for path in tmp_path.iterdir()) == f"{START + HOUR}.jsonl"
+
+
+def test_clock_that_jumps_ahead_and_back_loses_no_run(tmp_path):
+    recorder = worker(tmp_path, "one", "sss", START)
+    for now in (START + 52 * WEEK, START + 52 * WEEK + 700, START + 120):
+        run(recorder, "s", now)
+    run(recorder, "s", START + 122)
+    assert totals(tmp_path)["mail"].succeeded == 7
+    run_files.tidy(tmp_path, START + DAY)
+    assert totals(tmp_path)["mail"].succeeded == 7
 
 
 def test_interrupted_merge_counts_no_run_twice(tmp_path):
@@ -131,7 +282,9 @@ def test_interrupted_merge_counts_no_run_twice(tmp_path):
 
 def test_names_are_bounded(tmp_path):
     recorder = Recorder(tmp_path, "one", START)
-    run_recorder._ended.extend((f"{number}" + "x" * 999, Outcome.SUCCESS, "", "", START, 0.1, None) for number in range(3 * MAX_NAMES))
+    run_recorder._ended.extend(
+        (f"{number}" + "x" * 999, Outcome.SUCCESS, "", "", START, 0.1, None, False) for number in range(3 * MAX_NAMES)
+    )
     recorder.flush(START)
     found = totals(tmp_path)
     assert (len(found), found[OTHERS].succeeded, max(map(len, found))) == (MAX_NAMES + 1, 2 * MAX_NAMES, run_records.MAX_TEXT)

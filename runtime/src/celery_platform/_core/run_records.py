@@ -1,7 +1,7 @@
 """The files in which workers record their runs. This module also runs on hosts outside the package, so it has no dependencies.
 
 All workers of an application on a host share one directory. Each line of a file is one `Period` as JSON. A process writes each minute
-to `<hour>.<random>.jsonl`, where the hour is a Unix time. These files are later merged into `<hour>.jsonl`, which then replaces them.
+to `<hour>.<random>.jsonl`, where the hour is a Unix time. These files are later merged into `<hour>.jsonl`, which lists them.
 Other releases read these files, so fields may be added but not changed.
 """
 
@@ -30,7 +30,7 @@ STEPS, LAST_BUCKET = 4, 127
 #: The number of latest outcomes that a tally keeps.
 TAIL = 10
 MALFORMED = (ValueError, TypeError, LookupError, AttributeError, ArithmeticError, RecursionError)
-_COUNTS = ("succeeded", "failed", "retried", "other")
+_COUNTS = ("succeeded", "failed", "retried", "other", "first_errors", "final_errors")
 
 
 def bucket(seconds: float) -> int:
@@ -78,6 +78,13 @@ class Tally:
     last: float = 0
     #: The type and the place of the latest error. An error's message may quote arguments, and is not recorded.
     error: str = ""
+    #: The errors in a message's first attempt, and the exceptions after which a message is not tried again.
+    first_errors: int = 0
+    final_errors: int = 0
+    #: The largest number by which the successes have exceeded `first_errors` at any time.
+    lead: int = 0
+    #: The seconds of the worker's longest run in this release so far, including runs that have not ended.
+    longest: float = 0
 
     @property
     def runs(self) -> int:
@@ -89,13 +96,20 @@ class Tally:
         """The number of runs that ended with an unexpected error."""
         return self.failed + self.retried
 
+    @property
+    def failed_messages(self) -> int:
+        """A lower bound on the number of messages with an error. A message's retries may run on any worker, and count once."""
+        return max(self.first_errors, self.final_errors)
+
     def add(self, other: Tally) -> None:
         """Add the runs of another tally."""
+        earlier, later = sorted((self, other), key=lambda tally: tally.last)
+        self.lead = max(earlier.lead, earlier.succeeded - earlier.first_errors + later.lead)
+        self.longest = max(self.longest, other.longest)
         for name in (*_COUNTS, "seconds"):
             setattr(self, name, getattr(self, name) + getattr(other, name))
         self.durations.update(other.durations)
         self.waits.update(other.waits)
-        earlier, later = sorted((self, other), key=lambda tally: tally.last)
         self.tail, self.last, self.error = (earlier.tail + later.tail)[-TAIL:], later.last, later.error or earlier.error
 
     def to_json(self) -> dict[str, Any]:
@@ -105,8 +119,8 @@ class Tally:
     @classmethod
     def from_json(cls, given: Any) -> Tally:
         """Validate the result of `to_json`. Raises one of MALFORMED."""
-        values: dict[str, Any] = {name: int(number(given.get(name, 0))) for name in _COUNTS}
-        values |= {name: number(given.get(name, 0)) for name in ("seconds", "last")}
+        values: dict[str, Any] = {name: int(number(given.get(name, 0))) for name in (*_COUNTS, "lead")}
+        values |= {name: number(given.get(name, 0)) for name in ("seconds", "last", "longest")}
         for name in ("durations", "waits"):
             values[name] = Counter({min(int(number(int(key))), LAST_BUCKET): int(number(n)) for key, n in given.get(name, {}).items()})
         return cls(**values, tail=text(given.get("tail", ""))[-TAIL:], error=text(given.get("error", "")))
@@ -150,6 +164,12 @@ class Period:
     #: One bit for each recorded minute of the hour, the lowest for its first minute.
     minutes: int
     tasks: Tallies = field(default_factory=Tallies)
+    #: The worker's node name.
+    worker: str = ""
+    #: The Unix time at which the host last switched to this release; 0 in the records of 0.7.0.
+    switched: float = 0
+    #: The names of the files that were merged into this period.
+    sources: list[str] = field(default_factory=list)
 
     def to_line(self) -> bytes:
         """Return the line of a file."""
@@ -159,7 +179,15 @@ class Period:
     def from_line(cls, line: bytes) -> Period:
         """Validate the line of a file. Raises one of MALFORMED."""
         given = json.loads(line)
-        return cls(number(given["start"]), text(given["release"]), given["minutes"] & (2**60 - 1), Tallies.from_json(given["tasks"]))
+        return cls(
+            number(given["start"]),
+            text(given["release"]),
+            given["minutes"] & (2**60 - 1),
+            Tallies.from_json(given["tasks"]),
+            text(given.get("worker", "")),
+            number(given.get("switched", 0)),
+            [*map(text, given.get("sources", ()))],
+        )
 
 
 def files(directory: Path) -> Iterator[tuple[int, bool, Path]]:
@@ -175,12 +203,17 @@ def read(directory: Path, since: float, until: float, open_file: Callable[[Path]
     Raises:
         OSError: if the directory cannot be listed.
     """
-    listed, periods = list(files(directory)), []
-    merged = {hour for hour, is_whole, _ in listed if is_whole}
-    for hour, is_whole, path in listed:
-        if since - HOUR < hour < until and is_whole == (hour in merged):
+    periods: list[Period] = []
+    merged: set[str] = set()
+    # Whole hours first. An hour gains further files after its merge if the clock is set back.
+    for hour, is_whole, path in sorted(files(directory), key=lambda file: not file[1]):
+        if since - HOUR < hour < until and path.name not in merged:
             with suppress(OSError), open_file(path) as file:
                 for line in file.read(MAX_FILE).splitlines():
                     with suppress(*MALFORMED):
-                        periods.append(Period.from_line(line))
+                        period = Period.from_line(line)
+                        if not is_whole:
+                            period.sources = [path.name]
+                        merged.update(period.sources)
+                        periods.append(period)
     return sorted((period for period in periods if since <= period.start < until), key=lambda period: period.start)

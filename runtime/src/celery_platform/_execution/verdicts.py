@@ -80,6 +80,19 @@ class _JudgedRequest(Request):
             self._announce_failure("")
         return result
 
+    def terminate(self, *args: Any, **kwargs: Any) -> None:
+        super().terminate(*args, **kwargs)
+        self._count_killed_run()
+
+    def cancel(self, *args: Any, **kwargs: Any) -> None:
+        super().cancel(*args, **kwargs)
+        self._count_killed_run()
+
+    def _count_killed_run(self) -> None:
+        # The gevent pool reports no result for a greenlet that it has killed.
+        if self._already_revoked or self._already_cancelled:
+            self._count_run()
+
     def _announce_failure(self, traceback: str) -> None:
         """Send the event that Celery omits before 5.7. `_observability/task_events.py` drops a duplicate."""
         self.send_event("task-failed", exception=repr(outcomes.verdict_of(self).exception), traceback=traceback)

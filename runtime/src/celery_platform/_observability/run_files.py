@@ -13,6 +13,8 @@ from celery_platform._core.run_records import HOUR, MINUTE, WEEK, Period, Tallie
 
 #: Seconds from the start of an hour until its minutes are merged. Readers show the last 60 minutes one by one.
 MERGE_AFTER = 2 * HOUR + MINUTE
+#: The number of recorded hours that are kept whatever their age, so that a clock that jumps ahead deletes nothing.
+KEPT_HOURS = WEEK // HOUR + 1
 
 
 def _write(path: Path, content: bytes) -> None:
@@ -30,27 +32,31 @@ def save(directory: Path, start: float, token: str, line: bytes) -> None:
     _write(directory / f"{int(start // HOUR * HOUR)}.{token}.jsonl", line)
 
 
-def _by_release(periods: Iterable[Period]) -> bytes:
-    merged: dict[str, Period] = {}
+def _merged(periods: Iterable[Period]) -> bytes:
+    merged: dict[tuple[str, str, float], Period] = {}
     for period in periods:
-        total = merged.setdefault(period.release, replace(period, tasks=Tallies()))
+        total = merged.setdefault((period.release, period.worker, period.switched), replace(period, tasks=Tallies(), sources=[]))
         total.minutes |= period.minutes
+        total.sources += period.sources
         for name, tally in period.tasks.items():
             total.tasks.of(name).add(tally)
     return b"".join(period.to_line() for period in merged.values())
 
 
 def tidy(directory: Path, now: float) -> None:
-    """Merge the minutes of past hours, and delete the hours that are more than a week old."""
+    """Merge the minutes of past hours, and delete the hours that are more than a week old and not among the last KEPT_HOURS."""
     descriptor = os.open(directory, os.O_RDONLY)
     try:
         fcntl.flock(descriptor, fcntl.LOCK_EX)
-        for hour, is_whole, path in list(run_records.files(directory)):
-            if hour < now - WEEK - HOUR:
+        listed, merged = list(run_records.files(directory)), set[int]()
+        kept = sorted({hour for hour, _, _ in listed})[-KEPT_HOURS:]
+        for hour, is_whole, path in listed:
+            if hour < min(now - WEEK - HOUR, kept[0]):
                 path.unlink()
             elif hour < now - MERGE_AFTER and not is_whole:
-                if not (whole := directory / f"{hour}.jsonl").exists():
-                    _write(whole, _by_release(run_records.read(directory, hour, hour + HOUR)))
+                if hour not in merged:
+                    _write(directory / f"{hour}.jsonl", _merged(run_records.read(directory, hour, hour + HOUR)))
+                    merged.add(hour)
                 path.unlink()
         # A killed process leaves its draft.
         for draft in directory.glob("*.new"):

@@ -6,29 +6,32 @@ The end of a run only appends to a queue. A native thread counts the runs and wr
 from __future__ import annotations
 
 import atexit
+import inspect
 import logging
+import math
 import os
 import re
 import secrets
 import sys
 import time
-from collections import Counter, deque
+from collections import deque
 from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from billiard.einfo import ExceptionInfo
 from celery import Celery, bootsteps
-from celery.exceptions import Reject, Retry
+from celery.exceptions import Reject, Retry, SoftTimeLimitExceeded
 from celery.worker import state
 from celery.worker.request import Request
 
 from celery_platform._core import monkey, outcomes, run_records
 from celery_platform._core.constants import PING
 from celery_platform._core.outcomes import Outcome, Verdict
-from celery_platform._core.run_records import DAY, HOUR, MAX_TEXT, MINUTE, TAIL, Period, Tallies, Tally, bucket, text
+from celery_platform._core.run_records import HOUR, MAX_TEXT, MINUTE, TAIL, Period, Tallies, Tally, bucket, text
 from celery_platform._observability import run_files, run_summary
-from celery_platform._observability.run_summary import Summary
+from celery_platform._observability.run_history import Baseline, RunHistory, Standing, has_begun_to_fail
+from celery_platform._observability.run_summary import Summary, TaskLife
 from celery_platform.settings import Settings
 
 if TYPE_CHECKING:
@@ -42,12 +45,11 @@ DIRECTORY, RELEASE = "WORKER_RUNS_DIRECTORY", "WORKER_RELEASE"
 INTERVAL = 2
 #: Seconds between two looks for files to merge or delete.
 TIDY_INTERVAL = 600
-#: The number by which a task's successes must exceed its errors to show that it works in this release.
-PROOF = 10
-_FRAME = re.compile(r'^  File "(?:.*/)?([^/"]+/[^/"]+)", line (\d+)', re.MULTILINE)
+_FRAME = re.compile(r'^  File "([^"]+/[^"]+)", line (\d+)', re.MULTILINE)
 
-#: The task's name, the verdict's outcome and reason, the error, the end, the duration and the wait. A plain tuple is the cheapest.
-_Run = tuple[str, Outcome, str, str, float, float, float | None]
+#: The task's name, the verdict's outcome and reason, the error, the end, the duration, the wait, and whether an error ended the
+#: message's first attempt. A plain tuple is the cheapest.
+_Run = tuple[str, Outcome, str, str, float, float, float | None, bool]
 #: The runs that are not counted yet.
 _ended: deque[_Run] = deque(maxlen=100_000)
 
@@ -58,15 +60,22 @@ def note_run(request: Request, verdict: Verdict, seconds: float | None = None, i
     started = request.time_start or now
     if sent := getattr(request.message, "sent_at", None):
         wait = started - max(sent, request.eta.timestamp() if request.eta else 0)
-    error = _describe(verdict, info) if verdict.outcome is Outcome.FAILURE else ""
-    _ended.append((request.name, verdict.outcome, verdict.reason, error, now, now - started if seconds is None else seconds, wait))
+    error = _describe(request, verdict, info) if verdict.outcome is Outcome.FAILURE else ""
+    is_first_error = bool(error) and not (request.request_dict.get("retries") or request.delivery_info.get("redelivered"))
+    seconds = now - started if seconds is None else seconds
+    _ended.append((request.name, verdict.outcome, verdict.reason, error, now, seconds, wait, is_first_error))
 
 
-def _describe(verdict: Verdict, info: ExceptionInfo | None) -> str:
+def _describe(request: Request, verdict: Verdict, info: ExceptionInfo | None) -> str:
     error: object = verdict.exception or (outcomes.exception_of(info) if info else None)
     cause = error.exc if isinstance(error, Retry) else error.reason if isinstance(error, Reject) else None
     frames = _FRAME.findall(str(info.traceback)[-20_000:]) if info and verdict.reason == outcomes.FAILED else []
-    return type(cause if isinstance(cause, BaseException) else error).__name__ + "".join(f" at {f}:{line}" for f, line in frames[-1:])
+    if isinstance(error, SoftTimeLimitExceeded):
+        # The last frame is the pool's signal handler, which has interrupted whichever library the task was waiting in.
+        code = getattr(inspect.unwrap(request.task.run), "__code__", None)
+        frames = [frame for frame in frames if code and frame[0] == code.co_filename] or frames[:-1]
+    place = "".join(f" at {'/'.join(file.split('/')[-2:])}:{line}" for file, line in frames[-1:])
+    return type(cause if isinstance(cause, BaseException) else error).__name__ + place
 
 
 def own_release() -> str:
@@ -75,7 +84,8 @@ def own_release() -> str:
 
 
 def _add(tally: Tally, run: _Run) -> None:
-    _, outcome, reason, error, end, seconds, wait = run
+    _, outcome, reason, error, end, seconds, wait, is_first_error = run
+    tally.longest = max(tally.longest, seconds, 0.001)
     tally.seconds += max(seconds, 0)
     tally.durations[bucket(seconds)] += 1
     if wait is not None:
@@ -86,7 +96,10 @@ def _add(tally: Tally, run: _Run) -> None:
     tally.tail, tally.last = tally.tail[1 - TAIL :] + ("e" if error else "s"), end
     if not error:
         tally.succeeded += 1
+        tally.lead = max(tally.lead, tally.succeeded - tally.first_errors)
         return
+    tally.first_errors += is_first_error
+    tally.final_errors += reason == outcomes.FAILED
     tally.failed += bool(reason)
     tally.retried += not reason
     tally.error = text(error)
@@ -95,40 +108,36 @@ def _add(tally: Tally, run: _Run) -> None:
 class Recorder:
     """The figures of one worker process. Without a directory, they are only kept in memory. `now` is a Unix time."""
 
-    def __init__(self, directory: Path | None, release: str, now: float) -> None:
-        self.directory, self.release = directory, release
+    def __init__(self, directory: Path | None, release: str, now: float, worker: str = "") -> None:
+        self.directory, self.release, self.worker = directory, release, worker
         self.started = self.last_end = time.monotonic()
         self.completed = self.lost = 0
         self.periods: deque[Period] = deque(maxlen=run_summary.WINDOW // MINUTE)
-        self._balance = Counter[str]()
+        #: The monotonic time at which each unfinished run was first seen, by task name and request.
+        self._running: dict[tuple[str, int, float], float] = {}
         self._tidied, self._has_warned = 0.0, False
         # Only the second lock is held while waiting for the disk.
         self._counting, self._writing = (monkey.original("_thread", "allocate_lock")() for _ in range(2))
-        self._begin_minute(now)
         self._load(now)
+        self._begin_minute(now)
 
     def _load(self, now: float) -> None:
-        """Read how the tasks behaved on this host in the last day."""
+        """Read how the tasks have behaved on this host."""
         periods: list[Period] = []
         with suppress(OSError):
-            periods = run_records.read(self.directory, now - DAY, now + MINUTE) if self.directory else []
-        earlier = [period for period in periods if period.release != self.release]
-        self.rates = {name: run_summary.error_rate(tally) for name, tally in Tallies.merged(one.tasks for one in earlier).items()}
-        for period in periods:
-            if earlier and period.start > earlier[-1].start:
-                self._credit(period)
+            # Without limits, which would hide records after a step of the clock.
+            periods = run_records.read(self.directory, 0, math.inf) if self.directory else []
+        history = RunHistory(periods, self.release, now)
+        self._previous, self._switched, self._baselines = history.previous, history.switched, history.baselines()
+        #: This worker's runs in this release, before the current minute.
+        self._life = Tallies.merged(period.tasks for period in history.own if period.worker == self.worker)
         # The latest minute of this release may belong to a worker that was restarted together with this one.
-        settled = (period.tasks for period in periods if period.release != self.release or period.start < now - MINUTE)
-        self.failing = {name for name, tally in Tallies.merged(settled).items() if run_summary.has_begun_to_fail(tally)}
-
-    def _credit(self, period: Period) -> None:
-        for name in period.tasks.keys() & self.rates.keys():
-            self._balance[name] += period.tasks[name].succeeded - period.tasks[name].errors
-            if self._balance[name] >= PROOF:
-                self.rates[name] = 1
+        settled = Tallies.merged(period.tasks for period in history.own if period.start < now - MINUTE)
+        self.failing = {name for name, one in self._baselines.items() if one.standing is Standing.FAILING and name not in settled}
+        self.failing |= {name for name, tally in settled.items() if has_begun_to_fail(tally)}
 
     def _begin_minute(self, now: float) -> None:
-        self.periods.append(Period(now, self.release, 1 << int(now % HOUR // MINUTE)))
+        self.periods.append(Period(now, self.release, 1 << int(now % HOUR // MINUTE), worker=self.worker, switched=self._switched))
         # Not from `random`, which the application may have seeded.
         self._token, self._is_saved = secrets.token_hex(6), False
 
@@ -145,6 +154,23 @@ class Recorder:
                 self.completed += 1
             if name != PING:
                 _add(tasks.of(name), run)
+        for name, ages in self._ages().items():
+            if max(ages) > tasks.of(name).longest:
+                tasks.of(name).longest, self._is_saved = max(ages), False
+        # Each period repeats the longest run, so that a slow first run is still known when its own period has been deleted.
+        for name in tasks.keys() & self._life.keys():
+            tasks[name].longest = max(tasks[name].longest, self._life[name].longest)
+
+    def _ages(self) -> dict[str, list[float]]:
+        """Return the seconds for which each unfinished run has lasted, by task name. A step of the clock does not affect them."""
+        now, ages = time.monotonic(), dict[str, list[float]]()
+        # Another thread may change the set meanwhile. The next call then catches up.
+        with suppress(RuntimeError):
+            keys = [(one.name[:MAX_TEXT], id(one), one.time_start) for one in list(state.active_requests) if one.name != PING]
+            self._running = {key: self._running.get(key, now) for key in keys}
+        for (name, _, _), since in self._running.items():
+            ages.setdefault(name, []).append(round(now - since, 1))
+        return ages
 
     def flush(self, now: float) -> None:
         """Count the ended runs, and write the current minute if it has changed. An error is logged once, and leaves a gap."""
@@ -156,8 +182,11 @@ class Recorder:
                 period, token = self.periods[-1], self._token
                 line, self._is_saved = b"" if self._is_saved else period.to_line(), True
                 if period.start // MINUTE != now // MINUTE:
-                    self._credit(period)
+                    self._life = Tallies.merged([self._life, period.tasks])
                     self._begin_minute(now)
+            if abs(now - period.start) > run_files.MERGE_AFTER - HOUR:
+                # The clock has jumped. Other workers must complete their minutes before these are merged.
+                self._tidied = now
             if self.directory and line:
                 run_files.save(self.directory, period.start, token, line)
             if self.directory and abs(now - self._tidied) > TIDY_INTERVAL:
@@ -179,9 +208,11 @@ class Recorder:
             for period in list(self.periods)[-run_summary.SHORT_WINDOW // MINUTE :]:
                 for tally in period.tasks.values():
                     latest.add(tally)
-        now, rates = time.monotonic(), {name: self.rates[name] for name in tasks.keys() & self.rates.keys()}
+            totals, ages = Tallies.merged([self._life, self.periods[-1].tasks]), self._ages()
+        life = {name: TaskLife(tally, ages.get(name, []), self._baselines.get(name, Baseline())) for name, tally in totals.items()}
+        now, tasks = time.monotonic(), Tallies({name: tally for name, tally in tasks.items() if tally.runs})
         idle = 0 if is_working else now - self.last_end
-        return Summary(self.release, now - self.started, idle, queues, self.completed, self.lost, tasks, latest, rates)
+        return Summary(self.release, now - self.started, idle, queues, self.completed, self.lost, tasks, latest, self._previous, life)
 
 
 def install(app: Celery, settings: Settings) -> None:
@@ -194,7 +225,7 @@ def install(app: Celery, settings: Settings) -> None:
             if self.recorder:
                 return
             directory, pid = os.environ.get(DIRECTORY), os.getpid()
-            recorder = self.recorder = Recorder(Path(directory) if directory else None, own_release(), time.time())
+            recorder = self.recorder = Recorder(Path(directory) if directory else None, own_release(), time.time(), worker.hostname)
             monkey.repeat_in_native_thread(INTERVAL, lambda: recorder.flush(time.time()))
             # Not the `worker_shutdown` signal, which a cold shutdown does not send.
             atexit.register(lambda: recorder.flush(time.time()) if os.getpid() == pid else None)

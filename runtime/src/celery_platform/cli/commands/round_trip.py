@@ -16,15 +16,13 @@ from celery_platform._brokers.pauses.model import Pause
 from celery_platform._brokers.rabbitmq.alarms import Blocked, no_wait
 from celery_platform._core.masking import masker
 from celery_platform._operations.pausing import known_pauses
-from celery_platform.cli._answers import print_answer
+from celery_platform.cli._answers import answer_option, print_answer
 from celery_platform.cli.console import printable, read_settings
 from celery_platform.exceptions import PlatformError
 from celery_platform.settings import Settings
 
 #: Seconds to wait for the workers' figures. It passes only if a worker is stopped.
 _COMPARE_TIMEOUT = 2
-#: Seconds to wait for further runs if a task's first runs in a release have failed.
-_SUSPECT_TIME = 15
 
 
 class Unavailable(click.ClickException, PlatformError):
@@ -40,7 +38,8 @@ class Unavailable(click.ClickException, PlatformError):
 @click.option("--worker", "workers", multiple=True, help="Test this worker (name@host) instead of each queue. Can be repeated.")
 @click.option("--compare", "peers", multiple=True, hidden=True)
 @click.option("--watch", type=click.IntRange(min=0), default=0, hidden=True)
-def round_trip(timeout: float, workers: tuple[str, ...], peers: tuple[str, ...] = (), watch: int = 0) -> None:
+@answer_option
+def round_trip(timeout: float, workers: tuple[str, ...], peers: tuple[str, ...] = (), watch: int = 0, answer: bool = False) -> None:
     """Send a test task to each queue and print the round-trip time.
 
     Paused queues are skipped. A worker whose queues are all paused passes if it replies to remote control. A busy worker passes if it
@@ -67,17 +66,20 @@ def round_trip(timeout: float, workers: tuple[str, ...], peers: tuple[str, ...] 
         if isinstance(error, KombuError | RedisError | BackendError | OSError) or has_lost_database(app._backend, error):
             raise Unavailable(f"The broker or the result backend cannot be reached: {cause}") from error
         raise click.ClickException(f"Cannot send the test task or read its result: {type(error).__name__}: {cause}") from error
+    if answer:
+        print_answer({"silent": missing, "broken": found})
+    elif found:
+        print_answer(found)
     if missing:
         raise click.ClickException(f"No reply from {', '.join(missing)}")
     if found:
-        print_answer(found)
         raise click.exceptions.Exit(os.EX_DATAERR)
 
 
 @no_wait()
 def _watch(app: Celery, workers: tuple[str, ...], peers: tuple[str, ...], seconds: int) -> list[dict[str, Any]]:
     """For a deploy, return the tasks that the release of `workers` has broken. `peers` are all workers of the application."""
-    from celery_platform._observability import run_summary
+    from celery_platform._observability import regressions, run_summary
 
     started = time.monotonic()
     while True:
@@ -87,9 +89,9 @@ def _watch(app: Celery, workers: tuple[str, ...], peers: tuple[str, ...], second
             # A full broker must not stop the deploy that cures it.
             summaries = {}
         release = next((summary.release for worker in workers if (summary := summaries.get(worker))), None)
-        found = [] if release is None else list(run_summary.regressions(summaries, release))
-        is_suspect = release is not None and any(run_summary.regressions(summaries, release, suspected=True))
-        if found or time.monotonic() - started >= max(seconds, _SUSPECT_TIME * is_suspect):
+        found = regressions.regressions(summaries, release) if release else []
+        patience = regressions.patience(summaries, release) if release else 0
+        if found or time.monotonic() - started >= max(seconds, patience):
             if release is None:
                 click.echo("Warning: The release's tasks were not compared with earlier runs, because no worker reported them.", err=True)
             return found

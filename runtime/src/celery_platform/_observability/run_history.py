@@ -1,0 +1,108 @@
+"""Derives from a host's recorded runs which release a worker has replaced, and how each task behaved in that release."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from enum import StrEnum
+from typing import Any
+
+from celery_platform._core.run_records import MINUTE, Period, Tallies, Tally, number, percentile
+
+#: A running worker begins each period within so many seconds of the full minute.
+_PERIOD_DELAY = 5
+#: The successes that show how long a task usually takes.
+MANY_RUNS = 20
+
+
+class Standing(StrEnum):
+    """What a task's earlier runs say about it. Only a release that replaces a WORKING task can be blamed for breaking it."""
+
+    #: It did not run in the previous release.
+    UNKNOWN = "unknown"
+    #: It was already failing in the previous release.
+    FAILING = "failing"
+    #: It mostly succeeded in the previous release, also in its last runs.
+    WORKING = "working"
+    #: It has succeeded often enough in the new release, so later faults have another cause.
+    PROVEN = "proven"
+
+
+@dataclass(frozen=True)
+class Baseline:
+    """A task's behaviour in the release that a host has left."""
+
+    standing: Standing = Standing.UNKNOWN
+    #: A cautious estimate of the probability that a run ends with an error.
+    error_rate: float = 0
+    #: The Unix time of its last run.
+    last: float = 0
+    #: The seconds of its longest run; 0 if too few runs are known.
+    longest: float = 0
+
+    @classmethod
+    def from_json(cls, given: Any) -> Baseline:
+        """Validate a reply. Raises one of MALFORMED."""
+        return cls(Standing(given["standing"]), *(number(given[name]) for name in ("error_rate", "last", "longest")))
+
+
+def has_begun_to_fail(tally: Tally) -> bool:
+    """Return whether a task's last run, or most of its last runs, ended with an error."""
+    return any(tally.tail[-length:].count("e") > length / 2 for length in range(1, len(tally.tail) + 1))
+
+
+def _with_switch_times(periods: Sequence[Period]) -> Iterator[tuple[float, Period]]:
+    """Yield each period with the time at which the host switched to its release. Version 0.7.0 did not record that time."""
+    last_start = {period.release: period.start for period in periods}
+    switched: dict[str, float] = {}
+    for period in periods:
+        release = period.release
+        if period.switched:
+            switched[release] = max(period.switched, switched.get(release, 0))
+        else:
+            current = max(switched, key=switched.__getitem__, default=release)
+            # An old worker that is only finishing its tasks neither starts during a minute nor outlasts the current release.
+            has_returned = period.start % MINUTE > _PERIOD_DELAY or period.start > last_start[current] + _PERIOD_DELAY
+            if release not in switched or (release != current and has_returned):
+                switched[release] = period.start
+        yield period.switched or switched[release], period
+
+
+class RunHistory:
+    """The releases that a host has run, as a stack. A return to an earlier release drops the later ones, together with their runs."""
+
+    def __init__(self, periods: Sequence[Period], release: str, now: float) -> None:
+        """Replay a host's periods, oldest first, up to the start of a worker with `release` at the Unix time `now`."""
+        stack: dict[str, list[Period]] = {}
+
+        def switch_to(name: str) -> list[Period]:
+            while name in stack and next(reversed(stack)) != name:
+                stack.popitem()
+            return stack.setdefault(name, [])
+
+        latest = 0.0
+        for latest, period in sorted(_with_switch_times(periods), key=lambda pair: pair[0]):  # noqa: B007
+            switch_to(period.release).append(period)
+        #: The value of `Period.switched` for this worker. It grows with each switch, even if the clock was set back.
+        self.switched = latest if list(stack)[-1:] == [release] else max(now, latest + 0.001)
+        #: The periods of `release` itself.
+        self.own = switch_to(release)
+        del stack[release]
+        #: The release that the host has left; empty if it is unknown.
+        self.previous = next(reversed(stack), "")
+        self._earlier = {name: Tallies.merged(period.tasks for period in found) for name, found in stack.items()}
+
+    def baselines(self) -> dict[str, Baseline]:
+        """Return the baseline of each task that ran in the previous release."""
+        found, all_releases = {}, Tallies.merged(self._earlier.values())
+        for name, tally in self._earlier.get(self.previous, Tallies()).items():
+            if not tally.tail:
+                continue
+            is_failing = tally.errors >= tally.succeeded or has_begun_to_fail(tally)
+            error_rate = (tally.errors + 1) / (tally.errors + tally.succeeded + 2)
+            total = all_releases.get(name, tally)
+            # The records of 0.7.0 lack `longest`, and may no longer include a slow first run.
+            is_timed = tally.longest and total.succeeded >= MANY_RUNS
+            longest = max(total.longest, percentile(total.durations, 1) or 0) if is_timed else 0
+            found[name] = Baseline(Standing.FAILING if is_failing else Standing.WORKING, error_rate, tally.last, longest)
+        return found
