@@ -51,7 +51,7 @@ from typing import Any
 from ansible.module_utils.basic import AnsibleModule
 
 from ..module_utils.host.systemd_units import Systemd, UnitError, remove_files, replace_link, result_of
-from ..module_utils.releases.release_history import History
+from ..module_utils.releases.release_history import History, release_id
 from ..module_utils.releases.revisions import PREVIOUS, RELEASE, locked
 
 
@@ -70,7 +70,7 @@ def found(history: History) -> list[dict[str, Any]]:
     releases = [
         {
             "name": name,
-            "id": name.rpartition("-")[0] or name,
+            "id": release_id(name),
             "state": states.get(name, "") if history.is_kept(name) else "removed",
             "steps_back": earlier.index(name) + 1 if name in earlier else 0,
             **asdict(record),

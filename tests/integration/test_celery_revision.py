@@ -40,7 +40,7 @@ class Systemd(systemd_units.Systemd):
 def systemd(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Systemd:
     """Return a host's systemd, whose units are below the test's own folder."""
     monkeypatch.setattr(ownership, "CONTAINERS", str(tmp_path / "containers"))
-    for module in (application_removal, celery_revision, revisions):
+    for module in (application_removal, revisions):
         monkeypatch.setattr(module, "UNITS", str(tmp_path / "units"))
     monkeypatch.setattr(revisions, "CONTAINERS", str(tmp_path / "containers"))
     (tmp_path / "units").mkdir()

@@ -16,12 +16,15 @@ import pytest
 from ansible_collections.celery_platform.stack.plugins.module_utils.host import ownership, systemd_units
 from ansible_collections.celery_platform.stack.plugins.module_utils.host.systemd_units import DROP_IN, Systemd, UnitError, replace_link
 from ansible_collections.celery_platform.stack.plugins.module_utils.releases import (
+    activation,
     application_removal,
     failed_builds,
     release_history,
     revisions,
+    round_trip,
     service_switch,
 )
+from ansible_collections.celery_platform.stack.plugins.module_utils.releases.service_errors import ReleaseRejected
 from ansible_collections.celery_platform.stack.plugins.modules import celery_drain, celery_releases, celery_revision
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.filters.released.releases import release_table, rollback_plan
 
@@ -50,6 +53,8 @@ class Host:
         self.broker_errors = {}
         #: The error of a task that a release breaks, by letter.
         self.task_errors = {}
+        #: Whether the releases' runtime is newer than 0.7.0.
+        self.has_answers = True
         self.tests_run, self.failed = 0, False
         (folder / "run").mkdir(parents=True)
         (self.top / "next/units").mkdir(parents=True)
@@ -62,9 +67,14 @@ class Host:
             subprocess.run(command, check=True)
         elif command[-1] == "check":
             return int(self.faults.get(self.letter("next")) == "check"), "", "ImportError"
+        elif "--answer" in command and not self.has_answers:
+            return 2, "", "Error: No such option '--answer'."
+        elif "--answer" in command and self.faults.get(self.letter()) == 1:
+            return 1, json.dumps({"celery-platform": {"silent": ["celery@default"], "broken": []}}), "Error: Any wording"
         elif "--compare=celery@default" in command:
             if error := self.task_errors.get(self.letter()):
-                return 65, json.dumps({"celery-platform": [{"task": "shop.mail", "errors": 9, "runs": 9, "error": error}]}), ""
+                broken = [{"task": "shop.mail", "errors": 9, "runs": 9, "error": error}]
+                return 65, json.dumps({"celery-platform": {"silent": [], "broken": broken} if self.has_answers else broken}), ""
             return 0, "", "Warning: celery@default is untested"
         elif command[-1] == "round-trip":
             self.tests_run += 1
@@ -93,11 +103,11 @@ class Host:
         return self.active
 
     def module(self, **params):
-        for module in (celery_revision, revisions):
+        for module in (activation, revisions):
             self.monkeypatch.setattr(module, "UNITS", f"{self.folder}/units")
         for module in (ownership, revisions):
             self.monkeypatch.setattr(module, "CONTAINERS", f"{self.folder}/containers")
-        self.monkeypatch.setattr(celery_revision, "DRAINED", f"{self.folder}/drained")
+        self.monkeypatch.setattr(activation, "DRAINED", f"{self.folder}/drained")
         self.monkeypatch.setattr(celery_releases, "Systemd", self.systemd)
         params = {"application": "shop", "path": f"{self.folder}/etc", "releases": str(self.releases), **params}
         return SimpleNamespace(params=params, check_mode=False, run_command=self.run_command, warn=self.warnings.append)
@@ -256,7 +266,7 @@ class CompanionHost(Host):
 def hosts(tmp_path, monkeypatch):
     clock = itertools.count(1_700_000_000, 10)
     monkeypatch.setattr(release_history, "now", lambda: release_history.utc(next(clock)))
-    monkeypatch.setattr(celery_revision, "RETRY_DELAYS", (0, 0))
+    monkeypatch.setattr(round_trip, "RETRY_DELAYS", (0, 0))
     monkeypatch.setattr(os, "sync", lambda: None)
     monkeypatch.setattr(os, "fsync", lambda descriptor: None)
     return [Host(tmp_path / name, monkeypatch, clock) for name in ("one", "two")]
@@ -833,34 +843,68 @@ def test_changed_configuration_file_restarts_the_services_and_needs_the_deploy_c
     assert host.checked["commands_due"]
 
 
-COMPARE = ["round-trip", "--compare=celery@default"]
+COMPARE = ["round-trip", "--answer", "--compare=celery@default"]
 
 
-def test_release_that_breaks_a_task_fails_each_deploy_until_it_is_fixed(host):
+def test_host_keeps_a_release_that_breaks_a_task_if_it_is_only_to_fail(host):
     host.deploy("a", try_command=COMPARE)
     assert [warning.rpartition(": ")[2] for warning in host.warnings] == ["celery@default is untested"]
     host.task_errors["b"] = "NameError"
     for _ in range(2):
-        message = host.fail_to_deploy("b", None, try_command=COMPARE)
+        message = host.fail_to_deploy("b", None, try_command=COMPARE, broken_tasks="fail")
         assert "shop.mail failed in 9 of 9 runs with NameError\nThis host keeps the new release." in message
         assert "Roll back: celery-stack -e production rollback --application shop" in message
         assert "celery-stack -e production dead-letters replay --all --task shop.mail" in message
     assert (host.letter(), (host.top / "previous").resolve().name[0]) == ("b", "a")
-    host.deploy("c", try_command=COMPARE)
-    assert host.letter() == "c"
+    host.fail_to_deploy("b", None, try_command=COMPARE)
+    assert (host.letter(), roll_back(host)) == ("a", "refused")
 
 
 def test_deploy_of_settings_is_not_compared(host):
     host.deploy("a", try_command=COMPARE)
     host.task_errors["a"] = "OSError"
     host.deploy("a", "MAIL=other", try_command=COMPARE)
-    assert host.tests_run == 1
+    assert host.letter() == "a"
 
 
-@pytest.mark.parametrize(("options", "error"), [(["--watch=60"], "NameError"), ([], "WorkerLostError")])
-def test_host_rolls_back_if_it_is_watched_or_its_processes_die(host, options, error):
+@pytest.mark.parametrize("has_answers", [True, False])
+def test_host_rolls_back_a_release_that_breaks_a_task(host, has_answers):
     host.deploy("a")
-    host.task_errors["b"] = error
-    message = host.fail_to_deploy("b", None, try_command=COMPARE + options)
-    assert (f"with {error}\nRolled this host back" in message, f"rollback --to {name_of('a')} " in message) == (True, True)
-    assert (host.letter(), "broke tasks" in host.row("b")) == ("a", True)
+    host.task_errors["b"], host.has_answers = "NameError", has_answers
+    with pytest.raises(ReleaseRejected, match=r"(?s)with NameError\nRolled this host back.*replay --all --task shop.mail") as raised:
+        host.deploy("b", try_command=COMPARE)
+    assert (host.letter(), raised.value.release, "broke tasks" in host.row("b")) == ("a", name_of("b"), True)
+
+
+def test_silent_workers_are_read_from_the_answer(host):
+    host.deploy("a")
+    assert f"Error: Any wording\n{UNIT}: " in host.fail_to_deploy("b", 1, try_command=COMPARE)
+
+
+def test_worker_that_starts_after_its_task_is_compared_then(busy):
+    busy.concurrency, busy.task_errors["b"] = 1, "NameError"
+    busy.deploy("b", try_command=COMPARE)
+    busy.finish_tasks()
+    options = {"contents": ["*"], "links": [], "overlap": True, "program": "celery-stack", "try_command": COMPARE}
+    module = busy.module(state="finished", **options)
+    with pytest.raises(ReleaseRejected):
+        celery_revision.Site(module, busy.systemd(module)).finish()
+    assert busy.releases_in("active") == "a"
+
+
+@pytest.mark.parametrize("keep", [0, 3])
+def test_host_reverts_only_the_release_that_another_host_has_rejected(host, keep):
+    host.keep = keep
+    deploy("ca", host)
+    options = host.deploy("b")["revert"]
+    assert not host.revision("reverted", **options, rejected=name_of("d"))["changed"]
+    for changed in (True, False):
+        assert host.revision("reverted", **options, rejected=name_of("b").replace("3.13", "3.11"))["changed"] == changed
+    assert (host.letter(), "failed on another host" in host.row("b")) == ("a", True)
+    assert roll_back(host) == ("c!" if keep else "refused")
+
+
+def test_new_host_cannot_revert(host):
+    options = host.deploy("a")["revert"]
+    with pytest.raises(UnitError, match="no previous release"):
+        host.revision("reverted", **options, rejected=name_of("a"))

@@ -15,13 +15,16 @@ from ansible_collections.celery_platform.stack.plugins.module_utils.host.systemd
 
 from support import REPOSITORY
 
-pytestmark = [pytest.mark.slow, pytest.mark.needs("root")]
+pytestmark = pytest.mark.needs("root")
 
 #: Logs the application's commands. The command `fail` fails, and so does the test task on a host that has the file `broken`.
+#: The comparison prints the file `verdict`, if the host has it.
 CELERY_EXEC = """#!/bin/sh
 shift 2
 case $1 in
-    celery-platform) [ "$2" != round-trip ] || [ ! -e "$HOST_DIRECTORY/broken" ] ;;
+    celery-platform)
+        case "$*" in *--compare=*) cat "$HOST_DIRECTORY/verdict" 2> /dev/null && exit 65 ;; esac
+        [ "$2" != round-trip ] || [ ! -e "$HOST_DIRECTORY/broken" ] ;;
     fail) echo "no such table" >&2; exit 3 ;;
     *) echo "$CELERY_REVISION $*" >> "$HOST_DIRECTORY/../log" ;;
 esac
@@ -29,7 +32,7 @@ esac
 STEPS = [{"import_role": {"name": "celery_app", "tasks_from": name}} for name in ("check.yml", "migrate.yml", "activate.yml")]
 DEPLOY = [
     {"hosts": "all", "gather_facts": False, "any_errors_fatal": True, "tasks": STEPS[:2]},
-    {"hosts": "all", "gather_facts": False, "any_errors_fatal": True, "serial": 1, "tasks": STEPS[2:]},
+    {"hosts": "all", "gather_facts": False, "any_errors_fatal": True, "tasks": STEPS[2:]},
 ]
 
 
@@ -83,12 +86,12 @@ class Site:
     def operate(self, name, *arguments):
         return self.run(yaml.safe_load((REPOSITORY / f"playbooks/operations/{name}.yml").read_text()), *arguments)
 
-    def deploy(self, name):
+    def deploy(self, name, serial=1):
         for host in self.hosts:
             (self.folder / host / "opt/releases" / name).mkdir(parents=True, exist_ok=True)
             (self.folder / host / "opt/releases" / name / ".complete").write_text("examples/shop\n")
             replace_link(f"{self.folder}/{host}/etc/shop/next/release", f"{self.folder}/{host}/opt/releases/{name}")
-        return self.run(DEPLOY)
+        return self.run([DEPLOY[0], DEPLOY[1] | {"serial": serial}])
 
     def state(self):
         """Return the running releases, and the commands that ran since the last call."""
@@ -97,6 +100,34 @@ class Site:
         return "".join((self.folder / host / "etc/shop/current/release").resolve().name for host in self.hosts), commands
 
 
+@pytest.mark.parametrize(
+    ("variables", "serial", "releases"),
+    [
+        ({}, 1, "aaa"),
+        pytest.param({}, 3, "aaa", marks=pytest.mark.slow),
+        pytest.param({"celery_app_deploy_broken_tasks": "fail"}, 1, "bba", marks=pytest.mark.slow),
+        pytest.param({"host_checks_ignored": ["CeleryTasksFailing"]}, 1, "bbb", marks=pytest.mark.slow),
+        pytest.param(
+            {"host_checks_ignored": ["CeleryTasksFailing"], "celery_app_deploy_broken_tasks": "rollback"}, 1, "aaa", marks=pytest.mark.slow
+        ),
+    ],
+)
+def test_release_that_breaks_a_task_on_the_second_host(tmp_path, variables, serial, releases):
+    site = Site(tmp_path)
+    site.hosts["zero"] = {}
+    site.variables |= variables | {"celery_app_deploy_commands": []}
+    site.deploy("a", serial=3)
+    broken = [{"task": "shop.mail", "errors": 9, "runs": 9, "error": "NameError"}]
+    (tmp_path / "two/verdict").write_text(json.dumps({"celery-platform": {"silent": [], "broken": broken}}))
+
+    code, shown = site.deploy("b", serial)
+
+    assert (site.state()[0], code != 0) == (releases, releases != "bbb"), shown
+    assert ("replay --all --task shop.mail" in shown) == (code != 0)
+    assert ("Also rolled back, because this run had switched them: one" in shown) == (releases == "aaa")
+
+
+@pytest.mark.slow
 def test_failed_deploys_and_rollbacks_on_two_hosts(tmp_path):
     site = Site(tmp_path)
     for name in "ab":
@@ -112,6 +143,7 @@ def test_failed_deploys_and_rollbacks_on_two_hosts(tmp_path):
     assert site.state() == ("bb", ["next migrate up"])
 
     site.variables["celery_app_deploy_commands"] = ["migrate up"]
+    site.variables["celery_app_deploy_broken_tasks"] = "fail"
     (tmp_path / "two/broken").touch()
     code, shown = site.deploy("c")
     assert code != 0
@@ -160,6 +192,7 @@ def test_failed_deploys_and_rollbacks_on_two_hosts(tmp_path):
     assert site.state() == ("bb", [])
 
 
+@pytest.mark.slow
 def test_rollback_on_rabbitmq_requeues_held_tasks_once(tmp_path):
     site = Site(tmp_path)
     site.variables["celery_app_broker_url"] = "amqp://shop@127.0.0.1/shop"

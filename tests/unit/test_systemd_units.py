@@ -15,7 +15,8 @@ from typing import Any
 import pytest
 from ansible_collections.celery_platform.stack.plugins.module_utils.host import ownership, systemd_units
 from ansible_collections.celery_platform.stack.plugins.module_utils.host.systemd_units import Systemd
-from ansible_collections.celery_platform.stack.plugins.modules.celery_revision import contents_of, copy, identity
+from ansible_collections.celery_platform.stack.plugins.module_utils.releases.revision_copies import copy
+from ansible_collections.celery_platform.stack.plugins.module_utils.releases.revisions import contents_of, identity
 from ansible_collections.celery_platform.stack.plugins.modules.systemd_units import bring_all, expanded
 
 digest_of, replace_file, replace_link = systemd_units.digest_of, systemd_units.replace_file, systemd_units.replace_link

@@ -28,6 +28,7 @@ FAILED_BUILD = "failed to build"
 FAILED_CHECK = "failed its check"
 FAILED_START = "failed to start"
 BROKE_TASKS = "broke tasks"
+FAILED_ELSEWHERE = "failed on another host"
 ROLLED_BACK = "rolled back"
 #: The outcome of a release that version 0.2.0 built, which recorded neither starts nor failures.
 UNKNOWN = "unknown"
@@ -41,6 +42,11 @@ def utc(seconds: float) -> str:
 def now() -> str:
     """Return the current time in the format of `utc`."""
     return utc(time.time())
+
+
+def release_id(name: str) -> str:
+    """Return a release's name without its Python version, which may differ between hosts."""
+    return name.rpartition("-")[0] or name
 
 
 @dataclass

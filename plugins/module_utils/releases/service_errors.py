@@ -31,6 +31,18 @@ class WorkersSilent(ServicesFailed):
     """Workers started, but did not run a test task."""
 
 
+class InconclusiveTest(UnitError):
+    """The test task could not be run, so the state of the workers is unknown."""
+
+
+class ReleaseRejected(UnitError):
+    """This host has rolled back because of a release, which the run's other hosts should leave too."""
+
+    def __init__(self, message: str, release: str) -> None:
+        super().__init__(message)
+        self.release = release
+
+
 def summarize(journal: str) -> str:
     """Return the last error in a journal and its last lines, without Python's warnings."""
     lines = [service_text(line) for line in WARNING.sub("", journal).splitlines() if line.strip()]

@@ -140,9 +140,13 @@ celery_app_rollback_commands: []
 # Number of hosts that switch to a new revision at a time, as a number, a percentage (`50%`) or a list of batch sizes. With `[1, 100%]`, one
 # host switches first, and the others follow once its services have started.
 celery_app_deploy_serial: 1
-# Seconds for which a deploy watches each host's tasks after a switch to a new release. If the release breaks a task, the host rolls back.
-# With `0`, the deploy compares only the first runs, and fails without a rollback.
+# Seconds for which a deploy watches each host's tasks after a switch to a new release. With `0`, it compares only the first runs, which
+# catches frequent tasks.
 celery_app_deploy_watch: 0
+# What a deploy does if its release breaks a task. `rollback` rolls back all hosts that the run has switched, and fails. `fail` stops the
+# deploy, and these hosts keep the release. `ignore` does not compare the tasks' runs. Defaults to `rollback`, or to `ignore` if
+# `host_checks_ignored` has `CeleryTasksFailing`. Choices: rollback, fail, ignore.
+celery_app_deploy_broken_tasks: "{{ 'ignore' if 'CeleryTasksFailing' in host_checks_ignored | default([]) else 'rollback' }}"
 # Additional systemd units, such as `postgresql.service`, that must start before workers, beat and producers, and stop after them. This sets
 # only the order and starts no unit.
 celery_app_after: []

@@ -280,10 +280,17 @@ argument_specs:
           100%]), one host switches first, and the others follow once its services have started.
         type: raw
         default: 1
+      celery_app_deploy_broken_tasks:
+        description: >-
+          What a deploy does if its release breaks a task. C(rollback) rolls back all hosts that the run has switched, and fails. C(fail)
+          stops the deploy, and these hosts keep the release. C(ignore) does not compare the tasks' runs. Defaults to C(rollback), or to
+          C(ignore) if C(host_checks_ignored) has C(CeleryTasksFailing).
+        type: str
+        choices: [rollback, fail, ignore]
       celery_app_deploy_watch:
         description: >-
-          Seconds for which a deploy watches each host's tasks after a switch to a new release. If the release breaks a task, the host
-          rolls back. With C(0), the deploy compares only the first runs, and fails without a rollback.
+          Seconds for which a deploy watches each host's tasks after a switch to a new release. With C(0), it compares only the first
+          runs, which catches frequent tasks.
         type: int
         default: 0
       celery_app_rollback_commands:

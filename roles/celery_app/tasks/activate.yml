@@ -5,6 +5,7 @@
     user: "{{ celery_app_user }}"
     writable_paths: "{{ celery_app_writable_paths }}"
     try_command: "{{ __celery_app.switch_test }}"
+    broken_tasks: "{{ 'rollback' if celery_app_deploy_broken_tasks == 'rollback' and __celery_app_rollback is not defined else 'fail' }}"
     program: "{{ '' | celery_platform.stack._command }}"
     links: "{{ __celery_app.links }}"
     releases: "{{ celery_app_home }}/releases"
@@ -17,6 +18,14 @@
     wait: false
     state: active
   register: __celery_app_activated
+  # reject.yml reports this failure.
+  failed_when: __celery_app_activated is failed and __celery_app_activated.rejected is not defined
+
+- name: Restore the previous release on the hosts that have switched
+  ansible.builtin.include_tasks: {file: reject.yml, apply: {tags: [always]}}
+  vars:
+    __celery_app_rejection: "{{ __celery_app_activated }}"
+  when: __celery_app_activated.rejected is defined
 
 - name: Wait for busy workers, and update the host's records
   ansible.builtin.include_tasks: after_switch.yml

@@ -3,6 +3,7 @@
   celery_platform.stack.celery_revision:
     application: "{{ celery_app_name }}"
     try_command: "{{ __celery_app.switch_test }}"
+    broken_tasks: "{{ 'rollback' if celery_app_deploy_broken_tasks == 'rollback' and __celery_app_rollback is not defined else 'fail' }}"
     program: "{{ '' | celery_platform.stack._command }}"
     links: "{{ __celery_app.links }}"
     releases: "{{ celery_app_home }}/releases"
@@ -11,3 +12,12 @@
     overlap: "{{ celery_worker_overlap }}"
     state: finished
   when: __celery_app_activated.pending | default('') in __celery_app_due | default(['later'])
+  register: __celery_app_finished
+  # reject.yml reports this failure.
+  failed_when: __celery_app_finished is failed and __celery_app_finished.rejected is not defined
+
+- name: Restore the previous release on the hosts that have switched
+  ansible.builtin.include_tasks: {file: reject.yml, apply: {tags: [always]}}
+  vars:
+    __celery_app_rejection: "{{ __celery_app_finished }}"
+  when: __celery_app_finished.rejected is defined

@@ -29,11 +29,12 @@ class Commands(Connections):
         settings = self.settings
         if not settings.in_group("celery_worker"):
             return []
-        if self.is_rollback or settings.switch("site_keep_release") or "CeleryTasksFailing" in settings.items("host_checks_ignored"):
-            return self.round_trip
+        command = [*self.round_trip, "--answer"]
+        if self.is_rollback or settings.switch("site_keep_release") or settings.text("celery_app_deploy_broken_tasks") == "ignore":
+            return command
         peers = self.model.site.inventory.worker_names(host for host in settings.group("celery_worker") if host in self.hosts)
         watch = settings.number("celery_app_deploy_watch")
-        return [*self.round_trip, *(f"--compare={name}" for name in peers), *([f"--watch={watch}"] if watch else [])]
+        return [*command, *(f"--compare={name}" for name in peers), *([f"--watch={watch}"] if watch else [])]
 
     @derived
     def demo(self) -> str:

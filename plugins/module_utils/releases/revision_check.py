@@ -1,0 +1,151 @@
+"""Check the next revision before any service is switched to it."""
+
+from __future__ import annotations
+
+import os
+import re
+from typing import Any
+
+from ansible.module_utils.basic import AnsibleModule
+
+from ..host import safe_paths
+from ..host.load_errors import load_advice
+from ..host.systemd_units import Systemd, UnitError
+from . import comparison, deploy_commands, timers
+from .application_script import ANSWER, ScriptError, answer_in
+from .host_revisions import HostRevisions
+from .release_history import FAILED_CHECK
+from .revisions import RELEASE
+
+#: Lines of a failed check that are shown.
+CHECK_LINES = 20
+#: The advice for an application that writes to a read-only path.
+WRITABLE = (
+    "Declare the paths that the application writes to. Use celery_app_state_folders and celery_app_state_files for paths in its source "
+    "tree, and celery_app_writable_paths for other directories."
+)
+#: Where an application's source says which Python it was written for.
+PYTHONS = {".python-version": r"^(3\.\d+)", "Dockerfile": r"^FROM \S*\bpython:(3\.\d+)"}
+#: Seconds that a check may take.
+CHECK_TIME = 300
+#: The prefix of a warning on the check's standard error.
+WARNING = "Warning: "
+#: Options of `celery-platform check` since 0.3.0. A release keeps the runtime package that it was built with, which may be older.
+BROKER_OPTIONS = ("--broker", "--allow-unchecked", "--consumer-timeout", "--worker-time-limit")
+
+
+def other_python(release: str) -> list[str]:
+    """Return a line for each file of an application's source that names another Python than the one its release runs on."""
+    if not safe_paths.has_no_links(release, "venv/pyvenv.cfg"):
+        return []
+    used = "".join(matches_of(os.path.join(release, "venv", "pyvenv.cfg"), r"^version = (3\.\d+)")[:1])
+    return [
+        f"The application's {name} requires Python {wanted}, but this host uses {used}. Set celery_app_python to a matching interpreter."
+        for name, pattern in PYTHONS.items()
+        if safe_paths.has_no_links(release, f"app/{name}")
+        for wanted in matches_of(os.path.join(release, "app", name), pattern)[:1]
+        if used and wanted != used
+    ]
+
+
+def matches_of(path: str, pattern: str) -> list[str]:
+    """Return what a pattern finds in the lines of a file; nothing if there is no such file."""
+    if not os.path.isfile(path):
+        return []
+    with open(path, encoding="utf-8", errors="replace") as file:
+        return re.findall(pattern, file.read(), re.MULTILINE)
+
+
+class RevisionCheck(HostRevisions):
+    """The state `checked` of the module `celery_revision`."""
+
+    def __init__(self, module: AnsibleModule, systemd: Systemd) -> None:
+        super().__init__(module, systemd)
+        #: The descriptions of the current and the next revision, if the check has compared them.
+        self.revisions: dict[str, Any] = {}
+
+    def commands_due(self) -> bool:
+        """Return whether this run must execute the deploy commands. Warn if they are due in a run that keeps the release."""
+        wanted = self._module.params.get("deploy_commands")
+        if self.new_release() or not wanted:
+            return self.new_release()
+        done, keeps_release = self._history().commands, self._module.params["keep_release"]
+        if done is None:
+            return not keeps_release
+        reason = deploy_commands.reason_to_run(wanted, done, self._current, self._next)
+        if reason and keeps_release:
+            # The inventory's commands may belong to a newer release than the one that runs.
+            self._module.warn(
+                f"The deploy commands of {self.application} were not run, although {reason}, because this run keeps the release. "
+                "If they are needed, run them with celery-exec."
+            )
+            return False
+        return bool(reason)
+
+    def check(self) -> None:
+        """Run the check of the wanted revision, and pass on its warnings.
+
+        Raises:
+            UnitError: if it fails, with the end of what it printed.
+        """
+        command = self._module.params["check_command"]
+        if not command or self.wanted == self.running():
+            return
+        timers.check_schedules(self._module, self._next)
+        # In place of celery-exec, whose reload leaves no record, so that the next role would reload again.
+        self._systemd.reload_if_changed()
+        if not self._module.params.get("compare"):
+            self._run_check(command)
+            return
+        try:
+            record = comparison.descriptions_file(self._systemd, self.application)
+            self.revisions = comparison.describe_revisions(
+                self._module, self.application, lambda: self._run_check(command, "--answer"), record
+            )
+        except ScriptError as error:
+            raise UnitError(comparison.FAILURE.format(error)) from error
+
+    def _run_check(self, command: list[str], *optional: str) -> Any:
+        """Run the check, without the `optional` options if the release lacks them. Return the answer that it prints, if any."""
+        code, out, error = self._module.run_command(["timeout", str(CHECK_TIME), *command, *optional])
+        if optional and code == 2 and "No such option" in error:
+            return self._run_check(command)
+        # An older release cannot run the gevent pool, so its check must keep failing.
+        older = [word for word in command if word.partition("=")[0] not in (*BROKER_OPTIONS, "--pool") or word == "--pool=gevent"]
+        if code == 2 and "No such option" in error and older != command:
+            if "--broker" in command:
+                self._module.warn(f"{self.application}: This release is too old to check the broker. Deploy a new release to check it.")
+            code, out, error = self._module.run_command(["timeout", str(CHECK_TIME), *older])
+        # Without the host's name, so that Ansible shows a warning once for all hosts.
+        for line in error.splitlines():
+            if line.startswith(WARNING):
+                self._module.warn(f"{self.application}: {line.removeprefix(WARNING)}")
+        if code:
+            lines = [line for line in (out + error).strip().splitlines() if not line.startswith((WARNING, ANSWER))][-CHECK_LINES:]
+            lines += [WRITABLE] if any("Read-only file system" in line for line in lines) else []
+            lines += load_advice(out + error) or other_python(os.path.join(self._next, RELEASE))
+            raise UnitError(
+                "The application failed to start with the new settings. The running services were not changed.\n" + "\n".join(lines)
+            )
+        return answer_in(out).get("celery-platform")
+
+    def check_and_record(self) -> None:
+        """Check the wanted revision, record the result for a new release, and prune, so that failed builds do not accumulate.
+
+        Raises:
+            UnitError: if the check fails.
+        """
+        history = self._history()
+        name = history.name_at(os.path.join(self._next, RELEASE)) if self.new_release() else ""
+        try:
+            self.check()
+        except UnitError:
+            history.set_outcome(name, FAILED_CHECK)
+            raise
+        else:
+            if name and history.records[name].outcome == FAILED_CHECK:
+                history.set_outcome(name, "")
+        finally:
+            if name and self._module.params["commit"]:
+                history.records[name].commit = self._module.params["commit"]
+            self._prune_releases(history)
