@@ -29,12 +29,12 @@ unmade:
 """
 
 import json
+from collections.abc import Iterator, Mapping
 from types import ModuleType
 from typing import Any
 
 from ansible.module_utils.basic import AnsibleModule
 from ansible.module_utils.common.arg_spec import ArgumentSpecValidator
-from ansible.module_utils.common.parameters import remove_values
 
 
 def implementation(name: str) -> ModuleType:
@@ -64,6 +64,27 @@ def implementation(name: str) -> ModuleType:
     return probe
 
 
+def secrets_in(specification: Mapping[str, Any], arguments: Any) -> Iterator[str]:
+    """Yield the values of the options that have `no_log`, at any depth."""
+    for name, option in specification.items():
+        value = arguments.get(name) if isinstance(arguments, Mapping) else None
+        for item in filter(None, value if isinstance(value, list) else [value]):
+            yield from [str(item)] if option.get("no_log") else secrets_in(option.get("options", {}), item)
+
+
+def without(value: Any, secrets: set[str]) -> Any:
+    """Return a result with the secrets masked in all its texts."""
+    if isinstance(value, Mapping):
+        return {key: without(item, secrets) for key, item in value.items()}
+    if isinstance(value, list | tuple | set):
+        return [without(item, secrets) for item in value]
+    if isinstance(value, str):
+        # One secret may contain another.
+        for secret in sorted(secrets, key=len, reverse=True):
+            value = value.replace(secret, "*" * 8)
+    return value
+
+
 def main() -> None:
     """Run the module."""
     module = AnsibleModule({"probes": {"type": "str", "required": True, "no_log": True}}, supports_check_mode=True)
@@ -73,13 +94,13 @@ def main() -> None:
     for name, call in json.loads(given["probes"]).items():
         probe = implementation(call["module"])
         checked = ArgumentSpecValidator(probe.ARGUMENTS).validate(call["arguments"])
-        secrets = checked._no_log_values
+        secrets = set(secrets_in(probe.ARGUMENTS, checked.validated_parameters))
         module.params, module.no_log_values = checked.validated_parameters, masked | secrets
         if not checked.error_messages:
-            found[name] = remove_values(probe.probe(module), secrets)
+            found[name] = without(probe.probe(module), secrets)
         elif "unable to convert to" in checked.errors.msg:
             # A setting has the wrong type, which `check_settings` reports with its file.
-            unmade[name] = remove_values(checked.errors.msg, secrets)
+            unmade[name] = without(checked.errors.msg, secrets)
         else:
             module.fail_json(msg=f"{call['module']}: {checked.errors.msg}")
     # A short password must not mask parts of other probes' results, such as paths.

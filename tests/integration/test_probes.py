@@ -7,7 +7,7 @@ import subprocess
 
 import pytest
 import yaml
-from ansible_collections.celery_platform.stack.plugins.modules._probes import implementation
+from ansible_collections.celery_platform.stack.plugins.modules._probes import implementation, secrets_in
 
 from support import REPOSITORY
 from support.brokers import running_rabbitmq
@@ -33,6 +33,12 @@ def test_secret_is_masked_only_in_its_own_probe(tmp_path):
     found = json.loads(run(node=node, host=("probe_host", {"paths": [str(tmp_path)]})))["found"]
     assert found["node"]["node"] == "********@localhost"
     assert found["host"]["paths"] == [str(tmp_path)]
+
+
+def test_secrets_are_found_in_nested_options():
+    specification = {"servers": {"options": {"passwords": {"no_log": True}, "user": {}}}, "unset": {"no_log": True}}
+
+    assert list(secrets_in(specification, {"servers": [{"passwords": ["old", "", "new"], "user": "redis"}]})) == ["old", "new"]
 
 
 def test_secret_is_not_in_the_result_of_a_failure(tmp_path):
