@@ -52,6 +52,12 @@ def test_encrypted_vault_is_changed_only_with_its_password(stack, tmp_path):
     assert stack("variables --vault-id live@right") == "REDIS_URL=(secret)\n"
 
 
+def test_unquoted_number_is_not_called_a_secret(stack, tmp_path):
+    write(tmp_path, {"shop/group_vars/all/more.yml": "celery_app_environment: {SAMPLE_RATE: 0.1}\n"})
+
+    assert "SAMPLE_RATE=(not a string: put the value in quotes)" in stack("variables list")
+
+
 def test_lab_imports_database_addresses_only_after_a_confirmation(stack, tmp_path):
     assert "DATABASE_URL, DB_HOST. To confirm" in stack("variables import .env")
     assert not any("db.invalid" in file.read_text() for file in tmp_path.rglob("*.yml"))

@@ -38,6 +38,13 @@ class Outcome:
     vault: str
 
 
+def _shown_value(name: str, value: object) -> str:
+    if not isinstance(value, str | int):
+        # YAML may have changed the text, as it does from 1.10 to 1.1.
+        return "(not a string: put the value in quotes)"
+    return "(looks like a secret, but is not in the vault)" if env_file.is_secret(name, str(value)) else str(value)
+
+
 class Variables:
     """The variables of an application, or of the only one. `arguments` are options of ansible-playbook."""
 
@@ -69,8 +76,7 @@ class Variables:
                 if isinstance(value, EncryptedString):
                     found[str(name)] = "(secret)"
                     continue
-                is_shown = isinstance(value, str | int) and not env_file.is_secret(name, str(value))
-                found[str(name)] = str(value) if is_shown else description or "(looks like a secret, but is not in the vault)"
+                found[str(name)] = description or _shown_value(name, value)
         return dict(sorted(found.items()))
 
     @staticmethod
