@@ -15,7 +15,7 @@ import pytest
 import yaml
 from ansible._internal._ansiballz._builder import ExtensionManager
 from ansible.executor.module_common import recursive_finder
-from ansible_collections.celery_platform.stack.plugins.module_utils.remote.agent import PLUGINS
+from ansible_collections.celery_platform.stack.plugins.module_utils.remote.agent import PLUGINS, Sources
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.direct.sources import needed_by
 
 from support import REPOSITORY
@@ -24,7 +24,7 @@ from support.waiting import wait_for
 
 SECRET = "s3cret-of-the-test"
 SSH = """#!/bin/sh
-case " $* " in *" -O "*) exit 1 ;; esac
+case " $* " in *" -O "* | *" -G "*) exit 1 ;; esac
 for command; do :; done
 echo "$command" >> {folder}/commands
 case $command in *celery-stack-started*) [ ! -e {folder}/refuse ] || exit 1; echo $$ >> {folder}/sessions ;; esac
@@ -66,7 +66,7 @@ class Host:
         return subprocess.Popen(command, cwd=self.folder, env=environment, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE)
 
     def run(self, tasks, *options, **environment):
-        """Return the result of each task, without Ansible's settings. Pipelining is off, as with an installed collection."""
+        """Return the result of each task, without Ansible's settings. Pipelining has Ansible's default, which is off."""
         with self.start(tasks, *options, **environment) as process:
             [play] = json.load(process.stdout)["plays"]
         return [task["hosts"]["host.invalid"] for task in play["tasks"]]
@@ -119,6 +119,15 @@ def test_tasks_that_do_not_fit_use_ansible(host):
 
     assert [result.get("failed", False) for result in host.run(tasks)] == [False] * len(tasks)
     assert host.sessions() == []
+
+
+def test_traceback_does_not_replace_the_error(host):
+    """Python 3.11 before 3.11.9 asks the agent for the source of `__main__`."""
+    [result] = host.run([host.write(validate="echo Line 3 is wrong >&2; exit 1")], ANSIBLE_DISPLAY_TRACEBACK="always")
+
+    assert ("Line 3 is wrong" in result["msg"], len(host.sessions())) == (True, 1)
+    with pytest.raises(ImportError):
+        Sources().get_source("__main__")
 
 
 def test_agent_that_cannot_start_is_tried_once(host):

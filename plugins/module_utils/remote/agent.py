@@ -59,7 +59,9 @@ class Sources(dict[str, tuple[str, bool]]):
         return self._code[name]
 
     def get_source(self, name: str) -> str:
-        """Return a module's source, for inspect.getsource."""
+        """Return a module's source, for inspect.getsource. Raises ImportError for another name, such as a traceback's `__main__`."""
+        if name not in self:
+            raise ImportError(name)
         return self[name][0]
 
 
