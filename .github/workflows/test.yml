@@ -21,6 +21,12 @@ jobs:
     uses: ./.github/workflows/job.yml
     with:
       command: .ci/run test-cluster
+  ansible-versions:
+    uses: ./.github/workflows/job.yml
+    with:
+      command: >-
+        make packages &&
+        TEST_STRICT=yes .venv/bin/pytest -m slow tests/integration/test_ansible_internals.py
   lab:
     if: vars.EXTENDED_TESTS == 'true'
     uses: ./.github/workflows/job.yml

@@ -17,6 +17,7 @@ from ansible import constants
 from ansible.plugins.loader import vars_loader
 from ansible.plugins.lookup import LookupBase
 from ansible.utils.collection_loader import AnsibleCollectionConfig
+from ansible.utils.display import Display
 from ansible.vars.plugins import get_vars_from_path
 
 # In the wheel, operations/lookup_plugins is a copy of this directory instead of a link to it.
@@ -29,8 +30,12 @@ def _start(loader: Any) -> None:
     vars_loader.add_directory(str(ROOT / "plugins" / "vars"))
     get_vars_from_path(loader, str(ROOT), [], "inventory")
 
-    from ansible_collections.celery_platform.stack.plugins.plugin_utils import startup
+    from ansible_collections.celery_platform.stack.plugins.plugin_utils import ansible_settings, startup
 
+    if problem := ansible_settings.refusal():
+        Display().error(problem)
+        # Ansible would report any other exception as a fault of the play's vars_files.
+        raise SystemExit(1)
     startup.prepare()
 
 

@@ -10,13 +10,14 @@ from typing import Any
 from ansible.errors import AnsibleActionFail, AnsibleConnectionFailure, AnsibleError
 from ansible_collections.celery_platform.stack.plugins.module_utils.host.deployment_record import Record
 from ansible_collections.celery_platform.stack.plugins.plugin_utils import remote_shell
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.ansible_internals import SSH_COMMAND
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.direct import login, route
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.direct.action import AgentAction
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.host_python import unsupported_python
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.identity.decision import new_record, shown
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.identity.run import Host, deployment_of, inventory_of, parsed
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.inventories.hostvars import assigned_hosts, variables_of
-from ansible_collections.celery_platform.stack.plugins.plugin_utils.run import lock_keeper, run_state
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.run import lock_keeper, run_lock, run_state
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.scope import requested_playbooks
 
 #: Every version before 0.4.0 leaves at least one of these on a host that has services. All are visible without root.
@@ -50,7 +51,8 @@ class ActionModule(AgentAction):
 
     def _replace_dead_connection(self) -> None:
         with suppress(route.UnsupportedError, OSError):
-            if self._connection.transport == "ssh":
+            # Mitogen's plugin has the transport "ssh" too.
+            if self._connection.ansible_name == "ansible.builtin.ssh" and SSH_COMMAND.is_usable():
                 login.reuses_connection(route.ssh_command(self._connection), self._connection.get_option("timeout"))
 
     def _read(self) -> dict[str, Any]:
@@ -61,9 +63,18 @@ class ActionModule(AgentAction):
         except AnsibleConnectionFailure as error:
             return {"outage": {"unreachable": True, "msg": login.explained(error.message)}}
         except AnsibleError as error:
+            if remote_shell.is_wrong_password(error.message):
+                return self._after_wrong_password(error.message)
             if login.SUDO_ADVICE in (text := login.explained(error.message)):
                 return {"msg": text, "problem": f"{self._host.name}: {login.SUDO_ADVICE}"}
             return {"msg": text, "problem": unsupported_python(self, self._variables)}
+
+    def _after_wrong_password(self, error: str) -> dict[str, Any]:
+        """Return a result after which no task uses the password again: Ansible's own modules would, and could lock the account."""
+        text = f"{error}. Correct ansible_become_password, or repeat the command with --ask-become-pass (-K)."
+        if set(requested_playbooks()) <= run_lock.UNLOCKED:
+            return {"msg": text, "failed": not self._task.delegate_to}
+        return {"msg": text, "problem": f"{self._host.name}: {text}", "stops_run": True}
 
     def _reach(self) -> dict[str, Any]:
         # A second attempt would double the wait for a host that is down.
@@ -81,8 +92,8 @@ class ActionModule(AgentAction):
         members = assigned_hosts(self._variables["groups"])
         answers = {host: variables_of(host, self._variables["hostvars"]).get("__site_identity", {}) for host in members}
         problems = [answer["problem"] for answer in answers.values() if answer.get("problem")]
-        # Only a deploy stops. On-call operations continue on the other hosts.
-        if problems and self._variables.get("__site_assigns_id"):
+        # On-call operations continue on the other hosts.
+        if problems and (self._variables.get("__site_assigns_id") or any(answer.get("stops_run") for answer in answers.values())):
             raise AnsibleActionFail("\n".join([*problems, "Nothing was changed on any host."]))
         answers |= {answer["item"]: answer for answer in self._variables["__site_excluded"].get("results", [])}
         return self._host.deployment(answers)

@@ -17,17 +17,12 @@ from typing import Any, NamedTuple
 
 from ansible.parsing.vault import is_encrypted
 from ansible.plugins.action import ActionBase
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.ansible_internals import origin_of
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.commands import command
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.inventories import inventory_layout, vault_files
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.paths import PLAYBOOKS, shown
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.values.addresses import EXAMPLE
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.variable_names import PREFIX, aliased, settings_among
-
-try:
-    # Where a value was read: internal to ansible-core 2.19, and used in messages only.
-    from ansible._internal._datatag._tags import Origin
-except ImportError:
-    Origin = None
 
 #: A variable of the vault in a template, unless it has a default there.
 REFERENCE = re.compile(r"\b(vault_\w+)\b(?!\s*\|\s*(?:default|d)\b)")
@@ -42,7 +37,7 @@ class Place(NamedTuple):
 
 def place_of(value: Any) -> Place | None:
     """Return where a value stands; None if it stands in no file, as facts, and what is given with -e."""
-    tag = Origin.get_tag(value) if Origin else None
+    tag = origin_of(value)
     return Place(shown(Path(tag.path)), tag.line_num or 0) if tag and tag.path else None
 
 

@@ -12,7 +12,7 @@ from ansible.errors import AnsibleActionFail, AnsibleError
 from ansible.inventory.manager import InventoryManager
 from ansible.parsing.dataloader import DataLoader
 from ansible.plugins.action import add_host
-from ansible_collections.celery_platform.stack.plugins.plugin_utils import model_store, startup
+from ansible_collections.celery_platform.stack.plugins.plugin_utils import ansible_settings, model_store, startup
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.paths import ROLES
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.variable_names import PREFIX, aliased, all_options, has_alias
 
@@ -44,11 +44,12 @@ class ActionModule(add_host.ActionModule):
         """Return the groups that this host must join, or carry out the step `join` or `publish`.
 
         Raises:
-            AnsibleActionFail: if the play contradicts the inventory.
+            AnsibleActionFail: if the play contradicts the inventory, or has an unsupported strategy.
         """
         self._vars = task_vars or {}
         self._host = self._vars["inventory_hostname"]
         if (step := self._task.args.get("step", "plan")) == "plan":
+            self._check_strategy()
             self._check_aliases()
             return {"changed": False, "groups": list(self._missing_groups()), "hosts": self._play_hosts(), "task": self._task._uuid}
         groups: list[str]
@@ -118,6 +119,11 @@ class ActionModule(add_host.ActionModule):
                     # A template may have another value on another host.
                     if host == self._host or value == raw:
                         yield PREFIX + name if has_alias(name) else name, value
+
+    def _check_strategy(self) -> None:
+        strategy = str(self._templar.template(self._task.get_play().strategy))
+        if problem := ansible_settings.refusal_of_play(strategy, len(self._vars["ansible_play_batch"])):
+            raise AnsibleActionFail(problem)
 
     def _check_aliases(self) -> None:
         inventory = self._inventory_values(self._host)

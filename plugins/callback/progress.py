@@ -221,7 +221,7 @@ class CallbackModule(Default):
 
     def v2_runner_on_ok(self, result: Any) -> None:
         """Count changes, and show what a `debug` task says."""
-        said = result.result.get("msg") if result.task.action in C._ACTION_DEBUG else None
+        said = result.result.get("msg") if result.task.action in ("debug", "ansible.builtin.debug", "ansible.legacy.debug") else None
         super().v2_runner_on_ok(result)
         self._did_something = True
         self._changed += bool(result.result.get("changed"))

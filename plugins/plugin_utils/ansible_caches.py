@@ -17,6 +17,7 @@ from jinja2.environment import TemplateExpression
 from jinja2.parser import Parser
 
 from . import disk_cache
+from .ansible_internals import origin_of
 from .code_cache import CodeCache
 from .paths import COLLECTION, ROOT
 from .scope import is_own_file, runs_own_task
@@ -45,7 +46,6 @@ def cache_templates() -> None:
 
     The collection's own text is kept for later runs. Other text of its tasks is shared with the run's later workers.
     """
-    from ansible._internal._datatag._tags import Origin
     from ansible._internal._templating import _jinja_bits
 
     environment_class, config = _jinja_bits.AnsibleEnvironment, _jinja_bits._TemplateConfig
@@ -60,7 +60,7 @@ def cache_templates() -> None:
         syntax = [getattr(environment, name) for name in _jinja_bits._TEMPLATE_OVERRIDE_FIELD_NAMES]
         key = repr((source, arguments, *syntax, compiling and compiling.escape_backslashes))
         if key not in cache:
-            if (origin := Origin.get_tag(source)) and origin.path and is_own(origin.path):
+            if (origin := origin_of(source)) and origin.path and is_own(origin.path):
                 cache[key] = disk_cache.code((compiler, key), compile_)
             else:
                 cache[key] = compile_()
@@ -103,7 +103,9 @@ def cache_payloads() -> None:
 
     original = module_common._find_module_utils
 
-    def find_module_utils(**options: Any) -> Any:
+    def find_module_utils(*arguments: Any, **options: Any) -> Any:
+        if arguments or not options.keys() >= {"module_path", "module_compression", "b_module_data"}:
+            return original(*arguments, **options)
         name = ""
         with suppress(ValueError):
             name = module_common._get_ansible_module_fqn(options["module_path"])

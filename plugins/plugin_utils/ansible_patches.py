@@ -1,6 +1,6 @@
 """Patches of ansible-core's internals. None of them changes the result or the error message of a user's task.
 
-They are applied to the tested versions only. CELERY_PLATFORM_PATCH_ANSIBLE=no turns them off.
+A patch is applied to the tested versions only, and only if its targets are unchanged. CELERY_PLATFORM_PATCH_ANSIBLE=no turns all off.
 """
 
 from __future__ import annotations
@@ -18,10 +18,9 @@ from typing import Any
 from ansible.module_utils.parsing.convert_bool import boolean
 from ansible.release import __version__
 
-from . import ansible_caches
+from . import ansible_caches, ansible_internals
+from .ansible_internals import TESTED_VERSIONS
 from .scope import is_own_file, runs_own_playbooks, runs_own_task
-
-TESTED_VERSIONS = ("2.19.", "2.20.", "2.21.", "2.22.")
 
 
 def are_allowed() -> bool:
@@ -34,13 +33,18 @@ def apply() -> bool:
     """Apply all patches once, and return whether they are active."""
     if not are_allowed():
         return False
-    _share_immutable_values()
-    _cache_rendered_variables()
-    ansible_caches.cache_imports()
-    ansible_caches.cache_templates()
-    ansible_caches.cache_payloads()
-    ansible_caches.cache_variables()
-    _hide_source_of_variables()
+    patches = {
+        ansible_internals.SHARED_VALUES: _share_immutable_values,
+        ansible_internals.RENDERED_VARIABLES: _cache_rendered_variables,
+        ansible_internals.COMPILED_IMPORTS: ansible_caches.cache_imports,
+        ansible_internals.COMPILED_TEMPLATES: ansible_caches.cache_templates,
+        ansible_internals.PACKED_MODULES: ansible_caches.cache_payloads,
+        ansible_internals.HOST_VARIABLES: ansible_caches.cache_variables,
+        ansible_internals.HIDDEN_SOURCE: _hide_source_of_variables,
+    }
+    for feature, patch in patches.items():
+        if feature.is_usable():
+            patch()
     return True
 
 

@@ -6,7 +6,11 @@ whole multiplexed connection, and with it the sessions of other tasks.
 
 from __future__ import annotations
 
+import re
 from typing import Any
+
+#: The errors of Ansible's ssh and local plugins.
+_WRONG_PASSWORD = re.compile(r"Incorrect \w+ password|Duplicate become password prompt")
 
 
 def run(action: Any, script: str) -> dict[str, Any]:
@@ -23,6 +27,26 @@ def run(action: Any, script: str) -> dict[str, Any]:
         return dict(action._low_level_execute_command(script))
     finally:
         connection.set_option("use_tty", True)
+
+
+def run_once(action: Any, script: str) -> dict[str, Any]:
+    """Like `run`, but send the become password only once. The ssh plugin's `retries` would also repeat a wrong password."""
+    connection = action._connection
+    retries = connection.has_option("reconnection_retries") and connection.get_option("reconnection_retries")
+    if not (retries and connection.become and connection.become.get_option("become_pass")):
+        return run(action, script)
+    # The login itself still gets its retries. Input keeps ssh from requesting a terminal.
+    action._low_level_execute_command("cat", sudoable=False, in_data=b"\n")
+    connection.set_option("reconnection_retries", 0)
+    try:
+        return run(action, script)
+    finally:
+        connection.set_option("reconnection_retries", retries)
+
+
+def is_wrong_password(error: str) -> bool:
+    """Return whether an error's message says that become has rejected the password. Another attempt could lock the account."""
+    return bool(_WRONG_PASSWORD.search(error))
 
 
 def _become_may_need_terminal(connection: Any) -> bool:

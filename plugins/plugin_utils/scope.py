@@ -7,10 +7,12 @@ import multiprocessing
 import re
 from collections.abc import Iterator
 from pathlib import Path
+from typing import Any
 
 import yaml
 from ansible import context
 
+from .ansible_internals import CURRENT_TASK
 from .paths import COLLECTION, PLAYBOOKS, ROLES, ROOT
 
 #: Options with which ansible-playbook runs no tasks.
@@ -75,14 +77,19 @@ def names_own_tag() -> bool:
 
 def runs_own_task() -> bool:
     """Return whether this process is the worker that Ansible forked for a task of the collection."""
-    task = getattr(multiprocessing.current_process(), "_task", None)
+    task = _current_task()
     return task is not None and _is_own_location(task.get_path())
 
 
 def play_id() -> str:
     """Return the unique ID of this worker's play; '' outside a worker. Names of plays can repeat."""
-    task = getattr(multiprocessing.current_process(), "_task", None)
+    task = _current_task()
     return str(task.get_play()._uuid) if task else ""
+
+
+def _current_task() -> Any:
+    task = getattr(multiprocessing.current_process(), "_task", None)
+    return task if multiprocessing.parent_process() and CURRENT_TASK.is_usable() else None
 
 
 @functools.cache

@@ -13,7 +13,7 @@ from ansible.plugins.loader import action_loader, filter_loader, lookup_loader
 from ..vars import ansible_version  # noqa: F401
 
 # isort: split
-from . import ansible_patches
+from . import ansible_internals, ansible_patches
 from .paths import COLLECTION
 from .run import run_lock
 from .scope import only_parses, requested_playbooks
@@ -28,8 +28,11 @@ def prepare() -> None:
     """
     if multiprocessing.parent_process() is None and requested_playbooks():
         gc.set_threshold(20_000)
-        ansible_patches.apply()
+        is_patched = ansible_patches.apply()
         if not only_parses():
+            # The workers inherit the results.
+            for feature in ansible_internals.FEATURES if is_patched else ():
+                feature.is_usable()
             # Otherwise the worker of each task would import all filters, the model and the agent's client again.
             lookup_loader.get(f"{COLLECTION}._model")
             filter_loader.get(f"{COLLECTION}.entries")

@@ -9,15 +9,13 @@ from typing import Any
 
 import jinja2
 from ansible import constants, context
-
-# What errors and warnings show of a file: internal to ansible-core 2.19.
-from ansible._internal._datatag._tags import Origin
 from ansible.errors import AnsibleError
 from ansible.plugins.vars import host_group_vars
 from ansible.template import is_trusted_as_template
 from ansible.utils.display import Display
 from ansible_collections.celery_platform.stack.plugins.action.check_inventory import texts_in, used_variables
 from ansible_collections.celery_platform.stack.plugins.plugin_utils import paths, scope
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.ansible_internals import origin_of
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.inventories import text_files
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.run.run_state import START_AT_TASK
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.variable_names import settings_among
@@ -38,7 +36,7 @@ EXAMPLES = r"""
 
 def hint(source: Any) -> str:
     """Return a sentence about an invisible cause of an error in the file that the error names; '' if there is none."""
-    origin = source if isinstance(source, Origin) else Origin.get_tag(source)
+    origin = origin_of(source)
     return text_files.parsing_hint(Path(origin.path)) if origin and origin.path else ""
 
 

@@ -19,7 +19,7 @@ RELEASE = bool(os.environ.get("TEST_RELEASE"))
 #: The last release has deployed the host of the scenario `default` first.
 UPGRADE = os.environ.get("TEST_UPGRADE") == "yes"
 #: The release check runs each test file with each of these that its cases name.
-VARIANTS = re.compile("|".join(["redis|rabbitmq|sentinel|prefork|threads|solo|gevent", *RELEASES, *RELEASES.values()]))
+VARIANTS = re.compile("|".join([r"redis|rabbitmq|sentinel|prefork|threads|solo|gevent|core-[\d.]+", *RELEASES, *RELEASES.values()]))
 
 only_in_drills = pytest.mark.drill
 only_in_test_all = pytest.mark.slow
@@ -43,7 +43,7 @@ def default_selection() -> str:
 
 
 def further_cases(items: list[pytest.Item]) -> Iterator[pytest.Item]:
-    """Yield the slow integration cases that add no test function to their file, and no broker, pool or released version."""
+    """Yield the slow integration cases that add no test function to their file, and no broker, pool, released version or Ansible."""
     seen: set[tuple[str, str]] = set()
     for item in sorted(items, key=lambda item: bool(item.get_closest_marker("slow"))):
         markers = {marker.name for marker in item.iter_markers()}

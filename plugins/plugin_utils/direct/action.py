@@ -14,16 +14,17 @@ from typing import Any
 from ansible import constants
 from ansible.errors import AnsibleConnectionFailure, AnsibleError
 from ansible.executor import module_common
-from ansible.executor.interpreter_discovery import InterpreterDiscoveryRequiredError
 from ansible.module_utils.common.json import Direction, get_module_encoder
 from ansible.module_utils.parsing.convert_bool import boolean
 from ansible.plugins.action import ActionBase
 
 from ...module_utils.remote.agent import PROFILE
 from .. import ansible_patches, remote_shell
+from ..ansible_internals import AGENT
 from ..paths import COLLECTION
+from . import sudo
 from .relay import Client, Relay
-from .route import UnsupportedError, route_to
+from .route import UnsupportedError, forbids_pipelining, route_to
 
 #: Since ansible-core 2.22, a module is given the secrets among its arguments, to mask them in the host's log.
 _SECRETS = importlib.util.find_spec("ansible.module_utils.secrets") and importlib.import_module("ansible.module_utils.secrets")
@@ -34,12 +35,15 @@ class AgentAction(ActionBase):
 
     # The state has mangled names, so that it cannot replace a subclass's methods.
     __client: Client | None = None
+    __input_is_logged = False
 
     def _execute_module(self, module_name: str | None = None, module_args: Any = None, **options: Any) -> Any:
         self.__module = self._shared_loader_obj.module_loader.find_plugin_with_context(
             module_name or self._task.action, collection_list=self._task.collections
         )
-        if not (self._fits_agent() and (client := self._connect(options.get("task_vars") or {}))):
+        variables = options.get("task_vars") or {}
+        self.__input_is_logged = self._check_sudo(variables)
+        if not (self._fits_agent(variables) and (client := self._connect(variables))):
             return super()._execute_module(module_name, module_args, **options)
         with closing(client):
             self.__client = client
@@ -48,7 +52,23 @@ class AgentAction(ActionBase):
             finally:
                 self.__client = None
 
-    def _fits_agent(self) -> bool:
+    def _check_sudo(self, variables: dict[str, Any]) -> bool:
+        """Return whether sudo records its input, and warn unless pipelining is already off. Raises as `sudo.examine` does."""
+        connection, host = self._connection, self._task.delegate_to or variables.get("inventory_hostname", "")
+        verdict = sudo.examine(self, host)
+        if verdict is sudo.Verdict.HARMLESS or not connection.has_option("pipelining") or forbids_pipelining(connection, variables):
+            return verdict is sudo.Verdict.LOGS_INPUT
+        if verdict is sudo.Verdict.UNKNOWN_POLICY:
+            problem = f"`sudo -l` failed on {host}, so it is unknown whether sudo records its input (log_input), including secrets"
+        else:
+            problem = (
+                f"sudo on {host} records its input (log_input). This run copies the collection's modules instead of piping them, but "
+                "other tasks and on-call commands can leave secrets in that log"
+            )
+        self._display.warning(f"{problem}. Set ansible_pipelining: false for the host.")
+        return verdict is sudo.Verdict.LOGS_INPUT
+
+    def _fits_agent(self, variables: dict[str, Any]) -> bool:
         task = self._task
         return (
             ansible_patches.are_allowed()
@@ -56,7 +76,11 @@ class AgentAction(ActionBase):
             and (self.__module.resolved_fqcn or "").startswith(f"{COLLECTION}.")
             # A plugin that derives from ssh may reach the host in another way.
             and self._connection.ansible_name == "ansible.builtin.ssh"
+            and not (self.__input_is_logged or forbids_pipelining(self._connection, variables))
+            and AGENT.is_usable()
             and not (task.delegate_to or task.async_val or self._compute_environment_string() or constants.DEFAULT_KEEP_REMOTE_FILES)
+            # AnsiballZ applies this limit.
+            and str(constants.config.get_config_value("PYTHON_MODULE_RLIMIT_NOFILE", variables=variables)) == "0"
         )
 
     def _connect(self, variables: dict[str, Any]) -> Client | None:
@@ -65,7 +89,7 @@ class AgentAction(ActionBase):
             # Ansible discovers the interpreter with the host's first module.
             self.__shebang, python = module_common._get_shebang("/usr/bin/python", variables, self._templar)
             route = route_to(self._connection, python)
-        except (InterpreterDiscoveryRequiredError, UnsupportedError):
+        except (module_common.InterpreterDiscoveryRequiredError, UnsupportedError):
             return None
         become = [self.get_become_option(f"become_{name}") for name in ("user", "exe", "flags")]
         relay = Relay((variables.get("inventory_hostname"), route.ssh, python, become))
@@ -73,17 +97,18 @@ class AgentAction(ActionBase):
             return None
         if client := relay.connect():
             return client
-        # Ansible logs in first, so that its retries and its errors apply, and a wrong password is tried only once.
+        # Ansible logs in first, so that its retries and its errors apply.
         if remote_shell.run(self, "true")["rc"]:
             return None
         return relay.start(route)
 
     def _is_pipelining_enabled(self, *arguments: Any, **options: Any) -> bool:
-        return bool(self.__client or super()._is_pipelining_enabled(*arguments, **options))
+        return bool(self.__client or (not self.__input_is_logged and super()._is_pipelining_enabled(*arguments, **options)))
 
-    def _configure_module(self, module_name: str, module_args: Any, task_vars: Any) -> Any:
-        if not self.__client:
-            return super()._configure_module(module_name, module_args, task_vars)
+    def _configure_module(self, *arguments: Any, **options: Any) -> Any:
+        return (self._build_for_agent if self.__client else super()._configure_module)(*arguments, **options)
+
+    def _build_for_agent(self, module_name: str, module_args: Any, *_: Any, **__: Any) -> Any:
         try:
             arguments = json.dumps({"ANSIBLE_MODULE_ARGS": module_args}, cls=get_module_encoder(PROFILE, Direction.CONTROLLER_TO_MODULE))
         except TypeError as error:

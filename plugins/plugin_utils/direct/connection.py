@@ -13,14 +13,14 @@ import time
 import zlib
 from collections.abc import Callable, Iterator, Mapping
 from concurrent.futures import Future
-from contextlib import suppress
+from contextlib import contextmanager, nullcontext, suppress
 from pathlib import Path
 from typing import Any
 
 from ...module_utils.remote import agent
 from ..operations.fleet import Call, Result, outage
 from . import sources
-from .login import MAX_ERROR, Login, explained
+from .login import MAX_ERROR, WRONG_PASSWORD, Login, explained
 from .route import STARTED, Route
 
 #: Seconds without a heartbeat after which a host counts as lost.
@@ -29,6 +29,26 @@ SILENCE_SECONDS = 30
 MAX_ANSWER = 256 * 1024**2
 
 Listener = Callable[[Mapping[str, Any]], None]
+
+
+#: For each SSH command and sudo password, the lock for an attempt; and those that sudo has rejected.
+_attempts: dict[tuple[str, ...], threading.Lock] = {}
+_rejected: set[tuple[str, ...]] = set()
+
+
+@contextmanager
+def _attempting_password(route: Route) -> Iterator[None]:
+    """Never repeat a wrong sudo password. The console's polling, or a machine's several inventory names, would lock the account."""
+    account = (*route.ssh, route.password)
+    with _attempts.setdefault(account, threading.Lock()) if route.password else nullcontext():
+        if account in _rejected:
+            raise ConnectionError(WRONG_PASSWORD)
+        try:
+            yield
+        except ConnectionError as error:
+            if WRONG_PASSWORD in str(error):
+                _rejected.add(account)
+            raise
 
 
 class Running(Future[Result]):
@@ -56,6 +76,7 @@ class Connection:
         self._outgoing: queue.SimpleQueue[dict[str, Any] | None] = queue.SimpleQueue()
         self._stderr = b""
         self._gave_password = False
+        self._process: Any = None
         self._login = Login(route, slots)
         threading.Thread(target=self._receive, daemon=True).start()
 
@@ -102,15 +123,12 @@ class Connection:
 
     def _receive(self) -> None:
         try:
-            self._process: Any = self._login.run()
-        except Exception as error:
-            self.close(str(error) or repr(error))
-            return
-        try:
-            lines = self._lines()
-            # A login script may print anything.
-            while not next(lines).endswith(STARTED.encode()):
-                pass
+            with _attempting_password(self._route):
+                self._process = self._login.run()
+                lines = self._lines()
+                # A login script may print anything.
+                while not next(lines).endswith(STARTED.encode()):
+                    pass
             self._write(json.dumps(Path(agent.__file__).read_text()))
             next(lines)
             threading.Thread(target=self._send, daemon=True).start()
@@ -120,9 +138,10 @@ class Connection:
         # No error may leave a caller waiting.
         except Exception as error:
             self.close(str(error) or repr(error))
-        self._process.stdout.close()
-        self._process.stderr.close()
-        self._process.wait()
+        if self._process:
+            self._process.stdout.close()
+            self._process.stderr.close()
+            self._process.wait()
 
     def _dispatch(self, id_: int, message: dict[str, Any]) -> None:
         with self._lock:
@@ -159,7 +178,7 @@ class Connection:
         self._stderr = (self._stderr + data)[-MAX_ERROR:]
         if prompt and prompt in self._stderr:
             if self._gave_password:
-                raise ConnectionError("The sudo password is incorrect.")
+                raise ConnectionError(WRONG_PASSWORD)
             self._stderr, self._gave_password = b"", True
             self._write(self._route.password)
         return bool(data)

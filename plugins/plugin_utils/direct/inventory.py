@@ -11,9 +11,12 @@ from ansible import context
 from ansible.cli.playbook import PlaybookCLI
 from ansible.playbook.play import Play
 from ansible.plugins.loader import add_all_plugin_dirs
+from ansible.release import __version__
 from ansible.template import Templar, trust_as_template
 from ansible.vars.hostvars import HostVars
 
+from ..ansible_internals import INVENTORY, Feature
+from ..ansible_settings import refusal
 from ..inventories.hostvars import assigned_hosts
 from ..paths import COLLECTION, PLAYBOOKS
 from ..scope import PARSE_OPTIONS
@@ -22,6 +25,12 @@ from .route import UnsupportedError
 GROUP = "celery_platform"
 #: Options that concern Ansible's tasks or its output, or that need its handling of SSH passwords.
 PLAYBOOK_OPTIONS = (*PARSE_OPTIONS, "verbosity", "tags", "skip_tags", "step", "start_at_task", "ask_pass", "connection_password_file")
+
+
+def require(feature: Feature) -> None:
+    """Raise UnsupportedError if Ansible has changed a feature's private names."""
+    if changed := feature.changed_names():
+        raise UnsupportedError(f"ansible-core {__version__} has changed {changed[0]}. Install the ansible-core that Celery Platform pins")
 
 
 class _CommandLine(PlaybookCLI):
@@ -40,6 +49,9 @@ class Inventory:
 
     def __init__(self, arguments: Sequence[str]) -> None:
         """Load what options of ansible-playbook select. Raises AnsibleError if that fails, and UnsupportedError."""
+        require(INVENTORY)
+        if problem := refusal():
+            raise UnsupportedError(problem)
         directory = PLAYBOOKS / "operations"
         command_line = _CommandLine(["ansible-playbook", *arguments, str(directory / "status.yml")])
         command_line.parse()

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import select
 import signal
 import subprocess
@@ -22,9 +23,12 @@ MAX_LOGINS = 8
 #: Bytes of standard error that are kept.
 MAX_ERROR = 4000
 SUDO_ADVICE = "sudo needs a password. Add --ask-become-pass (-K)."
+WRONG_PASSWORD = "The sudo password is incorrect."  # noqa: S105
 #: Advice by a part of the error of ssh, sudo, sudo-rs or Ansible.
 ADVICE = {
     **dict.fromkeys(("a password is required", "interactive authentication is required", "Missing sudo password"), SUDO_ADVICE),
+    # With `passwd_tries=1`, sudo does not ask again.
+    "incorrect password attempt": WRONG_PASSWORD,
     "HOST IDENTIFICATION HAS CHANGED": "The host's key differs from its entry in known_hosts.",
     "Host key verification failed": "Add the host's key to known_hosts, or confirm it with `celery-stack status` in a terminal.",
     # With ControlPersist, OpenSSH discards the errors of a proxy, and this is all that remains.
@@ -58,6 +62,26 @@ def reuses_connection(ssh: Sequence[str], seconds: float) -> bool:
         # Unlike `exit`, this leaves the sessions of other runs alone if the host is merely slow.
         _succeeds(program, "-O", "stop", *options)
         return False
+
+
+def control_socket(ssh: Sequence[str]) -> Path | None:
+    """Return the path at which ssh shares its connection; None if it has no ControlPath."""
+    program, *options = ssh
+    settings = subprocess.run([program, "-G", *options], stdin=subprocess.DEVNULL, capture_output=True, check=False).stdout  # noqa: S603
+    found = re.search(rb"^controlpath (.+)", settings, re.MULTILINE)
+    return Path(os.fsdecode(found[1])) if found else None
+
+
+def has_free_session(ssh: Sequence[str], seconds: float) -> bool:
+    """Return false if sshd refuses another session on the shared connection. ssh then logs in again."""
+    program, *options = ssh
+    command, null = [program, "-oBatchMode=yes", "-oLogLevel=ERROR", *options, "true"], subprocess.DEVNULL
+    # A master would keep a pipe open.
+    with tempfile.TemporaryFile() as errors:
+        with suppress(subprocess.TimeoutExpired):
+            subprocess.run(command, stdin=null, stdout=null, stderr=errors, timeout=seconds, check=False)  # noqa: S603
+        errors.seek(0)
+        return b"Session open refused" not in errors.read()
 
 
 class Login:

@@ -26,6 +26,7 @@ from ansible import constants
 from ..operations.fleet import Call, Result, outage
 from ..run import background, run_record, run_state
 from .connection import Connection
+from .login import control_socket, has_free_session
 from .route import Route
 
 READY = b"+"
@@ -52,6 +53,14 @@ class Client:
     def close(self) -> None:
         """Free the relay for the next task."""
         self._socket.close()
+
+
+def _login_state(shared: Path | None) -> object:
+    """Return a value that `meta: reset_connection` changes. It removes the socket of a shared connection, and the callback notes it."""
+    with suppress(OSError):
+        if shared:
+            return run_state.read(run_state.RESET), shared.stat().st_ctime_ns
+    return run_state.read(run_state.RESET), None
 
 
 class Relay:
@@ -82,24 +91,34 @@ class Relay:
         """Open a new session, and return its first client; None if the agent does not start."""
         self._run = run_record.process_name((multiprocessing.parent_process() or multiprocessing.current_process()).pid or os.getpid())
         keeper = run_state.directory() / f"{self._name}-{os.urandom(4).hex()}.session.keeper"
+        shared = control_socket(route.ssh)
         with suppress(OSError), socket.socket(socket.AF_UNIX) as listener:
             self._path.unlink(missing_ok=True)
             listener.bind(str(self._path))
             listener.listen()
-            background.start(keeper, lambda: self._serve(listener, route), keep=[listener.fileno()])
-        if not (client := self.connect()):
+            background.start(keeper, lambda: self._serve(listener, route, shared), keep=[listener.fileno()])
+        client = self.connect()
+        # With sshd's `MaxSessions 1`, the agent would force all other tasks to log in again.
+        if client and shared and shared.exists() and not has_free_session(route.ssh, route.timeout):
+            client.close()
+            client = None
+        if not client:
             run_state.write(f"{self._name}.unusable")
         return client
 
     def _run_continues(self) -> bool:
         return run_record.is_running(self._run) and not run_state.is_set(run_state.ENDING)
 
-    def _serve(self, listener: socket.socket, route: Route) -> None:
+    def _serve(self, listener: socket.socket, route: Route, shared: Path | None) -> None:
         # As for any other task, ssh decides when a silent host is lost.
         session, packages = Connection(route, threading.Semaphore(), silence=math.inf), None
+        login = None
         try:
-            while self._run_continues() and not session.error:
-                if not select.select([listener], [], [], POLL_SECONDS)[0]:
+            while self._run_continues() and not session.error and not self.is_unusable:
+                is_called = select.select([listener], [], [], POLL_SECONDS)[0]
+                if login and login != _login_state(shared):
+                    return
+                if not is_called:
                     continue
                 with listener.accept()[0] as client:
                     # This finds a session that a reboot has ended silently, while it is still safe to open another.
@@ -107,6 +126,7 @@ class Relay:
                     # An agent that has imported its libraries would not notice new or upgraded ones.
                     if not state or state.get("failed") or state != (packages := packages or state):
                         return
+                    login = login or _login_state(shared)
                     with suppress(OSError, ValueError), client.makefile("rb") as requests:
                         client.sendall(READY)
                         module, options = json.loads(requests.readline())

@@ -45,9 +45,9 @@ def _short(name: str) -> str:
     return name.removeprefix("ansible.builtin.").removeprefix("ansible.legacy.")
 
 
-def _configure(plugin: Any, kind: str, templar: Any, keywords: Mapping[str, Any]) -> None:
+def _configure(plugin: Any, templar: Any, keywords: Mapping[str, Any]) -> None:
     values = {}
-    for name in constants.config.get_plugin_vars(kind, plugin._load_name):
+    for name in (variable["name"] for option in plugin.option_definitions.values() for variable in option.get("vars") or ()):
         try:
             if name in templar.available_variables:
                 values[name] = templar.template(templar.available_variables[name])
@@ -63,19 +63,28 @@ def plugin_for(templar: Any, become_password: str | None = None) -> Any:
     if transport not in ("ssh", "local"):
         raise UnsupportedError(f"{variables['inventory_hostname']} uses the connection plugin {transport}")
     plugin = connection_loader.get(transport, PlayContext())
-    _configure(plugin, "connection", templar, {"remote_user": options["remote_user"]})
+    _configure(plugin, templar, {"remote_user": options["remote_user"]})
     if (becomes := templar.template(variables.get("ansible_become"))) is None or boolean(becomes):
         method = _short(templar.template(variables.get("ansible_become_method")) or options["become_method"])
         if not (become := become_loader.get(method)):
             raise UnsupportedError(f"the become method {method} was not found")
-        _configure(become, "become", templar, {"become_user": options["become_user"], "become_pass": become_password})
+        _configure(become, templar, {"become_user": options["become_user"], "become_pass": become_password})
         plugin.set_become_plugin(become)
     return plugin
 
 
-def _becomes(plugin: Any) -> bool:
-    user = plugin.get_option("remote_user") if plugin.transport == "ssh" else plugin.default_user
-    return bool(plugin.become) and user != (plugin.become.get_option("become_user") or "root")
+def becomes(plugin: Any) -> bool:
+    """Return whether Ansible would run a connection's commands through its become plugin."""
+    if not plugin.become:
+        return False
+    user = plugin.get_option("remote_user") if plugin.has_option("remote_user") else getattr(plugin, "default_user", None)
+    become_user = plugin.become.has_option("become_user") and plugin.become.get_option("become_user")
+    return bool(constants.BECOME_ALLOW_SAME_USER or user != (become_user or "root"))
+
+
+def forbids_pipelining(plugin: Any, variables: Mapping[str, Any]) -> bool:
+    """Return whether a setting turns pipelining off, which keeps secrets out of sudo's input log. Ansible's default does not count."""
+    return not plugin.get_option("pipelining") and plugin.get_option_and_origin("pipelining", hostvars=variables)[1] != "default"
 
 
 def route_of(plugin: Any, templar: Any) -> Route:
@@ -91,6 +100,8 @@ def route_of(plugin: Any, templar: Any) -> Route:
     if plugin.transport == "ssh" and plugin.get_option_and_origin("timeout", hostvars=variables)[1] == "default":
         plugin.set_option("timeout", CONNECT_SECONDS)
     try:
+        if becomes(plugin) and forbids_pipelining(plugin, variables):
+            raise UnsupportedError("uses sudo, and has pipelining turned off")
         return route_to(plugin, python)
     except UnsupportedError as error:
         raise UnsupportedError(f"{variables['inventory_hostname']} {error}") from None
@@ -99,7 +110,7 @@ def route_of(plugin: Any, templar: Any) -> Route:
 def route_to(plugin: Any, python: str) -> Route:
     """Return the route to an interpreter on a host. Raises UnsupportedError if the OpenSSH client and sudo are not enough."""
     script, prompt, password = f"exec {python} -I -B -c {shlex.quote(BOOTSTRAP)}", "", ""
-    if _becomes(plugin):
+    if becomes(plugin):
         if plugin.become.name != "sudo":
             raise UnsupportedError(f"uses the become method {plugin.become.name}")
         plugin._shell.executable = "/bin/sh"
@@ -128,7 +139,7 @@ def terminal_command(plugin: Any, command: Sequence[str] = ()) -> list[str]:
     """
     if plugin.transport not in ("ssh", "local"):
         raise UnsupportedError(f"An interactive session needs the connection plugin ssh, not {plugin.transport}.")
-    if command and _becomes(plugin):
+    if command and becomes(plugin):
         if plugin.become.name not in ("sudo", "doas"):
             raise UnsupportedError(f"An interactive session needs the become method sudo or doas, not {plugin.become.name}.")
         user = plugin.become.get_option("become_user") or "root"

@@ -16,7 +16,7 @@ from ansible.release import __version__
 from ansible.utils.vars import load_extra_vars
 
 from ...module_utils.host.deployment_record import Record
-from ..ansible_patches import TESTED_VERSIONS
+from ..ansible_internals import DIRECT_PATH, TESTED_VERSIONS
 from ..identity.run import Checks, parsed
 from ..operations.fleet import Answers, Call, Fleet, Report, Result, error_of
 from ..operations.given import options_of
@@ -26,7 +26,7 @@ from ..operations.registry import OPERATIONS
 from ..values.addresses import EXAMPLE
 from .batch import Batch
 from .connection import Connection, Listener, Running
-from .inventory import Inventory
+from .inventory import Inventory, require
 from .lab import lab_of
 from .login import MAX_LOGINS, Login
 from .route import Route, UnsupportedError, plugin_for, route_of
@@ -49,6 +49,7 @@ class Session:
         """Contact no host yet. Raises UnsupportedError if a host needs a playbook, and AnsibleError for an invalid setting."""
         if not __version__.startswith(TESTED_VERSIONS):
             raise UnsupportedError(f"ansible-core {__version__} is untested")
+        require(DIRECT_PATH)
         self.inventory = inventory
         #: Whether hosts keep their application imported between read-only commands, which makes polling cheap.
         self.polls = False

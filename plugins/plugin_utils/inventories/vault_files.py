@@ -8,11 +8,10 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-# Where a value was read: internal to ansible-core 2.19.
-from ansible._internal._datatag._tags import Origin
 from ansible.inventory.helpers import get_group_vars, sort_groups
 from ansible.inventory.manager import InventoryManager
 
+from ..ansible_internals import origin_of
 from .inventory_layout import Environment, from_sources
 from .inventory_sources import GROUPS, _groups, files_of, groups_of, is_dynamic
 
@@ -34,7 +33,7 @@ class Target:
 
 def file_of(value: object) -> Path | None:
     """Return the file from which Ansible read an unrendered value; None if there is none."""
-    origin = Origin.get_tag(value)
+    origin = origin_of(value)
     return Path(origin.path) if origin and origin.path else None
 
 

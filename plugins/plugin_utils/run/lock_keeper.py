@@ -43,6 +43,7 @@ class Keeper:
     def __init__(self, action: Any, task_vars: Mapping[str, Any], record: audit_log.Record, *, locks: bool) -> None:
         self.action, self.record, self.locks = action, record, locks
         self.host = str(task_vars["inventory_hostname"])
+        self._is_rejected = False
         # Tests set these two variables.
         self.directory = str(action._templar.template(task_vars.get("__lock_directory", audit_log.DIRECTORY)))
         self.seconds = int(task_vars.get("__lock_seconds", audit_log.LEASE_SECONDS))
@@ -101,11 +102,15 @@ class Keeper:
 
     def _run(self, script: str) -> str:
         """Run a script on the host, and return `held` or `gone`; '' if it failed."""
+        if self._is_rejected:
+            return ""
         signal.alarm(COMMAND_SECONDS)
         try:
-            result = remote_shell.run(self.action, script)
+            result = remote_shell.run_once(self.action, script)
         # Each connection plugin has its own exceptions.
-        except (Exception, _Timeout):
+        except (Exception, _Timeout) as error:
+            # A later play may have changed the account's password.
+            self._is_rejected = remote_shell.is_wrong_password(str(error))
             return ""
         finally:
             signal.alarm(0)

@@ -42,6 +42,8 @@ RELEASES = "releases"
 REFUSED = "refused"
 #: The run no longer holds the lock. The content is the error message.
 LOST = "lost"
+#: Changes with each `meta: reset_connection` that the callback sees.
+RESET = "reset"
 #: The main process is about to exit.
 ENDING = "ending"
 #: The refusal of --start-at-task.

@@ -45,6 +45,8 @@ class CallbackModule(CallbackBase):
             self._display.error(run_state.START_AT_TASK)
             raise SystemExit(1)
         self._is_first_task = False
+        if task.action.rpartition(".")[2] == "meta" and "reset_connection" in task.args.values():
+            run_state.write(run_state.RESET, str(time.monotonic_ns()))
         keepers = run_state.keepers("lock")
         for keeper in keepers:
             _await_renewal(keeper)
