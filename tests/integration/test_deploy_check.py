@@ -24,6 +24,7 @@ WORKERS = [{"name": "mail", "queues": ["default"]}, {"name": "batch", "queues": 
     [
         ({}, []),
         ({"celery_worker_list": [WORKERS[0], WORKERS[1] | {"pool": "gevent"}]}, ["--pool=", "--pool=gevent"]),
+        ({"celery_worker_list": [WORKERS[0] | {"arguments": ["--include=chores", "--optimization=fair"]}]}, ["--include=chores"]),
         ({"celery_app_broker_url": REDIS, "celery_app_result_backend": ""}, ["--broker"]),
         ({"celery_app_broker_url": REDIS, "__celery_app_rollback": "back"}, []),
         ({"celery_app_result_backend": REDIS}, ["--broker", "--allow-unchecked=broker"]),

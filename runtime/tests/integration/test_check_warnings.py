@@ -36,6 +36,23 @@ def test_check_warns_about_missing_tasks_and_django_debug(site: Site, redis_url:
     assert "Warning: Django's DEBUG is on" in warnings
 
 
+@pytest.mark.parametrize(
+    "setting",
+    [
+        "beat_schedule={'tidy': {'task': 'chores.tidy', 'schedule': 60}}",
+        pytest.param("task_routes={'chores.tidy': 'default'}", marks=pytest.mark.slow),
+        pytest.param("task_routes={'chores.*': {'queue': 'default'}}", marks=pytest.mark.slow),
+    ],
+)
+def test_check_fails_if_all_named_tasks_are_missing(site: Site, redis_url: str, setting: str) -> None:
+    site.write(f"from celery import Celery\napp = Celery('shop')\napp.conf.update({setting})")
+    (site.folder / "chores.py").write_text("from celery import shared_task\n@shared_task\ndef tidy(): pass")
+    site.set(broker_url=f"{redis_url}/0")
+
+    assert "shop:app has no tasks, although its schedule or routes name" in cli(site, "check", status=1).stderr
+    assert "ok: 1 tasks" in cli(site, "check", "--include=chores").stdout
+
+
 @pytest.mark.parametrize(("method", "note"), [("apply_entry", "a run is recorded after"), *slow_cases(("reserve", "overrides reserve"))])
 def test_check_reports_the_differences_that_outages_need(site: Site, redis_url: str, method: str, note: str) -> None:
     scheduler = f"class Own(beat.Scheduler):\n    def {method}(self): pass"

@@ -5,13 +5,14 @@ from __future__ import annotations
 import os
 import sys
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from datetime import datetime, timedelta
 from typing import Any, NamedTuple
 from zoneinfo import ZoneInfo
 
 from celery import Celery
+from celery.app import routes
 
 from celery_platform._beat import entries, scheduler_mixins
 from celery_platform._bootstrap import configuration, preload, setting_rules
@@ -53,6 +54,18 @@ def findings(app: Celery, settings: Settings) -> Iterator[Finding]:
         fix = "Turn it off. If it depends on a broker URL in the application's own variable, list that in celery_app_broker_url_variables"
         yield Finding("task_always_eager", reason, fix)
     yield from _destinations(app, app_routing.new_router(app))
+
+
+def missing_tasks(app: Celery) -> list[str]:
+    """Return the task names and patterns in the schedule and the routes of an application that has no task of its own."""
+    if not all(name.startswith(BUILT_IN_PREFIXES) for name in app.tasks):
+        return []
+    maps = [item for item in routes.prepare(app_routing.own_value(app, "task_routes")) if isinstance(item, routes.MapRoute)]
+    names = [entry.get("task") for entry in (app.conf.beat_schedule or {}).values() if isinstance(entry, Mapping)]
+    names += [name for item in maps for name in item.map]
+    missing = sorted({str(name) for name in names if name and not str(name).startswith(BUILT_IN_PREFIXES)})
+    patterns = [pattern for item in maps for pattern in item.patterns if not any(map(pattern.match, app.tasks))]
+    return missing + ["a pattern in task_routes"] * bool(patterns)
 
 
 def likely_mistakes(app: Celery) -> Iterator[str]:

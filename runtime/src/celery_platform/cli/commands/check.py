@@ -13,7 +13,14 @@ from celery_platform._bootstrap import diagnostics, preload
 from celery_platform._brokers import app_routing
 from celery_platform._brokers.stats import REPLY_TIMEOUT
 from celery_platform._checks import add_ons, brokers, commands, database, patterns, signals
-from celery_platform._checks.application import added_time_limits, findings, likely_mistakes, outage_differences, time_zone_problem
+from celery_platform._checks.application import (
+    added_time_limits,
+    findings,
+    likely_mistakes,
+    missing_tasks,
+    outage_differences,
+    time_zone_problem,
+)
 from celery_platform._core.constants import BUILT_IN_PREFIXES
 from celery_platform._core.masking import masker
 from celery_platform._dead_letters.model import UNKNOWN_TASK, UNREADABLE_LETTER
@@ -97,6 +104,7 @@ def _worker_limits(_: click.Context, __: click.Parameter, values: tuple[str, ...
     help="A pool that workers are started with. An empty value, the default, is the application's choice, and `none` is for a host "
     "without workers. Can be repeated.",
 )
+@click.option("--include", multiple=True, metavar="MODULES", help="Task modules that a worker's --include imports. Can be repeated.")
 @click.option("--database", "connects", is_flag=True, help="Also fail if this host cannot connect to the application's own database.")
 @answer_option
 def check(
@@ -108,6 +116,7 @@ def check(
     worker_limits: dict[str, int],
     answer: bool,
     connects: bool,
+    include: tuple[str, ...],
 ) -> None:
     """Load the application as a worker does, check the broker and the result backend, and report any problem.
 
@@ -129,6 +138,8 @@ def check(
 
     with diagnostics.exit_on_error():
         tasks = preload.load_tasks(app)
+    if not tasks:
+        tasks = _included_tasks(app, include, settings)
     # Before the scheduler, whose import may register tasks that workers lack.
     if answer:
         print_code(app)
@@ -180,6 +191,24 @@ def _report(findings: Iterable[brokers.Finding], required: set[str], settings: S
     if errors:
         raise click.ClickException("\n".join(errors))
     return unchecked
+
+
+def _included_tasks(app: Celery, include: Iterable[str], settings: Settings) -> list[str]:
+    """Return the tasks that the workers' `--include` adds to an application without any.
+
+    Raises:
+        click.ClickException: if there are none, although the schedule or the routes name tasks.
+    """
+    with diagnostics.exit_on_error():
+        for module in (module for modules in include for module in modules.split(",")):
+            app.loader.import_task_module(module)
+    if unknown := missing_tasks(app):
+        raise click.ClickException(
+            f"{settings.application} has no tasks, although its schedule or routes name these: {printable(', '.join(unknown[:10]))}. "
+            "Workers would store them as dead letters. Make the application import its task modules, or correct "
+            "celery_app_application or DJANGO_SETTINGS_MODULE."
+        )
+    return [name for name in app.tasks if not name.startswith(BUILT_IN_PREFIXES)]
 
 
 def _check_database(settings: Settings) -> None:
