@@ -17,6 +17,9 @@ lab_domain: ""
 # If set, the lab's first host runs a disposable PostgreSQL on 127.0.0.1, with the database `lab` and the superuser `lab`, who has this
 # password.
 lab_postgresql_password: ""
+# Extensions to create in that database, such as `postgis`, or `vector` on Debian 13. Any other that PostgreSQL lacks comes from the package
+# `postgresql-<version>-<name>`.
+lab_postgresql_extensions: []
 # Base image for the lab hosts. If the registry is unreachable, mmdebstrap builds a replacement.
 lab_base_image: "docker.io/library/{{ 'ubuntu:' ~ lab_release if lab_release in ['noble', 'resolute']
   else 'debian:' ~ lab_release ~ '-slim' }}"

@@ -42,6 +42,13 @@ argument_specs:
         type: str
         default: ""
         no_log: true
+      lab_postgresql_extensions:
+        description: >-
+          Extensions to create in that database, such as C(postgis), or C(vector) on Debian 13. Any other that PostgreSQL lacks comes from
+          the package C(postgresql-<version>-<name>).
+        type: list
+        elements: str
+        default: []
       lab_base_image:
         description: Base image for the lab hosts. If the registry is unreachable, mmdebstrap builds a replacement.
         type: str

@@ -72,3 +72,13 @@
       ansible.builtin.fail:
         msg: "The lab's PostgreSQL did not start: {{ __lab_postgresql.stderr }}"
       when: __lab_postgresql.rc | default(0) != 0
+    - name: Create the extensions of the disposable PostgreSQL
+      ansible.builtin.command:
+        argv: "{{ ['podman', 'exec', __lab_name ~ '-' ~ __lab_hosts | first, 'sh', '-c',
+          lookup('ansible.builtin.file', 'postgresql-extensions.sh'), 'sh'] + __lab_extensions }}"
+        expand_argument_vars: false
+      vars:
+        __lab_extensions: "{{ hostvars[__lab_hosts | first].lab_postgresql_extensions | default([]) }}"
+      register: __lab_extended
+      changed_when: __lab_extended.stdout != ''
+      when: __lab_postgresql is not skipped and __lab_extensions | length > 0
