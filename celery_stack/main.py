@@ -200,9 +200,14 @@ def _parameter(option: Option) -> click.Parameter:
         return click.Option([names, *aliases, option.key], is_flag=True, default=None, help=option.help)
     default = f"  [default: {option.default}]" if option.default else ""
     kind = click.Choice(option.choices) if option.choices else click.Path() if option.kind is Kind.PATH else None
-    metavar = _METAVARS.get(option.kind)
+    metavar, multiple = _METAVARS.get(option.kind), option.kind is Kind.REPEATED
     return click.Option(
-        [f"--{option.name}", *aliases, option.key], type=kind, metavar=metavar, callback=convert, help=option.help + default
+        [f"--{option.name}", *aliases, option.key],
+        type=kind,
+        metavar=metavar,
+        multiple=multiple,
+        callback=convert,
+        help=option.help + default,
     )
 
 

@@ -1,8 +1,5 @@
 ---
-# For `init`: runs the preflight without hosts, and writes the inputs of a worker's build and check to __rehearsal_directory.
-- name: Check the settings that do not depend on the hosts
-  import_playbook: preflight.yml
-
+# For `init`, after preflight.yml or _groups.yml: writes the inputs of a worker's build and check to __rehearsal_directory.
 - name: Read the settings of a worker
   hosts: "{{ groups | celery_platform.stack._hosts('celery_worker') }}"
   vars_files: "{{ lookup('celery_platform') }}"

@@ -3,6 +3,7 @@
 # its secrets. A second run keeps your edits. docs/reference/init.md describes the inspection and its options.
 #   -e init_host=<address> -e init_login=<account>   the host to deploy to; or -e init_lab=true for a container on this machine
 #   -e init_source=<directory or requirement>   the application to inspect and describe, instead of the example
+#   -e '{"init_worker": ["celery -A shop worker -Q mail"]}'   the workers' commands; init_beat is the same for beat
 #   -e init_broker=rabbitmq   deploy RabbitMQ as the broker, with Redis for results
 #   -e init_inventory=<directory>   where to create the inventory (default: inventory)
 - name: Create the project files

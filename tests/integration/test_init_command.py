@@ -123,7 +123,7 @@ def test_printed_commands_remove_the_obstacles_and_keep_edits(tmp_path):
         f"import os\n{APPLICATION}app.conf.update(task_default_queue={{'eu': 'billing'}}[os.environ['REGION']], task_serializer='pickle')\n"
     )
     shop = write(tmp_path / "shop", {"requirements.txt": "celery==5.7.0\n", "shop.py": source, ".env": "REGION=eu\nDB_HOST=db.invalid"})
-    assert advice(init(shop, *LAB)[1]) == ["celery-stack variables set REGION=VALUE"]
+    assert "placeholders: REGION" in init(shop, *LAB)[1]
     main = shop / "celery-stack/inventory/group_vars/all/main.yml"
     main.write_text(main.read_text().replace("celery_app_name: shop", "celery_app_name: store  # renamed"))
 
@@ -134,6 +134,33 @@ def test_printed_commands_remove_the_obstacles_and_keep_edits(tmp_path):
     assert "celery_app_name: store  # renamed" in main.read_text()
     first = yaml.safe_load(main.read_text())
     assert (first["celery_app_queues"], first["celery_app_environment"]) == (["billing"], {"REGION": "eu"})
+
+
+@has_debians_python
+def test_worker_commands_are_kept_and_the_application_gets_the_deploys_variables(tmp_path):
+    source = f"import os\n{APPLICATION}assert os.environ.copy().get('LOCKS', '').startswith('redis://')\n"
+    shop = write(tmp_path / "shop", {"requirements.txt": "celery==5.7.0\n", "shop.py": source, "Procfile": "w: celery -A shop worker -c9"})
+    workers = "--worker=API_KEY=hunter2 celery -A shop worker -c4", "--worker=celery -A shop worker -Q pdf"
+    _, output = init(shop, *LAB, *workers)
+    assert ("shop.py:6: assert" in output, "hunter2" in output + str(contents(shop))) == (True, False), output
+    main = shop / "celery-stack/inventory/group_vars/all/main.yml"
+    main.write_text(main.read_text() + "celery_app_cache_url_variables: [LOCKS]\n")
+
+    _, output = init(shop)
+
+    assert "Ready to deploy" in output, output
+    expected = [{"name": "default", "queues": ["celery"], "concurrency": 4}, {"name": "pdf", "queues": ["pdf"]}]
+    assert yaml.safe_load(main.read_text())["celery_worker_list"] == expected
+
+
+@pytest.mark.slow
+@has_debians_python
+def test_pin_that_blocks_an_upgrade_is_named(tmp_path):
+    shop = write(tmp_path / "shop", {"requirements.txt": "celery==5.0.5\nflask==1.1.4\nclick==7.1.2\n", "shop.py": APPLICATION})
+
+    _, output = init(shop, *LAB)
+
+    assert "flask==1.1.4" in output.partition("cannot be resolved with the other pins")[2], output
 
 
 UNBUILDABLE = "[build-system]\nrequires = []\nbuild-backend = 'missing_backend'\n"

@@ -11,7 +11,14 @@ from pathlib import Path
 
 import pytest
 import yaml
-from ansible_collections.celery_platform.stack.plugins.plugin_utils.inspection import evidence, installation, inventory, native, proposal
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.inspection import (
+    commands,
+    evidence,
+    installation,
+    inventory,
+    native,
+    proposal,
+)
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.inspection.questions import Answers
 
 from support import REPOSITORY, preflight
@@ -64,11 +71,12 @@ DEVELOPMENT = {
 }
 
 
-def inspect(work, files, packages=(), **answers):
+def inspect(work, files, packages=(), workers=(), **answers):
+    given = answers["commands"] = tuple(commands.given(text, "worker") for text in workers)
     found = installation.Installation(work, "Talks", str(REPOSITORY / "examples/orders"), False, "requirements.txt")
     write(found.directory, files)
     found.files = list(found.directory.rglob("*.py"))
-    found.answers, found.evidence = Answers(**answers), evidence.read(found.directory.rglob("*"), found.directory)
+    found.answers, found.evidence = Answers(**answers), evidence.read(found.directory.rglob("*"), found.directory, given)
     found.venv.parent.mkdir()
     found.venv.symlink_to(sys.prefix)
     (found.directory / "celery_platform").symlink_to(REPOSITORY / "runtime/src/celery_platform")
@@ -161,7 +169,7 @@ def test_factory_in_a_src_directory_with_a_schedule(tmp_path):
 
     assert (found.settings["celery_app_application"], found.settings["celery_app_python_path"]) == ("shop:make", ["src"])
     assert "`alembic heads` failed" in str(found.unchecked)
-    assert "1 in beat_schedule" in found.summary[-1]
+    assert "1 in beat_schedule" in str(found.summary)
 
 
 @only_in_test_all
@@ -342,7 +350,7 @@ def application(*lines):
 def test_rejected_placeholder_is_not_written(tmp_path, check):
     found = inspect(tmp_path, application(check), is_lab=True)
 
-    assert [command for _, command in found.obstacles] == ["celery-stack variables set SHOP_STAGE=VALUE"]
+    assert [bool(re.search("\nUnset variables.*SHOP_STAGE", text)) for text, _ in found.obstacles] == [True]
     assert "celery_app_environment" not in found.settings
 
 
@@ -367,11 +375,76 @@ def test_operators_shell_does_not_supply_variables(tmp_path, monkeypatch):
     assert "does not start without SHOP_REGION" in str(inspect(tmp_path, application("os.environ['SHOP_REGION']")).obstacles)
 
 
-def test_all_missing_imports_of_a_file_are_named(tmp_path):
-    tasks = "import os, yaml\nimport helpers\nimport absent_one\nfrom absent_two.frames import Frame\nif False:\n    import optional\n"
-    (obstacle,) = inspect(tmp_path, {"shop.py": INSTANCE + tasks, "helpers.py": ""}).obstacles
+def test_failure_shows_evidence_and_no_advice(tmp_path):
+    lines = "os.getenv('SERVER_EMAIL')", "if os.environ['EMAIL_URL'] != 'smtp:': raise RuntimeError('Invalid email schema')"
+    (obstacle,) = inspect(tmp_path, application(*lines), is_lab=True).obstacles
 
-    assert obstacle.text.endswith("No module named 'absent_one'\nThese imports of that file appear to be missing too: absent_two.")
+    assert obstacle.text.splitlines()[1:3] == ["RuntimeError: Invalid email schema", f"shop.py:6: {lines[1]}"]
+    assert re.search("the last one first: .*SERVER_EMAIL.*\n.*placeholders: EMAIL_URL$", obstacle.text)
+    assert obstacle.command == ""
+
+
+def test_application_that_rejects_the_instrumentation_is_inspected_without_it(tmp_path):
+    found = inspect(tmp_path, application("assert os.environ.__getitem__.__module__ == 'os'"))
+
+    assert (found.obstacles, "such as shop.mail" in str(found.summary)) == ([], True)
+    assert "could not record the variables" in str(found.undecided)
+
+
+def test_given_command_replaces_the_launch_files(tmp_path):
+    files = {"web-shop/celery.py": f"import os\nos.environ['REGION']\n{INSTANCE}", "other.py": INSTANCE + TASK}
+    files |= {"web-shop/__init__.py": "", "chores.py": "import celery\n@celery.shared_task\ndef tidy(): pass"}
+    files["Procfile"] = "worker: celery -A other worker -Q old"
+
+    found = inspect(tmp_path / "work", files, workers=["REGION=eu celery -A web-shop worker -I chores --time-limit 30"])
+
+    assert (found.questions, found.obstacles, "such as chores.tidy" in str(found.summary)) == ([], [], True)
+    assert [found.settings[f"celery_app_{name}"] for name in ("application", "queues", "environment")] == [
+        "web-shop",
+        ["celery"],
+        {"REGION": "eu"},
+    ]
+    assert preflight_problems(found, tmp_path / "site") == []
+
+
+FRAGMENT = {
+    "shop/__init__.py": "",
+    "shop/celery.py": DEVELOPMENT["shop/celery.py"].replace(".dev", "") + "celery.autodiscover_tasks()",
+    "shop/settings/__init__.py": "from .production import *\nINSTALLED_APPS = ['orders']",
+    "shop/settings/production.py": "ALLOWED_HOSTS = ['shop.example.org']",
+    "orders/tasks.py": "from celery import shared_task\n@shared_task\ndef ship(): pass",
+}
+
+
+def test_settings_module_without_the_tasks_is_passed_over(tmp_path):
+    found = inspect(tmp_path, FRAGMENT)
+
+    assert (found.settings["celery_app_environment"], found.questions) == ({"DJANGO_SETTINGS_MODULE": "shop.settings"}, [])
+    assert "shop.settings.production was not used: it lacks the tasks" in str(found.undecided)
+
+
+def test_settings_module_that_fails_is_neither_written_nor_replaced_with_development(tmp_path):
+    found = inspect(tmp_path, DEVELOPMENT | {"shop/settings/production.py": "1 / 0"})
+
+    assert "celery_app_environment" not in found.settings
+    assert "shop/settings/production.py:1: 1 / 0" in found.obstacles[0].text
+
+
+def test_nested_variables_are_recognized(tmp_path):
+    lines = "import redis", "os.environ['APP__DATABASE__URL'], redis.from_url(os.getenv('APP__REDIS__URL'))"
+    settings = inspect(tmp_path, application(*lines), ["psycopg2", "pgvector"], is_lab=True).settings
+
+    assert (settings["celery_app_cache_url_variables"], *settings["celery_app_secret_environment"]) == (
+        ["APP__REDIS__URL"],
+        "APP__DATABASE__URL",
+    )
+    assert settings["lab_postgresql_extensions"] == ["vector"]
+
+
+def test_extension_that_the_labs_debian_lacks_is_an_obstacle(tmp_path):
+    found = inspect(tmp_path, application("os.environ['DATABASE_URL']"), ["psycopg2", "pgvector"], is_lab=True, python="3.11")
+
+    assert ["extension vector, for which init knows no package in bookworm" in text for text, _ in found.obstacles] == [True]
 
 
 def test_compilation_at_run_time_needs_its_allowance(tmp_path):

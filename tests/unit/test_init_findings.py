@@ -4,15 +4,13 @@ import pytest
 import yaml
 from ansible_collections.celery_platform.stack.plugins.module_utils.host.load_errors import load_advice
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.inspection import (
-    blame,
+    database,
     evidence,
     hosts_file,
     manifests,
-    missing_modules,
     native,
     search,
 )
-from ansible_collections.celery_platform.stack.plugins.plugin_utils.inspection.installation import Installation
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.inspection.questions import InspectionError
 
 from support.build_site import write
@@ -41,15 +39,25 @@ def test_packages_of_a_development_image_are_ignored(tmp_path):
     assert evidence.read(tmp_path.rglob("*"), tmp_path).system_packages == {"Dockerfile": {"apt": ["file"]}}
 
 
-@pytest.mark.parametrize("spelling", ["SHOP_LOG_LEVEL", "shop.log-level", "shopLogLevel", "log_level", "Log level"])
-def test_variable_is_recognized_in_any_spelling(spelling):
-    error = f"ValueError (config.py:3): the {spelling} is invalid in this environment"
+def test_packages_of_a_web_servers_image_are_ignored(tmp_path):
+    write(tmp_path, {"Dockerfile": "FROM python\nRUN apt-get install file", "web/Dockerfile": "FROM nginx:1\nRUN apt-get install curl"})
 
-    assert blame.named(error, ["CONFIG", "ENV", "SHOP_LOG_LEVEL"]) == ["SHOP_LOG_LEVEL"]
+    assert list(evidence.read(tmp_path.rglob("*"), tmp_path).system_packages) == ["Dockerfile"]
 
 
-def test_common_word_does_not_name_a_variable():
-    assert blame.named("TypeError: the name must be a string", ["DB_NAME"]) == []
+@pytest.mark.parametrize(
+    ("engine", "packages", "migration", "expected"),
+    [
+        ("postgis", [], "", ["postgis"]),
+        ("", ["geoalchemy2", "pgvector"], "", ["postgis", "vector"]),
+        ("", [], 'op.execute("CREATE EXTENSION IF NOT EXISTS \\"uuid-ossp\\"; CREATE EXTENSION timescaledb")', ["timescaledb"]),
+        ("", [], "CreateExtension(name='vector'), CreateExtension('pg_trgm')  # create extension points", ["vector"]),
+    ],
+)
+def test_database_extensions_are_found(tmp_path, engine, packages, migration, expected):
+    write(tmp_path, {"0001.py": migration})
+
+    assert database.extensions(engine, packages, [tmp_path / "0001.py"]) == expected
 
 
 @pytest.mark.parametrize("first_line", ["import jobs", "def of_a_newer_python(!): pass"])
@@ -98,11 +106,3 @@ def test_advice_for_requirements_in_keeps_the_private_index(tmp_path):
 
     with pytest.raises(InspectionError, match="--emit-index-url"):
         manifests.governing(tmp_path, tmp_path, [], [], "")
-
-
-def test_missing_module_names_another_file_of_dependencies(tmp_path):
-    found = Installation(tmp_path, "shop", ".", is_package=False, requirements_file="uv.lock")
-    write(found.directory, {"uv.lock": "", "requirements.txt": ""})
-
-    assert "init --requirements requirements.txt" in missing_modules.advice(found, "ModuleNotFoundError: No module named 'pdf'")
-    assert missing_modules.advice(found, "ModuleNotFoundError: No module named 'shop.renamed'") == ""

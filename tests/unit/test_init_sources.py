@@ -4,7 +4,7 @@ import os
 
 import pytest
 from ansible_collections.celery_platform.stack.celery_stack import init, project
-from ansible_collections.celery_platform.stack.plugins.plugin_utils.inspection import env_file, evidence, installation, manifests, workers
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.inspection import env_file, evidence, installation, manifests
 from ansible_collections.celery_platform.stack.plugins.plugin_utils.inspection.questions import Answers, InspectionError
 
 from support.build_site import write
@@ -16,6 +16,7 @@ LAUNCH_FILES = {
     "Dockerfile": 'CMD ["celery", "-A", "shop.app", \\\n "worker", "--queues", "mail,pdf"]\n',
     "etc/jobs.service": "Environment=APP=shop.app\nExecStart=/opt/venv/bin/celery -A ${APP} worker --queues=mail,pdf\n",
     "supervisord.conf": "[program:jobs]\ncommand=sh -c 'sleep 1; python -m celery --app shop.app worker -Q mail,pdf'\n",
+    "etc/multi.service": "ExecStart=/bin/sh -c '${CELERY_BIN} -A shop.app multi start a b -Q:a mail -Q:b pdf'\n",
     "bin/start": 'exec celery -A "shop.app" worker -Q "${QUEUES:-mail,pdf}"\n',
 }
 MEMBER = "[project]\nname = 'jobs'\ndependencies = ['common']\n"
@@ -28,7 +29,7 @@ def test_worker_command_is_read(tmp_path, name):
 
     (worker,) = evidence.read(tmp_path.rglob("*"), tmp_path).workers
 
-    assert (worker.file, worker.application, worker.queues) == (name, "shop.app", ("mail", "pdf"))
+    assert (worker.origin, worker.application, worker.names("--queues")) == (name, "shop.app", ["mail", "pdf"])
 
 
 def manifest(top, files, source="."):
@@ -180,27 +181,6 @@ def test_project_directory_and_inspected_directory(tmp_path, monkeypatch, files,
     monkeypatch.chdir(tmp_path / start)
 
     assert tuple(os.path.relpath(path, tmp_path) for path in init.places(source).values()) == expected
-
-
-def test_every_worker_and_option_is_copied_or_named(tmp_path):
-    procfile = "a: celery worker -c24 --time-limit 7200 -Ofair -l info\nb: celery worker -Q pdf --autoscale=8,2 --without-gossip\n"
-    write(tmp_path, {"Procfile": procfile + "c: celery worker -Q web-hooks -P eventlet -c 500", "run.sh": "celery worker -Q pdf -P solo"})
-
-    found, remarks = workers.propose(evidence.read(tmp_path.rglob("*"), tmp_path).workers, ["celery", "mail", "pdf", "web-hooks"])
-
-    assert found == [
-        {"name": "default", "queues": ["celery", "mail"], "concurrency": 24, "time_limit": 7200, "arguments": ["--optimization=fair"]},
-        {"name": "pdf", "queues": ["pdf"], "concurrency": 2, "concurrency_max": 8},
-        {"name": "web_hooks", "queues": ["web-hooks"]},
-    ]
-    for text, remark in zip(("--without-gossip", "--concurrency, --pool eventlet", "run.sh has others"), remarks, strict=True):
-        assert text in remark
-
-
-def test_readme_names_the_application_if_no_launch_file_does(tmp_path):
-    write(tmp_path, {"README.md": "Start `celery -A shop.jobs worker --pool=solo` first."})
-
-    assert [(one.application, one.arguments) for one in evidence.read(tmp_path.rglob("*"), tmp_path).workers] == [("shop.jobs", "")]
 
 
 @pytest.mark.parametrize("name", ["config/.env.example", "docs/sample.env", ".env/.dev-sample", ".envs.example/.django", "env_template"])

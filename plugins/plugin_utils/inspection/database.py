@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Collection
+from collections.abc import Collection, Iterable
 from dataclasses import dataclass
+from pathlib import Path
 
 ROLES = {
     "url": "URL|URI|DSN|CONNECTION_STRING",
@@ -18,10 +19,29 @@ ROLES = {
 SUBJECT = r"(?!\w*(REDIS|MONGO|INFLUX|TEST|CELERY))(\w+_)?(DB|DATABASE|POSTGRES|POSTGRESQL|PG|PSQL|MYSQL|SQL|RDS)_?(A?SYNC_)?"
 POSTGRESQL_DRIVERS = {"psycopg2", "psycopg2-binary", "psycopg", "psycopg-binary", "psycopg-c", "asyncpg", "pg8000"}
 OTHER_DRIVERS = {"mysqlclient", "pymysql", "aiomysql", "asyncmy", "mysql-connector-python", "mariadb", "pyodbc", "oracledb", "pymongo"}
+#: The extensions that Debian packages separately and a lab can install, each with the releases that have it.
+LAB_EXTENSIONS = dict.fromkeys(("postgis", "postgis_raster", "postgis_topology"), ("bookworm", "trixie")) | {"vector": ("trixie",)}
+#: The extensions that come with PostgreSQL.
+CONTRIB = re.compile(
+    r"amcheck|bloom|btree_gi(n|st)|citext|cube|dblink|dict_(int|xsyn)|earthdistance|(file|postgres)_fdw|fuzzystrmatch|hstore|int(agg|array)"
+    r"|isn|lo|ltree|moddatetime|pg_(buffercache|prewarm|stat_statements|trgm)|pgcrypto|pgstattuple|plpgsql|seg|sslinfo|tablefunc|tcn"
+    r"|tsm_system_(rows|time)|unaccent|uuid-ossp|xml2"
+)
+CREATE_EXTENSION = re.compile(
+    r"""(?:CREATE EXTENSION|["']create extension|CreateExtension\()(?i: if not exists)?(?:name=|[\s"'\\])+([a-z][\w-]*)"""
+)
+
+
+def extensions(engine: str, packages: Collection[str], files: Iterable[Path]) -> list[str]:
+    """Return the extensions beyond PostgreSQL's own that Django's engine, the packages or the migrations use."""
+    found = {name for file in files for name in CREATE_EXTENSION.findall(file.read_text("utf-8", "replace")) if not CONTRIB.fullmatch(name)}
+    implied = {"postgis": engine == "postgis" or "geoalchemy2" in packages, "vector": "pgvector" in packages}
+    return sorted(found | {name for name, is_used in implied.items() if is_used})
 
 
 def role(name: str) -> str:
     """Return the key of ROLES for a database's variable, and an empty string for any other variable."""
+    name = re.sub("_+", "_", name)
     return next((found for found, ends in ROLES.items() if re.fullmatch(rf"{SUBJECT}({ends})(_A?SYNC)?", name)), "")
 
 
@@ -50,7 +70,7 @@ class Database:
         return driver in self.packages and "sqlalchemy.ext.asyncio" in self.imports and not re.search("(?<!A)SYNC", name)
 
     def _scheme(self, name: str) -> str:
-        if self.examples.get(name, "").startswith("postgres"):
+        if self.examples.get(name, "").startswith("postg"):
             return self.examples[name].partition(":")[0]
         if "sqlalchemy" not in self.packages or "django" in self.packages:
             return "postgresql"

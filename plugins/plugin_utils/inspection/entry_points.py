@@ -7,17 +7,16 @@ import re
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
+from .commands import MODULE, SETTINGS
 from .evidence import Evidence
 from .questions import Answers
 from .search import DEVELOPMENT, PRODUCTION, Candidate, Findings
-
-SETTINGS = "DJANGO_SETTINGS_MODULE"
-APPLICATION = re.compile(r"\w+(\.\w+)*(:\w+)?")
+from .workers import shared_variables
 
 
 def named(name: str, origin: str, files: Sequence[Path], findings: Findings, near: Path) -> Candidate | None:
     """Return the candidate for an argument of `celery -A`, if one of the files is its module. `near` decides between namesakes."""
-    if not APPLICATION.fullmatch(name):
+    if not MODULE.fullmatch(name):
         return None
     module, _, attribute = name.partition(":")
     forms = [(module, attribute)] if attribute else [(f"{module}.celery", ""), (module, ""), module.rpartition(".")[::2]]
@@ -40,16 +39,20 @@ def named(name: str, origin: str, files: Sequence[Path], findings: Findings, nea
 
 def candidates(files: Sequence[Path], source: Path, findings: Findings, evidence: Evidence, answers: Answers) -> list[Candidate]:
     """Return the answered entry point, or else those of the team's workers, or else the results of the search."""
-    if name := answers.application:
-        near = next((source / worker.near for worker in evidence.workers if worker.application == name), source)
+
+    def answered(name: str, origin: str, near: Path) -> Candidate:
         # The module may belong to a dependency.
         module, _, attribute = name.partition(":")
-        elsewhere = Candidate(module, attribute, source, source / "__init__.py", origin="--application")
-        return [named(name, elsewhere.origin, files, findings, near) or elsewhere]
+        return named(name, origin, files, findings, near) or Candidate(module, attribute, source, source / "__init__.py", origin=origin)
+
+    if name := answers.application:
+        return [answered(name, "--application", next((source / one.near for one in evidence.workers if one.application == name), source))]
     found: dict[Path, Candidate] = {}
     # Beat may start from a module that adds the schedule to the workers' application.
-    for worker in sorted(evidence.commands if evidence.workers else (), key=lambda command: not command.is_worker):
-        if candidate := named(worker.application, worker.file, files, findings, source / worker.near):
+    for one in evidence.commands if evidence.workers else ():
+        place = (one.application, one.origin)
+        is_given = one.application and one in answers.commands
+        if candidate := answered(*place, source / one.near) if is_given else named(*place, files, findings, source / one.near):
             found.setdefault(candidate.file, candidate)
     return list(found.values()) or findings.candidates
 
@@ -58,12 +61,12 @@ def settings_modules(candidate: Candidate, findings: Findings, evidence: Evidenc
     """Return Django's most likely settings modules, each with its origin. Several mean that the source does not decide."""
     if given := answers.settings or answers.variables.get(SETTINGS):
         return {given: "--settings" if answers.settings else "--env-file"}
+    if given := shared_variables(answers.commands).get(SETTINGS):
+        return {given: "--worker"}
     if findings.setup:
         return {}
-    # The worker's own default applies even if manage.py has another.
-    files = sorted(findings.settings_modules, key=lambda file: (file != candidate.file, file.name != "manage.py"))
-    defaults = [(name, file) for file in files if file.is_relative_to(candidate.root) for name in findings.settings_modules[file]]
-    complete = [(name, f"the default in {file.relative_to(candidate.root)}") for name, file in defaults if not name.endswith((".", "_"))]
+    defaults = _defaults(candidate, findings)
+    complete = default_settings(candidate, findings)
     launched = [item for item in evidence.variables.get(SETTINGS, {}).items() if not DEVELOPMENT.search(item[0])]
     tiers = (
         [item for item in launched if PRODUCTION.search(item[0]) or PRODUCTION.search(item[1])],
@@ -75,6 +78,18 @@ def settings_modules(candidate: Candidate, findings: Findings, evidence: Evidenc
     )
     # Reversed, so that a module keeps its first origin.
     return dict(reversed(next(filter(None, tiers), [])))
+
+
+def _defaults(candidate: Candidate, findings: Findings) -> list[tuple[str, Path]]:
+    # The worker's own default applies even if manage.py has another.
+    files = sorted(findings.settings_modules, key=lambda file: (file != candidate.file, file.name != "manage.py"))
+    return [(name, file) for file in files if file.is_relative_to(candidate.root) for name in findings.settings_modules[file]]
+
+
+def default_settings(candidate: Candidate, findings: Findings) -> list[tuple[str, str]]:
+    """Return the settings modules that the source itself defaults to, each with its origin."""
+    complete = [(name, file) for name, file in _defaults(candidate, findings) if not name.endswith((".", "_"))]
+    return [(name, f"the default in {file.relative_to(candidate.root)}") for name, file in complete]
 
 
 def has_own_settings(candidate: Candidate, findings: Findings, module: str) -> bool:

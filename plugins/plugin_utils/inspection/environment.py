@@ -36,7 +36,7 @@ OWN = re.compile(
 HONOURED = (
     *(f"celery_app_{name}" for name in ("requirements", "lock_extras", "lock_groups", "install", "exclude", "include")),
     *(f"celery_app_{name}" for name in ("build_environment", "build_packages", "packages", "writable_paths", "broker_url")),
-    *("celery_app_sandbox_allow", "celery_app_runtime", "celery_broker"),
+    *("celery_app_sandbox_allow", "celery_app_runtime", "celery_broker", "lab_release", "lab_postgresql_extensions"),
 )
 
 
@@ -45,6 +45,8 @@ class Record:
     """The state of the last run: its options, its proposed settings, and the variables that only the first environment has."""
 
     answers: dict[str, str] = field(default_factory=dict)
+    #: The values of --worker and --beat, without secrets.
+    commands: dict[str, list[str]] = field(default_factory=dict)
     settings: dict[str, Any] = field(default_factory=dict)
     #: Each with whether it is a secret.
     awaited: dict[str, bool] = field(default_factory=dict)
@@ -127,14 +129,15 @@ class Environment:
             known |= DataLoader().load(trust_as_template(file.text)) or {}
         return known
 
-    def given(self) -> dict[str, str]:
-        """Return the variables that the operator has set, as far as their values are known without a host."""
-        return {
-            name: str(value)
-            for setting in (PLAIN, SECRET)
-            for name, written in self.variables.entries(setting).items()
-            if written != self.record.settings.get(setting, {}).get(name) and (value := self._rendered(setting, name)) is not None
+    def given(self, deployed: Mapping[str, str]) -> dict[str, str]:
+        """Return the `deployed` variables, except those that `init` proposed. If the model has given none, the files are read."""
+        base = self.record.settings
+        written = {name: (setting, value) for setting in SETTINGS for name, value in self.variables.entries(setting).items()}
+        proposed = {
+            name for name, (one, value) in written.items() if name in base.get(one, ()) and (one in URL_LISTS or base[one][name] == value)
         }
+        values = deployed or {name: self._rendered(setting, name) for name, (setting, _) in written.items() if setting not in URL_LISTS}
+        return {name: str(value) for name, value in values.items() if name not in proposed and value is not None}
 
     def edited(self) -> dict[str, Any]:
         """Return the settings of HONOURED that the operator has set or changed, as far as their values are known without a host."""

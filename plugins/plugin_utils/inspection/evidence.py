@@ -4,23 +4,22 @@ from __future__ import annotations
 
 import os
 import re
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from pathlib import Path
 
 import yaml
 
-from . import env_file, native
+from . import commands, env_file, native
+from .commands import Command
 from .questions import InspectionError
 from .search import DEVELOPMENT, IGNORED, PRODUCTION
 
-LAUNCH_FILE = re.compile(r"(?i)(procfile|.*dockerfile|containerfile).*|.*\.(ya?ml|service|conf|ini|sh)(\.j2)?|fly\.toml|[\w-]+")
-README = re.compile(r"(?i)readme\.(md|rst|txt)")
+LAUNCH_FILE = re.compile(r"(?i)(procfile|.*dockerfile|containerfile).*|.*\.(ya?ml|service|conf|ini|sh)(\.j2)?|(fly|pyproject)\.toml|[\w-]+")
 SAMPLE_FILE = re.compile(
     r"(?i)(?=(.*[/._-])?(dot)?envs?([/._-]|$))(?!.*\.(py|md|html)$).*(example|sample|template|tm?pl|dist|defaults)(?![a-z])"
 )
-CELERY = re.compile(r"(?:^|[\s=/])(?:celery|\$\{?CELERY_BIN\}?)\s+(?=-|worker|beat|multi)([^;|&]*)")
 ASSIGNMENT = re.compile(r"""(?m)(?:^ENV +(?=\w+ )(\w+) +|\b([A-Z][A-Z0-9_]+)=)["']?([^\s"']*[^\s"',])""")
 REFERENCE = re.compile(r"\$\{(\w+)(?::?[-=]([^}]*))?\}|\$(\w+)")
 WSGI = re.compile(r"""\bgunicorn\b.*?[\s"']([\w.]+\.wsgi(?::\w+)?)""")
@@ -29,24 +28,10 @@ IMAGE = re.compile(r"""(?m)^(?:FROM .*\bpython:?|ARG PYTHON\w*=["']?)(3\.\d+)"""
 VERSION_FILES = dict.fromkeys((".python-version", "runtime.txt"), r"\b(3\.\d+)")
 VERSION_FILES |= dict.fromkeys(("Pipfile", ".tool-versions", "mise.toml"), r"""(?m)^python(?:_version)?[ ="']+(3\.\d+)""")
 IMAGE_FILE = re.compile(r"(?i)(.*dockerfile|containerfile).*")
+#: A Dockerfile that builds only on images of other servers.
+OTHER_IMAGE = re.compile(r"(?ims)\A(?!.*python).*^FROM \S*\b(nginx|caddy|traefik|postgres|postgis|node)\b")
 RABBITMQ_IMAGE = re.compile(r"""(?m)^\s*image: *["']?\S*\brabbitmq\b""")
 MAX_BYTES = 256 * 1024
-
-
-@dataclass(frozen=True)
-class Command:
-    """A command line of a worker or of beat."""
-
-    #: Relative to the source.
-    file: str
-    is_worker: bool
-    application: str
-    queues: tuple[str, ...]
-    #: The words after `celery`.
-    arguments: str
-    scheduler: str
-    #: A directory in the source that is probably close to the application.
-    near: Path
 
 
 @dataclass
@@ -74,8 +59,8 @@ class Evidence:
         return [command for command in self.commands if command.is_worker]
 
 
-def read(files: Iterable[Path], source: Path) -> Evidence:
-    """Read a source's files. Raises OSError."""
+def read(files: Iterable[Path], source: Path, given: Sequence[Command] = ()) -> Evidence:
+    """Read a source's files. The `given` commands replace those of their kind. Raises OSError."""
     found = Evidence()
     files = set(files)
     # A release has no .env files, so they are not among the given files.
@@ -99,7 +84,7 @@ def read(files: Iterable[Path], source: Path) -> Evidence:
         if version := re.search(VERSION_FILES.get(Path(name).name) or IMAGE, text):
             found.python = found.python or (version[1], name)
         found.rabbitmq_files += [name] if RABBITMQ_IMAGE.search(text) else []
-        if IMAGE_FILE.fullmatch(Path(name).name) and (packages := native.installed_by(text)):
+        if IMAGE_FILE.fullmatch(Path(name).name) and not OTHER_IMAGE.search(text) and (packages := native.installed_by(text)):
             found.system_packages[name] = packages
         for part, directory in _compose_services(text) if "compose" in name and name.endswith("ml") else [(text, "")]:
             plain = re.sub(r"\\\n", " ", re.sub(r"(?m)^\s*[#;].*", "", part))
@@ -111,17 +96,28 @@ def read(files: Iterable[Path], source: Path) -> Evidence:
     if any(_rank(name) < 2 for name in names if IMAGE_FILE.fullmatch(Path(name).name)):
         found.system_packages = {name: packages for name, packages in found.system_packages.items() if _rank(name) < 2}
     known = found.samples | {name: next(iter(values)) for name, values in found.variables.items()}
-    commands = [command for name, line, near in lines for command in _commands(name, _expanded(line, known), near, known)]
-    # A README describes a developer's machine, so its options, such as --pool=solo, do not apply.
-    for name in () if any(command.is_worker for command in commands) else filter(README.fullmatch, names):
-        for line in (source / name).read_text("utf-8-sig", "replace").replace("`", "\n").splitlines():
-            commands += [replace(one, arguments="") for one in _commands(name, line, Path(), known) if one.application]
-    found.commands = [one for one in commands if _rank(one.file) == min(_rank(c.file) for c in commands if c.is_worker == one.is_worker)]
+    launched = [command for name, line, near in lines for command in commands.read(_expanded(line, known), name, near)]
+    for one in launched:
+        one.options.setdefault("--app", known.get("CELERY_APP", ""))
+        # These variables are for a developer's machine.
+        if _rank(one.origin) == 2:
+            one.variables, one.withheld = {}, [*one.withheld, *one.variables]
+    for is_worker in (True, False):
+        found.commands += [one for one in given if one.is_worker == is_worker] or _best(
+            one for one in launched if one.is_worker == is_worker
+        )
     return found
 
 
+def _best(launched: Iterable[Command]) -> list[Command]:
+    """Return the commands for production. A Procfile and a Compose file often describe the same worker, so the first file counts."""
+    ranked, files = sorted(launched, key=lambda one: _rank(one.origin)), dict[object, str]()
+    best = {(one.origin, str(one)): one for one in ranked if _rank(one.origin) == _rank(ranked[0].origin)}.values()
+    return [one for one in best if files.setdefault((one.application, frozenset(one.names("--queues"))), one.origin) == one.origin]
+
+
 def _rank(name: str) -> int:
-    is_development = DEVELOPMENT.search(name) or re.search("(?i)override|devcontainer|makefile|justfile|pipfile|pytest|tox", name)
+    is_development = DEVELOPMENT.search(name) or re.search("(?i)override|devcontainer|makefile|justfile|pipfile|pyproject|pytest|tox", name)
     return 0 if PRODUCTION.search(name) else 2 if is_development else 1
 
 
@@ -151,23 +147,3 @@ def _compose_services(text: str) -> Iterator[tuple[str, str]]:
             yield script, str(build.get("context", "") if isinstance(build, dict) else build)
     except (yaml.YAMLError, AttributeError, KeyError, TypeError, ValueError):
         yield text, ""
-
-
-def _commands(file: str, line: str, near: Path, variables: dict[str, str]) -> Iterator[Command]:
-    # Without quotes and brackets, JSON arrays and `sh -c` look like plain commands.
-    for arguments in CELERY.findall(re.sub(r"""["'\[\]]""", "", re.sub(r"""["'],\s*|,\s+""", " ", line))):
-        if kind := re.search(r"(?:^|\s)(worker|beat|multi)(?:\s|$)", re.sub(r"(-A|--app|--workdir)\s+\S+", "", arguments)):
-            options = ("-A|--app", "-S|--scheduler", "--workdir")
-            application, scheduler, directory = ([*_values(names, arguments), ""][0] for names in options)
-            queues = tuple(name for value in _values(r"-Q(?::\S+)?|--queues", arguments) for name in value.split(",") if name)
-            is_worker = kind[1] != "beat"
-            # For a worker, -S names its state file.
-            scheduler = "" if is_worker and "--scheduler" not in arguments else scheduler
-            directory = directory or [*re.findall(r"\bcd +([\w./-]+)", line), ""][0]
-            yield Command(
-                file, is_worker, application or variables.get("CELERY_APP", ""), queues, arguments, scheduler, near / directory.strip("/")
-            )
-
-
-def _values(names: str, arguments: str) -> list[str]:
-    return re.findall(rf"(?:^|\s)(?:{names})[=\s]*(\S+)", arguments)

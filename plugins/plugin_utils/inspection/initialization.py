@@ -18,22 +18,25 @@ from ...modules.celery_release import DOTENV
 from .. import paths
 from ..inventories.application_environment import PLAIN, SECRET
 from ..inventories.variable_files import VariableFile
-from . import broker, entry_points, env_file, environment, hosts_file, importing, inventory
+from . import broker, commands, env_file, environment, hosts_file, importing, inventory
 from .installation import Installation, install
 from .loading import Loaded
 from .proposal import propose
 from .questions import INIT, Answers, InspectionError, Obstacle, Question, listed, printable
-from .rehearsal import rehearse
+from .rehearsal import deployed_variables, rehearse
 from .result import Proposal
 from .variables import set_command
+from .workers import shared_variables
 
 #: The options that replace a guess, with the settings and variables that each decides.
 ANSWERS = {
     "application": ("celery_app_application", "celery_app_python_path"),
-    "settings": (entry_points.SETTINGS,),
+    "settings": (commands.SETTINGS,),
     "requirements": ("celery_app_requirements",),
     "python": ("celery_app_python", "lab_release"),
 }
+#: The options that give commands, with the settings that each decides.
+COMMANDS = {"worker": (*ANSWERS["application"], "celery_worker_list"), "beat": ("celery_beat_scheduler", "celery_beat_max_interval")}
 NEVER_CHECKED = (
     "No host or server was contacted, and no task or deploy command was run. The hosts may lack a library that this machine has."
 )
@@ -68,7 +71,7 @@ def inspect(
         return inspect(source, work, replace(answers, **more), earlier, has_cache=has_cache, announce=announce)
     # Without a named version, the pins may date from before the newest Debian's Python.
     is_guess = not (answers.python or installation.evidence.python or installation.obstacles or installation.is_package)
-    if loaded.plain.error and not loaded.blamed and is_guess and (oldest := installation.pythons()[0]) != installation.python:
+    if loaded.plain.error and is_guess and (oldest := installation.pythons()[0]) != installation.python:
         older = inspect(source, work, replace(answers, python=oldest), earlier, has_cache=has_cache, announce=announce)
         if not older[2].plain.error:
             older[0].undecided.append(f"Python: the application does not install or load on {installation.python}.")
@@ -79,7 +82,7 @@ def inspect(
 def _decisions(settings: dict[str, Any]) -> dict[str, Any]:
     """Return the answers that an inventory's settings imply."""
     variables = found if isinstance(found := settings.get(PLAIN), dict) else {}
-    return {name: settings.get(f"celery_app_{name}") for name in ANSWERS} | {"settings": variables.get(entry_points.SETTINGS)}
+    return {name: settings.get(f"celery_app_{name}") for name in ANSWERS} | {"settings": variables.get(commands.SETTINGS)}
 
 
 def source_setting(source: str, project: Path, folder: Path | None) -> str:
@@ -170,10 +173,10 @@ class Initialization:
     def _validate(self) -> None:
         if (self.folder / "__init__.py").exists():
             raise InspectionError(f"{self.folder} is a Python package. Choose another place for the inventory with --directory.")
-        if not self.source and any(self.options[name] for name in (*ANSWERS, "env_file", "accept")):
+        if not self.source and any(self.options[name] for name in (*ANSWERS, *COMMANDS, "env_file", "accept")):
             raise InspectionError("No application was found in this directory. Name it with --source.")
         for name in ("application", "settings"):
-            if self.options[name] and not entry_points.APPLICATION.fullmatch(self.options[name]):
+            if self.options[name] and not commands.MODULE.fullmatch(self.options[name]):
                 raise InspectionError(f"--{name} must name a Python module, not {self.options[name][:80]!r}.")
         if self.options["python"] and not re.fullmatch(r"3\.1[1-5](\.\d+)?", self.options["python"]):
             raise InspectionError("--python must be a version from 3.11 to 3.15.")
@@ -206,14 +209,27 @@ class Initialization:
         kept = {
             name: str(edited[name])
             for name in ("application", "python")
-            if re.fullmatch(r"(?!python3)[\w.:]+", str(edited.get(name) or ""))
+            if re.fullmatch(r"(?!python3)[\w.:-]+", str(edited.get(name) or ""))
         }
+        typed = {kind: [commands.given(text, kind) for text in options[kind]] for kind in COMMANDS if options[kind]}
+        forced = [
+            *shared_variables(typed.get("worker", ())),
+            *(name for option in (*chosen, *typed) for name in (ANSWERS | COMMANDS)[option]),
+        ]
+        # A new command replaces the earlier answers that it contradicts.
+        replaced = {"application": any(one.application for one in typed.get("worker", ())), "settings": commands.SETTINGS in forced}
+        target.record.answers = {name: value for name, value in target.record.answers.items() if not replaced.get(name)}
+        kept = {name: value for name, value in kept.items() if not replaced.get(name)}
+        target.record.commands |= {kind: [*map(str, found)] for kind, found in typed.items()}
+        launched = tuple(commands.given(text, kind) for kind in COMMANDS for text in target.record.commands.get(kind, ()))
+        deployed = deployed_variables(folder, self.project, work, self.secrets) if current and folder == self.folder else {}
         # The hosts' paths must not be created on this machine.
-        known = {name: re.sub(r"/var/lib/celery/[\w-]+", str(work), value) for name, value in target.given().items()}
+        known = {name: re.sub(r"/var/lib/celery/[\w-]+", str(work), value) for name, value in target.given(deployed).items()}
+        known = {name: value for name, value in (known | imported).items() if name not in forced}
         name = str(current.get("celery_app_name", ""))
         pins = folder / f"{name}-pins.txt"
-        given: dict[str, Any] = target.record.answers | kept | chosen
-        answers = Answers(**given, variables=known | imported, is_lab=is_lab, name=name, secrets=(*target.variables.entries(SECRET),))
+        given: dict[str, Any] = target.record.answers | kept | chosen | {"commands": launched, "variables": known}
+        answers = Answers(**given, is_lab=is_lab, name=name, secrets=(*target.variables.entries(SECRET),))
         settings = {
             name: value for name, value in target.edited().items() if name != "celery_app_requirements" or not options["requirements"]
         }
@@ -232,9 +248,9 @@ class Initialization:
             return found, installation, loaded
         if is_example:
             inventory.write(found, folder)
-            target = environment.Environment(folder, self.secrets)
-            target.record.settings = deepcopy(found.settings)
-        target.merge(found, [setting for option in chosen for setting in ANSWERS[option]], is_complete=not loaded.plain.error)
+            target, record = environment.Environment(folder, self.secrets), target.record
+            target.record = replace(record, settings=deepcopy(found.settings))
+        target.merge(found, forced, is_complete=not loaded.plain.error)
         target.add({name: value for name, value in imported.items() if name not in loaded.production}, options["accept"] or ())
         # Releases omit only the usual names of such a file.
         if options["env_file"] and (file := Path(options["env_file"]).resolve()).is_relative_to(top) and not any(map(file.match, DOTENV)):

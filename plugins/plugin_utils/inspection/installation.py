@@ -88,6 +88,8 @@ class Installation:
     upgrade: Callable[[str, list[str]], Obstacle] = lambda problem, _: Obstacle(problem)
     #: Why the application's own package cannot be built. It is then loaded from its directory.
     build_error: str = ""
+    #: Whether the probe records the variables that the application reads.
+    watches_environment: bool = True
     #: Shows the operator which step begins.
     announce: Callable[[str], None] = lambda _: None
     #: The paths in the source that any attempt to load it has written to.
@@ -294,7 +296,7 @@ def _from_index(requirements: list[str], work: Path, answers: Answers, announce:
         requirements = [f"{requirements[0]}=={version}", *requirements[1:]]
     python, text = _resolve(requirements, [*DEBIAN_PYTHONS, "3.14"], answers)
     found = Installation(work, first.name, " ".join(requirements), is_package=True, pins=text, requires_python=f">={python}")
-    found.answers, found.announce = answers, announce
+    found.answers, found.announce, found.evidence = answers, announce, Evidence([*answers.commands])
     found.directory.mkdir()
     found.find_python()
     found.build(parse(text, "pins", found.directory), locked=True)
@@ -336,7 +338,7 @@ def _copy(source: Path, name: str, work: Path, answers: Answers) -> tuple[Instal
     """Find the project in a repository that holds the workers, and copy it."""
     files = celery_release.chosen_files(source)
     modules = [file for file in files if file.suffix == ".py" and file.is_file()]
-    evidence, findings = read_evidence(files, source), search(modules, source)
+    evidence, findings = read_evidence(files, source, answers.commands), search(modules, source)
     candidates = entry_points.candidates(modules, source, findings, evidence, answers)
     if not candidates:
         raise Question("application", f"No Celery application was found in {name}.")
@@ -424,7 +426,7 @@ def _from_directory(source: Path, name: str, work: Path, answers: Answers, annou
     def upgrade(problem: str, wanted: list[str]) -> Obstacle:
         # Another obstacle may advise an older Python, which the new pins must then support too.
         python = found.pythons()[0] if found.obstacles else found.python
-        return Obstacle(problem, upgrades.command(manifest, lines, wanted, python, RUNTIME))
+        return upgrades.obstacle(problem, manifest, lines, wanted, python, RUNTIME)
 
     found.upgrade = upgrade
     if outdated := [need for need in needs_of(RUNTIME, ()) if conflicts(relevant, [need])]:

@@ -10,16 +10,18 @@ import os
 import re
 import shutil
 import subprocess
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from functools import cache
 from pathlib import Path
 
 from ...module_utils.builds.requirements_file import without_logins
-from . import blame, database, env_file
-from .entry_points import SETTINGS, has_own_settings, settings_modules
+from . import database, env_file
+from .commands import SETTINGS
+from .entry_points import default_settings, has_own_settings, settings_modules
 from .installation import Installation
-from .search import PRODUCTION, Candidate
+from .search import DEVELOPMENT, PRODUCTION, Candidate
+from .workers import shared_variables
 
 PROBE = Path(__file__).with_name("probe.py")
 #: Seconds that one attempt to load the application may take.
@@ -28,19 +30,21 @@ MAX_ATTEMPTS = 30
 #: Runs a command without network access, so that the application reaches no database or broker on this machine.
 ISOLATE = ("unshare", "--map-root-user", "--net")
 REDIS_VARIABLE = re.compile(
-    r"(?!(USE|ENABLE|DISABLE|NO)_)(\w+_)?(BROKER|CELERY_BACKEND|RESULT_BACKEND|REDIS|CACHE|\w*AMQP)(_URL|_URI|_DSN|_LOCATION)?|REDIS_\w+_URL"
+    r"(?!(USE|ENABLE|DISABLE|NO)_)(\w+_)?(BROKER|CELERY_+BACKEND|RESULT_BACKEND|REDIS|CACHE|\w*AMQP)(_+(URL|URI|DSN|LOCATION))?|REDIS_\w+_URL"
 )
-DIRECTORY_VARIABLE = re.compile(r"(\w+_)?(?P<kind>DATA|MEDIA|STATIC|LOGS?)(_DIR|_ROOT|_PATH)?")
+DIRECTORY_VARIABLE = re.compile(r"(\w+_)?(?P<kind>DATA|MEDIA|STATIC|LOGS?)(_+(DIR|ROOT|PATH))?")
 #: A variable whose value for production is taken from the launch files.
 SELECTOR = re.compile(r"(\w+_)?(ENV|ENVIRONMENT|CONFIG|CONFIGURATION|SETTINGS|MODE|STAGE)")
-SECRET_VARIABLE = re.compile(r"(\w+_)?SECRET(_KEY)?")
+SECRET_VARIABLE = re.compile(r"(\w+_)?SECRET(_+KEY)?")
+CONNECTION_ERROR = re.compile(r"Network is unreachable|Connection refused|name resolution|OperationalError|ConnectionError")
+READ_ONLY = "Read-only file system"
 PASSWORD = "only-for-the-inspection"  # noqa: S105
 #: Tried in turn for a variable whose value the application rejects.
 PLACEHOLDERS = ("1", "1f" * 32, "https://placeholder.invalid", "placeholder@example.com", "[]", "UTC", "INFO")
 #: Tried in turn for a variable that may control debug mode or eager mode.
 OFF = ("0", "false", "False", "")
 #: The names of such variables, by the field of the report that shows the mode. Debug mode often implies eager mode.
-SWITCHES = {"is_debug": re.compile(r"([A-Z]+_)?DEBUG"), "is_eager": re.compile(r"\w*EAGER\w*")}
+SWITCHES = {"is_debug": re.compile(r"([A-Z]+_+)?DEBUG"), "is_eager": re.compile(r"\w*EAGER\w*")}
 
 
 @dataclass
@@ -48,14 +52,15 @@ class Report:
     """The result of probe.py."""
 
     error: str = ""
+    #: The last line of the application's own code in the traceback, with its file.
+    place: str = ""
     #: The parts that the probe could not read, each with its exception.
     gaps: list[str] = field(default_factory=list)
     #: The missing variables that the application asked for, the last one first.
     unset: list[str] = field(default_factory=list)
-    #: All variables that it looked up one by one, the last one first.
-    read: list[str] = field(default_factory=list)
-    #: The default queue first.
+    #: All queues, the default queue first, and those in `task_queues`.
     queues: list[str] = field(default_factory=list)
+    declared: list[str] = field(default_factory=list)
     has_router: bool = False
     #: Each task's module by name, the task of each periodic entry, and all imported modules.
     tasks: dict[str, str] = field(default_factory=dict)
@@ -81,6 +86,11 @@ class Report:
     has_beat_app: bool = False
     commands: list[str] = field(default_factory=list)
 
+    @property
+    def failure(self) -> str:
+        """The error and its place, on separate lines."""
+        return f"{self.error}\n{self.place}".strip()
+
 
 @dataclass
 class Loaded:
@@ -98,13 +108,18 @@ class Loaded:
     #: The variables that select the production configuration, and all variables of the marked report.
     production: dict[str, str] = field(default_factory=dict)
     variables: dict[str, str] = field(default_factory=dict)
-    #: If it does not load: the variables that the error mentions by name or value.
-    blamed: list[str] = field(default_factory=list)
+    #: Why the most likely settings module was replaced with the source's default.
+    passed_over: str = ""
 
     @property
     def settings_module(self) -> str:
         """The loaded settings module, or an empty string."""
         return next(iter(self.settings_modules), "")
+
+    @property
+    def settings_origin(self) -> str:
+        """The option or the file that named the settings module."""
+        return self.settings_modules.get(self.settings_module, "")
 
     @property
     def read(self) -> list[str]:
@@ -182,7 +197,7 @@ def execute(installation: Installation, candidate: Candidate, variables: Mapping
 
 def _masked(text: str, installation: Installation) -> str:
     for name, value in installation.answers.variables.items():
-        if env_file.is_secret(name, value) or name in installation.answers.secrets:
+        if value and (env_file.is_secret(name, value) or name in installation.answers.secrets):
             text = text.replace(value, "****").replace(repr(value)[1:-1], "****")
     return without_logins(text)
 
@@ -194,27 +209,40 @@ def examine(installation: Installation, candidate: Candidate, variables: Mapping
     names = {file.relative_to(candidate.root).parts[0] for file in installation.files if file.is_relative_to(candidate.root)}
     roots = [candidate.root, *(installation.venv.glob("lib/*/site-packages") if installation.is_installed_as_package else ())]
     own = {root / name for root in roots for name in names}
-    arguments = (
-        path,
-        str(candidate),
-        installation.findings.setup,
-        json.dumps(installation.writable),
-        "jit" * installation.allows_jit,
-        *own,
-    )
-    error = run(installation, candidate, variables, "python", "-P", PROBE, *arguments)
+    include = [module for worker in installation.evidence.workers for module in worker.names("--include")]
+    options = {"application": str(candidate), "setup": installation.findings.setup, "include": include, "own": [*map(str, own)]}
+    sandbox = {"writable": installation.writable, "jit": installation.allows_jit, "watch": installation.watches_environment}
+    error = run(installation, candidate, variables, "python", "-P", PROBE, path, json.dumps(options | sandbox))
     report = Report(**json.loads(path.read_text())) if path.exists() else Report(error=error or "it exited during the import")
     installation.written += report.written
     installation.database.examples.update(report.defaults | installation.database.examples)
-    return replace(report, error=_masked(report.error, installation), gaps=[_masked(gap, installation) for gap in report.gaps])
+    error, place, *gaps = (_masked(text, installation) for text in (report.error, report.place, *report.gaps))
+    return replace(report, error=error, place=place, gaps=gaps)
+
+
+def _mentioned(error: str, names: Collection[str]) -> list[str]:
+    """Return the variables that an error may mention. SHOP_LOG_LEVEL may also be spelled shop.log-level, logLevel or "log level"."""
+    message = error.partition(": ")[2]
+
+    def is_spelled(words: list[str]) -> bool:
+        pattern = r"[\W_]{0,2}".join(map(re.escape, filter(None, words)))
+        return bool(pattern and re.search(rf"(?i)\b{pattern}\b", message))
+
+    return (
+        [name for name in names if name in re.findall(r"\w+", message)]
+        or [name for name in names if is_spelled(name.split("_"))]
+        or [name for name in names if len(name.partition("_")[2]) > 4 and is_spelled(name.split("_")[1:])]
+    )
 
 
 def _guesses(installation: Installation, report: Report, values: dict[str, str]) -> Iterator[dict[str, str]]:
-    """Yield the variables that may cure an error, the most likely first."""
+    """Yield the variables that may cure an error, the most likely first. Each guess is tried, and none is printed as a cause."""
     unset = [name for name in report.unset if name not in (*values, SETTINGS)]
     unset = [name for name in unset if REDIS_VARIABLE.fullmatch(name) or not env_file.RESERVED.fullmatch(name)]
-    mentioned = blame.named(report.error, [*unset, *values])
-    rejected = [name for name in values if name in (*mentioned, *blame.quoted(report.error, values)) or _marker(name) in report.error]
+    mentioned = _mentioned(report.error, [*unset, *values])
+    quoted = [name for name, value in values.items() if re.search(f"['\"]{re.escape(value)}['\"]", report.error)]
+    quoted += [name for name, value in values.items() if _marker(name) in report.error or (len(value) > 8 and value in report.error)]
+    rejected = [name for name in values if name in (*mentioned, *quoted)]
     rejected = rejected or [*values][-1:] * report.error.startswith("ValueError")
     yield {name: _value(name, installation) for name in unset if name in mentioned}
     for placeholder in PLACEHOLDERS:
@@ -232,13 +260,13 @@ def _required(
     known, report = set(values), probe(values)
     for _ in range(MAX_ATTEMPTS):
         attempts = ((values | guess, probe(values | guess)) for guess in _guesses(installation, report, values) if guess and report.error)
-        if not (progress := next((attempt for attempt in attempts if attempt[1].error != report.error), None)):
+        if not (progress := next((attempt for attempt in attempts if attempt[1].failure != report.failure), None)):
             break
         values, report = progress
     # A guess can change the error without being needed, and would then replace the application's default.
     for name in [name for name in values if name not in known]:
         without = {other: value for other, value in values.items() if other != name}
-        if (attempt := probe(without)).error == report.error:
+        if (attempt := probe(without)).failure == report.failure:
             values, report = without, attempt
     return values, report
 
@@ -257,22 +285,39 @@ def _turn_off(
     return {}, required, report
 
 
-def _blamed(report: Report, variables: Mapping[str, str]) -> list[str]:
-    if not report.error or blame.has_other_cause(report.error):
-        return []
-    names = [name for name in dict.fromkeys((*variables, *report.unset)) if env_file.NAME.fullmatch(name) and name != SETTINGS]
-    found = (*blame.named(report.error, names), *blame.quoted(report.error, variables))
-    return [name for name in names if name in found and not env_file.RESERVED.fullmatch(name)]
-
-
 def load(installation: Installation, candidate: Candidate) -> Loaded:
     """Load a candidate with its production settings. A failure is in the result."""
-    evidence, answers = installation.evidence, installation.answers
-    modules = settings_modules(candidate, installation.findings, evidence, answers)
-    given = {name: value for name, value in answers.variables.items() if not env_file.RESERVED.fullmatch(name)}
+    findings, answers = installation.findings, installation.answers
+    modules = settings_modules(candidate, findings, installation.evidence, answers)
+    loaded = _load(installation, candidate, modules)
+    if installation.failure or not modules or loaded.settings_origin.startswith("--") or _has_tasks(installation, loaded):
+        return loaded
+    # A module named `production` may hold only overrides, which the default module imports.
+    for name, origin in default_settings(candidate, findings)[:1]:
+        if name != loaded.settings_module and not DEVELOPMENT.search(name):
+            other = _load(installation, candidate, {name: origin})
+            if _has_tasks(installation, other) and not other.plain.is_debug:
+                other.passed_over = f"{loaded.settings_module} was not used: {loaded.plain.failure or 'it lacks the tasks'}."
+                return other
+    if not loaded.plain.tasks:
+        loaded.production.pop(SETTINGS, None)
+    return loaded
+
+
+def _has_tasks(installation: Installation, loaded: Loaded) -> bool:
+    """Return whether tasks were registered. Celery's guide for Django puts a sample task beside the instance, which proves nothing."""
+    others = installation.findings.task_modules(loaded.candidate.root, but=loaded.candidate.file)
+    return bool(loaded.plain.tasks) and (not others or not others.isdisjoint(loaded.plain.modules))
+
+
+def _load(installation: Installation, candidate: Candidate, modules: dict[str, str]) -> Loaded:
+    evidence, given = installation.evidence, dict(installation.answers.variables)
+    if "PYTHONPATH" in given:
+        given["PYTHONPATH"] = os.pathsep.join(map(str, (installation.directory, *installation.import_path(candidate), given["PYTHONPATH"])))
     selectors = {name: values for name, values in evidence.variables.items() if SELECTOR.fullmatch(name) and not name.startswith("NODE_")}
-    production = {name: value for name, values in selectors.items() for value in values if PRODUCTION.search(value) and name not in given}
-    production = {name: value for name, value in production.items() if "/" not in value}
+    production = {name: value for name, values in selectors.items() for value in values if PRODUCTION.search(value) and "/" not in value}
+    production |= shared_variables(evidence.commands)
+    production = {name: value for name, value in production.items() if name not in (*given, SETTINGS)}
     if modules and not has_own_settings(candidate, installation.findings, next(iter(modules))):
         production[SETTINGS] = next(iter(modules))
     if installation.failure:
@@ -283,6 +328,13 @@ def load(installation: Installation, candidate: Candidate) -> Loaded:
 
     installation.announce(f"Loading {candidate}")
     required, plain = _required(installation, probe, {})
+    if plain.error and installation.watches_environment:
+        installation.watches_environment = False
+        if (unwatched := probe(required)).error:
+            installation.watches_environment = True
+        else:
+            installation.undecided.append(f"Inspection: init could not record the variables that the application reads ({plain.error}).")
+            plain = unwatched
     for mode in SWITCHES:
         switch, required, plain = _turn_off(installation, probe, mode, required, plain)
         production |= switch
@@ -300,6 +352,4 @@ def load(installation: Installation, candidate: Candidate) -> Loaded:
     if marked.error:
         marked, optional = plain, {}
     variables = required | servers | optional | given | production
-    blamed = _blamed(plain, variables)
-    production = {name: value for name, value in production.items() if name not in blamed}
-    return Loaded(candidate, plain, marked, [*required], [*required, *optional], modules, production, variables, blamed)
+    return Loaded(candidate, plain, marked, [*required], [*required, *optional], modules, production, variables)

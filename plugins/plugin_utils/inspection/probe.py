@@ -1,9 +1,8 @@
 """A program that loads an application in its own virtual environment, and writes what it finds to a JSON file.
 
-    python probe.py REPORT APPLICATION SETUP WRITABLE JIT ROOT…
+    python probe.py REPORT OPTIONS
 
-WRITABLE is a JSON list of directories. JIT is empty unless code may be compiled at run time. The roots are the directories and files
-of the application's own code.
+OPTIONS is a JSON object with the arguments of `main`.
 """
 
 from __future__ import annotations
@@ -22,23 +21,22 @@ from pathlib import Path
 from typing import Any
 
 
-def watch_environment(roots: tuple[str, ...], unset: list[str], read: list[str]) -> None:
-    """Append to `read` each variable that the application's code asks for, directly or through a library; to `unset` if it is missing."""
+def watch_environment(roots: tuple[str, ...], unset: list[str]) -> None:
+    """Append to `unset` each missing variable that the application's code asks for, directly or through a library."""
     kind: Any = type(os.environ)
     original = kind.__getitem__
 
     def get(environment: object, name: str) -> Any:
-        frame = inspect.currentframe()
-        # Beyond an import, the variable belongs to the imported library.
-        while frame and "importlib" not in frame.f_code.co_filename and not frame.f_code.co_filename.startswith(roots):
-            frame = frame.f_back
-        # os.environb has the same class, and `subprocess` looks up b"PATH".
-        is_own = isinstance(name, str) and frame and frame.f_code.co_filename.startswith(roots)
-        read.extend([name] if is_own else [])
         try:
             return original(environment, name)
         except KeyError:
-            unset.extend([name] if is_own else [])
+            frame = inspect.currentframe()
+            # Beyond an import, the variable belongs to the imported library.
+            while frame and "importlib" not in frame.f_code.co_filename and not frame.f_code.co_filename.startswith(roots):
+                frame = frame.f_back
+            # os.environb has the same class, and `subprocess` looks up b"PATH".
+            if isinstance(name, str) and frame and frame.f_code.co_filename.startswith(roots):
+                unset.append(name)
             raise
 
     kind.__getitem__ = get
@@ -72,6 +70,18 @@ def deny_executable_memory() -> None:
         ctypes.CDLL(None).prctl(65, *map(ctypes.c_ulong, (1, 0, 0, 0)))
 
 
+def model_fields(model: Any, prefix: str | None = None, delimiter: str = "") -> Iterator[tuple[str, Any]]:
+    """Yield the variables of a pydantic settings class with their fields. Those of nested models have names such as APP__REDIS__URL."""
+    if prefix is None:
+        config = getattr(model, "model_config", {})
+        prefix, delimiter = config.get("env_prefix", ""), config.get("env_nested_delimiter") or ""
+    for name, field in (model.model_fields if hasattr(model, "model_fields") else getattr(model, "__fields__", {})).items():
+        alias, kind = getattr(field, "validation_alias", None), getattr(field, "annotation", None)
+        name = alias if isinstance(alias, str) else prefix + name
+        is_nested = delimiter and hasattr(kind, "model_fields")
+        yield from model_fields(kind, name + delimiter, delimiter) if is_nested else [(name.upper(), field)]
+
+
 def model_variables(roots: tuple[str, ...]) -> Iterator[tuple[str, object]]:
     """Yield the variables of the application's pydantic settings, with their defaults. pydantic reads the whole environment at once."""
     modules = (vars(sys.modules[name]) for name in ("pydantic_settings", "pydantic.env_settings") if name in sys.modules)
@@ -80,10 +90,7 @@ def model_variables(roots: tuple[str, ...]) -> Iterator[tuple[str, object]]:
         models += model.__subclasses__()
         # A module that failed to load is gone.
         if model.__module__ not in sys.modules or str(sys.modules[model.__module__].__file__).startswith(roots):
-            prefix = getattr(model, "model_config", {}).get("env_prefix", "")
-            for name, field in (model.model_fields if hasattr(model, "model_fields") else model.__fields__).items():
-                alias = getattr(field, "validation_alias", None)
-                yield (alias if isinstance(alias, str) else prefix + name).upper(), field.default
+            yield from ((name, field.default) for name, field in model_fields(model))
 
 
 def queues_in(value: object) -> Iterator[str]:
@@ -109,7 +116,7 @@ def describe_celery(app: Any) -> dict[str, Any]:
     return {
         "queues": list(dict.fromkeys(map(str, queues))),
         "has_router": any(isinstance(router, str) or callable(router) or hasattr(router, "route_for_task") for router in routers),
-        "tasks": {task.name: task.__module__ for task in tasks},
+        "declared": [str(getattr(queue, "name", queue)) for queue in conf.task_queues or ()],
         "schedule": [str(entry.get("task", "")) for entry in (conf.beat_schedule or {}).values()],
         "scheduler": "" if conf.beat_scheduler == "celery.beat:PersistentScheduler" else str(conf.beat_scheduler),
         "is_eager": bool(conf.task_always_eager),
@@ -151,30 +158,29 @@ def describe_flask() -> dict[str, Any]:
     return {"is_debug": any(one.debug for one in gc.get_objects() if issubclass(type(one), flask.Flask))} if flask else {}
 
 
-def describe_error(error: Any, roots: tuple[str, ...], unset: list[str]) -> str:
-    """Return an error with its last line in the application. The fields that pydantic-settings misses are added to `unset`."""
+def describe_error(error: Any, roots: tuple[str, ...], unset: list[str]) -> dict[str, str]:
+    """Return an error, and its last line in the application. The fields that pydantic-settings misses are added to `unset`."""
     # logging.config, for example, hides a missing package behind an error of its own.
     cause = error
     for _ in range(5):
         cause = cause.__cause__ or cause
     error = cause if isinstance(cause, ModuleNotFoundError) else error
-    frames = list(traceback.walk_tb(error.__traceback__))
-    places = [
-        f" ({os.path.relpath(frame.f_code.co_filename)}:{line})" for frame, line in frames if frame.f_code.co_filename.startswith(roots)
-    ]
+    own = [frame for frame in traceback.extract_tb(error.__traceback__) if frame.filename.startswith(roots)]
     text = str(error)
     if type(error).__module__.startswith("pydantic") and hasattr(error, "errors"):
-        model = type(frames[-1][0].f_locals.get("self"))
-        prefix, fields = getattr(model, "model_config", {}).get("env_prefix", ""), getattr(model, "model_fields", {})
-        problems = []
+        model = type(list(traceback.walk_tb(error.__traceback__))[-1][0].f_locals.get("self"))
+        prefix, fields, problems = getattr(model, "model_config", {}).get("env_prefix", ""), dict(model_fields(model)), []
         for problem in error.errors():
             name = "__".join(map(str, problem["loc"]))
-            name = (prefix + name if name in fields else name).upper()
-            unset += [name] if problem["type"].endswith("missing") else []
+            name = (prefix + name if problem["loc"] and problem["loc"][0] in getattr(model, "model_fields", {}) else name).upper()
+            # A nested model is missing as a whole if none of its variables is set.
+            nested = [one for one, field in fields.items() if one.startswith(f"{name}__") and getattr(field, "is_required", bool)()]
+            unset += (nested or [name]) if problem["type"].endswith("missing") else []
             # pydantic's own text quotes parts of the values.
-            problems.append(f"{name}: {problem['msg']}")
+            problems.append(f"{', '.join(nested or [name])}: {problem['msg']}")
         text = "; ".join(problems)
-    return f"{type(error).__name__}{''.join(places[-1:])}: {text}"
+    place = "".join(f"{os.path.relpath(frame.filename)}:{frame.lineno}: {frame.line}" for frame in own[-1:])
+    return {"error": f"{type(error).__name__}: {text}", "place": place}
 
 
 @contextmanager
@@ -186,23 +192,31 @@ def section(subject: str, found: dict[str, Any]) -> Iterator[None]:
         found.setdefault("gaps", []).append(f"{subject} ({type(error).__name__}: {error})")
 
 
-def main(report: str, application: str, setup: str, writable: str, jit: str, *roots: str) -> None:
-    """Load the application as a worker does, and write the report."""
+def main(
+    report: str, application: str, setup: str, include: list[str], own: list[str], writable: list[str], jit: bool, watch: bool
+) -> None:
+    """Load the application and the modules in `include` as a worker does, and write the report.
+
+    `own` has the directories and files of the application's code. `jit` allows compilation at run time, and `watch` records variables.
+    """
+    roots = tuple(own)
     unset: list[str] = []
-    read: list[str] = []
     written: list[str] = []
     found: dict[str, Any] = {}
     try:
         from celery_platform._bootstrap import discovery
 
-        watch_environment(roots, unset, read)
-        watch_writes(written, json.loads(writable))
+        if watch:
+            watch_environment(roots, unset)
+        watch_writes(written, writable)
         if not jit:
             deny_executable_memory()
         app = discovery.find(application, setup)
         # Django's system checks may need the database.
         os.environ["CELERY_SKIP_CHECKS"] = "1"
         app.loader.import_default_modules()
+        for module in include:
+            app.loader.import_task_module(module)
         if getattr(getattr(sys.modules.get("django.conf"), "settings", None), "configured", False):
             # These two need none. They import the views and template tags, and with them further tasks.
             for tag in ("urls", "templates"):
@@ -212,10 +226,11 @@ def main(report: str, application: str, setup: str, writable: str, jit: str, *ro
     except (Exception, SystemExit) as error:
         found["error"] = type(error).__name__
         with section("the error", found):
-            found["error"] = describe_error(error, roots, unset)
+            found |= describe_error(error, roots, unset)
     else:
         found["modules"] = list(sys.modules)
-        with section("Celery's tasks, queues and schedule", found):
+        found["tasks"] = {name: task.__module__ for name, task in app.tasks.items() if not name.startswith("celery.")}
+        with section("Celery's queues and schedule", found):
             found |= describe_celery(app)
         with section("Flask's debug mode", found):
             found |= describe_flask()
@@ -225,11 +240,11 @@ def main(report: str, application: str, setup: str, writable: str, jit: str, *ro
         defaults = dict(model_variables(roots))
         unset[:0] = [name for name in defaults if name not in os.environ]
         found["defaults"] = {name: value for name, value in defaults.items() if isinstance(value, str)}
-    found |= {"read": list(dict.fromkeys(reversed(read))), "unset": list(dict.fromkeys(reversed(unset))), "written": written}
+    found |= {"unset": list(dict.fromkeys(reversed(unset))), "written": written}
     Path(report).write_text(json.dumps(found, default=str, skipkeys=True))
 
 
 if __name__ == "__main__":
-    main(*sys.argv[1:])
+    main(sys.argv[1], **json.loads(sys.argv[2]))
     # The application may have started threads.
     os._exit(0)

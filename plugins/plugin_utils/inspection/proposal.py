@@ -9,10 +9,11 @@ from pathlib import Path
 from ...module_utils.builds.build_system import pyproject
 from ...module_utils.host import load_errors
 from ..inventories.application_environment import PLAIN, escaped
-from . import blame, broker, database, env_file, missing_modules, native, variables, verdict, workers
+from . import broker, database, native, variables, verdict, workers
+from .commands import SETTINGS
 from .installation import DEBIAN_PYTHONS, Installation
-from .loading import Loaded, examine, run
-from .questions import INIT, Obstacle, listed, printable
+from .loading import CONNECTION_ERROR, READ_ONLY, Loaded, examine, run
+from .questions import Obstacle, listed, printable
 from .result import Proposal
 from .search import DEVELOPMENT, Findings
 
@@ -30,7 +31,10 @@ def propose(installation: Installation, *, has_cache: bool = True) -> tuple[Prop
     """
     findings = installation.findings
     loaded, doubts = verdict.choose(installation)
-    questions = [question for question in doubts if not getattr(installation.answers, question.option)]
+    applications = {one.application if one.origin == "--worker" else "" for one in installation.evidence.workers}
+    has_given_application = installation.answers.application or (len(applications) == 1 and all(applications))
+    answered = {"application": has_given_application, "settings": installation.answers.settings or loaded.settings_origin == "--worker"}
+    questions = [question for question in doubts if not answered[question.option]]
     remarks = [str(question) if question in questions else question.problem for question in doubts]
     proposal = Proposal(pins=installation.pins, questions=questions, undecided=[*remarks, *installation.undecided])
     _source(proposal, installation, findings, loaded)
@@ -38,7 +42,6 @@ def propose(installation: Installation, *, has_cache: bool = True) -> tuple[Prop
     proposal.obstacles += installation.obstacles
     for name, value in loaded.production.items():
         proposal.put(PLAIN, name, escaped(value))
-    _beat(proposal, installation, loaded)
     _queues(proposal, installation, loaded)
     if findings.remote_control:
         proposal.settings["celery_app_producer_control"] = True
@@ -58,17 +61,17 @@ def propose(installation: Installation, *, has_cache: bool = True) -> tuple[Prop
     proposal.unchecked += [f"Inspection: init could not read {gap}. Review the settings that depend on it." for gap in loaded.marked.gaps]
     proposal.unchecked[:0] = [*_system_packages(proposal, installation), *broker.remarks(installation, loaded)]
     proposal.undecided, proposal.unchecked = list(map(printable, proposal.undecided)), list(map(printable, proposal.unchecked))
-    proposal.summary = [f"{label:<13}{printable(text)}" for label, text in _summary(proposal, installation, loaded).items() if text]
+    proposal.summary = [f"{label:<13}{printable(text)}" for label, text in _summary(proposal, installation, loaded) if text]
     return proposal, loaded
 
 
-def _summary(proposal: Proposal, installation: Installation, loaded: Loaded) -> dict[str, str]:
+def _summary(proposal: Proposal, installation: Installation, loaded: Loaded) -> list[tuple[str, str]]:
     report, unknown = loaded.marked, "unknown, because the application did not load" if loaded.plain.error else ""
     chosen = "--requirements" if installation.answers.requirements else "nearest to the entry point or its start script"
     scheduler = proposal.settings.get("celery_beat_scheduler") or report.scheduler
-    return {
+    results = {
         "Entry point": f"{loaded.candidate} ({loaded.candidate.origin})",
-        "Settings": loaded.settings_module and f"{loaded.settings_module} ({loaded.settings_modules[loaded.settings_module]})",
+        "Settings": loaded.settings_module and f"{loaded.settings_module} ({loaded.settings_origin})",
         "Pins": f"resolved from {installation.pins_origin}"
         if installation.pins
         else f"{Path(installation.source if '://' not in installation.source else '', installation.requirements_file)} ({chosen})",
@@ -77,6 +80,12 @@ def _summary(proposal: Proposal, installation: Installation, loaded: Loaded) -> 
         "Queues": "; ".join(f"{listed(names)} ({origin})" for origin, names in _queues_by_origin(installation, loaded).items()),
         "Schedule": unknown or f"{len(report.schedule)} in beat_schedule (the loaded application){scheduler and f'; {scheduler}'}",
     }
+    commands = [("Worker" if one.is_worker else "Beat", f"{one} ({one.origin})") for one in installation.evidence.commands]
+    return [
+        *results.items(),
+        *[("Worker", "no command was found; give yours with --worker")] * (not installation.evidence.workers),
+        *commands,
+    ]
 
 
 def _source(proposal: Proposal, installation: Installation, findings: Findings, loaded: Loaded) -> None:
@@ -88,6 +97,8 @@ def _source(proposal: Proposal, installation: Installation, findings: Findings, 
     # Wheels from an index are tagged manylinux.
     compiled = [one.name for one in installation.distributions() if re.search(r"(?m)^Tag: .*-linux_", one.read_text("WHEEL") or "")]
     settings |= installation.lock_settings | native.debian_packages(installation.packages, compiles=bool(compiled))
+    if "django.contrib.gis.gdal" in loaded.plain.modules:
+        proposal.add("celery_app_packages", "gdal-bin")
     if compiled:
         proposal.unchecked.append(
             f"Build: {listed(compiled)} compiled on this machine. The hosts get a compiler, but may need further celery_app_build_packages."
@@ -110,31 +121,22 @@ def _source(proposal: Proposal, installation: Installation, findings: Findings, 
 
 
 def _load_failure(installation: Installation, loaded: Loaded) -> Obstacle:
-    error = loaded.plain.error
-    if blame.CONNECTION_ERROR.search(error):
+    error, evidence = loaded.plain.error, variables.failure_evidence(loaded)
+    if loaded.settings_module and loaded.variables.get(SETTINGS) != loaded.production.get(SETTINGS):
+        evidence += f"\nIt was loaded with the settings {loaded.settings_module}, which are a guess and not in the inventory."
+    if CONNECTION_ERROR.search(error):
         problem = "The application connects to a server while it loads, so only a deploy can check it, and its queues are unknown"
-        return Obstacle(f"{problem}:\n{error}", "celery-stack deploy")
-    if load_errors.MISSING_LIBRARY.search(error):
-        return Obstacle(f"The application needs a system library. Install it on this machine, and add it to celery_app_packages:\n{error}")
-    if load_errors.EXECUTABLE_MEMORY.search(error):
-        return Obstacle(f"{load_errors.ALLOW_JIT} in main.yml:\n{error}")
-    if blame.READ_ONLY in error:
-        return variables.write_refusal(error)
-    if loaded.blamed:
-        problem = f"The application could not be loaded. Its error mentions {listed(loaded.blamed)}, so set a value that it accepts"
-        return Obstacle(f"{problem}:\n{error}", variables.set_command(loaded.blamed, installation.answers.secrets))
+    elif load_errors.MISSING_LIBRARY.search(error):
+        problem = "The application needs a system library. Install it on this machine, and add it to celery_app_packages"
+    elif load_errors.EXECUTABLE_MEMORY.search(error):
+        problem = f"{load_errors.ALLOW_JIT} in main.yml"
+    elif READ_ONLY in error:
+        return variables.write_refusal(loaded.plain.failure)
+    else:
+        problem = "The application could not be loaded"
     if installation.build_error:
-        problem = "The application's own package cannot be built, and it does not load from its directory either"
-        return Obstacle(f"{problem}:\n{installation.build_error}\n{error}")
-    if blame.CODE_ERROR.match(error):
-        error += missing_modules.advice(installation, error)
-        return Obstacle(f"The application could not be loaded. Correct its code or its dependencies:\n{error}")
-    error += variables.reads(loaded, "CONFIG|(?<!DJANGO_)SETTINGS")
-    read = [name for name in loaded.plain.read if env_file.NAME.fullmatch(name) and not env_file.RESERVED.fullmatch(name)]
-    if last := [name for name in read if name not in loaded.production][:1]:
-        problem = f"The application could not be loaded. The cause is unknown, but the last variable that it read was {last[0]}"
-        return Obstacle(f"{problem}:\n{error}", variables.set_command(last, installation.answers.secrets))
-    return Obstacle(f"The application could not be loaded, perhaps for lack of a variable:\n{error}", f"{INIT} --env-file FILE")
+        evidence += f"\nIt was loaded from its directory, because its own package cannot be built:\n{installation.build_error}"
+    return Obstacle(f"{problem}:\n{evidence}")
 
 
 def _system_packages(proposal: Proposal, installation: Installation) -> Iterator[str]:
@@ -168,17 +170,9 @@ def _python(proposal: Proposal, installation: Installation) -> None:
         proposal.undecided.append(f"Python: {named[1]} names {named[0]}, but the hosts will run {installation.python}.")
 
 
-def _beat(proposal: Proposal, installation: Installation, loaded: Loaded) -> None:
-    if schedulers := [command.scheduler for command in installation.evidence.commands if PLAIN_NAME.fullmatch(command.scheduler)]:
-        aliases = {"django": "django_celery_beat.schedulers:DatabaseScheduler", "redbeat": "redbeat.RedBeatScheduler"}
-        proposal.settings["celery_beat_scheduler"] = aliases.get(schedulers[0], schedulers[0])
-    elif loaded.marked.has_beat_app and not loaded.marked.scheduler:
-        proposal.undecided.append("Schedule: django-celery-beat is installed, but its entries run only if you set celery_beat_scheduler.")
-
-
 def _queues_by_origin(installation: Installation, loaded: Loaded) -> dict[str, list[str]]:
     sources = [("the loaded application", loaded.marked.queues) if loaded.marked.queues else ("Celery's default", ["celery"])]
-    sources += [(worker.file, list(worker.queues)) for worker in installation.evidence.workers]
+    sources += [(worker.origin, worker.names("--queues")) for worker in installation.evidence.workers]
     sources.append(("queue= in the source", sorted(installation.findings.queues)))
     found: dict[str, list[str]] = {}
     for origin, names in sources:
@@ -193,8 +187,11 @@ def _queues(proposal: Proposal, installation: Installation, loaded: Loaded) -> N
     proposal.settings["celery_app_queues"] = queues
     if loaded.marked.queues[:1] == queues[:1]:
         proposal.settings["celery_app_default_queue"] = queues[0]
-    proposal.settings["celery_worker_list"], remarks = workers.propose(installation.evidence.workers, queues)
+    settings, remarks = workers.propose(installation.evidence.commands, queues, loaded.marked.declared)
+    proposal.settings |= settings
     proposal.undecided += remarks
+    if loaded.marked.has_beat_app and not loaded.marked.scheduler and "celery_beat_scheduler" not in settings:
+        proposal.undecided.append("Schedule: django-celery-beat is installed, but its entries run only if you set celery_beat_scheduler.")
     if loaded.marked.has_router:
         proposal.unchecked.append("Queues: a function routes the tasks. Add the queues that it returns to celery_app_queues and a worker.")
     if places := installation.findings.computed_queues:
@@ -248,9 +245,7 @@ def _build_commands(proposal: Proposal, installation: Installation, loaded: Load
 def _missing_tasks(proposal: Proposal, installation: Installation, loaded: Loaded) -> None:
     if unknown := verdict.unknown_tasks(installation, loaded):
         proposal.unchecked.append(f"Tasks: the source sends or schedules these, but the workers would not know them: {listed(unknown)}.")
-    root = loaded.candidate.root
-    paths = [file.relative_to(root).with_suffix("") for file in installation.findings.task_files if file.is_relative_to(root)]
-    if unused := {".".join(path.parts).removesuffix(".__init__") for path in paths} - set(loaded.marked.modules):
+    if unused := installation.findings.task_modules(loaded.candidate.root) - set(loaded.marked.modules):
         proposal.unchecked.append(f"Tasks: these modules define tasks, but loading the application did not import them: {listed(unused)}.")
 
 

@@ -4,7 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from dataclasses import dataclass, field
-from typing import Any, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+if TYPE_CHECKING:
+    from .commands import Command
 
 LISTED = 16
 INIT = "celery-stack init"
@@ -19,6 +22,7 @@ class Answers:
     requirements: str = ""
     python: str = ""
     broker: str = ""
+    commands: tuple[Command, ...] = ()
     #: The inventory's settings for the build and the servers, as far as the operator has changed them.
     inventory: dict[str, Any] = field(default_factory=dict)
     #: The variables that the operator has set or imported, and the names of those in the vault.

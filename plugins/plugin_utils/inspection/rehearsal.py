@@ -13,9 +13,8 @@ from typing import Any
 
 from .. import paths
 from ..inventories.password_pipes import serve
-from . import blame
 from .installation import Installation
-from .loading import SWITCHES, Loaded, examine, execute, run
+from .loading import READ_ONLY, SWITCHES, Loaded, examine, execute, run
 from .questions import INIT, Obstacle, listed
 from .result import Proposal
 from .variables import is_writable, set_command, write_refusal
@@ -24,10 +23,12 @@ from .variables import is_writable, set_command, write_refusal
 TRIED_COMMAND = re.compile(r"[\w./ -]+ (collectstatic --noinput|compress)")
 
 
-def _preflight(inventory: Path, project: Path, output: Path, secrets: Sequence[tuple[str, Any]]) -> str:
-    """Return the preflight's error, or an empty string."""
+def _inputs(inventory: Path, project: Path, output: Path, secrets: Sequence[tuple[str, Any]], *, preflight: bool) -> dict[str, Any]:
+    """Return the model's values for a worker, or only an `error`. The credentials are written to the new directory `output`."""
+    output.mkdir()
     values = {"check_settings_without_hosts": True, "__rehearsal_directory": str(output), "ansible_host": "192.0.2.1"}
-    command = [sys.executable, "-m", "ansible", "playbook", "-i", str(inventory), str(paths.PLAYBOOKS / "_rehearsal.yml")]
+    playbooks = [str(paths.PLAYBOOKS / name) for name in ("preflight.yml" if preflight else "_groups.yml", "_rehearsal.yml")]
+    command = [sys.executable, "-m", "ansible", "playbook", "-i", str(inventory), *playbooks]
     for number, (label, secret) in enumerate(secrets):
         command.append(f"--vault-id={label}@{serve(output / f'.vault-{number}', os.fsdecode(secret.bytes))}")
     environment = {name: value for name, value in os.environ.items() if not name.startswith(("CELERY_STACK_", "ANSIBLE_VAULT_"))}
@@ -36,7 +37,20 @@ def _preflight(inventory: Path, project: Path, output: Path, secrets: Sequence[t
     done = subprocess.run(  # noqa: S603
         [*command, "-e", json.dumps(values)], cwd=project, env=environment, stdin=subprocess.DEVNULL, capture_output=True, text=True
     )
-    return (done.stdout + done.stderr).strip() or "It found no worker host." if not (output / ".inputs.json").exists() else ""
+    if done.returncode or not (output / ".inputs.json").exists():
+        return {"error": (done.stdout + done.stderr).strip() or "It found no worker host."}
+    inputs: dict[str, Any] = json.loads((output / ".inputs.json").read_text())
+    for name, value in inputs["credentials"].items():
+        (output / name).write_text(str(value))
+    inputs["variables"] |= {f"{name.upper()}_FILE": str(output / name) for name in inputs["own_credentials"]}
+    inputs["variables"]["CREDENTIALS_DIRECTORY"] = str(output)
+    return inputs
+
+
+def deployed_variables(inventory: Path, project: Path, work: Path, secrets: Sequence[tuple[str, Any]]) -> dict[str, str]:
+    """Return the variables that a deploy of an inventory gives the application; none if the model cannot be evaluated yet."""
+    found = _inputs(inventory, project, work / "credentials", secrets, preflight=False).get("variables", {})
+    return {name: str(value) for name, value in found.items()}
 
 
 def rehearse(
@@ -44,21 +58,18 @@ def rehearse(
 ) -> None:
     """Add the errors of the checks to the proposal's obstacles, and their warnings to its remarks."""
     installation.announce("Running the deploy's checks")
-    (output := installation.work / "credentials").mkdir()
-    if error := _preflight(inventory, project, output, secrets):
-        proposal.obstacles.append(Obstacle(f"The preflight fails. Correct this:\n{error}"))
+    inputs = _inputs(inventory, project, installation.work / "credentials", secrets, preflight=True)
+    if "error" in inputs:
+        proposal.obstacles.append(Obstacle(f"The preflight fails. Correct this:\n{inputs['error']}"))
         return
-    inputs = json.loads((output / ".inputs.json").read_text())
-    for name, value in inputs["credentials"].items():
-        (output / name).write_text(str(value))
     # The servers do not exist yet, and this machine's own must not be mistaken for them.
     urls = {name: url for name in ("broker_url", "result_backend") if (url := inputs["settings"][name])}
     settings = inputs["settings"] | {name: re.sub(r"^(redis|sentinel|amqp)s?://.*", _absent_server, url) for name, url in urls.items()}
     # The stand-ins for missing variables let the check reveal further obstacles.
     variables = {name: loaded.variables[name] for name in loaded.required if proposal.obstacles}
-    variables |= {name: value.replace(proposal.state, str(installation.work / "home")) for name, value in inputs["variables"].items()}
-    variables |= {f"{name.upper()}_FILE": str(output / name) for name in inputs["own_credentials"]} | {"CREDENTIALS_DIRECTORY": str(output)}
-    variables["PYTHONPATH"] = os.pathsep.join(str(installation.directory / folder) for folder in (".", *inputs["python_path"]))
+    variables |= {name: str(value).replace(proposal.state, str(installation.work / "home")) for name, value in inputs["variables"].items()}
+    folders = (".", *inputs["python_path"], variables.get("PYTHONPATH", "."))
+    variables["PYTHONPATH"] = os.pathsep.join(str(installation.directory / folder) for folder in folders)
     if inputs["install"] and installation.build_error:
         problem = "The application's own package cannot be built. Correct that, or put `celery_app_install: false` into main.yml"
         proposal.obstacles.append(Obstacle(f"{problem}:\n{installation.build_error}"))
@@ -81,8 +92,8 @@ def _files(proposal: Proposal, installation: Installation, loaded: Loaded, varia
     report = examine(installation, loaded.candidate, variables)
     tried = [command for command in commands if TRIED_COMMAND.fullmatch(command)]
     root = report.paths.get("STATIC_ROOT", str(installation.work))
-    if blame.READ_ONLY in report.error or (tried and not is_writable(root, installation)):
-        proposal.obstacles.append(write_refusal(report.error or f"STATIC_ROOT is {root}"))
+    if READ_ONLY in report.error or (tried and not is_writable(root, installation)):
+        proposal.obstacles.append(write_refusal(report.failure or f"STATIC_ROOT is {root}"))
         return
     # A trial must not write elsewhere on this machine.
     if report.error or not Path(root).is_relative_to(installation.work):
@@ -105,10 +116,6 @@ def _obstacle(output: str, installation: Installation, loaded: Loaded) -> Obstac
     refused = dict.fromkeys(re.findall(r"(?m)^([a-z_]+): ", error.partition("as it does on plain Celery.")[2]))
     if "task_always_eager" in refused and (names := list(filter(SWITCHES["is_eager"].fullmatch, loaded.read))):
         return Obstacle(f"{problem}\nThe application reads {listed(names)}. Set a value that turns off eager mode.", set_command(names))
-    if "task_always_eager" in refused and loaded.plain.read:
-        problem += (
-            f"\nIf one of these variables controls eager mode, set it with `celery-stack variables set`: {listed(loaded.plain.read)}."
-        )
     # Accepting these would only hide that no task reaches its worker.
     if refused and not {"task_always_eager", "task_queues"} & {*refused}:
         return Obstacle(problem, f"{INIT} --accept {','.join(refused)}")

@@ -17,7 +17,7 @@ RELEVANT = re.compile(r"(?i)celery|queue\s*=|send_task|def setup\(|execute_from_
 IMPORT = re.compile(r"(?m)^\s*(?:from|import) +(\w[\w.]*)")
 TASK = re.compile(r"(?m)^@(\w+\.task|shared_task)\b")
 REMOTE_CONTROL = re.compile(r"\bcontrol\.(inspect|revoke|terminate)\b|\bAsyncResult\([^\n]*\)\.revoke\(|\b\w*(task|result)\.revoke\(")
-SETTINGS_MODULE = re.compile(r"""setdefault\(\s*["']DJANGO_SETTINGS_MODULE["'],\s*f?["']([\w.]+)""")
+SETTINGS_MODULE = re.compile(r"""setdefault\(\s*["']DJANGO_SETTINGS_MODULE["'],\s*f?["']([\w.-]+)""")
 #: These match the names of files, settings modules and extras.
 DEVELOPMENT = re.compile(r"(?i)(^|[/._-])(dev|develop|development|devdocs|local|tests?|testing|docs?|lint|ci)($|[/._-])")
 PRODUCTION = re.compile(r"(?i)(^|[/._-])prod(uction)?(config|settings)?($|[/._-])")
@@ -71,6 +71,11 @@ class Findings:
     #: The modules that inspect workers or revoke tasks.
     remote_control: list[str] = field(default_factory=list)
 
+    def task_modules(self, root: Path, but: Path | None = None) -> set[str]:
+        """Return the modules below an import root that define tasks."""
+        paths = [file.relative_to(root).with_suffix("") for file in self.task_files if file.is_relative_to(root) and file != but]
+        return {".".join(path.parts).removesuffix(".__init__") for path in paths}
+
 
 def search(files: Iterable[Path], top: Path) -> Findings:
     """Search Python files, which are below `top`."""
@@ -88,7 +93,7 @@ def search(files: Iterable[Path], top: Path) -> Findings:
         if not RELEVANT.search(text) and not REMOTE_CONTROL.search(text):
             continue
         root, module = _module_of(file, top, used)
-        if not all(part.isidentifier() for part in module.split(".")):
+        if not all(part.replace("-", "_").isidentifier() for part in module.split(".")):
             continue
         if REMOTE_CONTROL.search(text):
             found.remote_control.append(module)

@@ -15,6 +15,7 @@ from packaging.requirements import Requirement
 from ...module_utils.builds import pins
 from ...module_utils.builds.requirements_file import BadRequirements, Line, parse
 from .manifests import KEEP_OPTIONS, Manifest
+from .questions import Obstacle
 
 #: The packages whose pins may have to move with Celery's, in the order in which they are tried.
 RELATED = (
@@ -24,7 +25,7 @@ RELATED = (
 
 
 def _new_pins(lines: list[Line], names: Collection[str], python: str, runtime: Path) -> list[str]:
-    """Return the pins that change if these packages are upgraded; none if no versions fit together."""
+    """Return the pins that change if these packages are upgraded. Raises BadRequirements if no versions fit together."""
     pinned = {line.name: line.requirement for line in lines if line.requirement and not line.requirement.url and not line.is_constraint}
     for count in range(len(RELATED) + 1):
         free = {name for name in pinned if name in names or re.fullmatch("|".join(RELATED[:count]), name)}
@@ -32,6 +33,8 @@ def _new_pins(lines: list[Line], names: Collection[str], python: str, runtime: P
         try:
             resolved = pins.resolve([bare.get(name, str(requirement)) for name, requirement in pinned.items()], python, runtime, {})
         except BadRequirements:
+            if count == len(RELATED):
+                raise
             continue
         found = {line.name: line.version for line in applicable(parse(resolved, "pins", runtime), python) if line.name in free}
         return [f"{bare[name]}=={version}" for name, version in found.items() if not pinned[name].specifier.contains(version)]
@@ -48,21 +51,23 @@ def applicable(lines: list[Line], python: str) -> list[Line]:
     ]
 
 
-def command(manifest: Manifest, lines: list[Line], wanted: list[str], python: str, runtime: Path) -> str:
-    """Return a shell command that satisfies the requirements `wanted`, such as celery>=5.4; '' if none was found."""
+def obstacle(problem: str, manifest: Manifest, lines: list[Line], wanted: list[str], python: str, runtime: Path) -> Obstacle:
+    """Return a problem with the command that satisfies `wanted`, such as celery>=5.4, or with the reason why there is none."""
     extras = {line.name: line.requirement.extras for line in lines if line.requirement}
     needs = [Requirement(one) for one in wanted]
     for need in needs:
         need.extras = extras.get(need.name, set())
     tools = {"uv.lock": "uv add --no-sync", "poetry.lock": "poetry add --lock", "Pipfile.lock": "pipenv upgrade"}
     if tool := (tools | {"pyproject.toml": "uv add --frozen"}).get(manifest.file):
-        text = f"{tool} {shlex.join(map(str, needs))}"
-    elif manifest.file.endswith(".txt") and (new := _new_pins(applicable(lines, python), [need.name for need in needs], python, runtime)):
-        # pip has no command for this.
-        text = f"printf '%s\\n' {shlex.join(new)} | {_compile(manifest, lines, python)} --overrides -"
-    else:
-        return ""
-    return _in_project(manifest, text)
+        return Obstacle(problem, _in_project(manifest, f"{tool} {shlex.join(map(str, needs))}"))
+    try:
+        new = manifest.file.endswith(".txt") and _new_pins(applicable(lines, python), [need.name for need in needs], python, runtime)
+    except BadRequirements as error:
+        # The first line repeats all requirements.
+        return Obstacle("\n".join([problem, "The upgrade cannot be resolved with the other pins:", *str(error).splitlines()[1:]]))
+    # pip has no command for this.
+    text = new and f"printf '%s\\n' {shlex.join(new)} | {_compile(manifest, lines, python)} --overrides -"
+    return Obstacle(problem, _in_project(manifest, text) if text else "")
 
 
 def pin_command(manifest: Manifest, lines: list[Line], python: str) -> str:

@@ -7,10 +7,10 @@ from collections.abc import Iterable
 from pathlib import Path
 
 from ..inventories.application_environment import PLAIN, SECRET, URL_LISTS, escaped
-from . import blame, database, env_file, importing
-from .entry_points import SETTINGS
+from . import database, env_file, importing
+from .commands import SETTINGS
 from .installation import Installation
-from .loading import DIRECTORY_VARIABLE, REDIS_VARIABLE, SECRET_VARIABLE, Loaded
+from .loading import CONNECTION_ERROR, DIRECTORY_VARIABLE, REDIS_VARIABLE, SECRET_VARIABLE, Loaded
 from .questions import Obstacle, listed
 from .result import Proposal
 
@@ -27,7 +27,8 @@ LISTED_VARIABLES = 60
 def set_command(names: Iterable[str], secrets: Iterable[str] = ()) -> str:
     """Return the command that sets variables. It asks for the secrets, and the operator replaces each VALUE."""
     words = (
-        name if name in secrets or env_file.SECRET_NAME.search(name) or database.role(name) == "url" else f"{name}=VALUE" for name in names
+        name if name in secrets or env_file.SECRET_NAME.search(name) or re.search("UR[IL]|CONNECTION_STRING", name) else f"{name}=VALUE"
+        for name in names
     )
     return f"celery-stack variables set {' '.join(words)}"
 
@@ -109,6 +110,8 @@ def _database(proposal: Proposal, installation: Installation, loaded: Loaded, un
         proposal.settings.pop("celery_app_deploy_commands", None)
     elif answers.is_lab and found.kind != "other":
         _lab_database(proposal, found, names)
+        if found.kind == "postgresql":
+            _lab_extensions(proposal, installation, report.database)
     elif needed := [name for name in names if not has_url or database.role(name) == "url" or name in loaded.required]:
         problem = "The application needs your database, which the playbooks do not install. Each deploy checks that the hosts can connect."
         proposal.obstacles.append(Obstacle(problem, set_command(needed)))
@@ -131,10 +134,21 @@ def _lab_database(proposal: Proposal, found: database.Database, names: list[str]
         )
 
 
+def _lab_extensions(proposal: Proposal, installation: Installation, engine: str) -> None:
+    chosen = installation.answers.inventory
+    release = chosen.get("lab_release") or proposal.settings.get("lab_release", "trixie")
+    for name in database.extensions(engine, installation.packages, installation.files):
+        if release in database.LAB_EXTENSIONS.get(name, ()):
+            proposal.add("lab_postgresql_extensions", name)
+        elif name not in (chosen.get("lab_postgresql_extensions") or ()):
+            problem = f"The application uses the PostgreSQL extension {name}, for which init knows no package in {release}."
+            proposal.obstacles.append(Obstacle(f"{problem} If Debian has one, add the name to lab_postgresql_extensions in main.yml."))
+
+
 def _others(proposal: Proposal, installation: Installation, loaded: Loaded, settled: set[str]) -> None:
-    missing = [name for name in loaded.required if name not in (*settled, *loaded.blamed) and env_file.NAME.fullmatch(name)]
+    missing = [name for name in loaded.required if name not in settled and env_file.NAME.fullmatch(name)]
     # Placeholders count as accepted if the application loads, or gets as far as connecting to a server.
-    is_accepted = not loaded.plain.error or blame.CONNECTION_ERROR.search(loaded.plain.error)
+    is_accepted = not loaded.plain.error or CONNECTION_ERROR.search(loaded.plain.error)
     for name in filter(DIRECTORY_VARIABLE.fullmatch, missing):
         proposal.put(PLAIN, name, f"{proposal.state}/{name.lower()}")
     missing = [name for name in missing if not DIRECTORY_VARIABLE.fullmatch(name)]
@@ -160,6 +174,18 @@ def _others(proposal: Proposal, installation: Installation, loaded: Loaded, sett
             "Environment: these variables are read but not set, so their defaults apply, which may be meant for development: "
             f"{listed(defaulted, LISTED_VARIABLES)}."
         )
+
+
+def failure_evidence(loaded: Loaded) -> str:
+    """Return the facts about an application that does not load: its error, the failing line, and its variables."""
+    unset = [name for name in _unset(loaded) if not env_file.RESERVED.fullmatch(name)]
+    more = f" and {len(unset) - LISTED_VARIABLES} more" if len(unset) > LISTED_VARIABLES else ""
+    lines = {
+        "Unset variables that it read, the last one first": ", ".join(unset[:LISTED_VARIABLES]) + more,
+        "Unset variables for which init tried samples or placeholders": listed(loaded.required, LISTED_VARIABLES),
+        "Variables from the command and the source": listed(f"{name}={value}" for name, value in loaded.production.items()),
+    }
+    return "\n".join([loaded.plain.failure, *(f"{label}: {text}" for label, text in lines.items() if text)])
 
 
 def write_refusal(detail: str) -> Obstacle:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from .evidence import README
 from .installation import Installation
 from .loading import SWITCHES, Loaded, load
 from .questions import InspectionError, Question, listed
@@ -27,6 +26,10 @@ def choose(installation: Installation) -> tuple[Loaded, list[Question]]:
     names = [str(one) for one in (best.candidate, *installation.candidates, *installation.elsewhere)]
     questions = [Question("application", problem, list(dict.fromkeys(names))) for problem in _doubts(installation, best, attempts)]
     modules = list(best.settings_modules)
+    if best.passed_over:
+        installation.undecided.append(f"Settings: {best.passed_over}")
+    if modules and not (best.plain.error or best.plain.tasks):
+        questions.insert(0, Question("settings", f"{best.candidate} has no tasks with the settings {modules[0]}.", modules))
     if len(modules) > 1:
         questions.append(Question("settings", "Several settings modules could be the one for production.", modules))
     if best.plain.is_debug:
@@ -46,13 +49,11 @@ def _doubts(installation: Installation, best: Loaded, attempts: list[Loaded]) ->
     rivals += [one for one in (attempts[1:] if report.error else attempts[: attempts.index(best)]) if one.plain.error]
     if (rivals and not installation.failure) or installation.elsewhere:
         yield "The source has several Celery applications."
-    if is_guess and (
-        workers := [worker for worker in installation.evidence.workers if worker.application and not README.match(worker.file)]
-    ):
-        yield f"{workers[0].file} starts {workers[0].application}, which is not a module in the source."
+    if is_guess and (workers := [one for one in installation.evidence.workers if one.application]):
+        yield f"{workers[0].origin} starts {workers[0].application}, which is not a module in the source."
     if report.error:
         return
-    if not report.tasks:
+    if not report.tasks and not best.settings_module:
         yield f"{best.candidate} has no tasks."
     for sent in sorted(unknown_tasks(installation, best)):
         if similar := [name for name in report.tasks if _has_other_prefix(name, sent)]:

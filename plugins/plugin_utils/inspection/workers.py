@@ -1,60 +1,81 @@
-"""Translates the command lines of a team's workers into `celery_worker_list`."""
+"""Translates the command lines of a team's workers and beat into inventory settings."""
 
 from __future__ import annotations
 
+import math
 import re
+from collections.abc import Callable, Sequence
 from typing import Any
 
-from .evidence import Command
+from ..inventories.application_environment import escaped
+from ..model.application.runtime import SOFT_TIME_LIMIT, TIME_LIMIT, time_limit
+from .commands import Command
 from .questions import listed
 
-SHORT = {"-c": "--concurrency", "-P": "--pool", "-O": "--optimization", "-I": "--include"}
-NUMBERS = ("--concurrency", "--time-limit", "--soft-time-limit", "--max-memory-per-child")
-PASSED_ON = ("--include", "--max-tasks-per-child", "--optimization", "--prefetch-multiplier")
-#: Options that are read elsewhere, or that a systemd unit replaces.
-COVERED = re.compile(r"-[AQBEnfD]|--(app|queues|beat|scheduler|workdir|hostname|(task-)?events|logfile|pidfile|detach|[ug]id)")
-OPTION = re.compile(r"(?:^|\s)(--[\w-]+|-[A-Za-z])[= ]? *([^\s-]\S*)?")
+PASSED_ON = {"--include": r"[\w.,-]+", "--max-tasks-per-child": r"\d+", "--optimization": "default|fair", "--prefetch-multiplier": r"\d+"}
+#: Options that decide other settings than a worker's. An inventory of `init` always has beat.
+READ_ELSEWHERE = ("--app", "--beat", "--workdir", "--queues", "--exclude-queues")
+SCHEDULERS = {"django": "django_celery_beat.schedulers:DatabaseScheduler", "redbeat": "redbeat.RedBeatScheduler"}
 
 
-def _options(command: Command) -> tuple[dict[str, Any], list[str]]:
-    """Return a worker's settings, and its options that have none."""
+def shared_variables(commands: Sequence[Command]) -> dict[str, str]:
+    """Return the variables that every worker's command sets, with the first one's values."""
+    sets = [command.variables for command in commands if command.is_worker]
+    return {name: value for first in sets[:1] for name, value in first.items() if all(name in other for other in sets)}
+
+
+def _worker(take: Callable[[str, str], str], has_pool: bool) -> dict[str, Any]:
+    """Return a worker's settings. `take` removes and returns an option's value if it matches a pattern."""
     found: dict[str, Any] = {}
-    unused = []
-    for written, value in OPTION.findall(command.arguments):
-        option = SHORT.get(written, written)
-        if option in NUMBERS and re.fullmatch(r"[1-9]\d*", value):
-            found[option[2:].replace("-", "_")] = int(value)
-        elif option == "--autoscale" and (bounds := re.fullmatch(r"(\d+)(?:,(\d+))?", value)):
-            found |= {"concurrency": max(int(bounds[2] or 0), 1), "concurrency_max": int(bounds[1])}
-        elif option == "--pool" and value in ("prefork", "threads", "solo", "gevent"):
-            found["pool"] = value
-        elif option in PASSED_ON and re.fullmatch(r"[\w.,]+", value):
-            found.setdefault("arguments", []).append(f"{option}={value}")
-        elif not COVERED.fullmatch(option) and value.lower() != "info":
-            # Another value may be a broker's URL.
-            unused.append(f"{option} {value}" if re.fullmatch(r"[\w${}]+", value) else option)
+    if pool := take("--pool", "prefork|processes|threads|solo|gevent"):
+        found["pool"] = pool.replace("processes", "prefork")
     # A thousand green threads must not become a thousand processes.
-    if any(option.startswith("--pool") for option in unused) and found.pop("concurrency", None):
-        unused.append("--concurrency")
-    return found, unused
+    if (pool or not has_pool) and (number := take("--concurrency", r"[1-9]\d*")):
+        found["concurrency"] = int(number)
+    if (found.get("pool") == "prefork" or not has_pool) and (text := take("--autoscale", r"(?=.*[1-9])\d+(,\d+)?")):
+        low, high = sorted(max(int(bound), 1) for bound in f"{text},0".split(",")[:2])
+        found |= {"concurrency": low} | ({"concurrency_max": high} if high > low else {})
+    # Celery's memory limit is in KiB, and the inventory's in MiB.
+    for option, unit in (("--time-limit", 1), ("--soft-time-limit", 1), ("--max-memory-per-child", 1024)):
+        if number := take(option, r"(?=.*[1-9])\d+(\.\d*)?"):
+            found[option[2:].replace("-", "_")] = math.ceil(float(number) / unit)
+    # The preflight compares a limit with the default of the other. A worker's limit of 0 leaves it to the application.
+    if found.get("time_limit", math.inf) <= SOFT_TIME_LIMIT:
+        found.setdefault("soft_time_limit", 0)
+    if found.get("soft_time_limit", 0) >= TIME_LIMIT:
+        found.setdefault("time_limit", time_limit(found["soft_time_limit"], None))
+    arguments = [f"{option}={value}" for option, pattern in PASSED_ON.items() if (value := take(option, pattern))]
+    return found | ({"arguments": arguments} if arguments else {})
 
 
-def propose(commands: list[Command], queues: list[str]) -> tuple[list[dict[str, Any]], list[str]]:
-    """Return workers that consume all queues, and remarks on the differences from the commands. The default queue comes first."""
-    claimed = {name for command in commands for name in command.queues}
-    rest = [name for name in queues if name not in claimed or name == queues[0]]
+def propose(commands: Sequence[Command], queues: list[str], declared: Sequence[str] = ()) -> tuple[dict[str, Any], list[str]]:
+    """Return the settings for beat and for workers that consume all queues, and remarks on the differences from the commands.
+
+    `queues` begins with the default queue. A worker without -Q consumes the `declared` ones.
+    """
+    claimed, shared = {name for command in commands for name in command.names("--queues")}, shared_variables(commands)
+    rest = [name for name in queues if name not in claimed or name in (declared or queues[:1])]
+    settings: dict[str, Any] = {}
     workers: list[dict[str, Any]] = []
-    remarks, files = [], dict[frozenset[str], str]()
-    for command in dict.fromkeys(commands):
-        own = [name for name in command.queues if name in queues] or list(rest)
-        options, unused = _options(command)
-        # A Procfile and a Compose file often describe the same worker.
-        if (first := files.setdefault(frozenset(own), command.file)) == command.file and {"queues": own, **options} not in workers:
-            workers.append({"queues": own, **options})
-        elif options and {"queues": own, **options} not in workers:
-            remarks.append(f"Workers: the options for {listed(own)} come from {first}. {command.file} has others.")
-        if unused:
-            remarks.append(f"Workers: these options in {command.file} were not copied: {listed(unused)}. See celery_worker_list.")
+    remarks = []
+    for command in commands:
+        left = {name: value for name, value in command.options.items() if name not in READ_ELSEWHERE}
+
+        def take(option: str, pattern: str, left: dict[str, str] = left) -> str:
+            return left.pop(option) if re.fullmatch(pattern, left.get(option, "")) else ""
+
+        if scheduler := take("--scheduler", r"\w[\w.:]*"):
+            settings["celery_beat_scheduler"] = SCHEDULERS.get(scheduler, scheduler)
+        if interval := take("--max-interval", r"[1-9]\d*"):
+            settings["celery_beat_max_interval"] = int(interval)
+        variables = {name: escaped(value) for name, value in command.variables.items() if shared.get(name) != value}
+        if command.is_worker:
+            own = [name for name in command.names("--queues") if name in queues] or rest
+            worker = {"queues": [name for name in own if name not in command.names("--exclude-queues")]}
+            worker |= _worker(take, "--pool" in left) | ({"environment": variables} if variables else {})
+            workers += [worker] if worker["queues"] and worker not in workers else []
+        if lost := [*left, *command.withheld, *(() if command.is_worker else variables)]:
+            remarks.append(f"Not carried over from `{command}`: {listed(lost, len(lost))}.")
     workers = workers or [{"queues": list(queues)}]
     if orphans := [name for name in queues if not any(name in worker["queues"] for worker in workers)]:
         workers[0]["queues"] += orphans
@@ -65,4 +86,4 @@ def propose(commands: list[Command], queues: list[str]) -> tuple[list[dict[str, 
     for number, worker in enumerate(workers, 1):
         name = "default" if queues[0] in worker["queues"] else re.sub(r"(?a)\W", "_", worker["queues"][0])
         named[f"{name}{number}" if name in named else name] = worker
-    return [{"name": name, **worker} for name, worker in named.items()], remarks
+    return settings | {"celery_worker_list": [{"name": name, **worker} for name, worker in named.items()]}, remarks

@@ -32,6 +32,7 @@ class Kind(Enum):
     SWITCH = "yes or no"
     NUMBER = "a whole number"
     LIST = "a list, or names separated by commas"
+    REPEATED = "text, or a list of texts"
     WORDS = "a command with balanced quotes"
     SUBCOMMAND = "a subcommand with valid options and balanced quotes"
     PATTERN = "a regular expression"
@@ -108,7 +109,9 @@ class Option:
             items = re.split(r"[,\s]+", value) if isinstance(value, str) else value
             if isinstance(items, list | tuple) and all(isinstance(item, str | int) for item in items):
                 return [str(item) for item in items if item != ""]
-        elif self.kind is Kind.WORDS and isinstance(value, list | tuple):
+        elif self.kind is Kind.REPEATED and isinstance(value, str):
+            return [value]
+        elif self.kind in (Kind.WORDS, Kind.REPEATED) and isinstance(value, list | tuple):
             return [*map(str, value)]
         elif self.kind is Kind.SUBCOMMAND and isinstance(value, Mapping) and set(value) == Invocation.__required_keys__:
             return value

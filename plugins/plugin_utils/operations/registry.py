@@ -63,6 +63,8 @@ SET_UP = (
         "Inspect the application in the current directory, and start or continue a project.",
         (
             Option("source", "init_source", "The application to inspect: a directory, a Git repository or a requirement."),
+            Option("worker", "init_worker", "A worker's command, such as 'celery -A shop worker -Q mail'. Can be repeated.", Kind.REPEATED),
+            Option("beat", "init_beat", "The command of beat, such as 'celery -A shop beat -S django'.", Kind.REPEATED),
             Option("application", "init_application", "The argument of `celery -A`, if the inspection cannot decide it."),
             Option("settings", "init_settings", "Django's settings module for production."),
             Option("requirements", "init_requirements", "The lock file or requirements file, relative to the source."),

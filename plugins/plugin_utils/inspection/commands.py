@@ -1,0 +1,138 @@
+"""Reads the command line of a worker or of beat as Celery does, whether it comes from an option of `init` or from a launch file."""
+
+from __future__ import annotations
+
+import re
+import shlex
+from collections.abc import Iterator
+from contextlib import suppress
+from dataclasses import dataclass, field
+from itertools import groupby
+from pathlib import Path
+
+from . import env_file, importing
+from .questions import InspectionError
+
+#: Celery's further spellings of its options. For beat, -S is --scheduler.
+ALIASES = {"-A": "--app", "-b": "--broker", "-B": "--beat", "-c": "--concurrency", "-I": "--include", "-O": "--optimization"}
+ALIASES |= {"-P": "--pool", "-Q": "--queues", "-X": "--exclude-queues"}
+#: The options that take no value.
+FLAG = re.compile(
+    r"-[BCDEq]|--(beat|detach|disable-prefetch|discard|purge|(task-)?events|no-color|quiet|skip-checks|version"
+    r"|without-(gossip|mingle|heartbeat)|(no-)?enable-remote-control)"
+)
+#: The options whose values are printed and recorded. Any other value may be a secret.
+SHOWN = re.compile(
+    r"-[AcIlnOPQSX]|--(app|autoscale|concurrency|(exclude-)?queues|hostname|include|loglevel|max-(interval|(memory|tasks)-per-child)"
+    r"|optimization|pool|prefetch-multiplier|scheduler|(soft-)?time-limit|workdir)"
+)
+PROGRAM = re.compile(r"(.*[=/])?(celery|\$\{?CELERY_BIN\}?)")
+ASSIGNMENT = re.compile(r"([A-Z][A-Z0-9_]*)=(.*)", re.DOTALL)
+MODULE = re.compile(r"[\w-]+(\.[\w-]+)*(:\w+)?")
+SETTINGS = "DJANGO_SETTINGS_MODULE"
+WITHHELD = "..."
+
+
+@dataclass
+class Command:
+    """A command line of a worker or of beat."""
+
+    #: The option of `init`, or a file relative to the source.
+    origin: str
+    #: A directory in the source that is probably close to the application.
+    near: Path
+    #: One of worker, beat and multi.
+    kind: str = ""
+    #: The command without its secrets, which reads as the same command again.
+    words: list[str] = field(default_factory=list)
+    variables: dict[str, str] = field(default_factory=dict)
+    options: dict[str, str] = field(default_factory=dict)
+    #: The variables that belong in the vault or to the deployment, or whose values are unknown.
+    withheld: list[str] = field(default_factory=list)
+
+    def __str__(self) -> str:
+        """Return the command without its secrets."""
+        return shlex.join(self.words)
+
+    @property
+    def is_worker(self) -> bool:
+        """Whether the command starts a worker, and not beat."""
+        return self.kind != "beat"
+
+    @property
+    def application(self) -> str:
+        """The argument of -A, or an empty string."""
+        return self.options.get("--app", "")
+
+    def names(self, option: str) -> list[str]:
+        """Return the items of an option such as --queues."""
+        return re.findall(r"[^,\s]+", self.options.get(option, ""))
+
+
+def given(text: str, kind: str) -> Command:
+    """Return the command in the option --worker or --beat. Raises InspectionError."""
+    found = list(read(text, f"--{kind}", Path()))
+    if len(found) != 1 or found[0].is_worker != (kind == "worker"):
+        raise InspectionError(f"--{kind} must be one command, such as 'celery -A shop {kind}'.")
+    if found[0].application and not MODULE.fullmatch(found[0].application):
+        raise InspectionError(f"-A in --{kind} must name a Python module, not {found[0].application[:80]!r}.")
+    return found[0]
+
+
+def read(line: str, origin: str, near: Path) -> Iterator[Command]:
+    """Yield the commands in a line of a shell script or a configuration file."""
+    near /= "".join(re.findall(r"\bcd +([\w./-]+)", line)[:1]).strip("/")
+    # Without quotes and brackets, JSON arrays and `sh -c` look like plain commands.
+    for text in (line, re.sub(r"""["'\[\]]""", "", re.sub(r"""["'],\s*|,\s+""", " ", line))) if "celery" in line.lower() else ():
+        lexer = shlex.shlex(re.sub(r"\s\d(?=>)", " ", text.replace("\\\n", " ")), posix=True, punctuation_chars=";|&<>")
+        lexer.whitespace_split = True
+        with suppress(ValueError):
+            parts = [list(words) for _, words in groupby(lexer, lambda word: bool(re.fullmatch("[;|&<>]+", word)))]
+            starts = [(words, index) for words in parts for index, word in enumerate(words) if PROGRAM.fullmatch(word)]
+            if found := [one for words, index in starts if (one := _parse(words[:index], words[index + 1 :], Command(origin, near)))]:
+                yield from found
+                return
+
+
+def _parse(before: list[str], rest: list[str], found: Command) -> Command | None:
+    for name, value in (match.groups() for match in map(ASSIGNMENT.fullmatch, before) if match):
+        is_private = name != SETTINGS and (env_file.is_secret(name, value) or importing.names_server(name, value))
+        # REMAP_SIGTERM would make each deploy interrupt the running tasks.
+        if is_private or value == WITHHELD or "$" in value or name == "REMAP_SIGTERM" or env_file.RESERVED.fullmatch(name):
+            found.withheld.append(name)
+        elif name == "CELERY_APP":
+            found.options["--app"] = value
+        else:
+            found.variables[name] = value
+        found.words.append(f"{name}={WITHHELD if name in found.withheld else value}")
+    found.words.append("celery")
+    while rest:
+        word = rest.pop(0)
+        if not found.kind and not word.startswith("-"):
+            if word not in ("worker", "beat", "multi"):
+                return None
+            found.kind = word
+            found.words.append(word)
+        elif match := re.fullmatch(r"(--\w[\w-]*|-\w)(:[^=]+)?=?(.*)", word, re.DOTALL):
+            _option(found, match[1], match[2] or "", match[3], rest)
+        elif found.kind != "multi" and word != "--":
+            # Celery takes further arguments as settings.
+            found.options[name := word.partition("=")[0] if re.match(r"[\w.]+=|\$", word) else WITHHELD] = ""
+            found.words.append(f"{name}={WITHHELD}" if "=" in word and name != WITHHELD else name)
+    found.near /= found.options.get("--workdir", "").strip("/")
+    return found if found.kind else None
+
+
+def _option(found: Command, name: str, nodes: str, value: str, rest: list[str]) -> None:
+    """Add an option to a command, and take its value from `rest` if necessary. `nodes` is the suffix in `celery multi -Q:1 mail`."""
+    if FLAG.fullmatch(name):
+        # As in -BE.
+        rest[:0], value = [f"-{value}"] if value and len(name) == 2 else [], ""
+    elif not value and rest and not re.match(r"-\D", rest[0]):
+        value = rest.pop(0)
+    value = value if not value or SHOWN.fullmatch(name) else WITHHELD
+    found.words += filter(None, (name + nodes, value))
+    name = "--scheduler" if name == "-S" and not found.is_worker else ALIASES.get(name, name)
+    if name == "--queues" and found.kind == "multi":
+        nodes, value = "", ",".join((*found.names(name), value))
+    found.options[name + nodes] = value

@@ -1,0 +1,105 @@
+"""How `init` reads the command lines of workers and beat."""
+
+import pytest
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.inspection import commands, evidence, workers
+from ansible_collections.celery_platform.stack.plugins.plugin_utils.inspection.questions import InspectionError
+from celery.bin.celery import celery
+
+from support.build_site import write
+
+CELERY_OPTIONS = [
+    (kind, position, spelling, option)
+    for kind, position, command in (("worker", 0, celery), *((kind, 1, celery.commands[kind]) for kind in ("worker", "beat")))
+    for option in command.params
+    for spelling in (*option.opts, *option.secondary_opts)
+]
+
+
+def proposed(*texts, queues=("celery",), declared=()):
+    return workers.propose([commands.given(text, "beat" if " beat" in text else "worker") for text in texts], list(queues), declared)
+
+
+@pytest.mark.parametrize(("kind", "position", "spelling", "option"), CELERY_OPTIONS, ids=[f"{one[0]} {one[2]}" for one in CELERY_OPTIONS])
+def test_every_option_of_celery_is_carried_over_or_named(kind, position, spelling, option):
+    words = [kind]
+    words.insert(position, spelling if option.is_flag else f"{spelling} 2")
+    text = f"celery {' '.join(words)}"
+
+    (name,) = commands.given(text, kind).options
+    settings, remarks = proposed(text)
+
+    assert name in (*option.opts, *option.secondary_opts)
+    assert bool(commands.FLAG.fullmatch(spelling)) == option.is_flag
+    assert name in workers.READ_ELSEWHERE or settings != proposed()[0] or remarks[0].endswith(f": {name}.")
+
+
+@pytest.mark.parametrize(
+    ("options", "expected"),
+    [
+        ("-c24 -Ofair -P processes", {"concurrency": 24, "pool": "prefork", "arguments": ["--optimization=fair"]}),
+        ("-c 2 -BEc 3", {"concurrency": 3}),
+        ("--max-memory-per-child 200000", {"max_memory_per_child": 196}),
+        ("--autoscale=2,8 -c 5", {"concurrency": 2, "concurrency_max": 8}),
+        ("--autoscale 4", {"concurrency": 1, "concurrency_max": 4}),
+        ("--autoscale 4,4", {"concurrency": 4}),
+        ("--time-limit=30.0", {"time_limit": 30, "soft_time_limit": 0}),
+        ("--soft-time-limit=2000", {"time_limit": 3000, "soft_time_limit": 2000}),
+        ("-P eventlet -c 500", {}),
+        ("-c $(nproc) > worker.log 2>&1", {}),
+    ],
+)
+def test_options_keep_celerys_meanings_and_units(options, expected):
+    assert proposed(f"celery -A shop worker {options}")[0]["celery_worker_list"] == [{"name": "default", "queues": ["celery"], **expected}]
+
+
+def test_workers_consume_the_same_queues_as_on_celery():
+    texts = "celery worker -X pdf", "celery worker -Q old -Q mail,pdf,web-hooks"
+    settings, _ = proposed(*texts, queues=["celery", "mail", "pdf", "web-hooks"], declared=["celery", "mail", "pdf"])
+
+    assert [worker["queues"] for worker in settings["celery_worker_list"]] == [["celery", "mail"], ["mail", "pdf", "web-hooks"]]
+
+
+def test_variables_go_to_all_services_or_to_their_worker():
+    texts = "env REGION='eu west' ROLE=a uv run celery worker", "REMAP_SIGTERM=SIGQUIT REGION='eu west' python -m celery worker -Q pdf"
+
+    assert workers.shared_variables([commands.given(text, "worker") for text in texts]) == {"REGION": "eu west"}
+    assert [one.get("environment") for one in proposed(*texts, queues=["celery", "pdf"])[0]["celery_worker_list"]] == [{"ROLE": "a"}, None]
+
+
+def test_beat_command_selects_the_scheduler():
+    settings, remarks = proposed("celery -A shop beat -S django --max-interval 5", "celery -A shop worker -S state")
+
+    assert (settings["celery_beat_scheduler"], settings["celery_beat_max_interval"]) == (workers.SCHEDULERS["django"], 5)
+    assert remarks == ["Not carried over from `celery -A shop worker -S state`: -S."]
+
+
+def test_secrets_are_neither_shown_nor_recorded():
+    text = "API_KEY=hunter2 celery -b redis://:hunter2@old -A shop worker --token hunter2 -c2 -- broker.password=hunter2"
+    command = commands.given(text, "worker")
+
+    assert "hunter2" not in repr(command)
+    assert commands.given(str(command), "worker") == command
+    assert proposed(text)[1][0].endswith("`: --broker, --token, API_KEY, broker.password.")
+
+
+@pytest.mark.parametrize("text", ["./start.sh", "celery -A shop beat", "celery -A shop/app.py worker", "celery worker; celery worker", ""])
+def test_invalid_command_is_refused(text):
+    with pytest.raises(InspectionError, match="--worker must"):
+        commands.given(text, "worker")
+
+
+def test_each_kind_of_command_comes_from_its_option_or_the_first_file(tmp_path):
+    write(tmp_path, {"Procfile": "a: celery worker -Q pdf\nb: celery beat", "run.sh": "celery worker -Q pdf -P solo"})
+
+    def origins(*given):
+        return [command.origin for command in evidence.read(tmp_path.rglob("*"), tmp_path, given).commands]
+
+    assert (origins(), origins(commands.given("celery worker", "worker"))) == (["Procfile"] * 2, ["--worker", "Procfile"])
+
+
+def test_task_runners_command_is_read_without_its_variables(tmp_path):
+    write(tmp_path, {"pyproject.toml": '[tool.poe.tasks]\nworker = "env DEBUG=1 celery -A shop worker -Q mail"'})
+
+    (worker,) = evidence.read(tmp_path.rglob("*"), tmp_path).workers
+
+    assert (worker.names("--queues"), worker.variables, worker.withheld) == (["mail"], {}, ["DEBUG"])
