@@ -68,7 +68,7 @@ def test_release_without_the_broker_options_is_checked_without_them(tmp_path):
         commands.append(command[2:])
         return (2, "", "Error: No such option '--broker'.") if "--broker" in command else (1, "", "ImportError")
 
-    (warning,), error = check(tmp_path, ["--broker", "--consumer-timeout=1800", "--scheduler="], run)
+    (warning,), error = check(tmp_path, ["--broker", "--consumer-timeout=1800", "--include=chores", "--scheduler="], run)
     assert commands[1:] == [["check", "--scheduler="]]
     assert "too old to check the broker" in warning
     assert error.endswith("ImportError")

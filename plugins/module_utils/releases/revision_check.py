@@ -111,7 +111,8 @@ class RevisionCheck(HostRevisions):
         if optional and code == 2 and "No such option" in error:
             return self._run_check(command)
         # An older release cannot run the gevent pool, so its check must keep failing.
-        older = [word for word in command if word.partition("=")[0] not in (*BROKER_OPTIONS, "--pool") or word == "--pool=gevent"]
+        newer = (*BROKER_OPTIONS, "--include", "--pool")
+        older = [word for word in command if word.partition("=")[0] not in newer or word == "--pool=gevent"]
         if code == 2 and "No such option" in error and older != command:
             if "--broker" in command:
                 self._module.warn(f"{self.application}: This release is too old to check the broker. Deploy a new release to check it.")

@@ -60,8 +60,7 @@ class Commands(Connections):
         options.append(f"--scheduler={settings.text('celery_beat_scheduler')}" if settings.in_group("celery_beat") else "")
         # A host that runs only beat has the same application, whose tasks may all come from a worker's option.
         workers = self.model.site.inventory.workers(host for host in self.hosts if host in settings.group("celery_worker"))
-        included = {str(word) for one in workers for word in one.get("arguments") or () if str(word).startswith("--include=")}
-        options += [] if self.is_rollback or settings.switch("site_keep_release") else sorted(included)
+        options += sorted({str(word) for one in workers for word in one.get("arguments") or () if str(word).startswith("--include=")})
         # A host without workers must not fail for a pool that it never uses.
         pools = (
             pool_options(self._workers(), settings.text("celery_worker_pool")) if settings.in_group("celery_worker") else ["--pool=none"]
