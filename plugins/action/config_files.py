@@ -41,12 +41,18 @@ MANAGED = {"ansible_managed": "Ansible managed"}
 OPTIONS: dict[str, Any] = {
     **dict.fromkeys(("path", *SOURCES, "state", "mode", "validate", "application", "containing")),
     **dict.fromkeys(("owner", "group"), "root"),
-    **dict.fromkeys(("only", "recursive", "secret"), False),
+    **dict.fromkeys(("only", "recursive", "secret", "program"), False),
     **dict.fromkeys(("when", "rollback"), True),
     "directory_mode": "0755",
     "vars": {},
     "delimiters": "curly",
 }
+
+
+def _marked(entry: dict[str, Any], name: str, text: str) -> dict[str, bool]:
+    """Return the module's option for a file that is one of the collection's programs; nothing for other files."""
+    is_copied_code = entry["source"] is not None and (name.endswith(".py") or text.startswith("#!"))
+    return {"program": True} if entry["program"] or is_copied_code else {}
 
 
 class ActionModule(AgentAction):
@@ -108,7 +114,7 @@ class ActionModule(AgentAction):
         if unknown := set(given) - set(OPTIONS):
             raise AnsibleActionFail(f"config_files: {path} has unknown options: {', '.join(sorted(unknown))}")
         entry = OPTIONS | given
-        if wrong := [name for name in ("only", "recursive", "secret", "when", "rollback") if not isinstance(entry[name], bool)]:
+        if wrong := [name for name in ("only", "recursive", "secret", "program", "when", "rollback") if not isinstance(entry[name], bool)]:
             raise AnsibleActionFail(f"config_files: {', '.join(wrong)} of {path} must be true or false")
         sources = [name for name in SOURCES if entry[name] is not None]
         if entry["state"] is None and sources:
@@ -134,6 +140,7 @@ class ActionModule(AgentAction):
         if entry["state"] != "directory":
             if entry["state"] == "file":
                 common["content"] = self._content(entry)
+                common |= _marked(entry, entry["path"], common["content"])
             yield common | {"mode": mode}
             return
         texts = self._texts(entry)
@@ -146,7 +153,8 @@ class ActionModule(AgentAction):
         for name, text in texts.items():
             if "/" in name or name in ("", ".", ".."):
                 raise AnsibleActionFail(f"config_files: {entry['path']} cannot have a file with the name {name!r}")
-            yield common | {"path": f"{entry['path'].rstrip('/')}/{name}", "state": "file", "content": text, "mode": mode}
+            file = {"path": f"{entry['path'].rstrip('/')}/{name}", "state": "file", "content": text, "mode": mode}
+            yield common | file | _marked(entry, name, text)
 
     def _subdirectories(self, entry: dict[str, Any]) -> dict[str, str]:
         """Return the paths of the subdirectories to copy, by name. Those that hold only bytecode are left out."""

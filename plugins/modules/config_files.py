@@ -58,6 +58,12 @@ options:
         type: str
       directory_mode: {description: Permissions of the directory that C(contents) or C(source) fill., type: str, default: "0755"}
       secret: {description: Whether the content is kept out of diffs., type: bool, default: false}
+      program:
+        description: >-
+          Whether the file is one of the collection's programs, which diffs show by name only. Python files and scripts from
+          O(files[].source) always are.
+        type: bool
+        default: false
       validate: {description: "A command that validates the new file, C(%s), before it is installed.", type: str}
       vars: {description: Additional template variables., type: dict}
       application:
@@ -276,7 +282,9 @@ class Changes:
             os.close(descriptor)
 
     def _tell(self, entry: dict[str, Any], before: str, after: str) -> None:
-        if not entry["secret"]:
+        if entry.get("program"):
+            self.diff.append({"prepared": f"{'Update' if before else 'Install'} the program {entry['path']}\n"})
+        elif not entry["secret"]:
             self.diff.append({"before_header": entry["path"], "after_header": entry["path"], "before": before, "after": after})
 
     def clean_up(self) -> None:

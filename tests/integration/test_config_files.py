@@ -346,3 +346,19 @@ def test_what_is_wrong_with_an_entry_is_told(tmp_path: Path) -> None:
     shown = " ".join(result.stdout.split())
     for message in (*WRONG, "more than one entry for /x", "requires a non-empty `files` list"):
         assert " ".join(message.split()) in shown, message
+
+
+def test_diff_shows_configuration_in_full_and_programs_by_name(tmp_path: Path) -> None:
+    (tmp_path / "tool.py").write_text("print('library code')\n")
+    files = [
+        {"path": f"{tmp_path}/new/tool.py", "source": f"{tmp_path}/tool.py"},
+        {"path": f"{tmp_path}/new/guard.erl", "content": "halt().", "program": True},
+        {"path": f"{tmp_path}/new/settings.py", "content": "DEBUG = False"},
+    ]
+
+    output = play(tmp_path, [files], "--check", "--diff").stdout
+
+    assert "+DEBUG = False" in output
+    assert all(f"Install the program {tmp_path}/new/{name}" in output for name in ("tool.py", "guard.erl"))
+    assert "library code" not in output
+    assert "halt()" not in output
