@@ -47,7 +47,7 @@ from ..module_utils.host.unlogged_module import UnloggedModule
 from ..module_utils.redis.acl import Record, Users, divide, generated, is_own, live_users, parse_users, render, users_in
 from ..module_utils.redis.client import SERVER, Client, RedisError, aof_manifest, configuration, connect, settings_of, words_of, write_file
 from ..module_utils.redis.health import LOCKED_OUT, Health, degradation, diagnose
-from ..module_utils.redis.takeover import DATA_TIME, Existing, administrator_passwords, is_running, wait_for_rewrite
+from ..module_utils.redis.takeover import DATA_TIME, WILDCARDS, Existing, administrator_passwords, is_running, wait_for_rewrite
 from ..module_utils.redis.trial import Rejected, private_server
 
 COPY_HEADER = "# Ansible managed: a copy of {} without its users, which are in the ACL file. Edit the original and run the playbook.\n"
@@ -72,6 +72,10 @@ class Preparation:
         self.present = settings_of(configuration(self.arguments["config"], lenient=True))
         deployed = self.managed and not self.takeover
         health = diagnose(systemd, self._running_server(), wait=not self.check) if deployed else Health()
+        self._rebinds = False
+        if health.fault and (moved := self._at_previous_address(systemd)):
+            self._rebinds = not self.is_sentinel
+            health = Health("its addresses change, which needs a restart") if self.is_sentinel else Health(client=moved)
         self.running = is_running(systemd.show(self.service))
         self.client = self._connect() if self.running and not deployed else health.client
         self.fault = health.fault
@@ -85,6 +89,14 @@ class Preparation:
         port = self.present.get("tls-port" if tls else "port", "")
         moved = {"port": int(port)} if port.isdecimal() and 0 < int(port) < 65536 else {}
         return {**self.server, "tls": self.server["tls"] or tls, **moved}
+
+    def _at_previous_address(self, systemd: Systemd) -> Client | None:
+        """Return a connection to a healthy server that does not listen on the inventory's address yet."""
+        binds = [WILDCARDS.get(address, address) for address in self.present.get("bind", "").split() if not address.startswith("-")]
+        if not binds or self.server["address"] in binds:
+            return None
+        health = diagnose(systemd, self._running_server() | {"address": binds[0]}, wait=False)
+        return None if health.fault else health.client
 
     def _connect(self) -> Client | None:
         if self.takeover and not self.managed and not self.is_sentinel:
@@ -123,6 +135,10 @@ class Preparation:
             self.write(f"{self.acl}.damaged", safe_paths.read_text(self.acl, errors="surrogateescape"))
             warnings.append(f"Removed users with invalid rules from {self.acl}: {invalid!r:.200}. {self.acl}.damaged is a copy.")
         text = render(wanted | others)
+        if self._rebinds and self.client and not self.check:
+            # The tasks that follow connect to the new address.
+            bind = next(words_of(line)[1:] for line in self.arguments["settings"].splitlines() if line.startswith("bind "))
+            self.client("CONFIG", "SET", "bind", " ".join(bind))
         if self.takeover:
             self.take_over(warnings)
         if self.arguments["base_copy"] and self.existing.has_user_directives:

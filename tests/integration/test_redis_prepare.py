@@ -289,3 +289,12 @@ def test_sentinel_is_validated_and_its_damaged_state_is_moved_away(host, monkeyp
 )
 def test_preflight_checks_maxmemory(tmp_path, size, valid):
     assert ("redis_maxmemory" not in str(site(tmp_path, redis_maxmemory=size).judge("redis"))) == valid
+
+
+def test_new_bind_address_is_applied_without_a_repair(host):
+    host.deploy(settings="bind 127.0.0.1")
+    host.server["address"] = "127.0.0.2"
+
+    host.prepare(settings='bind "127.0.0.2"')
+
+    assert connect(host.server)("CONFIG", "GET", "bind") == ["bind", "127.0.0.2"]
